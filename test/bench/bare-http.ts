@@ -1,9 +1,6 @@
 /**
- * The floor under every figure: a bare `node:http` server in one process that does nothing but take the same requests and
- * give answers of the same size. What it reaches is what this machine's kernel, node and the load generator leave to anybody;
- * machines differ by a factor of three in it, so it is measured in the same run.
- *
- * Run as a program it is that server, and prints its port.
+ * Baseline `node:http` server that returns responses of the same size as a node's and stores nothing. Its throughput
+ * varies widely between machines, so every run measures it. Run directly, this file serves and prints its port.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,8 +1,7 @@
 /**
- * What the LevelDB engine costs, by hand: `node --import tsx test/bench/engine-bench.ts [seconds a case]`.
+ * Benchmarks the LevelDB engine. `loop` is event loop time; `CPU` includes LevelDB's threads.
  *
- * `loop` is the time in which the event loop was busy: the part that other work of a node waits for. The rest is
- * LevelDB's, on other threads.
+ *   node --import tsx test/bench/engine-bench.ts [seconds per case]
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -31,7 +30,7 @@ function randomBatch(): EngineOp[] {
   });
 }
 
-/** `step` does `unit` operations a call. */
+/** Each call of `step` performs `unit` operations. */
 async function measure(
   title: string,
   unit: number,
@@ -63,10 +62,10 @@ async function measureReads(engine: StateEngine): Promise<void> {
     for (let i = 0; i < 1000; i++) engine.get(keyOf(KEYS + below(KEYS)));
     return undefined;
   });
-  await measure('getMany of 64, a key', BATCH_OPS, () =>
+  await measure('getMany of 64, per key', BATCH_OPS, () =>
     engine.getMany(Array.from({ length: BATCH_OPS }, () => keyOf(below(KEYS)))),
   );
-  await measure('range of 1000, a row', 1000, () =>
+  await measure('range of 1000, per row', 1000, () =>
     engine.range({ gte: keyOf(below(KEYS - 1000)), lt: keyOf(KEYS), limit: 1000 }),
   );
 }
@@ -76,7 +75,7 @@ async function main(): Promise<void> {
   const engines = await openLevelEngines({ directory });
   const engine = await engines.open('bench');
   const batches = Array.from({ length: 1000 }, randomBatch);
-  await measure(`write of ${BATCH_OPS} x ${VALUE_BYTES} bytes, an op`, BATCH_OPS, (n) =>
+  await measure(`write of ${BATCH_OPS} x ${VALUE_BYTES} bytes, per op`, BATCH_OPS, (n) =>
     engine.write(batches[n % 1000]!),
   );
   await measure('  the same, 4 writes in flight', 4 * BATCH_OPS, (n) =>

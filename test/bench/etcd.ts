@@ -1,7 +1,4 @@
-/**
- * The yardstick: a three-node etcd on this machine, if there is one on the PATH, under the same connections and values.
- * Through etcd's HTTP/JSON gateway, which is what a client with plain HTTP has; its gRPC is faster (see README).
- */
+/** Runs the same load against a local three-node etcd through its HTTP/JSON gateway, which is slower than gRPC. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,7 +9,7 @@ import { type LoadResult, runLoad, type Target } from './http-load.js';
 const KEYS = 20_000;
 const BASE_PORT = 23_790;
 
-/** null: none on the PATH. */
+/** Returns null if etcd is not on the PATH. */
 export function findEtcd(): string | null {
   const found = spawnSync('etcd', ['--version'], { encoding: 'utf8' });
   return found.error === undefined && found.status === 0 ? 'etcd' : null;
@@ -20,7 +17,7 @@ export function findEtcd(): string | null {
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
-/** One cluster a run: fresh, so that neither side works on what the other run left. */
+/** Starts a fresh cluster for each run, so that earlier data does not affect the result. */
 export async function runEtcd(
   binary: string,
   method: 'PUT' | 'GET',

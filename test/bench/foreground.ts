@@ -1,14 +1,10 @@
-/**
- * What clients do while something else goes on that is measured: half of their requests write, half read, small values in many
- * keys; each client talks to one node.
- */
+/** Client load during a reshard or snapshot benchmark: 50% writes, 50% reads, small values, one node per client. */
 import type { LocalCluster } from '../e2e/support/local-cluster.js';
 import { type LoadOptions, type LoadResult, runLoad, type Target } from './http-load.js';
 
 const VALUE = Buffer.alloc(100, 'v');
 const FILLERS = 64;
 
-/** All but for how long. */
 export type Foreground = Omit<LoadOptions, 'durationMs'>;
 
 const path = (i: number): string => `/v1/kv/bench/${i.toString(36)}`;
@@ -18,7 +14,7 @@ export const targetOf = (endpoint: string): Target => {
   return { host: hostname, port: Number(port) };
 };
 
-/** Every key exists before anything is measured, so that a GET is never a 404. */
+/** Writes every key before measuring, so that no GET returns 404. */
 export async function fillForeground(cluster: LocalCluster, keys: number): Promise<void> {
   let next = 0;
   const through = new Set<number>();
@@ -29,12 +25,12 @@ export async function fillForeground(cluster: LocalCluster, keys: number): Promi
   const target = targetsOf(cluster);
   const request = (connection: number): Buffer => {
     const i = next++;
-    // Who asks for more has had all its answers. Until everybody has, the first keys are written again.
+    // A client requests more only after its last response. Rewrite the first keys until all clients have finished.
     if (i >= keys && through.add(connection).size === FILLERS) done();
     return putOf(target(connection), path(i % keys));
   };
   const { errors } = await runLoad({ connections: FILLERS, warmupMs: 0, durationMs: 0, target, request }, over);
-  if (errors > 0) throw new Error(`${errors} of ${keys} keys were not taken`);
+  if (errors > 0) throw new Error(`failed to write ${errors} of ${keys} keys`);
 }
 
 const targetsOf = (cluster: LocalCluster): LoadOptions['target'] => {
@@ -47,7 +43,7 @@ function putOf({ host, port }: Target, key: string): Buffer {
   return Buffer.concat([Buffer.from(head), VALUE]);
 }
 
-/** On the nodes that there are now. */
+/** Builds the load for the cluster's current nodes. */
 export function foregroundOn(cluster: LocalCluster, keys: number, clients: number): Foreground {
   const target = targetsOf(cluster);
   const request = (connection: number): Buffer => {
@@ -59,7 +55,7 @@ export function foregroundOn(cluster: LocalCluster, keys: number, clients: numbe
   return { connections: clients, warmupMs: 1_000, target, request };
 }
 
-/** What the clients reach at most, measured the second time round; and themselves at a share of that. */
+/** Measures peak throughput after a warm-up, and returns the load throttled to a fraction of it. */
 export async function atShareOfPeak(
   load: Foreground,
   share: number,

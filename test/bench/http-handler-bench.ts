@@ -1,10 +1,8 @@
 /**
- * What the HTTP API costs by itself: the handler over a service that answers at once, in a process of its own, so that its
- * CPU time a request is known however busy the machine is. By hand:
+ * Measures the HTTP handler's CPU time per request, in a separate process with a stub service. The "bare" cases are a
+ * `node:http` baseline that returns a constant.
  *
- *   node --import tsx test/bench/http-handler-bench.ts [seconds a case] [GET|PUT|…]
- *
- * "bare" is node:http that answers a constant: the floor on this machine, to compare with.
+ *   node --import tsx test/bench/http-handler-bench.ts [seconds per case] [GET|PUT|…]
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,7 +16,7 @@ import { FakeAdmin } from '../kv/http/fake-services.js';
 
 const VALUE = Buffer.alloc(64, 'v');
 
-/** One object for every answer: the service costs nothing. */
+/** Reused for every response, so that the stub adds no cost. */
 function constantKv(): KvService {
   const found: KvOutcome = {
     kind: 'found',
@@ -107,13 +105,13 @@ const CASES: readonly Case[] = [
 
 const MARK = Buffer.from('HTTP/1.1 200');
 
-/** Keeps `depth` requests open on each connection; returns how many were answered. */
+/** Keeps `depth` requests in flight per connection and returns the number of responses. */
 async function load(port: number, one: Case, durationMs: number): Promise<number> {
   const request = Buffer.from(one.request);
   let answered = 0;
   const sockets = Array.from({ length: one.connections }, () => {
     const socket = connect({ port, host: '127.0.0.1', noDelay: true });
-    // A mark that two chunks share would be missed: keep the tail.
+    // Keep the tail, since a marker may span two chunks.
     let tail = Buffer.alloc(0);
     socket.on('data', (chunk) => {
       const data = tail.length === 0 ? chunk : Buffer.concat([tail, chunk]);
@@ -153,7 +151,7 @@ async function measure(one: Case, seconds: number): Promise<void> {
   const eachUs = ((await cpu()) - beforeUs) / answered;
   const rate = Math.round((answered / tookMs) * 1_000);
   console.log(
-    `${one.name.padEnd(30)} ${String(rate).padStart(7)} /s   ${eachUs.toFixed(1).padStart(5)} µs CPU a request   ${String(Math.round(1e6 / eachUs)).padStart(7)} /s per core`,
+    `${one.name.padEnd(30)} ${String(rate).padStart(7)} /s   ${eachUs.toFixed(1).padStart(5)} µs CPU per request   ${String(Math.round(1e6 / eachUs)).padStart(7)} /s per core`,
   );
   child.disconnect();
 }

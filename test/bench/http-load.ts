@@ -1,6 +1,6 @@
 /**
- * A load generator that costs little beside what it measures: raw sockets, keep-alive, one request in flight a
- * connection, prebuilt requests, and no parsing beyond status and length.
+ * Low-overhead HTTP load generator. It sends prebuilt requests on raw keep-alive sockets, one at a time per connection,
+ * and parses only the status and length.
  */
 import { connect, type Socket } from 'node:net';
 import { build, type Histogram } from 'hdr-histogram-js';
@@ -16,9 +16,9 @@ export interface LoadOptions {
   readonly durationMs: number;
   /** The i-th connection's target. */
   readonly target: (connection: number) => Target;
-  /** The next request of the i-th connection, whole. */
+  /** Returns the next complete request for connection i. */
   readonly request: (connection: number) => Buffer;
-  /** No connection sends more often than this. Default: as soon as it has its answer. */
+  /** Minimum interval between requests on a connection. Unthrottled by default. */
   readonly intervalMs?: number;
 }
 
@@ -29,7 +29,7 @@ export interface LoadResult {
   readonly p99Ms: number;
   readonly p999Ms: number;
   readonly maxMs: number;
-  /** Answers by status class other than 2xx, and broken connections. */
+  /** Number of non-2xx responses and broken connections. */
   readonly errors: number;
 }
 
@@ -37,7 +37,7 @@ const HEADER_END = Buffer.from('\r\n\r\n');
 const LENGTH = Buffer.from('ontent-Length: ');
 const LENGTH_LOWER = Buffer.from('ontent-length: ');
 
-/** Of all connections: what is read is looked at at once. A buffer for each read costs more than all else here. */
+/** Shared by all connections, which parse synchronously. A buffer per read would dominate the cost. */
 const READ_BUFFER = Buffer.alloc(64 * 1024);
 
 class Connection {
@@ -69,7 +69,7 @@ class Connection {
     this.#socket.write(this.#options.request(this.#index));
   }
 
-  /** True: read on. */
+  /** Returns true to keep reading. */
   #onRead(length: number, buffer: Uint8Array): boolean {
     const chunk = Buffer.from(buffer.buffer, buffer.byteOffset, length);
     const bytes = this.#buffer === null ? chunk : Buffer.concat([this.#buffer, chunk]);
@@ -77,7 +77,7 @@ class Connection {
     return true;
   }
 
-  /** False: the answer is not whole yet. */
+  /** Returns false if the response is incomplete. */
   #onData(bytes: Buffer): boolean {
     const headerEnd = bytes.indexOf(HEADER_END);
     if (headerEnd < 0) return false;

@@ -1,7 +1,6 @@
 /**
- * `npm run bench:idle`: three nodes with 64 shards of three replicas each, and nobody who asks for anything: what share of a
- * core each node takes, and how much memory, once nothing changes any more. Exit code 1 where a node takes 5 % of a core or
- * more.
+ * `npm run bench:idle`: measures CPU and memory of three idle nodes with 64 shards. Exits with 1 if a node uses 5% of a
+ * core or more.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterView } from '../../src/kv/client/index.js';
@@ -10,16 +9,16 @@ import { LocalCluster, until } from '../e2e/support/local-cluster.js';
 import { cpuShares, memoryOf, mib, pidOf } from './process-usage.js';
 
 const flags = readFlags(
-  { script: 'bench:idle', about: 'What three nodes take that have nothing to do.' },
+  { script: 'bench:idle', about: 'Measure the CPU and memory usage of three idle nodes.' },
   {
-    shards: { ...whole('of three replicas each'), default: '64' },
-    seconds: { ...whole('to measure'), default: '60' },
+    shards: { ...whole('number of shards, with three replicas each'), default: '64' },
+    seconds: { ...whole('measurement duration'), default: '60' },
   },
 );
 const SHARDS = flags.shards;
 const MEASURE_MS = flags.seconds * 1000;
 const LIMIT = 0.05;
-/** Leaderships that the start has misplaced go back one after the other, 5 s apart. */
+/** Leader balancing after startup makes one transfer every 5 s. */
 const UNCHANGED_MS = 15_000;
 const SETTLE_MS = 180_000;
 const LOOK_EVERY_MS = 500;
@@ -28,7 +27,7 @@ const isWell = ({ nodes, shards }: ClusterView): boolean =>
   nodes.every(({ state }) => state === 'healthy') &&
   shards.every(({ state, members }) => state === 'ok' && members.every(({ lag }) => lag === 0));
 
-/** The map, and who leads what since when. */
+/** Summarizes the shard map and leadership, to detect changes. */
 const placeOf = ({ epoch, controller, shards }: ClusterView): string =>
   JSON.stringify([epoch, [controller, ...shards].map(({ leader, term }) => [leader, term])]);
 
@@ -36,7 +35,7 @@ const placeOf = ({ epoch, controller, shards }: ClusterView): string =>
 async function whenSettled(cluster: LocalCluster): Promise<ClusterView> {
   let place = '';
   let sinceMs = 0;
-  return until('nothing to change any more', SETTLE_MS, async () => {
+  return until('the cluster to settle', SETTLE_MS, async () => {
     await sleep(LOOK_EVERY_MS);
     const view = await cluster.clusterView();
     const nowMs = performance.now();
@@ -65,7 +64,7 @@ try {
   }
   const busy = cluster.nodes.filter((_, i) => shares[i]! >= LIMIT).map(({ id }) => id);
   const limit = `${100 * LIMIT} % of a core`;
-  console.log(busy.length === 0 ? `every node: less than ${limit}` : `not less than ${limit}: ${busy.join(', ')}`);
+  console.log(busy.length === 0 ? `every node: less than ${limit}` : `at or above ${limit}: ${busy.join(', ')}`);
   if (busy.length > 0) process.exitCode = 1;
 } finally {
   await cluster.close();

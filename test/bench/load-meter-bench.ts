@@ -1,6 +1,7 @@
 /**
- * What counting a request costs, by hand: `node --import tsx test/bench/load-meter-bench.ts`. Slots and keys are drawn
- * beforehand; `nothing` is the loop alone. In CPU time, so that what else the machine does counts for little.
+ * Measures the load meter's CPU time per request. The `nothing` case is the loop overhead.
+ *
+ *   node --import tsx test/bench/load-meter-bench.ts
  */
 import { LoadMeter } from '../../src/kv/load/load-meter.js';
 import { systemClock, systemRandom } from '../../src/kv/node/system-ports.js';
@@ -39,7 +40,7 @@ measure('slotOfKey', (i) => {
 });
 
 const beginMs = performance.now();
-const told = meter.slots().length + meter.keys().keys.length;
-console.log(`a report of ${told} slots and keys: ${(performance.now() - beginMs).toFixed(2)} ms`);
+const reported = meter.slots().length + meter.keys().keys.length;
+console.log(`a report of ${reported} slots and keys: ${(performance.now() - beginMs).toFixed(2)} ms`);
 meter.close();
 if (sum === 0) throw new Error('nothing was counted');

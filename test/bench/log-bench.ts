@@ -1,6 +1,7 @@
 /**
- * Appends a second of the write-ahead log: `node --import tsx test/bench/log-bench.ts [directory] [seconds]`.
- * Run after `npm run build`: the worker is the built one.
+ * Measures write-ahead log appends per second. Run `npm run build` first, since it uses the built worker.
+ *
+ *   node --import tsx test/bench/log-bench.ts [directory] [seconds]
  */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -75,7 +76,7 @@ for (const zeroAheadBytes of [1024, 256, 64, 0].map((kib) => kib * 1024)) {
       return log.append({ group, hardState: null, snapshot, entries: [] });
     }),
   );
-  console.log(`zeros ahead of the tail: ${zeroAheadBytes} bytes`);
+  console.log(`preallocation: ${zeroAheadBytes} bytes`);
   await measure(log, 64, 16, 0.5, next);
   const results: Result[] = [];
   for (const [appenders, groups] of [

@@ -1,7 +1,6 @@
 /**
- * `npm run bench`: PUT and GET of 100-byte values over HTTP at 1, 16, 64 and 256 connections, against three node
- * processes with two shards on this machine; and, where an etcd binary is on the PATH, the same work on a three-node
- * etcd in the same run, as a ratio. Beside it what a bare `node:http` server reaches that stores nothing.
+ * `npm run bench`: measures PUT and GET of 100-byte values against three local nodes with two shards. Results are
+ * compared with a bare `node:http` server, and with etcd if it is on the PATH.
  */
 import { slotOfKey } from '../../src/shardctrl/index.js';
 import { readFlags, valued, whole, wholeNumber } from '../command-line.js';
@@ -22,21 +21,21 @@ interface Route {
 const flags = readFlags(
   {
     script: 'bench',
-    about: 'PUT and GET of 100-byte values against three nodes on this machine, and against etcd where it is there.',
+    about: 'Measure PUT and GET of 100-byte values on three local nodes, and on etcd if installed.',
   },
   {
-    seconds: { ...whole('for each row'), default: '8' },
+    seconds: { ...whole('duration of each case'), default: '8' },
     connections: {
-      ...valued('how many at once, one row each', (text) => text.split(',').map((count) => wholeNumber(count, 1))),
+      ...valued('connection counts to measure', (text) => text.split(',').map((count) => wholeNumber(count, 1))),
       default: '1,16,64,256',
     },
-    spread: { type: 'boolean', default: false, describe: 'clients know no leaders: any node is asked for any key' },
+    spread: { type: 'boolean', default: false, describe: 'send requests to any node instead of the shard leader' },
   },
 );
 const durationMs = flags.seconds * 1000;
 const counts = flags.connections;
 
-/** Like the TypeScript client: each key goes to the node that leads its shard (or, with --spread, to any). */
+/** Routes each key to its shard leader, as the client library does, or to any node with --spread. */
 async function routesOf(cluster: LocalCluster): Promise<Route[]> {
   const view = await cluster.clusterView();
   const owner = new Map<number, string>();
@@ -70,7 +69,7 @@ function requestsOf(routes: readonly Route[], method: 'PUT' | 'GET'): (connectio
   };
 }
 
-/** Every key exists before anything is measured, so that a GET is never a 404. */
+/** Writes every key before measuring, so that no GET returns 404. */
 async function fill(routes: readonly Route[]): Promise<void> {
   const pending = routes.flatMap(({ target, keys }) =>
     keys.map((key) => `http://${target.host}:${target.port}/v1/kv/${key}`),
@@ -102,12 +101,12 @@ function print(
   );
 }
 
-/** Everything is compiled and the young generations have their size before anything is measured. */
+/** Warm-up lets the JIT compiler and heap sizes settle before measuring. */
 const HEAT_MS = 6_000;
 
 const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
 const etcd = findEtcd();
-if (etcd === null) console.log('no etcd on the PATH: no ratio to it');
+if (etcd === null) console.log('etcd not found on the PATH; skipping the comparison');
 const bare = await startBareHttp();
 try {
   const routes = await routesOf(cluster);

@@ -1,10 +1,9 @@
 /**
- * `npm run bench:move-floor`: what LevelDB alone takes of the CPU for each key that moves, with no log, no network and no state machine
- * around it. No reshard among three replicas on this machine can be faster than that allows: `npm run bench:reshard -- --share 0` is to be
- * read beside it.
+ * `npm run bench:move-floor`: measures LevelDB's CPU time per migrated key, without Raft or the network. This bounds
+ * the rate of `npm run bench:reshard -- --share 0`.
  *
- * The rows and their order are those of a move: the leader of the source reads a record for the copy, every replica of
- * the destination writes it, every replica of the source deletes it and gives its space back.
+ * As in a migration, the source leader reads each record, every destination replica writes it, and every source replica
+ * deletes and compacts it.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -17,16 +16,16 @@ import { SLOT_COUNT, slotOfKey } from '../../src/shardctrl/index.js';
 import { readFlags, whole } from '../command-line.js';
 
 const flags = readFlags(
-  { script: 'bench:move-floor', about: 'What LevelDB alone takes for each key that moves.' },
-  { keys: { ...whole('of 100 bytes each in the source, half of which move', 1_000), default: '500000' } },
+  { script: 'bench:move-floor', about: 'Measure the LevelDB CPU time per migrated key.' },
+  { keys: { ...whole('number of keys with 100-byte values; half of them migrate', 1_000), default: '500000' } },
 );
 const REPLICAS = 3;
 const PAGE_ROWS = 256;
 const NOTHING = Buffer.alloc(0);
-/** The values of `bench:reshard`, behind about as much as a record's head has that cannot be compressed. */
+/** The `bench:reshard` value, after an incompressible prefix that stands for the record header. */
 const record = (): Buffer => Buffer.concat([randomBytes(16), Buffer.alloc(114, 'v')]);
 
-/** `row` null: they are deleted. */
+/** Deletes the keys if `row` is null. */
 const rowsOf = (key: Buffer, row: Buffer | null): EngineOp[] => [
   { key: slotIndexKey(slotOfKey(key), key), value: row === null ? null : NOTHING },
   { key: recordKey(key), value: row },
@@ -38,7 +37,7 @@ async function fill(source: StateEngine): Promise<void> {
     const keys = Array.from({ length: count }, (_, i) => Buffer.from(`bench/${(from + i).toString(36)}`));
     await source.write(keys.flatMap((key) => rowsOf(key, record())));
   }
-  // What is left to be merged would else be put down to the move.
+  // Keep pending compaction out of the measurement.
   await reclaim(source);
 }
 
@@ -63,7 +62,7 @@ async function write(engine: StateEngine, batches: readonly EngineOp[][]): Promi
 
 const reclaim = (engine: StateEngine): Promise<void> => engine.reclaim(Buffer.of(0x00), Buffer.of(0xff));
 
-/** Microseconds of all threads, in the kernel too. */
+/** Measures user and system CPU time of all threads, in microseconds. */
 async function cpuOf(work: () => Promise<void>): Promise<number> {
   const before = process.cpuUsage();
   await work();
@@ -87,11 +86,11 @@ async function measure(source: StateEngine, destination: StateEngine): Promise<v
   let allUs = 0;
   for (const { name, times, work } of steps) {
     const eachUs = (await cpuOf(work)) / moved;
-    console.log(`${name.padEnd(8)}${eachUs.toFixed(1).padStart(6)} µs a key, ${times} times`);
+    console.log(`${name.padEnd(8)}${eachUs.toFixed(1).padStart(6)} µs per key, ${times} times`);
     allUs += times * eachUs;
   }
   const cores = availableParallelism();
-  console.log(`${allUs.toFixed(0)} µs in all: ${Math.round((cores * 1e6) / allUs)} keys/s at most (cores: ${cores})`);
+  console.log(`${allUs.toFixed(0)} µs total: ${Math.round((cores * 1e6) / allUs)} keys/s at most (cores: ${cores})`);
 }
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-bench-'));

@@ -1,12 +1,9 @@
-/**
- * A shard that holds much gets a new member: the leader streams its state to it, what has changed since follows as entries of
- * the log. How that went stands in what the nodes have logged.
- */
+/** Adds a member to a shard with data and reads the snapshot transfer timings from the node logs. */
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { type LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
 import { noise } from '../e2e/support/noise.js';
 
-/** Of a cluster with one shard. */
+/** The cluster's only shard. */
 const SHARD = { name: 's1', group: 1 };
 const MIB = 1024 * 1024;
 const WRITERS = 8;
@@ -18,7 +15,7 @@ export interface Data {
   readonly valueBytes: number;
 }
 
-/** Values that nothing compresses; resolves once all members have written all of them. */
+/** Writes incompressible values and waits until every member has them. */
 export async function fillWithData(cluster: LocalCluster, { mib, valueBytes }: Data): Promise<void> {
   const client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: WRITE_MS });
   const count = Math.ceil((mib * MIB) / valueBytes);
@@ -31,16 +28,16 @@ export async function fillWithData(cluster: LocalCluster, { mib, valueBytes }: D
   } finally {
     client.close();
   }
-  await until('all members to have it', PATIENCE_MS, async () => {
+  await until('all members to store the data', PATIENCE_MS, async () => {
     const { shards } = await cluster.clusterView();
     return shards.every(({ members }) => members.every(({ lag }) => lag === 0));
   });
 }
 
-/** Starts a further node, and resolves once it is one of the cluster. It has no replica yet. */
+/** Starts a node with no replicas and waits until it has joined. */
 export async function joinNode(cluster: LocalCluster, id: string): Promise<LocalNode> {
   const node = await cluster.join(id);
-  await until(`${id} to be a node`, PATIENCE_MS, async () => {
+  await until(`${id} to join`, PATIENCE_MS, async () => {
     const { nodes } = await cluster.clusterView();
     return nodes.some((each) => each.id === id && each.state === 'healthy');
   });
@@ -48,7 +45,7 @@ export async function joinNode(cluster: LocalCluster, id: string): Promise<Local
 }
 
 export interface AddMemberResult extends Stream {
-  /** From the order until the node is a voting member. */
+  /** Time from the request until the node is a voter. */
   readonly memberMs: number;
 }
 
@@ -56,11 +53,11 @@ interface Stream {
   readonly sender: string;
   /** From the first frame to the last acknowledgement. */
   readonly streamMs: number;
-  /** How often one was begun: more than once where one was broken off. */
+  /** Number of transfers started, including aborted ones. */
   readonly streams: number;
 }
 
-/** Makes the node a member of the shard, and resolves once it is one. */
+/** Adds the node to the shard and waits until it is a member. */
 export async function addMember(cluster: LocalCluster, id: string, limitMs: number): Promise<AddMemberResult> {
   const client = new QuorateClient({ endpoints: cluster.endpoints });
   const orderedMs = Date.now();
@@ -83,7 +80,7 @@ interface LogLine {
   readonly msg: string;
 }
 
-/** What the process says before its log is open stands among its lines as it is. */
+/** Parses a log, skipping plain text printed before the logger started. */
 const linesOf = (log: string): readonly LogLine[] =>
   log
     .split('\n')

@@ -1,36 +1,36 @@
-/** What processes of this machine take of it, as Linux tells in /proc. */
+/** Reads process CPU and memory usage from /proc (Linux only). */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LocalNode } from '../e2e/support/local-cluster.js';
 
-/** What the kernel counts time in there, whatever it does inside. */
+/** /proc reports times in USER_HZ ticks, regardless of the kernel's tick rate. */
 const TICKS_PER_S = 100;
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const LOOK_EVERY_MS = 100;
 
 export interface Memory {
-  /** All pages that are in memory, also those of mapped files: the kernel takes these back where it needs the room. */
+  /** Resident memory, including reclaimable pages of mapped files. */
   readonly residentBytes: number;
-  /** Without those of files: what nobody can take back. */
+  /** Resident memory, excluding mapped files. */
   readonly ownBytes: number;
 }
 
 export function pidOf(node: LocalNode): number {
   const pid = node.process?.pid;
-  if (pid === undefined) throw new Error(`${node.id} does not run`);
+  if (pid === undefined) throw new Error(`${node.id} is not running`);
   return pid;
 }
 
-/** Of all its threads, in the kernel and outside, since it began. */
+/** Returns user and system CPU time of all threads since the process started. */
 function cpuTimeMs(pid: number): number {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  // The program's name stands in brackets, and may hold anything.
+  // The command name is in parentheses and may contain any character.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return ((Number(fields[11]) + Number(fields[12])) * 1000) / TICKS_PER_S;
 }
 
-/** Of one core, from now on for so long. */
+/** Measures each process's CPU usage over the interval, as a fraction of one core. */
 export async function cpuShares(pids: readonly number[], durationMs: number): Promise<number[]> {
   const beforeMs = pids.map(cpuTimeMs);
   const beganMs = performance.now();
@@ -49,10 +49,7 @@ export function memoryOf(pid: number): Memory {
   return { residentBytes: bytes('VmRSS'), ownBytes: bytes('RssAnon') };
 }
 
-/**
- * The most that processes have in memory while work is done. The kernel itself keeps the peak of resident pages, and is told
- * to begin anew (where that is not allowed, it is the peak of the process's life); the rest is looked at ten times a second.
- */
+/** Measures peak memory during the work. The kernel tracks the resident peak; the rest is sampled every 100 ms. */
 export async function watchMemory<T>(
   pids: readonly number[],
   work: () => Promise<T>,
@@ -84,7 +81,7 @@ function forgetPeak(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/clear_refs`, '5');
   } catch {
-    // Not where this is not allowed: then the peak is that of the whole life.
+    // If resetting the peak is not permitted, it covers the process's lifetime.
   }
 }
 

@@ -1,7 +1,6 @@
 /**
- * `npm run bench:reshard`: 2 -> 4 -> 2 shards with many keys, while clients write and read at half of what they reach at
- * most: failed requests, latencies with and without a reshard, how long slots were frozen (from the receipts), keys moved per
- * second.
+ * `npm run bench:reshard`: reshards 2 -> 4 -> 2 under client load. Reports failed requests, latency with and without a
+ * reshard, slot freeze times and keys moved per second.
  */
 import type { PlanView, ReceiptView } from '../../src/kv/client/index.js';
 import { readFlags, share, whole } from '../command-line.js';
@@ -10,15 +9,15 @@ import { atShareOfPeak, fillForeground, foregroundOn, resultRow } from './foregr
 import { type LoadOptions, type LoadResult, runLoad } from './http-load.js';
 
 const flags = readFlags(
-  { script: 'bench:reshard', about: '2 -> 4 -> 2 shards while clients write and read.' },
+  { script: 'bench:reshard', about: 'Measure resharding from 2 to 4 to 2 shards under client load.' },
   {
-    keys: { ...whole('of 100 bytes each'), default: '100000' },
-    clients: { ...whole('at once'), default: '32' },
-    runs: { ...whole('one after the other'), default: '1' },
-    share: { ...share('of what the clients reach at most; 0: there are none'), default: '0.5' },
-    // With a million keys LevelDB merges a shard's tables about once a minute, reshard or none: a shorter time leaves that to chance.
-    seconds: { ...whole('to measure without a reshard, before and after each'), default: '90' },
-    'max-pause': whole("milliseconds to aim at (default: the product's)"),
+    keys: { ...whole('number of keys with 100-byte values'), default: '100000' },
+    clients: { ...whole('number of concurrent clients'), default: '32' },
+    runs: { ...whole('number of runs'), default: '1' },
+    share: { ...share('client load as a fraction of peak throughput; 0 for none'), default: '0.5' },
+    // With a million keys, LevelDB compacts about once a minute. A shorter baseline could miss that.
+    seconds: { ...whole('duration of the baseline before and after each reshard'), default: '90' },
+    'max-pause': whole("pause target in milliseconds (default: the server's)"),
   },
 );
 const KEYS = flags.keys;
@@ -27,7 +26,7 @@ const SHARE = flags.share;
 const PEAK_MS = 5_000;
 const BASE_MS = flags.seconds * 1000;
 const PLAN_MS = 1_800_000;
-/** Often enough to know how long a plan took, and not so often that asking takes part in it. */
+/** Frequent enough to time a plan without adding noticeable load. */
 const POLL_MS = 250;
 
 async function json<T>(cluster: LocalCluster, url: string, body?: unknown): Promise<T> {
@@ -40,7 +39,7 @@ async function json<T>(cluster: LocalCluster, url: string, body?: unknown): Prom
   return (await answer.json()) as T;
 }
 
-/** Resolves with the plan when it is over. */
+/** Waits for the plan to end and returns it. */
 async function reshard(cluster: LocalCluster, shards: number): Promise<PlanView> {
   const pause = flags['max-pause'] === undefined ? {} : { max_pause_ms: flags['max-pause'] };
   const { id } = await json<PlanView>(cluster, '/v1/admin/reshard', { shards, ...pause });
@@ -93,13 +92,13 @@ async function run(cluster: LocalCluster): Promise<void> {
   const { peak, paced } = await atShareOfPeak(foregroundOn(cluster, KEYS, CLIENTS), SHARE, PEAK_MS);
   console.log(resultRow('peak', peak));
   const before = await runLoad({ ...paced, durationMs: BASE_MS });
-  console.log(resultRow(`${SHARE} of it`, before));
+  console.log(resultRow(`${SHARE} of peak`, before));
   for (const shards of [4, 2]) {
     const during = await grown(cluster, shards, { ...paced, warmupMs: 0, durationMs: 0 });
     const after = await runLoad({ ...paced, durationMs: BASE_MS });
     console.log(resultRow(`${shards} at rest`, after));
     const times = ({ p99Ms }: LoadResult): string => `${((during?.p99Ms ?? 0) / p99Ms).toFixed(1)}x`;
-    console.log(`  p99 ${times(before)} of that before any reshard, ${times(after)} of that after this one`);
+    console.log(`  p99 ${times(before)} the initial baseline, ${times(after)} the baseline after this reshard`);
   }
 }
 

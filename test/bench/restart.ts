@@ -1,15 +1,15 @@
 /**
- * `npm run bench:restart`: all nodes are killed and started again at once: how long until they listen, and until every group
- * has a leader. `E2E_PROGRAM` names another build to compare with.
+ * `npm run bench:restart`: kills and restarts all nodes, and measures the time until they listen and until every group
+ * has a leader. Set `E2E_PROGRAM` to measure another build.
  */
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
 
 const flags = readFlags(
-  { script: 'bench:restart', about: 'How long a cluster takes to come back after kill -9 of all its nodes.' },
+  { script: 'bench:restart', about: 'Measure recovery time after kill -9 of all nodes.' },
   {
-    nodes: { ...whole('that start at once'), default: '4' },
-    runs: { ...whole('one after the other'), default: '3' },
+    nodes: { ...whole('number of nodes'), default: '4' },
+    runs: { ...whole('number of runs'), default: '3' },
   },
 );
 const START_MS = 60_000;
@@ -27,7 +27,7 @@ try {
     for (const node of cluster.nodes) await listens(node);
     const listening = since(beganMs);
     await cluster.whenHealthy();
-    console.log(`run ${run}: ${flags.nodes} nodes listen after ${listening}, all is led after ${since(beganMs)}`);
+    console.log(`run ${run}: ${flags.nodes} nodes listen after ${listening}, leaders elected after ${since(beganMs)}`);
   }
 } finally {
   await cluster.close();

@@ -1,8 +1,6 @@
 /**
- * `npm run bench:snapshot`: a shard that holds much data gets a fourth member, which has to be sent all of it, while clients
- * write and read at half of what they reach at most: how long that takes, how fast it goes, what the clients notice, and the
- * most memory that each node has in use meanwhile, beside that of a while with the same clients before it. `resident` counts
- * the pages of table files too, which LevelDB maps into memory and the kernel may take back at any time; `own` does not.
+ * `npm run bench:snapshot`: adds a fourth member to a large shard under client load. Reports transfer speed, client
+ * latency and peak memory. `resident` includes LevelDB's memory-mapped table files; `own` excludes them.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readFlags, share, whole } from '../command-line.js';
@@ -13,13 +11,13 @@ import { addMember, fillWithData, joinNode } from './new-member.js';
 import { cpuShares, type Memory, mib, pidOf, watchMemory } from './process-usage.js';
 
 const flags = readFlags(
-  { script: 'bench:snapshot', about: 'A shard with much data gets another member, while clients write and read.' },
+  { script: 'bench:snapshot', about: 'Measure a snapshot transfer to a new member under client load.' },
   {
-    mib: { ...whole('of data'), default: '1024' },
-    'value-kib': { ...whole('each value'), default: '64' },
-    clients: { ...whole('at once'), default: '32' },
-    share: { ...share('of what the clients reach at most'), default: '0.5' },
-    seconds: { ...whole('of peak, and of the while before'), default: '10' },
+    mib: { ...whole('total data size'), default: '1024' },
+    'value-kib': { ...whole('size of each value'), default: '64' },
+    clients: { ...whole('number of concurrent clients'), default: '32' },
+    share: { ...share('client load as a fraction of peak throughput'), default: '0.5' },
+    seconds: { ...whole('duration of the peak and baseline measurements'), default: '10' },
   },
 );
 const DATA = { mib: flags.mib, valueBytes: flags['value-kib'] * 1024 };
@@ -29,7 +27,7 @@ const KEYS = 10_000;
 const NEW_NODE = 'n4';
 const QUIET_MS = 300_000;
 const QUIET_SHARE = 0.1;
-/** As slow as a very small machine. */
+/** Allows for a very slow machine. */
 const ARRIVAL_MS = 120_000 + 2_000 * DATA.mib;
 
 type Peaks = ReadonlyMap<number, Memory>;
@@ -40,15 +38,15 @@ interface Measured<T> {
   readonly peaks: Peaks;
 }
 
-/** LevelDB goes on sorting for a while what was written. */
+/** LevelDB keeps compacting for a while after the writes. */
 async function whenQuiet(cluster: LocalCluster): Promise<void> {
-  await until('the nodes to have nothing to do', QUIET_MS, async () => {
+  await until('the nodes to become idle', QUIET_MS, async () => {
     const shares = await cpuShares(cluster.nodes.map(pidOf), 1_000);
     return shares.every((share) => share < QUIET_SHARE);
   });
 }
 
-/** Clients and memory as long as the work takes, which begins when the clients are under way. */
+/** Starts the clients, then measures latency and memory while the work runs. */
 async function measured<T>(cluster: LocalCluster, load: Foreground, work: () => Promise<T>): Promise<Measured<T>> {
   const { value, peaks } = await watchMemory(cluster.nodes.map(pidOf), async () => {
     const done = sleep(load.warmupMs).then(work);
@@ -59,11 +57,11 @@ async function measured<T>(cluster: LocalCluster, load: Foreground, work: () => 
 }
 
 function memoryRow(node: LocalNode, sender: string, before: Peaks, during: Peaks): string {
-  const does = node.id === sender ? 'sends' : node.id === NEW_NODE ? 'receives' : 'follows';
-  const [calm, most] = [before.get(pidOf(node))!, during.get(pidOf(node))!];
+  const role = node.id === sender ? 'sends' : node.id === NEW_NODE ? 'receives' : 'follows';
+  const [baseline, peak] = [before.get(pidOf(node))!, during.get(pidOf(node))!];
   const change = (from: number, to: number): string =>
     `${mib(from).padStart(9)} -> ${mib(to).padStart(9)} (${to < from ? '-' : '+'}${mib(Math.abs(to - from))})`;
-  return `  ${node.id} ${does.padEnd(9)} resident ${change(calm.residentBytes, most.residentBytes)}   own ${change(calm.ownBytes, most.ownBytes)}`;
+  return `  ${node.id} ${role.padEnd(9)} resident ${change(baseline.residentBytes, peak.residentBytes)}   own ${change(baseline.ownBytes, peak.ownBytes)}`;
 }
 
 async function run(cluster: LocalCluster): Promise<void> {
@@ -80,18 +78,18 @@ async function run(cluster: LocalCluster): Promise<void> {
   const { peak, paced } = await atShareOfPeak(load, SHARE, MEASURE_MS);
   console.log(resultRow('peak', peak));
   const before = await measured(cluster, paced, () => sleep(MEASURE_MS));
-  console.log(resultRow(`${SHARE} of it`, before.clients));
+  console.log(resultRow(`${SHARE} of peak`, before.clients));
   const during = await measured(cluster, paced, () => addMember(cluster, NEW_NODE, ARRIVAL_MS));
   console.log(resultRow('meanwhile', during.clients));
-  console.log(`  p99 ${(during.clients.p99Ms / before.clients.p99Ms).toFixed(1)}x of that before`);
+  console.log(`  p99 ${(during.clients.p99Ms / before.clients.p99Ms).toFixed(1)}x the baseline`);
 
   const { sender, streams, streamMs, memberMs } = during.value;
   const speed = `${mib(((bytes ?? 0) * 1000) / streamMs)}/s`;
-  const again = streams === 1 ? '' : `, of ${streams} that were begun`;
+  const again = streams === 1 ? '' : `, after ${streams} attempts`;
   console.log(
-    `snapshot from ${sender} to ${NEW_NODE} in ${(streamMs / 1000).toFixed(1)} s, ${speed}${again}; a member after ${(memberMs / 1000).toFixed(1)} s`,
+    `snapshot from ${sender} to ${NEW_NODE} in ${(streamMs / 1000).toFixed(1)} s, ${speed}${again}; voter after ${(memberMs / 1000).toFixed(1)} s`,
   );
-  console.log('most memory in use, before and meanwhile:');
+  console.log('peak memory before and during the transfer:');
   for (const node of cluster.nodes) console.log(memoryRow(node, sender, before.peaks, during.peaks));
 }
 

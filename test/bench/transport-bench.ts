@@ -1,4 +1,8 @@
-/** By hand: `node --import tsx test/bench/transport-bench.ts`. Cost of the codec and of the transport over loopback. */
+/**
+ * Benchmarks the peer codec and the transport over loopback.
+ *
+ *   node --import tsx test/bench/transport-bench.ts
+ */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { Channel, type Entry, index, type Message, MessageType, type Transport, term } from '../../src/raft/index.js';
@@ -47,7 +51,7 @@ function codec(): void {
   );
 }
 
-/** What one write of `frames` frames of `bytes` bytes costs: laid side by side, or handed over as a vector. */
+/** Compares copying frames into one buffer with a vectored write. */
 async function writeStrategies(frames: number, bytes: number): Promise<void> {
   const server = createServer((socket) => socket.resume());
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -84,7 +88,7 @@ async function writeStrategies(frames: number, bytes: number): Promise<void> {
       if (!write(socket)) await once(socket, 'drain');
     }
     const us = micros(from) / rounds;
-    console.log(`${frames} frames of ${bytes} B, ${name}: ${us.toFixed(1)} µs a write`);
+    console.log(`${frames} frames of ${bytes} B, ${name}: ${us.toFixed(1)} µs per write`);
   }
   socket.destroy();
   server.close();
@@ -110,12 +114,12 @@ async function pair(): Promise<[TcpTransport, TcpTransport]> {
   return [a, b];
 }
 
-/** `window` frames are in flight; each that arrives is answered, each answer brings the next. Both ends share this core. */
+/** Measures echo round trips with `window` frames in flight. Both ends share one thread. */
 async function echo(channel: Channel, bytes: number, window: number, rounds: number): Promise<void> {
   const [a, b] = await pair();
   const frame = Buffer.alloc(bytes, 1);
   const send = (from: Transport, to: string): void => {
-    if (!from.send(to, channel, frame)) throw new Error('a frame was not taken');
+    if (!from.send(to, channel, frame)) throw new Error('the transport rejected a frame');
   };
   b.onFrame(channel, () => send(b, 'a'));
   const from = process.hrtime.bigint();
@@ -135,7 +139,7 @@ async function echo(channel: Channel, bytes: number, window: number, rounds: num
   const name = Object.entries(Channel).find(([, value]) => value === channel)![0];
   const { writes } = a.stats();
   console.log(
-    `echo on ${name}, ${bytes} B, ${window} in flight: ${(us / rounds).toFixed(1)} µs each, ${Math.round((rounds / us) * 1e6)}/s, ${(rounds / writes).toFixed(1)} frames a write`,
+    `echo on ${name}, ${bytes} B, ${window} in flight: ${(us / rounds).toFixed(1)} µs each, ${Math.round((rounds / us) * 1e6)}/s, ${(rounds / writes).toFixed(1)} frames per write`,
   );
   await Promise.all([a.close(), b.close()]);
 }

@@ -1,13 +1,12 @@
 /**
- * Clients that append to lists, each an element at a time, by reading a list and writing it back if it is still the same. The
- * store is right if each list shows every acknowledged append exactly once, those of one client in its order, and if all that was
- * seen fits one order of all appends.
+ * Clients that append to lists with compare-and-swap. Checks that every acknowledged append appears exactly once, in
+ * per-client order, and that the history is linearizable.
  */
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { appendModel } from '../../checker/append-model.js';
 import { HistoryRecorder } from '../../checker/history.js';
 import { checkLinearizable } from '../../checker/linearizability.js';
-import { clientOf, type SimCluster } from './scenario-world.js';
+import { clientOf, type SimCluster } from './helpers.js';
 
 interface Client {
   readonly name: string;
@@ -15,11 +14,11 @@ interface Client {
 }
 
 export interface AppendResult {
-  /** Appends by what became of them. `refused`: certainly not applied. */
+  /** Append counts by outcome. `refused` means definitely not applied. */
   readonly acknowledged: number;
   readonly refused: number;
   readonly unknown: number;
-  /** What is wrong with the lists, in words; none where all is well. */
+  /** Empty if all checks passed. */
   readonly violations: readonly string[];
 }
 
@@ -40,7 +39,7 @@ export class Appenders {
     this.#history = new HistoryRecorder(() => cluster.scheduler.nowMs);
     this.#clients = Array.from({ length: clients }, (_, i) => {
       const name = `c${i + 1}`;
-      // Half of them know the map and go straight to leaders; the others have their requests passed on.
+      // Half of the clients route directly to leaders; the others rely on forwarding.
       return { name, client: clientOf(cluster, name, { direct: i % 2 === 0 }) };
     });
     this.#loops = Promise.all(this.#clients.map((client, i) => this.#loop(client, i)));
@@ -78,7 +77,7 @@ export class Appenders {
     }
   }
 
-  /** Lets the appends under way come to their end, and judges the lists. */
+  /** Waits for appends in flight, then checks the lists. */
   async stop(): Promise<AppendResult> {
     this.#running = false;
     await this.#cluster.settle(this.#loops, 120_000);
@@ -98,19 +97,19 @@ export class Appenders {
 
   #checkList(key: string, list: readonly string[]): string[] {
     const violations: string[] = [];
-    if (new Set(list).size < list.length) violations.push(`${key} shows an element twice: ${list}`);
+    if (new Set(list).size < list.length) violations.push(`${key} contains a duplicate: ${list}`);
     for (const { name } of this.#clients) {
       const acknowledged = this.#acknowledged.get(`${key} ${name}`) ?? [];
       const shown = list.filter((element) => acknowledged.includes(element));
       if (String(shown) !== String(acknowledged)) {
-        violations.push(`${key} shows of ${name}'s appends ${shown}, acknowledged were ${acknowledged}`);
+        violations.push(`${key}: expected ${name}'s appends ${acknowledged}, found ${shown}`);
       }
     }
     return violations;
   }
 }
 
-/** The list as it was written. Begins again where another client came first. */
+/** Appends an element, retrying on conflict, and returns the list written. */
 async function appendOnce(client: QuorateClient, key: string, element: string): Promise<string> {
   for (;;) {
     const found = await client.get(key);

@@ -1,4 +1,4 @@
-/** Clients append to lists in many slots while shards come and go, restart, and the network misbehaves. */
+/** Tests concurrent appends during reshards, restarts and network faults. */
 import { describe, expect, it } from 'vitest';
 import { networkFaults } from '../../sim/faults/catalog.js';
 import { Appenders } from './appenders.js';
@@ -13,13 +13,13 @@ import {
   startReshard,
   waitForPlan,
   wrongKeys,
-} from './scenario-world.js';
+} from './helpers.js';
 
 const LISTS = keysNamed('list-', 8);
 const KEYS = keysNamed('key-', 100);
 const same = (key: string): string => key;
 
-/** The machines of a shard lose their power at once, and are started again one by one. */
+/** Cuts power to all of a shard's machines, then restarts them one by one. */
 async function restartShard(cluster: SimCluster, shard: number): Promise<void> {
   const members = mapOf(cluster)
     .shards.find(({ id }) => id === shard)!
@@ -34,7 +34,7 @@ async function restartShard(cluster: SimCluster, shard: number): Promise<void> {
 }
 
 describe('appends', () => {
-  it('JoinLeave: a client appends while the cluster grows and shrinks; then all but the last shard is stopped, and every key is there', async () => {
+  it('survive growing, shrinking and stopping all but the last shard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 1, seed: 301 });
     await putAll(cluster, KEYS, same);
     const appenders = Appenders.start(cluster, LISTS, 1);
@@ -54,7 +54,7 @@ describe('appends', () => {
     for (const id of members) expect(await wrongKeys(cluster, KEYS, same, id)).toEqual([]);
   });
 
-  it('ConcurrentAppends: while maps change and whole shards restart; the order of each client’s appends is exact', async () => {
+  it('keep their per-client order across reshards and shard restarts', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 302 });
     const appenders = Appenders.start(cluster, LISTS, 4);
     const plan = await startReshard(cluster, 4);
@@ -72,7 +72,7 @@ describe('appends', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('Unreliable (F45): the same over a network that loses, repeats and reorders by seconds, also requests of clients and of moves', async () => {
+  it('keep their order when messages are lost, duplicated and reordered', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 303 });
     const { network, http } = cluster;
     network.setFaults({
@@ -91,7 +91,7 @@ describe('appends', () => {
       const plan = await startReshard(cluster, shards);
       await cluster.until(() => cluster.controller().plan(plan)?.status !== 'running', 'the plan to end', 300_000);
     }
-    // Plans may be quick; appends go on over such a network until enough of them have got through.
+    // The plans may finish early, so continue until enough appends have succeeded.
     await cluster.until(() => appenders.acknowledged > 100, 'the appends', 300_000);
     const { lost, duplicated, reordered, resets } = network.stats;
     expect(Math.min(lost, duplicated, reordered, resets)).toBeGreaterThan(5);

@@ -1,4 +1,4 @@
-/** What clients get while shards, sources of moves or whole groups are away. */
+/** Tests client requests during shard outages and migrations. */
 import { describe, expect, it } from 'vitest';
 import { ERRORS } from '../../../src/kv/api/errors.js';
 import type { KvOutcome } from '../../../src/kv/node/index.js';
@@ -18,7 +18,7 @@ import {
   unwrap,
   waitForPlan,
   wrongKeys,
-} from './scenario-world.js';
+} from './helpers.js';
 
 const KEYS = keysNamed('key-', 60);
 const same = (key: string): string => key;
@@ -36,7 +36,7 @@ const inSlots = (slots: string, keys: readonly string[]): string[] => {
 };
 
 describe('a shard that is down', () => {
-  it('StaticShards: exactly its keys fail, with 503 that says why, at every node; all are back after a restart', async () => {
+  it('fails only its own keys, with an explanatory 503, until it restarts', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 201 });
     await putAll(cluster, KEYS, same);
     const map = mapOf(cluster);
@@ -50,9 +50,9 @@ describe('a shard that is down', () => {
     for (const id of up) {
       await putAll(cluster, fine, same, id);
       expect(await wrongKeys(cluster, fine, same, id)).toEqual([]);
-      const asked = lost.flatMap((key) => [get(key), put(key, 'never')]);
+      const requests = lost.flatMap((key) => [get(key), put(key, 'never')]);
       const outcomes = await cluster.settle(
-        Promise.all(asked.map((request) => cluster.send(id, request, { timeoutMs: 500 }))),
+        Promise.all(requests.map((request) => cluster.send(id, request, { timeoutMs: 500 }))),
       );
       for (const outcome of outcomes) {
         if (outcome.kind !== 'failed') throw new Error(`${id} answers ${JSON.stringify(outcome)}`);
@@ -61,23 +61,23 @@ describe('a shard that is down', () => {
         expect(detail).toMatch(/s2/);
       }
     }
-    // By now the nodes have noticed who is away: a client is told.
+    // The failures have been detected by now, so the error names the nodes.
     await cluster.scheduler.runFor(12_000);
-    const told = await cluster.execute(up[0]!, get(lost[0]!), { timeoutMs: 500 });
-    for (const id of down) expect(JSON.stringify(told)).toContain(`${id} is down`);
+    const response = await cluster.execute(up[0]!, get(lost[0]!), { timeoutMs: 500 });
+    for (const id of down) expect(JSON.stringify(response)).toContain(`${id} is down`);
     for (const id of down) await cluster.start(id);
     await cluster.untilHealthy();
     for (const id of nodeIds(cluster)) expect(await wrongKeys(cluster, KEYS, same, id)).toEqual([]);
   });
 });
 
-describe('a client with a wrong map', () => {
+describe('a client with a stale map', () => {
   const SLOTS = '0-1199';
   const MOVING = inSlots(SLOTS, keysNamed('key-', 800));
 
   /**
-   * While the plan runs, keys are written through any node, and read at every node without being passed on: what a client
-   * with a wrong map gets. Kinds and codes of the answers, and those that were older than what was acknowledged before.
+   * While the plan runs, writes through any node and reads at every node without forwarding. Returns the response kinds
+   * and codes, and any stale reads.
    */
   async function readDuring(cluster: SimCluster): Promise<{ kinds: Set<string>; wrong: string[] }> {
     const kinds = new Set<string>();
@@ -86,7 +86,7 @@ describe('a client with a wrong map', () => {
     const writing = new Set<string>();
     let open = 0;
     const write = async (key: string, n: number, at: string): Promise<void> => {
-      // One at a time of each key: writes that overlap may take effect in any order.
+      // One write per key at a time, since overlapping writes may apply in any order.
       if (writing.has(key)) return;
       writing.add(key);
       open++;
@@ -114,12 +114,12 @@ describe('a client with a wrong map', () => {
     return { kinds, wrong };
   }
 
-  it('Rejection: is told who owns the key, or gets the right value: during the move and after it', async () => {
+  it('gets a redirect or the current value during and after a move', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 202 });
     await putAll(cluster, MOVING, () => '0');
     const clients = ['routed', 'direct'].map((name) => clientOf(cluster, name, { direct: name === 'direct' }));
     for (const client of clients) for (const key of MOVING) await cluster.settle(client.get(key));
-    // Each link is as slow as chance wants: some nodes hear of new maps long after others.
+    // Random link delays make some nodes receive new maps much later than others.
     cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 60 });
     await startMove(cluster, SLOTS, 's2');
     const { kinds, wrong } = await readDuring(cluster);
@@ -135,8 +135,8 @@ describe('a client with a wrong map', () => {
     await cluster.until(() => cluster.nodes.every(({ maps }) => maps.epoch === epoch), 'every node to know the map');
     const former = membersOf(mapOf(cluster), 1)[0]!;
     for (const key of MOVING) {
-      const told = await cluster.execute(former, get(key), { noForward: true });
-      expect(told).toMatchObject({ kind: 'failed', error: { code: 'wrong_shard', shard: 's2', epoch } });
+      const response = await cluster.execute(former, get(key), { noForward: true });
+      expect(response).toMatchObject({ kind: 'failed', error: { code: 'wrong_shard', shard: 's2', epoch } });
     }
     for (const client of clients) {
       for (const key of MOVING) expect(String((await cluster.settle(client.get(key)))?.value)).toBe(`${key} again`);
@@ -144,14 +144,14 @@ describe('a client with a wrong map', () => {
     }
   });
 
-  it('Rejection: a node that has missed the move, and those who ask it, get no old and no empty value', async () => {
+  it('gets no stale or missing value from a node that missed the move', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 203 });
     await putAll(cluster, KEYS, same);
     const epoch = mapOf(cluster).epoch;
-    // It led the source, and knows nothing of what has happened since.
+    // The node led the source shard and has missed everything since.
     const sleeper = cluster.leaderOf(1)!;
     cluster.machine(sleeper).clock!.pause();
-    // They have arrived before it wakes up: it looks at them with the map that it remembers.
+    // The requests arrive before it resumes, so it routes them with its stale map.
     const alone = KEYS.map((key) => cluster.send(sleeper, get(key), { noForward: true, timeoutMs: 2_000 }));
     const passedOn = KEYS.map((key) => cluster.send(sleeper, get(key)));
     const awake = nodeIds(cluster).filter((id) => id !== sleeper);
@@ -173,8 +173,8 @@ describe('a client with a wrong map', () => {
   });
 });
 
-describe('a plan of which one source is dead', () => {
-  it('Unaffected, Partial: what stays and what has arrived is read and written meanwhile; the plan ends when the source is back', async () => {
+describe('a plan with one source down', () => {
+  it('serves unaffected and migrated keys, and finishes when the source returns', async () => {
     const cluster = await SimCluster.healthy({ nodes: 9, shards: 3, seed: 204 });
     const keys = keysNamed('key-', 400);
     await putAll(cluster, keys, same);
@@ -192,17 +192,17 @@ describe('a plan of which one source is dead', () => {
     expect(Math.min(arrives.length, stays.length, inSlots(stuck, keys).length)).toBeGreaterThan(10);
 
     const outcomes: KvOutcome[] = [];
-    let asked = 0;
+    let sentCount = 0;
     const arrived = (): boolean => arrives.every((key) => ownerOf(mapOf(cluster), key) === 3);
     for (let i = 0; !arrived(); i++) {
       const key = stays[i % stays.length]!;
       for (const request of [put(key, `${key} ${i}`), get(key)]) {
-        asked++;
+        sentCount++;
         void cluster.send(at, request, { timeoutMs: 300 }).then((outcome) => outcomes.push(outcome));
       }
       await cluster.scheduler.runFor(20);
     }
-    await cluster.until(() => outcomes.length === asked, 'all answers');
+    await cluster.until(() => outcomes.length === sentCount, 'all answers');
     expect(new Set(outcomes.map(({ kind }) => kind))).toEqual(new Set(['stored', 'found']));
     expect(cluster.controller().plan(plan)!.status).toBe('running');
     await putAll(cluster, arrives, (key) => `${key} at s3`, at);
@@ -220,8 +220,8 @@ describe('a plan of which one source is dead', () => {
   });
 });
 
-describe('shards that come and go all the time', () => {
-  /** Of clients that ask one after the other: how many were answered, and the slowest, in ms. */
+describe('continuous resharding', () => {
+  /** Measures the response count and maximum latency in ms of sequential clients. */
   async function throughput(cluster: SimCluster, keys: readonly string[], until: () => boolean) {
     let count = 0;
     let slowestMs = 0;
@@ -244,7 +244,7 @@ describe('shards that come and go all the time', () => {
     return { perSecond: (1_000 * count) / (cluster.scheduler.nowMs - fromMs), slowestMs };
   }
 
-  it('F63 ProgressUnderChurn: keys outside the moving slots keep their throughput', async () => {
+  it('preserves throughput for keys outside the moving slots', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 205 });
     const moving = '0-1999';
     const keys = keysNamed('key-', 200).filter((key) => inSlots(moving, [key]).length === 0);
@@ -270,13 +270,13 @@ describe('shards that come and go all the time', () => {
     churning = false;
     await cluster.settle(churn, 120_000);
     expect(busy.perSecond).toBeGreaterThan(0.8 * quiet.perSecond);
-    // No more than two syncs and two hops that some command of the move came first.
+    // Allow two syncs and two hops for waiting behind a migration command.
     expect(busy.slowestMs).toBeLessThan(quiet.slowestMs + 15);
   });
 });
 
-describe('counts', () => {
-  it('KeyCounts: sum up to the keys that were written, each shard within 25 % of even, also after a reshard', async () => {
+describe('key counts', () => {
+  it('add up and stay within 25% of even, before and after a reshard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 206 });
     const keys = keysNamed('user/', 600);
     await putAll(cluster, keys, same);

@@ -1,4 +1,4 @@
-/** What `bench:snapshot` measures, small: a shard that holds data gets a new member while clients go on, and none of them notices. */
+/** Runs a small version of `bench:snapshot` on a real cluster. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { LocalCluster } from '../e2e/support/local-cluster.js';
 import { logMeasurement } from '../e2e/support/report.js';
@@ -19,8 +19,8 @@ beforeAll(async () => {
 }, 90_000);
 afterAll(() => cluster.close());
 
-describe('a new member of a shard that holds data', () => {
-  it('is sent all of it while clients go on: no request fails, and it has what the others have', async () => {
+describe('adding a member to a shard with data', () => {
+  it('transfers all data without failing a client request', async () => {
     const load = { ...foregroundOn(cluster, KEYS, CLIENTS), intervalMs: 20, warmupMs: 0, durationMs: 0 };
     await joinNode(cluster, 'n4');
     const arrival = addMember(cluster, 'n4', 60_000);

@@ -1,4 +1,4 @@
-/** The leader of the controller is cut off at every step of a plan, and comes back later. */
+/** Tests controller failover at every step of a plan. */
 import { describe, expect, it } from 'vitest';
 import { containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
 import {
@@ -11,11 +11,11 @@ import {
   startMove,
   waitForPlan,
   wrongKeys,
-} from './scenario-world.js';
+} from './helpers.js';
 
 const KEYS = keysNamed('key-', 100);
 const SLOTS = '0-499';
-/** One of them that holds a key. */
+/** A moving slot that holds a key. */
 const SLOT = KEYS.map((key) => slotOfKey(Buffer.from(key))).find((slot) => slot < 500)!;
 const same = (key: string): string => key;
 
@@ -30,7 +30,7 @@ const stateAt = ({ cluster }: Move, shard: number): SlotState | null =>
 const published = ({ cluster, to }: Move): boolean =>
   containsSlot(mapOf(cluster).shards.find(({ id }) => id === to)!.slots, SLOT);
 
-/** In the order in which they come. */
+/** The steps of a plan, in order. */
 const STEPS: readonly (readonly [string, (move: Move) => boolean])[] = [
   ['the plan is stored', ({ cluster }) => cluster.controller().runningPlan() !== null],
   ['a batch has begun', ({ cluster }) => cluster.controller().batches().length > 0],
@@ -44,19 +44,19 @@ const STEPS: readonly (readonly [string, (move: Move) => boolean])[] = [
   ['the plan is done', ({ cluster }) => cluster.controller().runningPlan() === null],
 ];
 
-/** All that the controller has decided. */
+/** Captures the controller's state for comparison. */
 const decided = (cluster: SimCluster): string =>
   JSON.stringify([allMaps(cluster), cluster.controller().history(), cluster.controller().batches()]);
 
-describe('the leader of the controller', () => {
-  it('RecoverController, FencedController (F54, F57): is cut off at every step; its successor finishes that plan, and when it is back it changes nothing', async () => {
+describe('controller failover', () => {
+  it('finishes the plan and fences the old leader after a partition at any step', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 501 });
     await putAll(cluster, KEYS, same);
     for (const [i, [step, reached]] of STEPS.entries()) {
       const [from, to] = i % 2 === 0 ? [1, 2] : [2, 1];
       const move = { cluster, from, to };
       const plan = await startMove(cluster, SLOTS, `s${to}`, 'n4');
-      // Some last less than a millisecond.
+      // Some steps last less than a millisecond.
       const seen = await cluster.scheduler.runWhile(() => !reached(move), cluster.scheduler.nowMs + 10_000);
       expect([step, seen]).toEqual([step, true]);
       const deposed = cluster.leaderOf(0)!;

@@ -1,4 +1,4 @@
-/** Replicas that sleep, lag behind and restart while shards come and go. */
+/** Tests replicas that pause, lag and restart during reshards. */
 import { describe, expect, it } from 'vitest';
 import {
   expectBalancedShards,
@@ -10,12 +10,12 @@ import {
   startReshard,
   waitForPlan,
   wrongKeys,
-} from './scenario-world.js';
+} from './helpers.js';
 
 const KEYS = keysNamed('key-', 100);
 
-describe('replicas that lag behind', () => {
-  it('SnapshotMoves: with a tiny limit for logs, through growing, shrinking and a restart of everything, all data is there', async () => {
+describe('lagging replicas', () => {
+  it('keep all data across reshards and a full restart with a tiny log limit', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 401, raft: { snapshotLogBytes: 2_000 } });
     const value = (round: number) => (key: string) => `${key} ${round} ${'.'.repeat(100)}`;
     await putAll(cluster, KEYS, value(0));
@@ -31,7 +31,7 @@ describe('replicas that lag behind', () => {
     await cluster.untilHealthy();
     const leader = (): number => cluster.replica(cluster.leaderOf(1)!, 1).applied;
     await cluster.until(() => cluster.replica(sleeper, 1).applied === leader(), 'the one that slept to catch up');
-    // What it missed was in no log any more: it was given a state.
+    // The missed entries were compacted, so the replica needed a snapshot.
     expect(cluster.replica(sleeper, 1).status().firstIndex).toBeGreaterThan(missed + 1);
 
     await waitForPlan(cluster, await startReshard(cluster, 2, sleeper));
@@ -43,7 +43,7 @@ describe('replicas that lag behind', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('MissChange (F59): one replica of each shard sleeps through a grow and a shrink, wakes up, and another sleeps: all is right', async () => {
+  it('catch up after missing two reshards and serve while another replica is paused', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 402 });
     let round = 0;
     const value = (key: string): string => `${key} ${round}`;
@@ -63,7 +63,7 @@ describe('replicas that lag behind', () => {
         await putAll(cluster, KEYS, value, awake[1]!);
       }
       cluster.machine(sleeper).clock!.resume();
-      // At once, with what it remembers.
+      // Immediately, while its state is still stale.
       expect(await wrongKeys(cluster, KEYS, value, sleeper)).toEqual([]);
       await cluster.untilHealthy();
       const known = mapOf(cluster).shards.map(({ id }) => id);

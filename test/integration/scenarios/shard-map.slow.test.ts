@@ -1,4 +1,4 @@
-/** The shard map as clients, operators and nodes see it while shards come and go. */
+/** Tests the shard map across reshards, moves and controller failures. */
 import { describe, expect, it } from 'vitest';
 import type { ShardMap } from '../../../src/shardctrl/index.js';
 import {
@@ -15,9 +15,9 @@ import {
   startReshard,
   unwrap,
   waitForPlan,
-} from './scenario-world.js';
+} from './helpers.js';
 
-/** What happened to slots between the first and the last of these maps. */
+/** Summarizes slot ownership changes across the maps. */
 function transferOf(maps: readonly ShardMap[]) {
   const all = maps.map(ownersOf);
   const before = all[0]!;
@@ -41,7 +41,7 @@ function transferOf(maps: readonly ShardMap[]) {
 }
 
 describe('growing and shrinking', () => {
-  it('BasicJoinLeave, MinimalTransfer: members are exact, shares even, no slot is ever without an owner or moves needlessly', async () => {
+  it('keeps members correct and slots owned and balanced, with minimal movement', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1, seed: 101 });
     for (const shards of [3, 5, 2, 1]) {
       const from = mapOf(cluster).epoch;
@@ -54,7 +54,7 @@ describe('growing and shrinking', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('ConcurrentJoinLeave: ten clients want another number of shards each, all at once; the map is exact in the end', async () => {
+  it('ends balanced after ten concurrent reshard requests', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 102 });
     const wanted = [3, 1, 4, 2, 3, 1, 2, 4, 1, 3];
     const done: number[] = [];
@@ -83,7 +83,7 @@ describe('growing and shrinking', () => {
 });
 
 describe('an explicit move', () => {
-  it('Move: changes owner and epoch, stays when nothing is asked for, and is undone by a reshard to the same number', async () => {
+  it('changes owner and epoch, and persists until the next reshard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 103 });
     const first = mapOf(cluster);
     await waitForPlan(cluster, await startMove(cluster, '0-2999', 's2', 'n3'));
@@ -99,7 +99,7 @@ describe('an explicit move', () => {
   });
 });
 
-/** What every running node answers when it is asked for each epoch. */
+/** Queries every epoch on every running node. */
 async function answersOf(cluster: SimCluster, epochs: number): Promise<ReadonlyMap<string, string>> {
   const answers = new Map<string, string>();
   for (const id of nodeIds(cluster)) {
@@ -111,10 +111,10 @@ async function answersOf(cluster: SimCluster, epochs: number): Promise<ReadonlyM
   return answers;
 }
 
-describe('old and new maps', () => {
-  it('HistoricalQueries: every epoch is answered as it was, by every node, whichever node of the controller is down', async () => {
+describe('map history', () => {
+  it('serves every epoch from every node with any one controller node down', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1, seed: 104 });
-    /** As one node came to know them, one by one. */
+    /** The maps in the order one node received them. */
     const seen = new Map<number, string>();
     const note = (): void => {
       const map = cluster.node('n4').maps.map!;
@@ -143,7 +143,7 @@ describe('old and new maps', () => {
     }
   });
 
-  it('AgreeConfig: the leader of the controller is killed, in peace and amid a plan, and every node has the same map', async () => {
+  it('agrees on all nodes after the controller leader is killed, idle or during a plan', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 105 });
     const before = mapOf(cluster);
     const killLeader = async (): Promise<string> => {
@@ -172,7 +172,7 @@ describe('old and new maps', () => {
 });
 
 describe('an impossible plan', () => {
-  it.each([true, false])('ReshardRefused: says what is missing and changes nothing (dry run: %s)', async (dry_run) => {
+  it.each([true, false])('is rejected with a reason and changes nothing (dry run: %s)', async (dry_run) => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 106 });
     const before = mapOf(cluster);
     for (const id of ['n1', 'n4']) {

@@ -1,7 +1,4 @@
-/**
- * What scenarios have in common: a simulated cluster (production nodes over simulated ports), clients of production that speak
- * HTTP to it, reshards that are followed to their end, and maps judged slot by slot.
- */
+/** Helpers for scenario tests on the simulated cluster: clients, reshards and shard map assertions. */
 import { expect } from 'vitest';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { type PlanState, type ShardMap, SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
@@ -14,7 +11,7 @@ export const keysNamed = (prefix: string, count: number): string[] =>
 
 export const nodeIds = (cluster: SimCluster): string[] => [...cluster.machines.keys()];
 
-/** As the controller's leader has it. */
+/** Returns the controller leader's map. */
 export function mapOf(cluster: SimCluster): ShardMap {
   const map = cluster.controller().map();
   if (map === null) throw new Error('the cluster has no map');
@@ -27,7 +24,7 @@ export function allMaps(cluster: SimCluster): ShardMap[] {
   return Array.from({ length: mapOf(cluster).epoch }, (_, i) => controller.mapAt(i + 1)!);
 }
 
-/** Owner of each slot. Fails where one has none, or two. */
+/** Returns each slot's owner. Throws unless there is exactly one. */
 export function ownersOf(map: ShardMap): readonly number[] {
   const owners: number[] = new Array(SLOT_COUNT).fill(0);
   for (const shard of map.shards) {
@@ -51,7 +48,7 @@ export function slotCounts(owners: readonly number[]): ReadonlyMap<number, numbe
   return shares;
 }
 
-/** As many shards as asked for, each with its share of the slots and with members that really host it, and nobody else does. */
+/** Asserts the shard count, even slot counts, and that each shard is hosted by exactly its members. */
 export function expectBalancedShards(cluster: SimCluster, shards: number): void {
   const map = mapOf(cluster);
   expect(map.shards).toHaveLength(shards);
@@ -65,7 +62,7 @@ export function expectBalancedShards(cluster: SimCluster, shards: number): void 
   }
 }
 
-/** Starts a reshard at any node that will take it. */
+/** Starts a reshard and returns the plan id. */
 export async function startReshard(cluster: SimCluster, shards: number, at = 'n1'): Promise<string> {
   return unwrap(await cluster.settle(cluster.node(at).admin.reshard({ shards, dry_run: false }, 5_000))).id;
 }
@@ -76,7 +73,7 @@ export async function startMove(cluster: SimCluster, slots: string, to: string, 
   ).id;
 }
 
-/** Lets the plan come to its end, which must be `done`. */
+/** Waits for the plan to end and asserts that it succeeded. */
 export async function waitForPlan(cluster: SimCluster, id: string): Promise<PlanState> {
   await cluster.untilPlanEnds();
   const plan = cluster.controller().plan(id);
@@ -88,7 +85,7 @@ export async function reshard(cluster: SimCluster, shards: number, at = 'n1'): P
   return waitForPlan(cluster, await startReshard(cluster, shards, at));
 }
 
-/** The code with which a reshard is refused. */
+/** Requests a reshard that must fail, and returns the error code. */
 export async function reshardErrorCode(cluster: SimCluster, shards: number, at: string): Promise<string> {
   return errorOf(await cluster.settle(cluster.node(at).admin.reshard({ shards, dry_run: false }, 5_000))).code;
 }
@@ -117,7 +114,7 @@ export async function putAll(cluster: SimCluster, keys: readonly string[], value
   expect(new Set(outcomes.map(({ kind }) => kind))).toEqual(new Set(['stored']));
 }
 
-/** Keys that do not have this value when they are read at this node: there must be none. */
+/** Reads the keys at one node and describes those with an unexpected value. */
 export async function wrongKeys(
   cluster: SimCluster,
   keys: readonly string[],
