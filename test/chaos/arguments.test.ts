@@ -14,7 +14,7 @@ const namesOf = (line: string): string[] => optionsOf(line).nemeses.map(({ name 
 describe('parseArguments', () => {
   it('parses a typical command line', () => {
     const options = optionsOf('--time 5m --nemesis kill,partition,reshard --seed 7');
-    expect(options).toMatchObject({ time_ms: 300_000, seed: '7', nodes: 3, shards: 2, replicas: 3, reshard: true });
+    expect(options).toMatchObject({ timeMs: 300_000, seed: '7', nodes: 3, shards: 2, replicas: 3, reshard: true });
     expect(options.nemeses.map(({ name }) => name)).toEqual([
       'kill:one',
       'kill:several',
@@ -43,7 +43,7 @@ describe('parseArguments', () => {
 
   it('defaults to all nemeses, all workloads and a random seed', () => {
     const options = optionsOf('');
-    expect(options).toMatchObject({ seed: '42', reshard: true, members: true, time_ms: 60_000, limitMs: 10_000 });
+    expect(options).toMatchObject({ seed: '42', reshard: true, members: true, timeMs: 60_000, limitMs: 10_000 });
     expect(options.workloads.map(({ name }) => name)).toEqual(['register', 'append', 'counter', 'list', 'bank']);
     expect(namesOf('').length).toBeGreaterThan(15);
   });
@@ -66,11 +66,11 @@ describe('parseArguments', () => {
     ['--time 5', '--time 5: must be a duration like 30s, 5m or 1h'],
     ['--time 10ms', '--time 10ms: must be from 1s to 24h'],
     ['--time 25h', '--time 25h: must be from 1s to 24h'],
-    ['--nemesis earthquake', '--nemesis earthquake: there is none of that name; there are kill, stop, '],
-    ['--nemesis kill:twice', '--nemesis kill:twice: there is none of that name'],
-    ['--nemesis none,kill', '--nemesis: none excludes all others'],
-    ['--nemesis ,', '--nemesis: names nothing'],
-    ['--workload chess', '--workload chess: there is none of that name; there are register, append, '],
+    ['--nemesis earthquake', '--nemesis earthquake: unknown name; choose from kill, stop, '],
+    ['--nemesis kill:twice', '--nemesis kill:twice: unknown name'],
+    ['--nemesis none,kill', '--nemesis: none cannot be combined with other names'],
+    ['--nemesis ,', '--nemesis: empty list'],
+    ['--workload chess', '--workload chess: unknown name; choose from register, append, '],
     ['--nodes 2', '--nodes 2: must be a whole number from 3 to 9'],
     ['--nodes three', '--nodes three: must be a whole number from 3 to 9'],
     ['--shards 0', '--shards 0: must be a whole number from 1 to 16'],
@@ -80,15 +80,15 @@ describe('parseArguments', () => {
     ['--limit 0s', '--limit 0s: must be a duration'],
     ['--endpoints localhost:7001', '--endpoints localhost:7001: must look like http://127.0.0.1:7001'],
     ['--endpoints http://127.0.0.1:7001 --nemesis kill', "--nemesis kill: needs the cluster's processes"],
-    ['--endpoints http://127.0.0.1:7001 --nemesis all', 'there is only reshard, members (or none)'],
+    ['--endpoints http://127.0.0.1:7001 --nemesis all', 'use only reshard, members (or none)'],
     ['--endpoints http://127.0.0.1:7001 --nodes 5', '--nodes: excludes --endpoints'],
     ['--frobnicate', "Unknown option '--frobnicate'"],
     ['surprise', "Unexpected argument 'surprise'"],
     ['--time', "Option '--time <value>' argument missing"],
   ])('rejects %s', (line, message) => {
     const parsed = parse(line);
-    expect(parsed.kind).toBe('wrong');
-    expect(parsed.kind === 'wrong' && parsed.message).toContain(message);
-    expect(parsed.kind === 'wrong' && parsed.message).not.toContain('\n');
+    expect(parsed.kind).toBe('invalid');
+    expect(parsed.kind === 'invalid' && parsed.message).toContain(message);
+    expect(parsed.kind === 'invalid' && parsed.message).not.toContain('\n');
   });
 });

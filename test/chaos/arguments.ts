@@ -1,14 +1,14 @@
 /** Parses and validates the command line of `npm run chaos`. */
 import { parseArgs } from 'node:util';
-import { FAMILIES, MEMBERS, NEMESES, nemesesNamed, RESHARD } from './nemeses/catalogue.js';
 import type { Nemesis } from './nemeses/nemesis.js';
-import { WORKLOADS } from './workloads/catalogue.js';
+import { FAMILIES, MEMBERS, NEMESES, nemesesNamed, RESHARD } from './nemeses/registry.js';
+import { WORKLOADS } from './workloads/registry.js';
 import type { Workload } from './workloads/workload.js';
 
 export type Network = 'auto' | 'proxy' | 'namespaces';
 
 export interface ChaosOptions {
-  readonly time_ms: number;
+  readonly timeMs: number;
   readonly nemeses: readonly Nemesis[];
   readonly reshard: boolean;
   /** Replace nodes, change shard members and transfer leaders. An external cluster gets transfers only. */
@@ -33,9 +33,9 @@ export type Parsed =
   | { readonly kind: 'run'; readonly options: ChaosOptions }
   | { readonly kind: 'list' }
   | { readonly kind: 'help' }
-  | { readonly kind: 'wrong'; readonly message: string };
+  | { readonly kind: 'invalid'; readonly message: string };
 
-class Wrong extends Error {}
+class UsageError extends Error {}
 
 const OPTIONS = {
   time: { type: 'string', default: '1m' },
@@ -64,51 +64,40 @@ export function parseArguments(args: readonly string[], drawSeed: () => string):
     if (values.list) return { kind: 'list' };
     return { kind: 'run', options: optionsOf(values, drawSeed) };
   } catch (error) {
-    if (error instanceof Wrong) return { kind: 'wrong', message: error.message };
+    if (error instanceof UsageError) return { kind: 'invalid', message: error.message };
     if (error instanceof TypeError && 'code' in error && String(error.code).startsWith('ERR_PARSE_ARGS'))
-      return { kind: 'wrong', message: error.message.split('. ')[0]! };
+      return { kind: 'invalid', message: error.message.split('. ')[0]! };
     throw error;
   }
 }
 
 function optionsOf(values: Values, drawSeed: () => string): ChaosOptions {
   const endpoints = endpointsOf(values.endpoints);
-  const foreign = endpoints.length > 0;
-  const nodes = number('nodes', values.nodes ?? '3', 3, 9);
-  const replicas = number('replicas', values.replicas ?? '3', 3, 9);
-  if (replicas > nodes) throw new Wrong(`--replicas ${replicas}: there are only ${nodes} nodes`);
-  if (foreign) refuseForeign(values);
-  const names = words('nemesis', values.nemesis ?? (foreign ? RESHARD : 'all'));
+  const external = endpoints.length > 0;
+  const nodes = parseInteger('nodes', values.nodes ?? '3', 3, 9);
+  const replicas = parseInteger('replicas', values.replicas ?? '3', 3, 9);
+  if (replicas > nodes) throw new UsageError(`--replicas ${replicas}: there are only ${nodes} nodes`);
+  if (external) rejectLocalOptions(values);
+  const names = parseList('nemesis', values.nemesis ?? (external ? RESHARD : 'all'));
   return {
-    time_ms: duration('time', values.time, 1_000),
-    ...nemesesOf(names, foreign),
+    timeMs: parseDuration('time', values.time, 1_000),
+    ...nemesesOf(names, external),
     nemesisNames: names.includes('all') ? [] : names,
-    workloads: workloadsOf(words('workload', values.workload)),
+    workloads: workloadsOf(parseList('workload', values.workload)),
     seed: seedOf(values.seed ?? drawSeed()),
     nodes,
-    shards: number('shards', values.shards ?? '2', 1, 16),
+    shards: parseInteger('shards', values.shards ?? '2', 1, 16),
     replicas,
     network: networkOf(values.network ?? 'auto'),
     endpoints,
-    out: values.out === '' ? wrong('--out: must name a directory') : values.out,
-    limitMs: duration('limit', values.limit, 1_000),
+    out: values.out === '' ? fail('--out: must name a directory') : values.out,
+    limitMs: parseDuration('limit', values.limit, 1_000),
   };
 }
 
 /** Builds the command that repeats a run. Spells out defaults, since they may differ in another build. */
 export function commandOf(options: ChaosOptions): string {
-  const {
-    time_ms: timeMs,
-    limitMs,
-    nemesisNames,
-    workloads,
-    seed,
-    nodes,
-    shards,
-    replicas,
-    network,
-    endpoints,
-  } = options;
+  const { timeMs, limitMs, nemesisNames, workloads, seed, nodes, shards, replicas, network, endpoints } = options;
   const shape =
     endpoints.length > 0
       ? [`--endpoints ${endpoints.join(',')}`]
@@ -122,87 +111,87 @@ export function commandOf(options: ChaosOptions): string {
 
 const durationOf = (ms: number): string => (ms % 1_000 === 0 ? `${ms / 1_000}s` : `${ms}ms`);
 
-function wrong(message: string): never {
-  throw new Wrong(message);
+function fail(message: string): never {
+  throw new UsageError(message);
 }
 
 const UNITS_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
 const DAY_MS = 24 * 3_600_000;
 
-function duration(name: string, text: string, leastMs: number): number {
+function parseDuration(name: string, text: string, minMs: number): number {
   const match = /^([1-9][0-9]{0,8})(ms|s|m|h)$/.exec(text);
-  if (match === null) return wrong(`--${name} ${text}: must be a duration like 30s, 5m or 1h`);
+  if (match === null) return fail(`--${name} ${text}: must be a duration like 30s, 5m or 1h`);
   const durationMs = Number(match[1]) * UNITS_MS[match[2]!]!;
-  if (durationMs < leastMs || durationMs > DAY_MS) wrong(`--${name} ${text}: must be from ${leastMs / 1000}s to 24h`);
+  if (durationMs < minMs || durationMs > DAY_MS) fail(`--${name} ${text}: must be from ${minMs / 1000}s to 24h`);
   return durationMs;
 }
 
-function number(name: string, text: string, least: number, most: number): number {
+function parseInteger(name: string, text: string, min: number, max: number): number {
   const value = /^[0-9]{1,6}$/.test(text) ? Number(text) : Number.NaN;
-  if (!(value >= least && value <= most)) wrong(`--${name} ${text}: must be a whole number from ${least} to ${most}`);
+  if (!(value >= min && value <= max)) fail(`--${name} ${text}: must be a whole number from ${min} to ${max}`);
   return value;
 }
 
-function words(name: string, text: string): readonly string[] {
+function parseList(name: string, text: string): readonly string[] {
   const found = text
     .split(',')
-    .map((word) => word.trim())
-    .filter((word) => word !== '');
-  return found.length === 0 ? wrong(`--${name}: empty list; see --list`) : found;
+    .map((item) => item.trim())
+    .filter((item) => item !== '');
+  return found.length === 0 ? fail(`--${name}: empty list; see --list`) : found;
 }
 
-type Wishes = Pick<ChaosOptions, 'nemeses' | 'reshard' | 'members'>;
+type NemesisSelection = Pick<ChaosOptions, 'nemeses' | 'reshard' | 'members'>;
 
-function nemesesOf(names: readonly string[], foreign: boolean): Wishes {
+function nemesesOf(names: readonly string[], external: boolean): NemesisSelection {
   if (names.includes('none')) {
     const nothing = { nemeses: [], reshard: false, members: false };
-    return names.length === 1 ? nothing : wrong('--nemesis: none excludes all others');
+    return names.length === 1 ? nothing : fail('--nemesis: none cannot be combined with other names');
   }
   const found = new Set<Nemesis>();
   const all = names.includes('all');
   for (const name of names) {
     if (name === RESHARD || name === MEMBERS) continue;
-    if (foreign) wrong(`--nemesis ${name}: needs the cluster's processes; with --endpoints there is only ${FOREIGN}`);
-    const meant = name === 'all' ? NEMESES : (nemesesNamed(name) ?? wrong(unknownNemesis(name)));
-    for (const each of meant) found.add(each);
+    if (external)
+      fail(`--nemesis ${name}: needs the cluster's processes; with --endpoints use only ${EXTERNAL_NEMESES}`);
+    const selected = name === 'all' ? NEMESES : (nemesesNamed(name) ?? fail(unknownNemesis(name)));
+    for (const each of selected) found.add(each);
   }
   return { nemeses: [...found], reshard: all || names.includes(RESHARD), members: all || names.includes(MEMBERS) };
 }
 
-const FOREIGN = `${RESHARD}, ${MEMBERS} (or none)`;
+const EXTERNAL_NEMESES = `${RESHARD}, ${MEMBERS} (or none)`;
 
 const unknownNemesis = (name: string): string =>
-  `--nemesis ${name}: there is none of that name; there are ${FAMILIES.join(', ')}, all and none (--list shows variants)`;
+  `--nemesis ${name}: unknown name; choose from ${FAMILIES.join(', ')}, all and none (--list shows variants)`;
 
 function workloadsOf(names: readonly string[]): readonly Workload[] {
   if (names.includes('all')) return WORKLOADS;
   const known = WORKLOADS.map(({ name }) => name);
   const unknown = names.find((name) => !known.includes(name));
-  if (unknown !== undefined)
-    wrong(`--workload ${unknown}: there is none of that name; there are ${known.join(', ')} and all`);
+  if (unknown !== undefined) fail(`--workload ${unknown}: unknown name; choose from ${known.join(', ')} and all`);
   return WORKLOADS.filter(({ name }) => names.includes(name));
 }
 
 const seedOf = (text: string): string =>
-  /^[A-Za-z0-9_-]{1,40}$/.test(text) ? text : wrong(`--seed ${text}: must be 1 to 40 letters, digits, - or _`);
+  /^[A-Za-z0-9_-]{1,40}$/.test(text) ? text : fail(`--seed ${text}: must be 1 to 40 letters, digits, - or _`);
 
 function networkOf(text: string): Network {
   if (text === 'auto' || text === 'proxy' || text === 'namespaces') return text;
-  return wrong(`--network ${text}: must be auto, proxy or namespaces`);
+  return fail(`--network ${text}: must be auto, proxy or namespaces`);
 }
 
 function endpointsOf(text: string | undefined): readonly string[] {
   if (text === undefined) return [];
-  return words('endpoints', text).map((endpoint) => {
+  return parseList('endpoints', text).map((endpoint) => {
     if (!/^http:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint))
-      wrong(`--endpoints ${endpoint}: must look like http://127.0.0.1:7001`);
+      fail(`--endpoints ${endpoint}: must look like http://127.0.0.1:7001`);
     return endpoint.replace(/\/+$/, '');
   });
 }
 
 /** Rejects options that only apply to a local cluster. */
-function refuseForeign(values: Values): void {
+function rejectLocalOptions(values: Values): void {
   for (const name of ['nodes', 'shards', 'replicas', 'network'] as const) {
-    if (values[name] !== undefined) wrong(`--${name}: excludes --endpoints; it only applies to a local cluster`);
+    if (values[name] !== undefined) fail(`--${name}: excludes --endpoints; it only applies to a local cluster`);
   }
 }

@@ -7,18 +7,18 @@ import { setMaxListeners } from 'node:events';
 import { availableParallelism, loadavg } from 'node:os';
 import { SimRandom } from '../support/random.js';
 import { type ChaosOptions, commandOf } from './arguments.js';
-import type { Feasible } from './feasible.js';
+import { runFaults } from './drivers/fault-driver.js';
+import { changeLeaders } from './drivers/leader-driver.js';
+import { MembershipDriver } from './drivers/membership-driver.js';
+import { ReshardDriver } from './drivers/reshard-driver.js';
 import { Journal } from './journal.js';
-import { runFaults } from './lanes/fault-lane.js';
-import { changeLeaders } from './lanes/leaders-lane.js';
-import { MembersLane } from './lanes/members-lane.js';
-import { ReshardLane } from './lanes/reshard-lane.js';
-import { pause } from './pause.js';
+import { AvailabilityProbe } from './monitor/availability-probe.js';
+import { ClusterMonitor } from './monitor/cluster-monitor.js';
 import { removeKeys } from './remove-keys.js';
 import type { RunRecord } from './report/run-record.js';
-import { LocalSite } from './site/local-site.js';
-import { ClusterWatch } from './watch/cluster-watch.js';
-import { ServiceProbe } from './watch/service-probe.js';
+import type { RunPlan } from './run-plan.js';
+import { sleep } from './sleep.js';
+import { LocalTestbed } from './testbed/local-testbed.js';
 import type { Finding, WorkloadRun } from './workloads/workload.js';
 
 /** Time allowed for pending operations to finish during recovery. Generous, for slow machines. */
@@ -28,13 +28,13 @@ const WORKLOAD_LIMIT_MS = 60_000;
 const MAX_SHOWN = 200;
 
 export interface ChaosPorts {
-  readonly say: (line: string) => void;
+  readonly print: (line: string) => void;
   /** Ends the run early. */
   readonly interrupt: AbortSignal;
   /** Registers the testbed for cleanup on a forced exit; null once it is closed. */
-  readonly onSite: (site: LocalSite | null) => void;
+  readonly onTestbed: (testbed: LocalTestbed | null) => void;
   /** Called before the node logs are deleted. */
-  readonly beforeClose: (site: LocalSite, wrong: boolean) => void;
+  readonly beforeClose: (testbed: LocalTestbed, failed: boolean) => void;
 }
 
 export interface RunResult {
@@ -47,75 +47,75 @@ export interface NamedRun {
   readonly run: WorkloadRun;
 }
 
-export async function runChaos(options: ChaosOptions, plan: Feasible, ports: ChaosPorts): Promise<RunResult> {
+export async function runChaos(options: ChaosOptions, plan: RunPlan, ports: ChaosPorts): Promise<RunResult> {
   const random = new SimRandom(options.seed);
   const beganMs = performance.now();
   // Reset once the cluster is up.
   let zeroMs = beganMs;
-  const journal = new Journal(() => performance.now() - zeroMs, ports.say);
-  const foreign = options.endpoints.length > 0;
-  const site = foreign ? null : await openSite(options, plan, journal, random);
-  ports.onSite(site);
+  const journal = new Journal(() => performance.now() - zeroMs, ports.print);
+  const external = options.endpoints.length > 0;
+  const testbed = external ? null : await openTestbed(options, plan, journal, random);
+  ports.onTestbed(testbed);
   zeroMs = performance.now();
-  const course = new Course(options, plan, { journal, random, site, interrupt: ports.interrupt });
+  const chaosRun = new ChaosRun(options, plan, { journal, random, testbed, interrupt: ports.interrupt });
   try {
-    await course.run();
+    await chaosRun.run();
   } catch (error) {
     journal.crash(`the harness failed: ${(error as Error).stack ?? String(error)}`);
   } finally {
-    await course.close();
-    if (site !== null) ports.beforeClose(site, course.wrong);
-    await site?.close();
-    ports.onSite(null);
+    await chaosRun.close();
+    if (testbed !== null) ports.beforeClose(testbed, chaosRun.failed);
+    await testbed?.close();
+    ports.onTestbed(null);
   }
-  return { record: course.record(), runs: course.runs };
+  return { record: chaosRun.record(), runs: chaosRun.runs };
 }
 
-function openSite(options: ChaosOptions, plan: Feasible, journal: Journal, random: SimRandom): Promise<LocalSite> {
+function openTestbed(options: ChaosOptions, plan: RunPlan, journal: Journal, random: SimRandom): Promise<LocalTestbed> {
   const { nodes, shards, replicas } = options;
   const { network, smallDisks, faketime } = plan;
-  const spareSeats = plan.replaces ? 1 : 0;
-  return LocalSite.open({ nodes, spareSeats, shards, replicas, network, smallDisks, faketime, journal, random });
+  const spareHosts = plan.replacesNodes ? 1 : 0;
+  return LocalTestbed.open({ nodes, spareHosts, shards, replicas, network, smallDisks, faketime, journal, random });
 }
 
-interface CoursePorts {
+interface RunContext {
   readonly journal: Journal;
   readonly random: SimRandom;
-  readonly site: LocalSite | null;
+  readonly testbed: LocalTestbed | null;
   readonly interrupt: AbortSignal;
 }
 
-class Course {
+class ChaosRun {
   readonly runs: readonly NamedRun[];
   readonly #options: ChaosOptions;
-  readonly #plan: Feasible;
-  readonly #ports: CoursePorts;
+  readonly #plan: RunPlan;
+  readonly #ports: RunContext;
   readonly #endpoints: readonly string[];
   readonly #prefix: string;
-  readonly #watch: ClusterWatch;
-  readonly #probe: ServiceProbe;
+  readonly #monitor: ClusterMonitor;
+  readonly #probe: AvailabilityProbe;
   readonly #clientsStop = new AbortController();
-  #members: MembersLane | null = null;
+  #members: MembershipDriver | null = null;
   #findings: Finding[] = [];
   #endMs: number | null = null;
 
-  constructor(options: ChaosOptions, plan: Feasible, ports: CoursePorts) {
+  constructor(options: ChaosOptions, plan: RunPlan, ports: RunContext) {
     this.#options = options;
     this.#plan = plan;
     this.#ports = ports;
     setMaxListeners(0, this.#clientsStop.signal);
-    const { journal, random, site } = ports;
-    this.#endpoints = site === null ? options.endpoints : site.seats.endpoints;
+    const { journal, random, testbed } = ports;
+    this.#endpoints = testbed === null ? options.endpoints : testbed.hosts.endpoints;
     // The timestamp keeps keys unique when a seed is reused on an external cluster.
     this.#prefix = `chaos/${options.seed}-${Date.now().toString(36)}/`;
     const now = (): number => journal.now();
     const common = { endpoints: this.#endpoints, prefix: this.#prefix, now };
-    this.#watch = new ClusterWatch(this.#endpoints, journal);
-    site?.learn(() => ({
-      leaders: this.#watch.leaders,
-      members: this.#watch.view?.nodes.map(({ id }) => id) ?? [],
+    this.#monitor = new ClusterMonitor(this.#endpoints, journal);
+    testbed?.setObserver(() => ({
+      leaders: this.#monitor.leaders,
+      members: this.#monitor.view?.nodes.map(({ id }) => id) ?? [],
     }));
-    this.#probe = new ServiceProbe({ ...common, watch: this.#watch, random: random.fork('probe') });
+    this.#probe = new AvailabilityProbe({ ...common, monitor: this.#monitor, random: random.fork('probe') });
     const context = { ...common, signal: this.#clientsStop.signal };
     this.runs = options.workloads.map(({ name, start }) => ({
       name,
@@ -125,68 +125,68 @@ class Course {
 
   async run(): Promise<void> {
     const { journal, random, interrupt } = this.#ports;
-    await this.#watch.start();
+    await this.#monitor.start();
     await Promise.all(this.runs.map(({ run }) => run.prepare()));
     this.#probe.start();
     // Histories are still checked if a client throws.
     const failed = (error: unknown): void => journal.crash(`a client failed: ${(error as Error).stack}`);
     const clients = Promise.all(this.runs.map(({ run }) => run.run().catch(failed)));
-    const over = firstOf(this.#options.time_ms, [interrupt, journal.crashed]);
-    const common = { journal, random, signal: over };
-    const reshards = new ReshardLane({
+    const stop = abortAfter(this.#options.timeMs, [interrupt, journal.crashed]);
+    const common = { journal, random, signal: stop };
+    const reshards = new ReshardDriver({
       ...common,
       endpoints: this.#endpoints,
-      watch: this.#watch,
-      restore: this.#ports.site === null,
-      nodeLost: () => (this.#ports.site?.spent.size ?? 0) > 0,
+      monitor: this.#monitor,
+      restore: this.#ports.testbed === null,
+      nodeLost: () => (this.#ports.testbed?.lost.size ?? 0) > 0,
     });
     await Promise.all([
-      this.#faults(over),
-      this.#options.reshard ? reshards.run() : pause(this.#options.time_ms, over),
-      this.#options.members ? this.#changeMembers(over) : null,
+      this.#faults(stop),
+      this.#options.reshard ? reshards.run() : sleep(this.#options.timeMs, stop),
+      this.#options.members ? this.#changeMembers(stop) : null,
     ]);
-    await this.#calm(reshards);
+    await this.#recover(reshards);
     this.#clientsStop.abort();
-    await within(WORKLOAD_LIMIT_MS, clients).catch((error: unknown) => journal.crash((error as Error).message));
+    await withTimeout(WORKLOAD_LIMIT_MS, clients).catch((error: unknown) => journal.crash((error as Error).message));
     await this.#finish();
   }
 
-  async #faults(over: AbortSignal): Promise<void> {
-    const { site, journal, random } = this.#ports;
-    if (site === null || this.#plan.nemeses.length === 0) return pause(this.#options.time_ms, over);
+  async #faults(stop: AbortSignal): Promise<void> {
+    const { testbed, journal, random } = this.#ports;
+    if (testbed === null || this.#plan.nemeses.length === 0) return sleep(this.#options.timeMs, stop);
     await runFaults({
       nemeses: this.#plan.nemeses,
-      site,
+      testbed,
       journal,
       probe: this.#probe,
       random: random.fork('faults'),
       limitMs: this.#options.limitMs,
-      signal: over,
+      signal: stop,
     });
   }
 
   async #changeMembers(signal: AbortSignal): Promise<void> {
-    const { site, journal } = this.#ports;
-    const [watch, random] = [this.#watch, this.#ports.random.fork('members')];
-    if (site === null) {
+    const { testbed, journal } = this.#ports;
+    const [monitor, random] = [this.#monitor, this.#ports.random.fork('members')];
+    if (testbed === null) {
       const endpoints = (): readonly string[] => this.#endpoints;
-      this.#findings.push(...(await changeLeaders({ endpoints, watch, journal, random, signal })));
+      this.#findings.push(...(await changeLeaders({ endpoints, monitor, journal, random, signal })));
       return;
     }
     const { replicas } = this.#options;
-    this.#members = new MembersLane({ site, watch, journal, random, signal, replicas });
+    this.#members = new MembershipDriver({ testbed, monitor, journal, random, signal, replicas });
     await this.#members.run();
   }
 
   /** Recovery phase: with all faults healed, every shard must serve and pending operations must finish. */
-  async #calm(reshards: ReshardLane): Promise<void> {
-    const { journal, site } = this.#ports;
-    for (const id of site?.ids ?? []) site?.start(id);
-    const calmMs = journal.now();
-    const served = await this.#probe.whenServed(calmMs, this.#options.limitMs);
+  async #recover(reshards: ReshardDriver): Promise<void> {
+    const { journal, testbed } = this.#ports;
+    for (const id of testbed?.ids ?? []) testbed?.start(id);
+    const recoveryStartMs = journal.now();
+    const served = await this.#probe.whenServed(recoveryStartMs, this.#options.limitMs);
     if (served === null) {
-      const unserved = this.#probe.unservedSince(calmMs).join(', ');
-      journal.stall(`${unserved} not served within ${this.#options.limitMs / 1000} s of calm`);
+      const unserved = this.#probe.unservedSince(recoveryStartMs).join(', ');
+      journal.stall(`${unserved} not served within ${this.#options.limitMs / 1000} s after faults stopped`);
     }
     await Promise.all([reshards.finish(END_LIMIT_MS), this.#members?.finish(END_LIMIT_MS)]);
     // After a crash this would only report the missing node again.
@@ -204,27 +204,27 @@ class Course {
       }
     }
     // The checker blocks the event loop, which the probe would measure as downtime.
-    await this.#watched();
+    await this.#stopMonitoring();
     for (const { name, run } of this.runs) {
       try {
-        this.#findings.push(...run.judge());
+        this.#findings.push(...run.check());
       } catch (error) {
         journal.crash(`checking ${name} failed: ${(error as Error).stack}`);
       }
     }
   }
 
-  async #watched(): Promise<void> {
+  async #stopMonitoring(): Promise<void> {
     this.#endMs ??= this.#ports.journal.now();
     await this.#probe.stop();
-    await this.#watch.stop();
+    await this.#monitor.stop();
   }
 
   async close(): Promise<void> {
     this.#clientsStop.abort();
-    await this.#watched();
+    await this.#stopMonitoring();
     for (const { run } of this.runs) run.close();
-    if (this.#ports.site === null) await this.#removeKeys();
+    if (this.#ports.testbed === null) await this.#removeKeys();
   }
 
   async #removeKeys(): Promise<void> {
@@ -236,7 +236,7 @@ class Course {
   }
 
   /** True after any finding, crash or stall. */
-  get wrong(): boolean {
+  get failed(): boolean {
     const { crashes, stalls } = this.#ports.journal;
     return this.#findings.length + crashes.length + stalls.length > 0;
   }
@@ -245,7 +245,7 @@ class Course {
     const { journal, interrupt } = this.#ports;
     return {
       command: commandOf(this.#options),
-      cluster: this.#describe(),
+      cluster: this.#description(),
       machine: `${availableParallelism()} cores, load ${loadavg()[0]!.toFixed(1)} at the end`,
       runMs: this.#endMs ?? journal.now(),
       limitMs: this.#options.limitMs,
@@ -262,12 +262,12 @@ class Course {
     };
   }
 
-  #describe(): string {
+  #description(): string {
     const { nodes, shards, replicas, endpoints } = this.#options;
     if (endpoints.length > 0) return `the cluster at ${endpoints.join(', ')}`;
     const links = this.#plan.network === 'proxy' ? 'links through proxies' : 'a network namespace for each node';
-    const seats = this.#plan.replaces ? ` that come and go in ${nodes + 1} seats` : '';
-    return `${nodes} nodes${seats}, ${shards} shards at first, ${replicas} replicas, ${links}`;
+    const hosts = this.#plan.replacesNodes ? ` rotating over ${nodes + 1} hosts` : '';
+    return `${nodes} nodes${hosts}, ${shards} initial shards, ${replicas} replicas, ${links}`;
   }
 }
 
@@ -275,7 +275,7 @@ class Course {
  * Aborts after `timeMs` or with the first signal. The result of `AbortSignal.any` could be garbage-collected while
  * awaited.
  */
-function firstOf(timeMs: number, signals: readonly AbortSignal[]): AbortSignal {
+function abortAfter(timeMs: number, signals: readonly AbortSignal[]): AbortSignal {
   const first = new AbortController();
   // Every driver adds listeners.
   setMaxListeners(0, first.signal);
@@ -291,10 +291,10 @@ function firstOf(timeMs: number, signals: readonly AbortSignal[]): AbortSignal {
   return first.signal;
 }
 
-async function within(limitMs: number, work: Promise<unknown>): Promise<void> {
+async function withTimeout(limitMs: number, work: Promise<unknown>): Promise<void> {
   const late = new AbortController();
-  const timer = pause(limitMs, late.signal).then(() => {
-    if (!late.signal.aborted) throw new Error(`clients did not end within ${limitMs / 1000} s`);
+  const timer = sleep(limitMs, late.signal).then(() => {
+    if (!late.signal.aborted) throw new Error(`clients did not finish within ${limitMs / 1000} s`);
   });
   await Promise.race([work, timer]).finally(() => late.abort());
 }

@@ -8,7 +8,7 @@ export interface FaultSpan {
   /** For example `kill -9 n1, n3`. */
   readonly what: string;
   readonly lane: 'faults' | 'reshards' | 'members';
-  readonly began_ms: number;
+  readonly beganMs: number;
   /** When healing began; null while active. */
   healedMs: number | null;
   /** Time from healing until every shard served. Null on timeout, and outside the `faults` lane. */
@@ -47,12 +47,12 @@ export class Journal {
   /** Liveness failures. */
   readonly stalls: Note[] = [];
   readonly #now: () => number;
-  readonly #say: (line: string) => void;
+  readonly #print: (line: string) => void;
   readonly #crashed = new AbortController();
 
-  constructor(now: () => number, say: (line: string) => void) {
+  constructor(now: () => number, print: (line: string) => void) {
     this.#now = now;
-    this.#say = say;
+    this.#print = print;
   }
 
   /** Aborts on the first crash, since further faults would obscure it. */
@@ -69,7 +69,7 @@ export class Journal {
       nemesis,
       what,
       lane,
-      began_ms: this.#now(),
+      beganMs: this.#now(),
       healedMs: null,
       recoveredMs: null,
       ended: '',
@@ -86,7 +86,7 @@ export class Journal {
   }
 
   /** Adds a note to the report without printing it. */
-  remark(text: string): void {
+  noteSilently(text: string): void {
     this.notes.push({ atMs: this.#now(), text });
   }
 
@@ -107,6 +107,6 @@ export class Journal {
   }
 
   #line(text: string): void {
-    this.#say(`${(this.#now() / 1000).toFixed(1).padStart(7)} s  ${text}`);
+    this.#print(`${(this.#now() / 1000).toFixed(1).padStart(7)} s  ${text}`);
   }
 }

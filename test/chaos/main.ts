@@ -3,77 +3,80 @@ import { randomInt } from 'node:crypto';
 import { type ChaosOptions, parseArguments } from './arguments.js';
 import { type ChaosPorts, runChaos } from './chaos-run.js';
 import { EXIT } from './exit-codes.js';
-import { feasible, gainsByIsolation, lookAround } from './feasible.js';
 import { HELP, renderList } from './help.js';
-import { keepLogs, removeEarlier, writeFiles } from './report/files.js';
-import { renderPage } from './report/page.js';
+import { viewOf } from './monitor/cluster-monitor.js';
+import { keepLogs, removePreviousReport, writeFiles } from './report/files.js';
+import { renderSummary } from './report/terminal.js';
 import { verdictOf } from './report/verdict.js';
-import { canIsolate, furnish, isInside, runInside } from './site/isolation.js';
-import type { LocalSite } from './site/local-site.js';
-import { viewOf } from './watch/cluster-watch.js';
+import { detectMachine, needsIsolation, planRun } from './run-plan.js';
+import { canIsolate, enableLoopback, isIsolated, runIsolated } from './testbed/isolation.js';
+import type { LocalTestbed } from './testbed/local-testbed.js';
 
-const say = (line: string): void => void process.stdout.write(`${line}\n`);
+const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
-function refuse(message: string): number {
+function usageError(message: string): number {
   process.stderr.write(`chaos: ${message}\n`);
   return EXIT.usage;
 }
 
 /** The first signal ends the run with a report; the second cleans up and exits immediately. */
-function listenForSignals(): { readonly interrupt: AbortSignal; readonly onSite: (site: LocalSite | null) => void } {
-  const asked = new AbortController();
-  let site: LocalSite | null = null;
-  const leave = (): void => {
-    if (asked.signal.aborted) {
-      site?.abandon();
+function listenForSignals(): {
+  readonly interrupt: AbortSignal;
+  readonly onTestbed: (testbed: LocalTestbed | null) => void;
+} {
+  const interrupt = new AbortController();
+  let testbed: LocalTestbed | null = null;
+  const onSignal = (): void => {
+    if (interrupt.signal.aborted) {
+      testbed?.closeSync();
       process.exit(EXIT.interrupted);
     }
-    say('stopping early; press Ctrl-C again to exit immediately');
-    asked.abort();
+    print('stopping early; press Ctrl-C again to exit immediately');
+    interrupt.abort();
   };
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, leave);
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, onSignal);
   return {
-    interrupt: asked.signal,
-    onSite: (now) => {
-      site = now;
+    interrupt: interrupt.signal,
+    onTestbed: (now) => {
+      testbed = now;
     },
   };
 }
 
 async function run(options: ChaosOptions): Promise<number> {
-  const isolates = options.endpoints.length === 0 && gainsByIsolation(options);
-  if (isolates && !isInside() && canIsolate()) return runInside();
-  if (isInside()) furnish();
-  const checked = feasible(options, lookAround(isInside()));
-  if (!checked.ok) return refuse(checked.message);
+  const isolates = options.endpoints.length === 0 && needsIsolation(options);
+  if (isolates && !isIsolated() && canIsolate()) return runIsolated();
+  if (isIsolated()) enableLoopback();
+  const checked = planRun(options, detectMachine(isIsolated()));
+  if (!checked.ok) return usageError(checked.message);
   const { endpoints } = options;
   if (endpoints.length > 0 && (await Promise.all(endpoints.map(viewOf))).every((view) => view === null))
-    return refuse(`--endpoints ${endpoints.join(',')}: no node of a cluster answers there`);
+    return usageError(`--endpoints ${endpoints.join(',')}: no node responded`);
   const { plan } = checked;
-  for (const skipped of plan.skipped) say(`not done here: ${skipped}`);
-  removeEarlier(options.out);
+  for (const skipped of plan.skipped) print(`skipped: ${skipped}`);
+  removePreviousReport(options.out);
   const ports: ChaosPorts = {
     ...listenForSignals(),
-    say,
-    beforeClose: (site, wrong) => {
-      if (wrong) keepLogs(options.out, site.cluster);
+    print,
+    beforeClose: (testbed, failed) => {
+      if (failed) keepLogs(options.out, testbed.cluster);
     },
   };
   const { record, runs } = await runChaos(options, plan, ports);
-  say(renderPage(record, writeFiles(options.out, record, runs)));
+  print(renderSummary(record, writeFiles(options.out, record, runs)));
   return EXIT[verdictOf(record)];
 }
 
 async function main(args: readonly string[]): Promise<number> {
   const parsed = parseArguments(args, () => String(randomInt(1, 1_000_000)));
   switch (parsed.kind) {
-    case 'wrong':
-      return refuse(parsed.message);
+    case 'invalid':
+      return usageError(parsed.message);
     case 'help':
-      say(HELP);
+      print(HELP);
       return EXIT.ok;
     case 'list':
-      say(renderList());
+      print(renderList());
       return EXIT.ok;
     case 'run':
       return run(parsed.options);

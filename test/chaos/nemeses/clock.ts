@@ -5,12 +5,12 @@ const OFFSETS_S = [-5_000_000, -3_600, -60, -2, 2, 60, 3_600, 5_000_000];
 
 export const CLOCK: Nemesis = {
   name: 'clock',
-  describe: 'the wall clock of one node jumps (libfaketime)',
+  description: 'the wall clock of one node jumps (libfaketime)',
   needs: ['fake clocks'],
-  inject: async (site, random) => {
-    const { clocks } = site;
-    if (clocks === null || site.targets.length === 0) return null;
-    const victim = random.pick(site.targets);
+  inject: async (testbed, random) => {
+    const { clocks } = testbed;
+    if (clocks === null || testbed.targets.length === 0) return null;
+    const victim = random.pick(testbed.targets);
     const offsetSeconds = random.pick(OFFSETS_S);
     clocks.set(victim, offsetSeconds);
     return {

@@ -33,23 +33,23 @@ export function flipBytes(file: string, random: SimRandom, flips = FLIPS): numbe
   }
 }
 
-const nemesis = (variant: string, directory: string, pattern: RegExp, describe: string): Nemesis => ({
+const nemesis = (variant: string, directory: string, pattern: RegExp, description: string): Nemesis => ({
   name: `corrupt:${variant}`,
-  describe,
+  description,
   needs: [],
-  inject: async (site, random) => {
-    const victim = site.targets.length === 0 ? null : random.pick(site.targets);
-    if (victim === null || !site.spend(victim)) return null;
-    await site.kill(victim);
-    const root = join(site.dataDir(victim), directory);
+  inject: async (testbed, random) => {
+    const victim = testbed.targets.length === 0 ? null : random.pick(testbed.targets);
+    if (victim === null || !testbed.markLost(victim)) return null;
+    await testbed.kill(victim);
+    const root = join(testbed.dataDir(victim), directory);
     const files = filesBelow(root).filter((path) => pattern.test(path));
-    const heal = async (): Promise<void> => site.start(victim);
+    const heal = async (): Promise<void> => testbed.start(victim);
     // A joining or leaving node may have no replicas.
     if (files.length === 0) return { what: `kill -9 ${victim} (no files to corrupt)`, heal };
     const file = random.pick(files);
     const flipped = flipBytes(file, random);
     return {
-      what: `${flipped} bytes of ${file.slice(site.dataDir(victim).length + 1)} on ${victim} flipped`,
+      what: `${flipped} bytes of ${file.slice(testbed.dataDir(victim).length + 1)} on ${victim} flipped`,
       heal,
     };
   },

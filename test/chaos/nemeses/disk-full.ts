@@ -3,22 +3,22 @@ import type { Nemesis } from './nemesis.js';
 
 export const DISK_FULL: Nemesis = {
   name: 'disk-full',
-  describe: 'fill the data directory (a small tmpfs) of one node',
+  description: 'fill the data directory (a small tmpfs) of one node',
   needs: ['small disks'],
-  inject: async (site, random) => {
-    const { disks } = site;
-    if (disks === null || site.targets.length === 0) return null;
-    const victim = random.pick(site.targets);
-    const directory = site.dataDir(victim);
+  inject: async (testbed, random) => {
+    const { disks } = testbed;
+    if (disks === null || testbed.targets.length === 0) return null;
+    const victim = random.pick(testbed.targets);
+    const directory = testbed.dataDir(victim);
     // The node may exit when it cannot write. Healing restarts it, as a supervisor would.
-    site.tolerateEnd(victim, true);
+    testbed.allowExit(victim, true);
     disks.fill(directory);
     return {
       what: `disk of ${victim} full`,
       heal: async () => {
         disks.free(directory);
-        site.tolerateEnd(victim, false);
-        site.start(victim);
+        testbed.allowExit(victim, false);
+        testbed.start(victim);
       },
     };
   },

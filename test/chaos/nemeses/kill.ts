@@ -1,25 +1,25 @@
 /** Kills one node, a majority or all nodes with SIGKILL, then restarts them. */
 import type { SimRandom } from '../../support/random.js';
-import { drawVictims, type Site } from '../site/site.js';
+import { drawVictims, type Testbed } from '../testbed/testbed.js';
 import { type Fault, type Nemesis, names } from './nemesis.js';
 
-async function kill(site: Site, victims: readonly string[]): Promise<Fault | null> {
+async function kill(testbed: Testbed, victims: readonly string[]): Promise<Fault | null> {
   if (victims.length === 0) return null;
-  await Promise.all(victims.map((id) => site.kill(id)));
+  await Promise.all(victims.map((id) => testbed.kill(id)));
   return {
     what: `kill -9 ${names(victims)}`,
     heal: async () => {
-      for (const id of victims) site.start(id);
+      for (const id of victims) testbed.start(id);
     },
   };
 }
 
-const nemesis = (variant: string, describe: string, count: (nodes: number) => number): Nemesis => ({
+const nemesis = (variant: string, description: string, count: (nodes: number) => number): Nemesis => ({
   name: `kill:${variant}`,
-  describe,
+  description,
   needs: [],
-  inject: (site: Site, random: SimRandom) =>
-    kill(site, [...drawVictims(site, site.targets, random).slice(0, count(site.ids.length))].sort()),
+  inject: (testbed: Testbed, random: SimRandom) =>
+    kill(testbed, [...drawVictims(testbed, testbed.targets, random).slice(0, count(testbed.ids.length))].sort()),
 });
 
 export const KILLS: readonly Nemesis[] = [

@@ -1,9 +1,9 @@
 /** A nemesis injects and heals one kind of fault. Register new ones in `registry.ts`. */
 import type { SimRandom } from '../../support/random.js';
-import type { Site } from '../site/site.js';
+import type { Testbed } from '../testbed/testbed.js';
 
 /** An optional testbed capability. */
-export type Need = 'small disks' | 'fake clocks' | 'shaped links';
+export type Capability = 'small disks' | 'fake clocks' | 'shaped links';
 
 export interface Fault {
   /** Description, including the affected nodes. */
@@ -15,10 +15,10 @@ export interface Fault {
 export interface Nemesis {
   /** `family` or `family:variant`. */
   readonly name: string;
-  readonly describe: string;
-  readonly needs: readonly Need[];
+  readonly description: string;
+  readonly needs: readonly Capability[];
   /** Returns null if there is no eligible target. */
-  inject(site: Site, random: SimRandom): Promise<Fault | null>;
+  inject(testbed: Testbed, random: SimRandom): Promise<Fault | null>;
 }
 
 export const names = (ids: readonly string[]): string => ids.join(', ');

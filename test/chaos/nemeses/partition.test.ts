@@ -1,14 +1,14 @@
 /** Tests the partition topologies. */
 import { describe, expect, it } from 'vitest';
 import { SimRandom } from '../../support/random.js';
-import { type Direction, directionName } from '../links/links.js';
+import { type Direction, directionName } from '../network/links.js';
 import { SHAPES } from './partition.js';
 
 const random = new SimRandom('shapes');
 const nodes = (count: number): string[] => Array.from({ length: count }, (_, i) => `n${i + 1}`);
 
 /** Nodes connected to `id` in both directions, including itself. */
-function circle(ids: readonly string[], cuts: readonly Direction[], id: string): string[] {
+function reachable(ids: readonly string[], cuts: readonly Direction[], id: string): string[] {
   const cut = new Set(cuts.map(directionName));
   return ids.filter((other) => other === id || !(cut.has(`${id}→${other}`) || cut.has(`${other}→${id}`)));
 }
@@ -17,8 +17,8 @@ describe('partitions', () => {
   it.each([3, 4, 5, 7])('isolate one of %i nodes', (count) => {
     const ids = nodes(count);
     const { cuts } = SHAPES.isolate(ids, random);
-    expect(circle(ids, cuts, 'n1')).toEqual(['n1']);
-    expect(circle(ids, cuts, 'n2')).toEqual(ids.slice(1));
+    expect(reachable(ids, cuts, 'n1')).toEqual(['n1']);
+    expect(reachable(ids, cuts, 'n2')).toEqual(ids.slice(1));
   });
 
   it.each([3, 4, 5, 7])('cut one direction only, of %i nodes', (count) => {
@@ -33,18 +33,18 @@ describe('partitions', () => {
   it.each([3, 4, 5, 7])('halve %i nodes so that at most one half has a majority', (count) => {
     const ids = nodes(count);
     const { cuts } = SHAPES.halves(ids, random);
-    const circles = ids.map((id) => circle(ids, cuts, id));
-    expect(new Set(circles.map(String)).size).toBe(2);
-    expect(Math.min(...circles.map((each) => each.length))).toBeLessThanOrEqual(count / 2);
+    const groups = ids.map((id) => reachable(ids, cuts, id));
+    expect(new Set(groups.map(String)).size).toBe(2);
+    expect(Math.min(...groups.map((each) => each.length))).toBeLessThanOrEqual(count / 2);
   });
 
   it.each([5, 7, 9])('give each of %i nodes in a ring a different majority', (count) => {
     const ids = nodes(count);
     const { cuts } = SHAPES.ring(ids, random);
-    const circles = ids.map((id) => circle(ids, cuts, id));
-    expect(new Set(circles.map(String)).size).toBe(count);
-    for (const each of circles) expect(each.length).toBeGreaterThan(count / 2);
-    for (const each of circles) expect(each.length).toBeLessThan(count);
+    const groups = ids.map((id) => reachable(ids, cuts, id));
+    expect(new Set(groups.map(String)).size).toBe(count);
+    for (const each of groups) expect(each.length).toBeGreaterThan(count / 2);
+    for (const each of groups) expect(each.length).toBeLessThan(count);
   });
 
   it('make a ring of three unidirectional', () => {
@@ -55,8 +55,8 @@ describe('partitions', () => {
   it.each([3, 4, 5, 7])('bridge %i nodes through one that reaches all', (count) => {
     const ids = nodes(count);
     const { cuts } = SHAPES.bridge(ids, random);
-    expect(circle(ids, cuts, 'n1')).toEqual(ids);
-    for (const id of ids.slice(1)) expect(circle(ids, cuts, id).length).toBeLessThan(count);
+    expect(reachable(ids, cuts, 'n1')).toEqual(ids);
+    for (const id of ids.slice(1)) expect(reachable(ids, cuts, id).length).toBeLessThan(count);
     expect(cuts.length).toBeGreaterThan(0);
   });
 });

@@ -1,7 +1,7 @@
 /** Symmetric and asymmetric network partitions. */
 import type { SimRandom } from '../../support/random.js';
-import { bothWays, type Direction, directionName } from '../links/links.js';
-import { drawVictims } from '../site/site.js';
+import { bothWays, type Direction, directionName } from '../network/links.js';
+import { drawVictims } from '../testbed/testbed.js';
 import { type Nemesis, names } from './nemesis.js';
 
 export interface Shape {
@@ -12,16 +12,16 @@ export interface Shape {
 /** `ids` is already shuffled. */
 type Draw = (ids: readonly string[], random: SimRandom) => Shape;
 
-const isolate: Draw = ([alone = '', ...others]) => ({
-  what: `${alone} alone`,
-  cuts: bothWays([alone], others),
+const isolate: Draw = ([isolated = '', ...others]) => ({
+  what: `${isolated} isolated`,
+  cuts: bothWays([isolated], others),
 });
 
 /** Cuts some of one node's links, either inbound or outbound. */
 const oneWay: Draw = ([from = '', ...others], random) => {
-  const deaf = random.chance(0.5);
+  const inbound = random.chance(0.5);
   const victims = others.slice(0, random.int(1, others.length));
-  const cuts = victims.map((to) => (deaf ? { from: to, to: from } : { from, to }));
+  const cuts = victims.map((to) => (inbound ? { from: to, to: from } : { from, to }));
   return { what: `one-way, ${cuts.map(directionName).join(' ')} cut`, cuts };
 };
 
@@ -38,8 +38,8 @@ const ring: Draw = (ids) => {
   const cuts = ids.flatMap((from, i) =>
     ids.flatMap((to, j) => {
       const ahead = (j - i + count) % count;
-      const heard = count < 5 ? ahead === 1 : Math.min(ahead, count - ahead) <= reach;
-      return i === j || heard ? [] : [{ from, to }];
+      const connected = count < 5 ? ahead === 1 : Math.min(ahead, count - ahead) <= reach;
+      return i === j || connected ? [] : [{ from, to }];
     }),
   );
   return { what: `ring ${ids.join('-')}`, cuts };
@@ -52,14 +52,14 @@ const bridge: Draw = ([middle = '', ...others]) => {
   return { what: `${names(left)} | ${middle} | ${names(right)}`, cuts: bothWays(left, right) };
 };
 
-const nemesis = (variant: string, describe: string, draw: Draw): Nemesis => ({
+const nemesis = (variant: string, description: string, draw: Draw): Nemesis => ({
   name: `partition:${variant}`,
-  describe,
+  description,
   needs: [],
-  inject: async (site, random) => {
-    const { what, cuts } = draw(drawVictims(site, site.ids, random), random);
-    await site.links.set(cuts, { cut: true });
-    return { what: `partition ${what}`, heal: () => site.links.heal() };
+  inject: async (testbed, random) => {
+    const { what, cuts } = draw(drawVictims(testbed, testbed.ids, random), random);
+    await testbed.links.set(cuts, { cut: true });
+    return { what: `partition ${what}`, heal: () => testbed.links.heal() };
   },
 });
 

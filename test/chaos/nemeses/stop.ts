@@ -1,20 +1,20 @@
 /** Pauses processes with SIGSTOP and resumes them with SIGCONT. */
-import { drawVictims } from '../site/site.js';
+import { drawVictims } from '../testbed/testbed.js';
 import type { Nemesis } from './nemesis.js';
 import { names } from './nemesis.js';
 
-const nemesis = (variant: string, describe: string, share: (nodes: number) => number): Nemesis => ({
+const nemesis = (variant: string, description: string, share: (nodes: number) => number): Nemesis => ({
   name: `stop:${variant}`,
-  describe,
+  description,
   needs: [],
-  inject: async (site, random) => {
-    const victims = [...drawVictims(site, site.targets, random).slice(0, share(site.ids.length))].sort();
+  inject: async (testbed, random) => {
+    const victims = [...drawVictims(testbed, testbed.targets, random).slice(0, share(testbed.ids.length))].sort();
     if (victims.length === 0) return null;
-    for (const id of victims) site.pause(id);
+    for (const id of victims) testbed.pause(id);
     return {
       what: `SIGSTOP ${names(victims)}`,
       heal: async () => {
-        for (const id of victims) site.resume(id);
+        for (const id of victims) testbed.resume(id);
       },
     };
   },

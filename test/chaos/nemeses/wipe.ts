@@ -6,18 +6,21 @@ import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Nemesis } from './nemesis.js';
 
-const nemesis = (variant: string, below: string, describe: string): Nemesis => ({
+const nemesis = (variant: string, below: string, description: string): Nemesis => ({
   name: `wipe:${variant}`,
-  describe,
+  description,
   needs: [],
-  inject: async (site, random) => {
-    const victim = site.targets.length === 0 ? null : random.pick(site.targets);
-    if (victim === null || !site.spend(victim)) return null;
-    await site.kill(victim);
-    const directory = join(site.dataDir(victim), below);
+  inject: async (testbed, random) => {
+    const victim = testbed.targets.length === 0 ? null : random.pick(testbed.targets);
+    if (victim === null || !testbed.markLost(victim)) return null;
+    await testbed.kill(victim);
+    const directory = join(testbed.dataDir(victim), below);
     // Keep the directory, which may be a mount point.
     for (const name of readdirSync(directory)) rmSync(join(directory, name), { recursive: true });
-    return { what: `${variant === 'log' ? 'log' : 'disk'} of ${victim} wiped`, heal: async () => site.start(victim) };
+    return {
+      what: `${variant === 'log' ? 'log' : 'disk'} of ${victim} wiped`,
+      heal: async () => testbed.start(victim),
+    };
   },
 });
 

@@ -7,10 +7,10 @@ export const OPENING_BALANCE = 100;
 
 const bank = z.object({ transfer: z.string(), balances: z.array(z.int()).length(ACCOUNTS) });
 
-export function judgeBank(operations: readonly Operation[]): readonly string[] {
+export function checkBank(operations: readonly Operation[]): readonly string[] {
   return operations.flatMap((operation) => {
     const { outcome } = operation;
-    if (outcome.kind === 'missing') return [`the bank is gone:\n  ${describeOperation(operation)}`];
+    if (outcome.kind === 'missing') return [`the bank key is missing:\n  ${describeOperation(operation)}`];
     if (outcome.kind !== 'found') return [];
     const problem = problemOf(outcome.value);
     return problem === null ? [] : [`${problem}:\n  ${describeOperation(operation)}`];
@@ -18,7 +18,7 @@ export function judgeBank(operations: readonly Operation[]): readonly string[] {
 }
 
 /** Null if the value is malformed. */
-export function balancesIn(value: string): number[] | null {
+export function parseBalances(value: string): number[] | null {
   try {
     return bank.safeParse(JSON.parse(value)).data?.balances ?? null;
   } catch {
@@ -27,8 +27,8 @@ export function balancesIn(value: string): number[] | null {
 }
 
 function problemOf(value: string): string | null {
-  const balances = balancesIn(value);
-  if (balances === null) return 'what is read is no bank';
+  const balances = parseBalances(value);
+  if (balances === null) return 'malformed bank value';
   const sum = balances.reduce((total, balance) => total + balance, 0);
   if (sum !== ACCOUNTS * OPENING_BALANCE) return `the accounts hold ${sum}, not ${ACCOUNTS * OPENING_BALANCE}`;
   return balances.some((balance) => balance < 0) ? 'an account is overdrawn' : null;

@@ -12,22 +12,22 @@ export interface RepeatedWrite {
   readonly answers: readonly [Answer, Answer];
 }
 
-export function judgeCounter(operations: readonly Operation[], repeated: readonly RepeatedWrite[]): readonly string[] {
+export function checkCounter(operations: readonly Operation[], repeated: readonly RepeatedWrite[]): readonly string[] {
   return [
-    ...operations.flatMap(versionComplaint),
+    ...operations.flatMap(checkVersion),
     ...sharedIncrements(operations),
-    ...finalComplaints(operations),
+    ...checkFinalValues(operations),
     ...repeated
       .filter(({ answers: [first, second] }) => !isDeepStrictEqual(first, second))
       .map(
         ({ key, idempotencyKey, answers }) =>
-          `${key}: idempotency key ${idempotencyKey} was answered ${answers.map((each) => JSON.stringify(each)).join(' and then ')}`,
+          `${key}: idempotency key ${idempotencyKey} returned ${answers.map((each) => JSON.stringify(each)).join(' and then ')}`,
       ),
   ];
 }
 
 /** Every write adds one and nothing is deleted, so the version must equal the value. */
-function versionComplaint(operation: Operation): string[] {
+function checkVersion(operation: Operation): string[] {
   const { key, outcome } = operation;
   if (outcome.kind !== 'found' || outcome.version === undefined || outcome.version === Number(outcome.value)) return [];
   return [
@@ -51,7 +51,7 @@ function sharedIncrements(operations: readonly Operation[]): string[] {
 }
 
 /** The final value must lie between the acknowledged and the attempted number of increments. */
-function finalComplaints(operations: readonly Operation[]): string[] {
+function checkFinalValues(operations: readonly Operation[]): string[] {
   const last = new Map<string, Operation>();
   for (const operation of operations) {
     const { kind, outcome, key } = operation;
@@ -59,12 +59,12 @@ function finalComplaints(operations: readonly Operation[]): string[] {
   }
   return [...last].flatMap(([key, read]) => {
     const adds = operations.filter((each) => each.key === key && each.kind === 'add' && each.outcome.kind !== 'failed');
-    const least = adds.filter((add) => add.return !== null && add.return < read.call).length;
-    const most = adds.filter((add) => add.call < read.return!).length;
+    const min = adds.filter((add) => add.return !== null && add.return < read.call).length;
+    const max = adds.filter((add) => add.call < read.return!).length;
     const shown = read.outcome.kind === 'found' ? Number(read.outcome.value) : 0;
-    if (shown >= least && shown <= most) return [];
+    if (shown >= min && shown <= max) return [];
     return [
-      `${key}: ${least} increments were acknowledged, ${most} were tried, but it shows ${shown}:\n  ${describeOperation(read)}`,
+      `${key}: ${min} increments were acknowledged, ${max} were tried, but it shows ${shown}:\n  ${describeOperation(read)}`,
     ];
   });
 }

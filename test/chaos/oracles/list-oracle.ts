@@ -13,7 +13,7 @@ export interface Scan {
 }
 
 /** `fixed` holds the entries written before the first scan and never changed. */
-export function judgeScans(scans: readonly Scan[], fixed: ReadonlyMap<string, string>): readonly string[] {
+export function checkScans(scans: readonly Scan[], fixed: ReadonlyMap<string, string>): readonly string[] {
   return scans.flatMap((scan) => {
     const problems = problemsOf(scan, fixed);
     if (problems.length === 0) return [];
@@ -32,7 +32,7 @@ function problemsOf({ items, outcome, prefix }: Scan, fixed: ReadonlyMap<string,
     const bytes = Buffer.from(key);
     if (before !== null && Buffer.compare(before, bytes) >= 0) problems.push(`${key} comes after ${before}`);
     before = bytes;
-    if (!key.startsWith(prefix)) problems.push(`${key} was not asked for`);
+    if (!key.startsWith(prefix)) problems.push(`${key} is outside the prefix`);
     const expected = fixed.get(key);
     if (expected !== undefined && expected !== value) problems.push(`${key} holds ${value}, not ${expected}`);
   }

@@ -2,10 +2,10 @@
 import { describe, expect, it } from 'vitest';
 import type { Operation } from '../../checker/history.js';
 import { parseDiagram } from '../../checker/history-diagram.js';
-import { ACCOUNTS, judgeBank, OPENING_BALANCE } from './bank-oracle.js';
-import { judgeCounter } from './counter-oracle.js';
-import { judgeScans, type Scan } from './list-oracle.js';
-import { judgePassing } from './passing-oracle.js';
+import { ACCOUNTS, checkBank, OPENING_BALANCE } from './bank-oracle.js';
+import { checkCounter } from './counter-oracle.js';
+import { checkScans, type Scan } from './list-oracle.js';
+import { checkScanFreshness } from './scan-freshness-oracle.js';
 
 const raised = (operation: Operation, value: string): Operation => ({
   ...operation,
@@ -13,42 +13,42 @@ const raised = (operation: Operation, value: string): Operation => ({
 });
 
 describe('the counter oracle', () => {
-  const honest = parseDiagram(`
+  const valid = parseDiagram(`
     a: [add k 1 → stored]              [get k → 2 7 v2]
     b:           [add k 1 → stored]
   `);
-  const [first, second, read] = honest as [Operation, Operation, Operation];
+  const [first, second, read] = valid as [Operation, Operation, Operation];
   const numbered = [raised(first, '1'), raised(second, '2'), read];
 
   it('accepts increments applied once', () => {
-    expect(judgeCounter(numbered, [])).toEqual([]);
+    expect(checkCounter(numbered, [])).toEqual([]);
   });
 
   it('accepts increments with unknown outcomes', () => {
-    const drawing = 'a: [add k 1 → ?    [get k → 1 7 v1]';
-    expect(judgeCounter(parseDiagram(drawing), [])).toEqual([]);
-    expect(judgeCounter(parseDiagram('a: [add k 1 → ?    [get k → missing]'), [])).toEqual([]);
+    const diagram = 'a: [add k 1 → ?    [get k → 1 7 v1]';
+    expect(checkCounter(parseDiagram(diagram), [])).toEqual([]);
+    expect(checkCounter(parseDiagram('a: [add k 1 → ?    [get k → missing]'), [])).toEqual([]);
   });
 
   it('finds a write applied twice', () => {
     const twice: Operation = { ...read, outcome: { kind: 'found', value: '2', revision: 7, version: 3 } };
-    expect(judgeCounter([...numbered.slice(0, 2), twice], [])[0]).toContain(
+    expect(checkCounter([...numbered.slice(0, 2), twice], [])[0]).toContain(
       '3 writes took effect, but the counter shows 2',
     );
   });
 
   it('finds an increment that was lost', () => {
     const lost: Operation = { ...read, outcome: { kind: 'found', value: '1', revision: 7, version: 1 } };
-    expect(judgeCounter([...numbered.slice(0, 2), lost], [])[0]).toContain('2 increments were acknowledged');
+    expect(checkCounter([...numbered.slice(0, 2), lost], [])[0]).toContain('2 increments were acknowledged');
   });
 
   it('finds a phantom increment', () => {
     const more: Operation = { ...read, outcome: { kind: 'found', value: '3', revision: 7, version: 3 } };
-    expect(judgeCounter([...numbered.slice(0, 2), more], [])[0]).toContain('2 were tried, but it shows 3');
+    expect(checkCounter([...numbered.slice(0, 2), more], [])[0]).toContain('2 were tried, but it shows 3');
   });
 
   it('finds two increments with the same result', () => {
-    expect(judgeCounter([raised(first, '2'), raised(second, '2'), read], [])[0]).toContain('led to the same number');
+    expect(checkCounter([raised(first, '2'), raised(second, '2'), read], [])[0]).toContain('led to the same number');
   });
 
   it('finds a retry with a different response', () => {
@@ -56,8 +56,8 @@ describe('the counter oracle', () => {
       { kind: 'stored', revision: 5, version: 1, created: true },
       { kind: 'stored', revision: 6, version: 2, created: false },
     ] as const;
-    expect(judgeCounter(numbered, [{ key: 'k', idempotencyKey: 'x', answers }])[0]).toContain('idempotency key x');
-    expect(judgeCounter(numbered, [{ key: 'k', idempotencyKey: 'x', answers: [answers[0], answers[0]] }])).toEqual([]);
+    expect(checkCounter(numbered, [{ key: 'k', idempotencyKey: 'x', answers }])[0]).toContain('idempotency key x');
+    expect(checkCounter(numbered, [{ key: 'k', idempotencyKey: 'x', answers: [answers[0], answers[0]] }])).toEqual([]);
   });
 });
 
@@ -73,17 +73,17 @@ describe('the list oracle', () => {
     outcome: 'listed',
     ...more,
   });
-  const saysOf = (each: Scan): string => judgeScans([each], fixed).join('\n');
+  const messagesFor = (each: Scan): string => checkScans([each], fixed).join('\n');
 
   it('ignores transient keys', () => {
-    expect(saysOf(scan(['l/1', 'l/1-5', 'l/2', 'l/3', 'l/4']))).toBe('');
+    expect(messagesFor(scan(['l/1', 'l/1-5', 'l/2', 'l/3', 'l/4']))).toBe('');
   });
 
   it('finds missing, duplicate, misordered, out-of-prefix and altered keys', () => {
-    expect(saysOf(scan(['l/1', 'l/3']))).toContain('l/2 does not appear');
-    expect(saysOf(scan(['l/1', 'l/2', 'l/2', 'l/3']))).toContain('l/2 appears 2 times');
-    expect(saysOf(scan(['l/1', 'l/3', 'l/2']))).toContain('l/2 comes after l/3');
-    expect(saysOf(scan(['l/1', 'l/2', 'l/3', 'm/1']))).toContain('m/1 was not asked for');
+    expect(messagesFor(scan(['l/1', 'l/3']))).toContain('l/2 does not appear');
+    expect(messagesFor(scan(['l/1', 'l/2', 'l/2', 'l/3']))).toContain('l/2 appears 2 times');
+    expect(messagesFor(scan(['l/1', 'l/3', 'l/2']))).toContain('l/2 comes after l/3');
+    expect(messagesFor(scan(['l/1', 'l/2', 'l/3', 'm/1']))).toContain('m/1 is outside the prefix');
     const altered = scan(['l/1', 'l/3'], {
       items: [
         { key: 'l/1', value: 'l/1' },
@@ -91,50 +91,50 @@ describe('the list oracle', () => {
         { key: 'l/3', value: 'l/3' },
       ],
     });
-    expect(saysOf(altered)).toContain('l/2 holds other, not l/2');
+    expect(messagesFor(altered)).toContain('l/2 holds other, not l/2');
   });
 
   it('allows a failed scan to omit keys', () => {
-    expect(saysOf(scan(['l/1'], { outcome: 'failed' }))).toBe('');
-    expect(saysOf(scan(['l/1', 'l/1'], { outcome: 'failed' }))).toContain('l/1 appears 2 times');
+    expect(messagesFor(scan(['l/1'], { outcome: 'failed' }))).toBe('');
+    expect(messagesFor(scan(['l/1', 'l/1'], { outcome: 'failed' }))).toContain('l/1 appears 2 times');
   });
 });
 
 describe('the scan freshness oracle', () => {
   /** In the diagrams, the scan runs from `(` to `)`. */
-  const saysOf = (drawing: string, shown: string | null, outcome: Scan['outcome'] = 'listed'): string => {
-    const list = drawing.split('\n').find((line) => line.includes('('))!;
+  const messagesFor = (diagram: string, shown: string | null, outcome: Scan['outcome'] = 'listed'): string => {
+    const list = diagram.split('\n').find((line) => line.includes('('))!;
     const items = shown === null ? [] : [{ key: 'k', value: shown }];
     const times = { call: list.indexOf('('), return: list.indexOf(')') };
     const scan: Scan = { client: 'list1', prefix: 'k', limit: 9, items, outcome, ...times };
-    return judgePassing([scan], parseDiagram(drawing)).join('\n');
+    return checkScanFreshness([scan], parseDiagram(diagram)).join('\n');
   };
 
   it('finds a scan that misses an acknowledged write', () => {
     const written = `
       a: [put k one → stored 5]  [put k two → stored 6]
       l:                                                (    )`;
-    expect(saysOf(written, 'two')).toBe('');
-    expect(saysOf(written, 'one')).toContain('k holds one, after #1 a put k "two" → stored revision 6');
-    expect(saysOf(written, null)).toContain('k does not appear, after #1 a put k "two"');
+    expect(messagesFor(written, 'two')).toBe('');
+    expect(messagesFor(written, 'one')).toContain('k holds one, after #1 a put k "two" → stored revision 6');
+    expect(messagesFor(written, null)).toContain('k does not appear, after #1 a put k "two"');
     const removed = `
       a: [put k one → stored 5]  [delete k → deleted 6]
       l:                                                (    )`;
-    expect(saysOf(removed, null)).toBe('');
-    expect(saysOf(removed, 'one')).toContain('k holds one, after #1 a delete k → deleted revision 6');
+    expect(messagesFor(removed, null)).toBe('');
+    expect(messagesFor(removed, 'one')).toContain('k holds one, after #1 a delete k → deleted revision 6');
   });
 
   it('accepts concurrent writes and unknown outcomes', () => {
     const meanwhile = `
       a: [put k one → stored 5]     [delete k → deleted 6]
       l:                          (    )`;
-    for (const shown of ['one', null]) expect(saysOf(meanwhile, shown)).toBe('');
+    for (const shown of ['one', null]) expect(messagesFor(meanwhile, shown)).toBe('');
     const late = `
       a: [put k one → ?  [put k two → stored 6]
       l:                                          (    )`;
-    for (const shown of ['one', 'two']) expect(saysOf(late, shown)).toBe('');
-    expect(saysOf(late, null)).toContain('k does not appear');
-    expect(saysOf(late, null, 'failed')).toBe('');
+    for (const shown of ['one', 'two']) expect(messagesFor(late, shown)).toBe('');
+    expect(messagesFor(late, null)).toContain('k does not appear');
+    expect(messagesFor(late, null, 'failed')).toBe('');
   });
 
   it('orders writes by revision', () => {
@@ -142,23 +142,23 @@ describe('the scan freshness oracle', () => {
       a: [put k one → stored 5           ]
       b:  [put k two → stored 6]
       l:                                     (    )`;
-    expect(saysOf(crossed, 'two')).toBe('');
-    expect(saysOf(crossed, 'one')).toContain('k holds one');
+    expect(messagesFor(crossed, 'two')).toBe('');
+    expect(messagesFor(crossed, 'one')).toContain('k holds one');
   });
 
   it('finds a value written only after the scan', () => {
     const after = `
       a:         [put k one → stored 5]
       l: (    )`;
-    expect(saysOf(after, null)).toBe('');
-    expect(saysOf(after, 'one')).toContain('k holds one, after no write at all');
+    expect(messagesFor(after, null)).toBe('');
+    expect(messagesFor(after, 'one')).toContain('k holds one, after no write at all');
   });
 });
 
 describe('the bank oracle', () => {
   const read = (value: string): readonly string[] => {
     const [get] = parseDiagram('a: [get bank → x 5]') as [Operation];
-    return judgeBank([{ ...get, outcome: { kind: 'found', value, revision: 5 } }]);
+    return checkBank([{ ...get, outcome: { kind: 'found', value, revision: 5 } }]);
   };
   const holding = (balances: readonly number[]): string => JSON.stringify({ transfer: 't', balances });
   const even = new Array<number>(ACCOUNTS).fill(OPENING_BALANCE);
@@ -171,8 +171,8 @@ describe('the bank oracle', () => {
   it('finds a wrong total, an overdraft and a malformed or missing value', () => {
     expect(read(holding([OPENING_BALANCE + 1, ...even.slice(1)]))[0]).toContain('the accounts hold 801, not 800');
     expect(read(holding([-1, 2 * OPENING_BALANCE + 1, ...even.slice(2)]))[0]).toContain('an account is overdrawn');
-    expect(read('{}')[0]).toContain('what is read is no bank');
-    expect(read('half a val')[0]).toContain('what is read is no bank');
-    expect(judgeBank(parseDiagram('a: [get bank → missing]'))[0]).toContain('the bank is gone');
+    expect(read('{}')[0]).toContain('malformed bank value');
+    expect(read('half a val')[0]).toContain('malformed bank value');
+    expect(checkBank(parseDiagram('a: [get bank → missing]'))[0]).toContain('the bank key is missing');
   });
 });

@@ -3,13 +3,13 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { removeEarlier } from './files.js';
+import { removePreviousReport } from './files.js';
 
 it('removes the previous report and keeps other files', () => {
   const out = mkdtempSync(join(tmpdir(), 'quorate-chaos-files-'));
   const earlier = ['timeline.html', 'events.json', 'history-bank.jsonl', 'history-list-scans.jsonl', 'n4.log'];
   for (const name of [...earlier, 'notes.txt']) writeFileSync(join(out, name), '');
-  removeEarlier(out);
+  removePreviousReport(out);
   expect(readdirSync(out)).toEqual(['notes.txt']);
   rmSync(out, { recursive: true });
 });

@@ -4,11 +4,21 @@ import { join } from 'node:path';
 import { writeHistory } from '../../checker/history-file.js';
 import type { LocalCluster } from '../../e2e/support/local-cluster.js';
 import type { NamedRun } from '../chaos-run.js';
-import { WORKLOADS } from '../workloads/catalogue.js';
+import { WORKLOADS } from '../workloads/registry.js';
 import { renderHtml } from './html.js';
 import type { RunRecord } from './run-record.js';
 
 const jsonLines = (rows: readonly object[]): string => rows.map((row) => `${JSON.stringify(row)}\n`).join('');
+
+const snakeCaseKeys = (event: object): object =>
+  Object.fromEntries(Object.entries(event).map(([key, value]) => [key.replace(/Ms$/, '_ms'), value]));
+
+/** Renders `events.json`, whose time fields end in `_ms`. */
+export function renderEvents(journal: RunRecord['journal']): string {
+  const sections = ['faults', 'leaders', 'epochs', 'notes', 'crashes', 'stalls'] as const;
+  const events = Object.fromEntries(sections.map((name) => [name, journal[name].map(snakeCaseKeys)]));
+  return `${JSON.stringify(events, null, 1)}\n`;
+}
 
 /** Returns labeled paths for the terminal summary. */
 export function writeFiles(out: string, record: RunRecord, runs: readonly NamedRun[]): readonly string[] {
@@ -20,11 +30,7 @@ export function writeFiles(out: string, record: RunRecord, runs: readonly NamedR
     const extra = run.extraLines?.();
     if (extra !== undefined) writeFileSync(join(out, `history-${name}-scans.jsonl`), jsonLines(extra));
   }
-  const { faults, leaders, epochs, notes, crashes, stalls } = record.journal;
-  writeFileSync(
-    join(out, 'events.json'),
-    `${JSON.stringify({ faults, leaders, epochs, notes, crashes, stalls }, null, 1)}\n`,
-  );
+  writeFileSync(join(out, 'events.json'), renderEvents(record.journal));
   return [`timeline: ${timeline}`, `histories: ${join(out, 'history-*.jsonl')}`];
 }
 
@@ -42,7 +48,7 @@ export function keepLogs(out: string, cluster: LocalCluster): void {
 }
 
 /** Deletes the previous report so that its files cannot be mistaken for this run's. */
-export function removeEarlier(out: string): void {
+export function removePreviousReport(out: string): void {
   // The previous run may have used other workloads.
   const histories = WORKLOADS.flatMap(({ name }) => [`history-${name}.jsonl`, `history-${name}-scans.jsonl`]);
   const names = ['timeline.html', 'events.json', ...histories, ...logsIn(out)];

@@ -1,11 +1,11 @@
 /** Renders `timeline.html`. Its content security policy forbids scripts and external resources. */
 
 import type { RunRecord } from './run-record.js';
-import type { FaultFigures } from './summary.js';
+import type { FaultStats } from './summary.js';
 import { summarize } from './summary.js';
-import { escaped } from './svg.js';
+import { escapeHtml } from './svg.js';
 import { renderTimeline } from './timeline.js';
-import { VERDICT_WORDS, verdictOf } from './verdict.js';
+import { VERDICT_TEXT, verdictOf } from './verdict.js';
 
 const STYLE = `
 body { font: 14px/1.45 system-ui, sans-serif; margin: 24px; color: #1b1f24; background: #fff; max-width: 1260px }
@@ -34,17 +34,17 @@ export function renderHtml(record: RunRecord): string {
 <html lang="en">
 <meta charset="utf-8">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
-<title>Chaos: ${escaped(verdict)}</title>
+<title>Chaos: ${escapeHtml(verdict)}</title>
 <style>${STYLE}</style>
-<h1 class="${verdict}">${escaped(VERDICT_WORDS[verdict])}</h1>
-<p>${escaped(record.cluster)}; ${escaped(record.machine)}; ${seconds(record.runMs)}<br>again: <code>${escaped(record.command)}</code></p>
+<h1 class="${verdict}">${escapeHtml(VERDICT_TEXT[verdict])}</h1>
+<p>${escapeHtml(record.cluster)}; ${escapeHtml(record.machine)}; ${seconds(record.runMs)}<br>rerun: <code>${escapeHtml(record.command)}</code></p>
 ${renderTimeline(record, summary)}
-${texts('What is wrong', [
+${texts('Failures', [
   ...record.findings.map(({ workload, message }) => `${workload}: ${message}`),
   ...record.journal.crashes.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
   ...record.journal.stalls.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
 ])}
-${texts('Not done here', record.skipped)}
+${texts('Skipped', record.skipped)}
 ${faultTable(summary.faults)}
 ${texts(
   'Notes',
@@ -56,28 +56,28 @@ ${texts(
 
 function texts(title: string, lines: readonly string[]): string {
   if (lines.length === 0) return '';
-  return `<h2>${escaped(title)}</h2>\n${lines.map((text) => `<pre>${escaped(text)}</pre>`).join('\n')}`;
+  return `<h2>${escapeHtml(title)}</h2>\n${lines.map((text) => `<pre>${escapeHtml(text)}</pre>`).join('\n')}`;
 }
 
-function faultTable(faults: readonly FaultFigures[]): string {
+function faultTable(faults: readonly FaultStats[]): string {
   if (faults.length === 0) return '';
   const rows = faults.map(({ fault, gap }) => {
     const recovered =
       fault.lane !== 'faults'
-        ? fault.ended || 'not over'
+        ? fault.ended || 'unfinished'
         : fault.recoveredMs === null
-          ? 'not in time'
+          ? 'timed out'
           : seconds(fault.recoveredMs);
     const cells = [
-      seconds(fault.began_ms),
+      seconds(fault.beganMs),
       fault.healedMs === null ? '' : seconds(fault.healedMs),
       fault.nemesis,
       fault.what,
       gap === null ? '' : `${seconds(gap.toMs - gap.fromMs)} (${gap.shard})`,
       recovered,
     ];
-    return `<tr>${cells.map((cell) => `<td>${escaped(cell)}</td>`).join('')}</tr>`;
+    return `<tr>${cells.map((cell) => `<td>${escapeHtml(cell)}</td>`).join('')}</tr>`;
   });
-  const head = ['began', 'healed', 'nemesis', 'what', 'longest without service', 'from heal to service'];
+  const head = ['began', 'healed', 'nemesis', 'what', 'longest outage', 'recovery time'];
   return `<h2>Faults</h2><table><tr>${head.map((cell) => `<th>${cell}</th>`).join('')}</tr>${rows.join('\n')}</table>`;
 }

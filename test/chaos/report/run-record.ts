@@ -1,7 +1,7 @@
 /** The data of a finished run, from which the reports and exit code are derived. */
 import type { Operation } from '../../checker/history.js';
 import type { Journal } from '../journal.js';
-import type { Sample } from '../watch/service-probe.js';
+import type { Sample } from '../monitor/availability-probe.js';
 import type { Finding } from '../workloads/workload.js';
 
 export interface WorkloadRecord {

@@ -1,7 +1,7 @@
 /** Computes statistics by workload, shard and nemesis. */
 import type { Operation } from '../../checker/history.js';
 import type { FaultSpan } from '../journal.js';
-import { availabilityOf, type Gap, gapsOf, longestGapOf, type ShardAvailability } from '../watch/availability.js';
+import { availabilityOf, type Gap, gapsOf, longestGapOf, type ShardAvailability } from '../monitor/availability.js';
 import type { RunRecord } from './run-record.js';
 
 export interface OperationCounts {
@@ -13,12 +13,12 @@ export interface OperationCounts {
   readonly slowestMs: number;
 }
 
-export interface FaultFigures {
+export interface FaultStats {
   readonly fault: FaultSpan;
   readonly gap: Gap | null;
 }
 
-export interface NemesisFigures {
+export interface NemesisStats {
   readonly nemesis: string;
   readonly times: number;
   readonly longestGapMs: number;
@@ -30,8 +30,8 @@ export interface NemesisFigures {
 export interface Summary {
   readonly operations: readonly OperationCounts[];
   readonly shards: readonly ShardAvailability[];
-  readonly faults: readonly FaultFigures[];
-  readonly nemeses: readonly NemesisFigures[];
+  readonly faults: readonly FaultStats[];
+  readonly nemeses: readonly NemesisStats[];
 }
 
 export function summarize(record: RunRecord): Summary {
@@ -56,11 +56,11 @@ function countsOf(name: string, operations: readonly Operation[], extra: number)
   return { name, answered, failed, unknown, slowestMs };
 }
 
-function nemesesOf(faults: readonly FaultFigures[]): NemesisFigures[] {
+function nemesesOf(faults: readonly FaultStats[]): NemesisStats[] {
   const names = [...new Set(faults.map(({ fault }) => fault.nemesis))].sort();
   return names.map((nemesis) => {
     const own = faults.filter(({ fault }) => fault.nemesis === nemesis);
-    const worst = own.reduce<Gap | null>((most, { gap }) => (length(gap) > length(most) ? gap : most), null);
+    const worst = own.reduce<Gap | null>((max, { gap }) => (length(gap) > length(max) ? gap : max), null);
     const healed = own.filter(({ fault }) => fault.lane === 'faults');
     const recoveries = healed.map(({ fault }) => fault.recoveredMs);
     const known = recoveries.filter((each) => each !== null);

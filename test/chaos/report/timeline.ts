@@ -1,7 +1,7 @@
 /** Draws faults, availability, leaders, epochs and operations on one time axis as an SVG with tooltips. */
 import type { Operation } from '../../checker/history.js';
 import type { FaultSpan } from '../journal.js';
-import { largest } from '../watch/availability.js';
+import { largest } from '../monitor/availability.js';
 import type { RunRecord } from './run-record.js';
 import type { Summary } from './summary.js';
 import { label, line, rect } from './svg.js';
@@ -56,10 +56,10 @@ function faultBand({ journal, runMs }: RunRecord, summary: Summary, x: X, top: n
     const y = top + (rows.indexOf(fault.nemesis) + 1) * ROW;
     const healedMs = fault.healedMs ?? runMs;
     const gap = gaps.get(fault) ?? null;
-    const without = gap === null ? '' : `; longest without service ${seconds(gap.toMs - gap.fromMs)} (${gap.shard})`;
-    const title = `${fault.what}: ${seconds(fault.began_ms)} to ${seconds(healedMs)}${ending(fault)}${without}`;
+    const without = gap === null ? '' : `; longest outage ${seconds(gap.toMs - gap.fromMs)} (${gap.shard})`;
+    const title = `${fault.what}: ${seconds(fault.beganMs)} to ${seconds(healedMs)}${ending(fault)}${without}`;
     svg.push(
-      rect({ x: x(fault.began_ms), y, width: x(healedMs) - x(fault.began_ms), height: ROW - 4 }, fault.lane, title),
+      rect({ x: x(fault.beganMs), y, width: x(healedMs) - x(fault.beganMs), height: ROW - 4 }, fault.lane, title),
     );
     const recoveredMs = healedMs + (fault.recoveredMs ?? 0);
     if (recoveredMs > healedMs)
@@ -71,8 +71,8 @@ function faultBand({ journal, runMs }: RunRecord, summary: Summary, x: X, top: n
 }
 
 function ending({ lane, ended, recoveredMs }: FaultSpan): string {
-  if (lane !== 'faults') return ended === '' ? '; not over' : `; ${ended}`;
-  return recoveredMs === null ? '; not served again in time' : `; all served ${seconds(recoveredMs)} after the heal`;
+  if (lane !== 'faults') return ended === '' ? '; unfinished' : `; ${ended}`;
+  return recoveredMs === null ? '; recovery timed out' : `; all served ${seconds(recoveredMs)} after the heal`;
 }
 
 function serviceBand(_record: RunRecord, { shards }: Summary, x: X, top: number): Band {
@@ -149,12 +149,12 @@ function operationBand({ workloads, runMs }: RunRecord, _summary: Summary, x: X,
     runMs,
   );
   const totals = counts.map(({ answered, failed, unknown }) => answered + failed + unknown);
-  const most = largest(totals, 1);
+  const max = largest(totals, 1);
   const slowestMs = largest(
     counts.map((each) => each.slowestMs),
     1,
   );
-  const svg = [label(0, top + 10, 'operations', 'head'), label(0, top + 26, `up to ${most} in a second`)];
+  const svg = [label(0, top + 10, 'operations', 'head'), label(0, top + 26, `up to ${max} in a second`)];
   const bottom = top + OPERATIONS_HEIGHT;
   svg.push(label(0, bottom + 24, 'max latency'), label(0, bottom + 38, `up to ${seconds(slowestMs)}`));
   counts.forEach((each, second) => {
@@ -162,7 +162,7 @@ function operationBand({ workloads, runMs }: RunRecord, _summary: Summary, x: X,
     const title = `second ${second}: ${each.answered} answered, ${each.failed} failed, ${each.unknown} unknown; slowest ${seconds(each.slowestMs)}`;
     let y = bottom;
     for (const kind of ['answered', 'failed', 'unknown'] as const) {
-      const height = (each[kind] / most) * OPERATIONS_HEIGHT;
+      const height = (each[kind] / max) * OPERATIONS_HEIGHT;
       if (height === 0) continue;
       y -= height;
       svg.push(rect({ x: left, y, width, height }, kind, title));

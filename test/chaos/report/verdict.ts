@@ -13,10 +13,10 @@ export function verdictOf({
   return interrupted ? 'interrupted' : 'ok';
 }
 
-export const VERDICT_WORDS: Readonly<Record<Verdict, string>> = {
-  ok: 'OK: no promise broken, every shard served in time',
-  violation: 'VIOLATION: the store broke a promise',
+export const VERDICT_TEXT: Readonly<Record<Verdict, string>> = {
+  ok: 'OK: no violations, every shard served in time',
+  violation: 'VIOLATION: a safety check failed',
   crash: 'CRASH: a node exited unexpectedly, or the harness failed',
   noProgress: 'NO PROGRESS: a shard did not recover or an operation did not finish in time',
-  interrupted: 'INTERRUPTED: nothing wrong until then',
+  interrupted: 'INTERRUPTED: no failures so far',
 };

@@ -19,7 +19,7 @@ class AppendRun implements WorkloadRun {
   readonly #clients: Clients;
   readonly #prefix: string;
   readonly #generation: number[] = new Array(LISTS).fill(0);
-  #number = 0;
+  #sequence = 0;
 
   constructor(context: WorkloadContext) {
     this.#clients = new Clients('append', CLIENTS, context);
@@ -46,7 +46,7 @@ class AppendRun implements WorkloadRun {
   }
 
   async #append(client: RecordingClient, list: number, key: string, random: SimRandom): Promise<void> {
-    const element = `${client.name}:${this.#number++}`;
+    const element = `${client.name}:${this.#sequence++}`;
     await client.recorded({ kind: 'append', key, value: element }, async () => {
       for (let round = 0; round < ROUNDS_MAX; round++) {
         const attempt = await this.#round(client, list, key, element, random);
@@ -69,7 +69,7 @@ class AppendRun implements WorkloadRun {
     if (read.kind !== 'answer') return { kind: 'failed', reason: read.reason };
     const found = read.answer.kind === 'found' ? read.answer : null;
     const before = found === null ? [] : parseList(found.value);
-    if (before === null) return client.misread(key, found!.value);
+    if (before === null) return client.reportCorruptRead(key, found!.value);
     const elements = [...before, element];
     const guard = found === null ? { ifNoneMatch: '*' as const } : { ifMatch: String(found.revision) };
     // Conditional writes can be retried without an idempotency key; cover both paths.
@@ -87,11 +87,11 @@ class AppendRun implements WorkloadRun {
     return this.#clients.readAll([...keys]);
   }
 
-  judge() {
+  check() {
     const result = checkLinearizable(appendModel(), this.history.operations());
-    if (result.ok) return this.#clients.strange();
+    if (result.ok) return this.#clients.violations();
     const message = result.kind === 'violation' ? result.violation.message : result.message;
-    return [...this.#clients.strange(), this.#clients.finding(message)];
+    return [...this.#clients.violations(), this.#clients.finding(message)];
   }
 
   close(): void {
@@ -101,6 +101,6 @@ class AppendRun implements WorkloadRun {
 
 export const APPEND: Workload = {
   name: 'append',
-  describe: 'list appends under If-Match; none may be lost, duplicated or reordered',
+  description: 'list appends under If-Match; none may be lost, duplicated or reordered',
   start: (context) => new AppendRun(context),
 };

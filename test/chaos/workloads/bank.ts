@@ -4,7 +4,7 @@
  */
 import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
-import { ACCOUNTS, balancesIn, judgeBank, OPENING_BALANCE } from '../oracles/bank-oracle.js';
+import { ACCOUNTS, checkBank, OPENING_BALANCE, parseBalances } from '../oracles/bank-oracle.js';
 import { Clients } from './clients.js';
 import type { RecordingClient } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
@@ -14,7 +14,7 @@ const CLIENTS = 2;
 class BankRun implements WorkloadRun {
   readonly #clients: Clients;
   readonly #key: string;
-  #number = 0;
+  #sequence = 0;
 
   constructor(context: WorkloadContext) {
     this.#clients = new Clients('bank', CLIENTS, context);
@@ -38,7 +38,7 @@ class BankRun implements WorkloadRun {
   async #transfer(client: RecordingClient, random: SimRandom): Promise<void> {
     const read = await client.get(this.#key);
     if (read.kind !== 'answer' || read.answer.kind !== 'found') return;
-    const balances = balancesIn(read.answer.value);
+    const balances = parseBalances(read.answer.value);
     // The oracle reports this read from the history.
     if (balances === null || balances.some((balance) => balance < 0)) return;
     const [from = 0, to = 1] = random.shuffle(balances.map((_, i) => i));
@@ -46,7 +46,7 @@ class BankRun implements WorkloadRun {
     balances[from]! -= amount;
     balances[to]! += amount;
     // The transfer ID makes each value unique.
-    const value = JSON.stringify({ transfer: `${client.name}:${this.#number++}`, balances });
+    const value = JSON.stringify({ transfer: `${client.name}:${this.#sequence++}`, balances });
     await client.put(this.#key, value, { ifMatch: String(read.answer.revision) });
   }
 
@@ -54,11 +54,11 @@ class BankRun implements WorkloadRun {
     return this.#clients.readAll([this.#key]);
   }
 
-  judge() {
+  check() {
     const operations = this.history.operations();
-    const complaint = checkHistory(operations);
-    const complaints = [...judgeBank(operations), ...(complaint === null ? [] : [complaint])];
-    return [...this.#clients.strange(), ...complaints.map((message) => this.#clients.finding(message))];
+    const violation = checkHistory(operations);
+    const violations = [...checkBank(operations), ...(violation === null ? [] : [violation])];
+    return [...this.#clients.violations(), ...violations.map((message) => this.#clients.finding(message))];
   }
 
   close(): void {
@@ -68,6 +68,6 @@ class BankRun implements WorkloadRun {
 
 export const BANK: Workload = {
   name: 'bank',
-  describe: 'transfers between accounts in one key under If-Match; the total must stay constant',
+  description: 'transfers between accounts in one key under If-Match; the total must stay constant',
   start: (context) => new BankRun(context),
 };

@@ -1,12 +1,12 @@
 /** The clients of one workload and their shared history. */
 import { HistoryRecorder } from '../../checker/history.js';
 import type { SimRandom } from '../../support/random.js';
-import { pause } from '../pause.js';
+import { sleep } from '../sleep.js';
 import { RecordingClient } from './recording-client.js';
 import type { Finding, WorkloadContext } from './workload.js';
 
 /** Think time limits machine load and the checker's search space. */
-const THINK_MS = { least: 20, most: 80 } as const;
+const THINK_MS = { min: 20, max: 80 } as const;
 const FINAL_ATTEMPTS = 3;
 
 export class Clients {
@@ -38,7 +38,7 @@ export class Clients {
         const own = random.fork(client.name);
         while (!signal.aborted) {
           await step(client, own);
-          await pause(own.between(THINK_MS.least, THINK_MS.most), signal);
+          await sleep(own.between(THINK_MS.min, THINK_MS.max), signal);
         }
       }),
     );
@@ -60,8 +60,8 @@ export class Clients {
   }
 
   /** Responses that violate the API contract. */
-  strange(): Finding[] {
-    return this.#clients.flatMap((client) => client.strange.map((message) => this.finding(message)));
+  violations(): Finding[] {
+    return this.#clients.flatMap((client) => client.violations.map((message) => this.finding(message)));
   }
 
   close(): void {

@@ -5,10 +5,10 @@
 import { counterModel, parseInteger } from '../../checker/append-model.js';
 import { checkLinearizable } from '../../checker/linearizability.js';
 import type { SimRandom } from '../../support/random.js';
-import { judgeCounter, type RepeatedWrite } from '../oracles/counter-oracle.js';
-import { pause } from '../pause.js';
+import { checkCounter, type RepeatedWrite } from '../oracles/counter-oracle.js';
+import { sleep } from '../sleep.js';
 import { Clients } from './clients.js';
-import type { Attempt, Guard, RecordingClient } from './recording-client.js';
+import type { Attempt, RecordingClient, WriteOptions } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const COUNTERS = 3;
@@ -21,7 +21,7 @@ class CounterRun implements WorkloadRun {
   readonly #context: WorkloadContext;
   readonly #keys: readonly string[];
   readonly #repeated: RepeatedWrite[] = [];
-  #number = 0;
+  #sequence = 0;
 
   constructor(context: WorkloadContext) {
     this.#context = context;
@@ -48,22 +48,22 @@ class CounterRun implements WorkloadRun {
     if (read.kind !== 'answer') return { kind: 'failed', reason: read.reason };
     const found = read.answer.kind === 'found' ? read.answer : null;
     const before = parseInteger(found?.value ?? '0');
-    if (Number.isNaN(before)) return client.misread(key, found!.value);
+    if (Number.isNaN(before)) return client.reportCorruptRead(key, found!.value);
     const value = String(before + 1);
-    const idempotencyKey = `${client.name}-${this.#number++}`;
+    const idempotencyKey = `${client.name}-${this.#sequence++}`;
     const condition = found === null ? { ifNoneMatch: '*' as const } : { ifMatch: String(found.revision) };
-    const guard: Guard = { ...condition, idempotencyKey };
+    const guard: WriteOptions = { ...condition, idempotencyKey };
     const written = await this.#untilKnown(client, key, value, guard);
     if (written.kind !== 'answer') return written;
-    if (random.chance(0.15)) await this.#again(client, key, value, guard, written);
+    if (random.chance(0.15)) await this.#resend(client, key, value, guard, written);
     if (written.answer.kind === 'precondition_failed') return { kind: 'failed', reason: 'write conflict' };
     return { kind: 'answer', answer: { kind: 'stored', value } };
   }
 
-  async #untilKnown(client: RecordingClient, key: string, value: string, guard: Guard): Promise<Attempt> {
+  async #untilKnown(client: RecordingClient, key: string, value: string, guard: WriteOptions): Promise<Attempt> {
     let attempt = await client.write(key, value, guard);
     for (let sent = 1; attempt.kind === 'unknown' && sent < RESENDS_MAX; sent++) {
-      await pause(200, this.#context.signal);
+      await sleep(200, this.#context.signal);
       const next = await client.write(key, value, guard);
       // A failed retry says nothing about earlier attempts.
       if (next.kind === 'answer') attempt = next;
@@ -71,7 +71,13 @@ class CounterRun implements WorkloadRun {
     return attempt;
   }
 
-  async #again(client: RecordingClient, key: string, value: string, guard: Guard, first: Attempt): Promise<void> {
+  async #resend(
+    client: RecordingClient,
+    key: string,
+    value: string,
+    guard: WriteOptions,
+    first: Attempt,
+  ): Promise<void> {
     const second = await client.write(key, value, guard);
     if (first.kind !== 'answer' || second.kind !== 'answer') return;
     this.#repeated.push({ key, idempotencyKey: String(guard.idempotencyKey), answers: [first.answer, second.answer] });
@@ -81,12 +87,12 @@ class CounterRun implements WorkloadRun {
     return this.#clients.readAll(this.#keys);
   }
 
-  judge() {
+  check() {
     const operations = this.history.operations();
     const result = checkLinearizable(counterModel, operations);
-    const complaints = [...judgeCounter(operations, this.#repeated)];
-    if (!result.ok) complaints.push(result.kind === 'violation' ? result.violation.message : result.message);
-    return [...this.#clients.strange(), ...complaints.map((message) => this.#clients.finding(message))];
+    const violations = [...checkCounter(operations, this.#repeated)];
+    if (!result.ok) violations.push(result.kind === 'violation' ? result.violation.message : result.message);
+    return [...this.#clients.violations(), ...violations.map((message) => this.#clients.finding(message))];
   }
 
   close(): void {
@@ -96,6 +102,6 @@ class CounterRun implements WorkloadRun {
 
 export const COUNTER: Workload = {
   name: 'counter',
-  describe: 'increments resent with an idempotency key; each must apply exactly once',
+  description: 'increments resent with an idempotency key; each must apply exactly once',
   start: (context) => new CounterRun(context),
 };

@@ -2,15 +2,15 @@
 import { QuorateError } from '../../../src/kv/client/index.js';
 import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
-import { judgeScans, type Scan } from '../oracles/list-oracle.js';
-import { judgePassing } from '../oracles/passing-oracle.js';
+import { checkScans, type Scan } from '../oracles/list-oracle.js';
+import { checkScanFreshness } from '../oracles/scan-freshness-oracle.js';
 import { Clients } from './clients.js';
 import type { RecordingClient } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const FIXED = 80;
 /** Transient keys per fixed key. Few, so that each changes often. */
-const PASSING = 3;
+const TRANSIENT_KEYS = 3;
 const CLIENTS = 3;
 
 class ListRun implements WorkloadRun {
@@ -19,7 +19,7 @@ class ListRun implements WorkloadRun {
   readonly #prefix: string;
   readonly #fixed: readonly string[];
   readonly #scans: Scan[] = [];
-  #number = 0;
+  #sequence = 0;
 
   constructor(context: WorkloadContext) {
     this.#context = context;
@@ -42,14 +42,14 @@ class ListRun implements WorkloadRun {
   run(): Promise<void> {
     return this.#clients.loop(async (client, random) => {
       if (random.chance(0.3)) await this.#scan(client, random);
-      else await this.#disturb(client, random);
+      else await this.#mutate(client, random);
     });
   }
 
   /** Writes or deletes a transient key. */
-  async #disturb(client: RecordingClient, random: SimRandom): Promise<void> {
-    const key = `${random.pick(this.#fixed)}-${random.int(0, PASSING - 1)}`;
-    if (random.chance(0.5)) await client.put(key, `${client.name}:${this.#number++}`);
+  async #mutate(client: RecordingClient, random: SimRandom): Promise<void> {
+    const key = `${random.pick(this.#fixed)}-${random.int(0, TRANSIENT_KEYS - 1)}`;
+    if (random.chance(0.5)) await client.put(key, `${client.name}:${this.#sequence++}`);
     else await client.delete(key);
   }
 
@@ -75,12 +75,12 @@ class ListRun implements WorkloadRun {
     if (this.#scans.at(-1)?.outcome !== 'listed') throw new Error('final scan failed');
   }
 
-  judge() {
+  check() {
     const keyed = checkHistory(this.history.operations());
-    const listed = judgeScans(this.#scans, new Map(this.#fixed.map((key) => [key, key])));
-    const passing = judgePassing(this.#scans, this.history.operations());
-    const complaints = [...listed, ...passing, ...(keyed === null ? [] : [keyed])];
-    return [...this.#clients.strange(), ...complaints.map((message) => this.#clients.finding(message))];
+    const listed = checkScans(this.#scans, new Map(this.#fixed.map((key) => [key, key])));
+    const stale = checkScanFreshness(this.#scans, this.history.operations());
+    const violations = [...listed, ...stale, ...(keyed === null ? [] : [keyed])];
+    return [...this.#clients.violations(), ...violations.map((message) => this.#clients.finding(message))];
   }
 
   extraLines() {
@@ -103,6 +103,6 @@ class ListRun implements WorkloadRun {
 
 export const LIST: Workload = {
   name: 'list',
-  describe: 'paginated scans during writes; each unchanged key must appear exactly once',
+  description: 'paginated scans during writes; each unchanged key must appear exactly once',
   start: (context) => new ListRun(context),
 };

@@ -4,12 +4,12 @@ import type { Answer, Condition, HistoryRecorder, Invocation } from '../../check
 
 const TIMEOUT_MS = 10_000;
 /** Shorter, since a pinned client cannot fail over. */
-const LOYAL_TIMEOUT_MS = 3_000;
+const PINNED_TIMEOUT_MS = 3_000;
 
 /** Errors allowed under faults. They guarantee that the request had no effect. */
-const REFUSALS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
+const ALLOWED_ERRORS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
-export interface Guard {
+export interface WriteOptions {
   readonly ifMatch?: string;
   readonly ifNoneMatch?: '*';
   readonly idempotencyKey?: string | false;
@@ -27,17 +27,17 @@ export class RecordingClient {
   readonly #history: HistoryRecorder;
   readonly #client: QuorateClient;
   /** Responses that violate the API contract. */
-  readonly strange: string[] = [];
+  readonly violations: string[] = [];
 
   /**
    * A `pinned` client uses only the first endpoint, even if it is partitioned. This exposes stale responses from
    * deposed leaders.
    */
-  constructor(name: string, endpoints: readonly string[], loyal: boolean, history: HistoryRecorder) {
+  constructor(name: string, endpoints: readonly string[], pinned: boolean, history: HistoryRecorder) {
     this.name = name;
     this.#history = history;
-    this.#client = loyal
-      ? new QuorateClient({ endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: LOYAL_TIMEOUT_MS })
+    this.#client = pinned
+      ? new QuorateClient({ endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: PINNED_TIMEOUT_MS })
       : new QuorateClient({ endpoints, timeoutMs: TIMEOUT_MS });
   }
 
@@ -53,14 +53,14 @@ export class RecordingClient {
     return this.recorded({ kind: 'get', key }, () => this.read(key));
   }
 
-  async put(key: string, value: string, guard: Guard = {}): Promise<Attempt> {
+  async put(key: string, value: string, guard: WriteOptions = {}): Promise<Attempt> {
     const condition = conditionOf(guard);
     return this.recorded({ kind: 'put', key, value, condition, ...idempotency(guard) }, () =>
       this.write(key, value, guard),
     );
   }
 
-  async delete(key: string, guard: Guard = {}): Promise<Attempt> {
+  async delete(key: string, guard: WriteOptions = {}): Promise<Attempt> {
     return this.recorded({ kind: 'delete', key, condition: conditionOf(guard) }, () =>
       this.attempt(async () => {
         const deleted = await this.#client.delete(key, guard);
@@ -79,7 +79,7 @@ export class RecordingClient {
     });
   }
 
-  write(key: string, value: string, guard: Guard = {}): Promise<Attempt> {
+  write(key: string, value: string, guard: WriteOptions = {}): Promise<Attempt> {
     return this.attempt(async () => {
       const { revision, version, created } = await this.#client.put(key, value, guard);
       return { kind: 'stored', revision: Number(revision), version, created };
@@ -97,10 +97,10 @@ export class RecordingClient {
   }
 
   /** Reports a malformed value from an unrecorded read, which the checker would not see. */
-  misread(key: string, value: string): Attempt {
+  reportCorruptRead(key: string, value: string): Attempt {
     const finding = `${this.name} read a value of ${key} that was never written: ${JSON.stringify(value)}`;
     // The same value is likely to be read repeatedly.
-    if (!this.strange.includes(finding)) this.strange.push(finding);
+    if (!this.violations.includes(finding)) this.violations.push(finding);
     return { kind: 'failed', reason: 'malformed value' };
   }
 
@@ -115,17 +115,17 @@ export class RecordingClient {
         if (revision === undefined) return answered({ kind: 'precondition_failed' });
         return answered({ kind: 'precondition_failed', revision: revision === null ? null : Number(revision) });
       }
-      if (!REFUSALS.has(error.code)) this.strange.push(`${this.name} received ${error.code}: ${error.detail}`);
+      if (!ALLOWED_ERRORS.has(error.code)) this.violations.push(`${this.name} received ${error.code}: ${error.detail}`);
       return { kind: 'failed', reason: `${error.code}: ${error.detail}` };
     }
   }
 }
 
-function conditionOf({ ifMatch, ifNoneMatch }: Guard): Condition {
+function conditionOf({ ifMatch, ifNoneMatch }: WriteOptions): Condition {
   if (ifMatch === '*') return { kind: 'exists' };
   if (ifMatch !== undefined) return { kind: 'revision', revision: Number(ifMatch) };
   return ifNoneMatch === undefined ? { kind: 'none' } : { kind: 'absent' };
 }
 
-const idempotency = ({ idempotencyKey }: Guard): { idempotencyKey?: string } =>
+const idempotency = ({ idempotencyKey }: WriteOptions): { idempotencyKey?: string } =>
   typeof idempotencyKey === 'string' ? { idempotencyKey } : {};

@@ -2,7 +2,7 @@
 import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
 import { Clients } from './clients.js';
-import type { Guard, RecordingClient } from './recording-client.js';
+import type { RecordingClient, WriteOptions } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const KEYS = 12;
@@ -13,7 +13,7 @@ class RegisterRun implements WorkloadRun {
   readonly #keys: readonly string[];
   /** Last revision seen, by client and key. */
   readonly #seen = new Map<string, string>();
-  #number = 0;
+  #sequence = 0;
 
   constructor(context: WorkloadContext) {
     this.#clients = new Clients('register', CLIENTS, context);
@@ -35,19 +35,19 @@ class RegisterRun implements WorkloadRun {
     const key = random.pick(this.#keys);
     const place = `${client.name} ${key}`;
     const seen = this.#seen.get(place);
-    const guard: Guard = random.chance(0.3) ? { idempotencyKey: false } : {};
-    const value = `${client.name}:${this.#number++}`;
-    const dice = random.next();
-    const held: Guard = seen === undefined ? guard : { ...guard, ifMatch: seen };
-    const attempt = await (dice < 0.4
+    const guard: WriteOptions = random.chance(0.3) ? { idempotencyKey: false } : {};
+    const value = `${client.name}:${this.#sequence++}`;
+    const roll = random.next();
+    const held: WriteOptions = seen === undefined ? guard : { ...guard, ifMatch: seen };
+    const attempt = await (roll < 0.4
       ? client.get(key)
-      : dice < 0.65
+      : roll < 0.65
         ? client.put(key, value, guard)
-        : dice < 0.85
+        : roll < 0.85
           ? client.put(key, value, held)
-          : dice < 0.92
+          : roll < 0.92
             ? client.put(key, value, { ...guard, ifNoneMatch: '*' })
-            : client.delete(key, dice < 0.96 ? held : guard));
+            : client.delete(key, roll < 0.96 ? held : guard));
     if (attempt.kind !== 'answer' || !('revision' in attempt.answer)) return;
     const { revision } = attempt.answer;
     if (typeof revision === 'number') this.#seen.set(place, String(revision));
@@ -57,9 +57,9 @@ class RegisterRun implements WorkloadRun {
     return this.#clients.readAll(this.#keys);
   }
 
-  judge() {
-    const complaint = checkHistory(this.history.operations());
-    return [...this.#clients.strange(), ...(complaint === null ? [] : [this.#clients.finding(complaint)])];
+  check() {
+    const violation = checkHistory(this.history.operations());
+    return [...this.#clients.violations(), ...(violation === null ? [] : [this.#clients.finding(violation)])];
   }
 
   close(): void {
@@ -69,6 +69,6 @@ class RegisterRun implements WorkloadRun {
 
 export const REGISTER: Workload = {
   name: 'register',
-  describe: 'PUT, GET and DELETE with If-Match and If-None-Match; every key linearizable, revisions only grow',
+  description: 'PUT, GET and DELETE with If-Match and If-None-Match; every key linearizable, revisions only grow',
   start: (context) => new RegisterRun(context),
 };

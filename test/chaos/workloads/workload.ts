@@ -27,7 +27,7 @@ export interface WorkloadRun {
   run(): Promise<void>;
   /** Performs the final reads after recovery. */
   finish(): Promise<void>;
-  judge(): readonly Finding[];
+  check(): readonly Finding[];
   /** Single-key operations. */
   readonly history: HistoryRecorder;
   /** Rows for `history-<name>-scans.jsonl`. */
@@ -37,6 +37,6 @@ export interface WorkloadRun {
 
 export interface Workload {
   readonly name: string;
-  readonly describe: string;
+  readonly description: string;
   start(context: WorkloadContext): WorkloadRun;
 }

@@ -1,0 +1,92 @@
+/** Tests how a run handles a failing workload, against a stub HTTP server. */
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { HistoryRecorder } from '../checker/history.js';
+import { parseArguments } from './arguments.js';
+import { runChaos } from './chaos-run.js';
+import type { Workload, WorkloadRun } from './workloads/workload.js';
+
+const VIEW = {
+  epoch: 1,
+  nodes: [],
+  shards: [{ id: 's1', slots: '0-16383', slot_count: 16_384, members: [], leader: 'n1', term: 1 }],
+  controller: { leader: 'n1', term: 1, members: ['n1'] },
+};
+const removed: string[] = [];
+const server = createServer((req, res) => {
+  req.resume();
+  const path = new URL(req.url ?? '', 'http://x').pathname;
+  if (req.method === 'DELETE') removed.push(path);
+  const left = { key: 'chaos/left', key_encoding: 'utf8', revision: '1', version: 1, content_type: 'text/plain' };
+  const body = path === '/v1/cluster' ? VIEW : path === '/v1/kv' ? { items: [left] } : { revision: '1', deleted: true };
+  res.writeHead(200, { 'Content-Type': 'application/json', ETag: '"1"' }).end(JSON.stringify(body));
+});
+beforeAll(() => new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve)));
+afterAll(() => {
+  server.closeAllConnections();
+  server.close();
+});
+
+const workload = (name: string, parts: Partial<WorkloadRun>): Workload => ({
+  name,
+  description: name,
+  start: () => ({
+    history: new HistoryRecorder(),
+    prepare: async () => undefined,
+    run: async () => undefined,
+    finish: async () => undefined,
+    check: () => [],
+    close: () => undefined,
+    ...parts,
+  }),
+});
+const broken = async (): Promise<void> => {
+  throw new Error('workload bug');
+};
+
+describe('a failing workload', () => {
+  it.each(['prepare', 'run'] as const)('leaves no keys in an external cluster when %s throws', async (when) => {
+    removed.length = 0;
+    const { record } = await runWith([workload('broken', { [when]: broken })]);
+    expect(record.journal.crashes.map(({ text }) => text)).toEqual([expect.stringContaining('workload bug')]);
+    expect(removed).toEqual(['/v1/kv/chaos/left']);
+  });
+
+  it('does not hide findings of other workloads', async () => {
+    const finding = { workload: 'working', message: 'a key is lost' };
+    const check = (): never => {
+      throw new Error('checker bug');
+    };
+    const { record } = await runWith([
+      workload('broken', { run: broken, check }),
+      workload('working', { check: () => [finding] }),
+    ]);
+    expect(record.findings).toEqual([finding]);
+    expect(record.journal.crashes.map(({ text }) => text)).toEqual([
+      expect.stringContaining('workload bug'),
+      expect.stringContaining('checker bug'),
+    ]);
+  });
+});
+
+function runWith(workloads: readonly Workload[]): ReturnType<typeof runChaos> {
+  const { port } = server.address() as AddressInfo;
+  const args = ['--endpoints', `http://127.0.0.1:${port}`, '--time', '1s', '--nemesis', 'none'];
+  const parsed = parseArguments(args, () => '1');
+  if (parsed.kind !== 'run') throw new Error('invariant: the arguments are valid');
+  const plan = {
+    nemeses: [],
+    skipped: [],
+    network: 'proxy',
+    smallDisks: false,
+    faketime: null,
+    replacesNodes: false,
+  } as const;
+  return runChaos({ ...parsed.options, workloads }, plan, {
+    print: () => undefined,
+    interrupt: new AbortController().signal,
+    onTestbed: () => undefined,
+    beforeClose: () => undefined,
+  });
+}

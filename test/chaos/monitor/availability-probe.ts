@@ -1,0 +1,116 @@
+/**
+ * Measures availability by writing to each shard five times a second. Each write goes through all nodes and any success
+ * counts, so the result does not depend on the choice of node.
+ */
+import { parseSlots } from '../../../src/shardctrl/index.js';
+import { codeOf, keyPath, rawRequest } from '../../e2e/support/raw-http.js';
+import type { SimRandom } from '../../support/random.js';
+import { sleep } from '../sleep.js';
+import type { ClusterMonitor, MonitoredShard } from './cluster-monitor.js';
+import { keysOfSlots } from './slot-keys.js';
+
+const INTERVAL_MS = 200;
+const SERVER_TIMEOUT_MS = 1_500;
+/** A paused node keeps connections open without responding. */
+const REQUEST_TIMEOUT_MS = 2_000;
+const OPEN_PER_SHARD_MAX = 4;
+
+export interface Sample {
+  readonly shard: string;
+  readonly sentMs: number;
+  readonly doneMs: number;
+  readonly ok: boolean;
+}
+
+export interface ProbePorts {
+  readonly endpoints: readonly string[];
+  /** Key prefix of this run. */
+  readonly prefix: string;
+  readonly monitor: ClusterMonitor;
+  readonly random: SimRandom;
+  readonly now: () => number;
+}
+
+export class AvailabilityProbe {
+  readonly samples: Sample[] = [];
+  readonly #ports: ProbePorts;
+  readonly #keys: readonly string[];
+  readonly #stop = new AbortController();
+  readonly #open = new Map<string, number>();
+  readonly #lastServed = new Map<string, number>();
+  #running: Promise<void> = Promise.resolve();
+
+  constructor(ports: ProbePorts) {
+    this.#ports = ports;
+    this.#keys = keysOfSlots(`${ports.prefix}probe/`);
+  }
+
+  start(): void {
+    this.#running = this.#loop();
+  }
+
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  /** Shards with no successful probe sent at or after `sinceMs`. */
+  unservedSince(sinceMs: number): string[] {
+    return this.#ports.monitor.shards.map(({ id }) => id).filter((id) => (this.#lastServed.get(id) ?? -1) < sinceMs);
+  }
+
+  /** Returns the time from `sinceMs` until every shard served; null on timeout or abort. */
+  async whenServed(sinceMs: number, limitMs: number, signal?: AbortSignal): Promise<number | null> {
+    const { now } = this.#ports;
+    while (now() < sinceMs + limitMs) {
+      if (this.unservedSince(sinceMs).length === 0) return now() - sinceMs;
+      if (signal?.aborted === true) return null;
+      await sleep(50, signal);
+    }
+    return null;
+  }
+
+  async #loop(): Promise<void> {
+    const open = new Set<Promise<void>>();
+    while (!this.#stop.signal.aborted) {
+      for (const shard of this.#ports.monitor.shards) {
+        if ((this.#open.get(shard.id) ?? 0) >= OPEN_PER_SHARD_MAX) continue;
+        const probe = this.#probe(shard);
+        open.add(probe);
+        void probe.finally(() => open.delete(probe));
+      }
+      await sleep(INTERVAL_MS, this.#stop.signal);
+    }
+    await Promise.all(open);
+  }
+
+  async #probe(shard: MonitoredShard): Promise<void> {
+    const { endpoints, now } = this.#ports;
+    const key = this.#keyIn(shard);
+    const sentMs = now();
+    this.#open.set(shard.id, (this.#open.get(shard.id) ?? 0) + 1);
+    const served = await Promise.any(endpoints.map((endpoint) => sendProbe(endpoint, key))).catch(() => null);
+    this.#open.set(shard.id, (this.#open.get(shard.id) ?? 1) - 1);
+    const { id } = shard;
+    const ok = served !== null;
+    // A success counts even if the slot has since moved to another shard.
+    if (ok) this.#lastServed.set(id, Math.max(sentMs, this.#lastServed.get(id) ?? 0));
+    this.samples.push({ shard: id, sentMs, doneMs: now(), ok });
+  }
+
+  #keyIn(shard: MonitoredShard): string {
+    const { random } = this.#ports;
+    const parsed = parseSlots(shard.slots);
+    if (!parsed.ok) throw new Error(`cluster returned invalid slots: ${parsed.detail}`);
+    const [first, last] = random.pick([...parsed.slots]);
+    return this.#keys[random.int(first, last)]!;
+  }
+}
+
+/** Rejects unless the write succeeds. */
+async function sendProbe(endpoint: string, key: string): Promise<true> {
+  const path = `${keyPath(key)}&timeout=${SERVER_TIMEOUT_MS}ms`;
+  const response = await rawRequest(endpoint, path, { method: 'PUT', body: 'probe', timeoutMs: REQUEST_TIMEOUT_MS });
+  if (response.status >= 300) throw new Error(codeOf(response) ?? `status ${response.status}`);
+  return true;
+}

@@ -1,0 +1,83 @@
+/** Computes per-shard availability and outages from probe samples. */
+import type { FaultSpan } from '../journal.js';
+import type { Sample } from './availability-probe.js';
+
+export interface Gap {
+  readonly shard: string;
+  /** A gap runs from one successful probe to the next. */
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+export interface ShardAvailability {
+  readonly shard: string;
+  /** Fraction of probed seconds with at least one success. */
+  readonly share: number;
+  readonly longestGapMs: number;
+  /** Availability per second; null if the shard was not probed. */
+  readonly seconds: readonly (boolean | null)[];
+}
+
+/** `Math.max(...numbers)` exceeds the argument limit on long runs. */
+export const largest = (numbers: readonly number[], min = 0): number =>
+  numbers.reduce((max, each) => Math.max(max, each), min);
+
+const byShard = (samples: readonly Sample[]): Map<string, Sample[]> => {
+  const shards = new Map<string, Sample[]>();
+  for (const sample of samples) {
+    const known = shards.get(sample.shard);
+    if (known === undefined) shards.set(sample.shard, [sample]);
+    else known.push(sample);
+  }
+  return new Map([...shards].sort(([a], [b]) => a.localeCompare(b, 'en', { numeric: true })));
+};
+
+/** Returns the gaps between successful probes, plus any trailing outage. */
+export function gapsOf(samples: readonly Sample[]): Gap[] {
+  const gaps: Gap[] = [];
+  for (const [shard, all] of byShard(samples)) {
+    const served = all
+      .filter(({ ok }) => ok)
+      .map(({ doneMs }) => doneMs)
+      .sort((a, b) => a - b);
+    let before = all.reduce((first, { sentMs }) => Math.min(first, sentMs), Number.POSITIVE_INFINITY);
+    for (const at of served) {
+      gaps.push({ shard, fromMs: before, toMs: at });
+      before = at;
+    }
+    const failed = largest(all.map(({ ok, doneMs }) => (ok ? 0 : doneMs)));
+    if (failed > before) gaps.push({ shard, fromMs: before, toMs: failed });
+  }
+  return gaps;
+}
+
+export function availabilityOf(samples: readonly Sample[], runMs: number): ShardAvailability[] {
+  const gaps = gapsOf(samples);
+  return [...byShard(samples)].map(([shard, all]) => {
+    const seconds: (boolean | null)[] = new Array(Math.ceil(runMs / 1000)).fill(null);
+    for (const { sentMs, ok } of all) {
+      const second = Math.floor(sentMs / 1000);
+      if (second < seconds.length) seconds[second] = ok || seconds[second] === true;
+    }
+    const probed = seconds.filter((each) => each !== null);
+    const own = gaps.filter((gap) => gap.shard === shard);
+    return {
+      shard,
+      share: probed.length === 0 ? 1 : probed.filter((each) => each === true).length / probed.length,
+      longestGapMs: largest(own.map(({ fromMs, toMs }) => toMs - fromMs)),
+      seconds,
+    };
+  });
+}
+
+/** The longest gap on any shard that overlaps the fault or its recovery. */
+export function longestGapOf(fault: FaultSpan, gaps: readonly Gap[], endMs: number): Gap | null {
+  const healedMs = fault.healedMs ?? endMs;
+  const untilMs = healedMs + (fault.recoveredMs ?? (fault.lane === 'faults' ? endMs - healedMs : 0));
+  let longest: Gap | null = null;
+  for (const gap of gaps) {
+    if (gap.toMs < fault.beganMs || gap.fromMs > untilMs) continue;
+    if (longest === null || gap.toMs - gap.fromMs > longest.toMs - longest.fromMs) longest = gap;
+  }
+  return longest;
+}

@@ -1,0 +1,112 @@
+/** Polls all nodes for the shard map and leaders. Ignores older epochs and terms, which partitioned nodes report. */
+import type { ClusterView } from '../../../src/kv/client/index.js';
+import type { Journal } from '../journal.js';
+import { sleep } from '../sleep.js';
+
+const INTERVAL_MS = 400;
+const REQUEST_TIMEOUT_MS = 1_000;
+/** Below the request timeout, so that a node waiting on an unreachable peer still responds. */
+const SERVER_TIMEOUT_MS = 700;
+
+/** Returns null on any failure. */
+export async function viewOf(endpoint: string): Promise<ClusterView | null> {
+  try {
+    const response = await fetch(`${endpoint}/v1/cluster?timeout=${SERVER_TIMEOUT_MS}ms`, {
+      signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+    });
+    return response.ok ? ((await response.json()) as ClusterView) : null;
+  } catch {
+    return null;
+  }
+}
+
+export interface MonitoredShard {
+  readonly id: string;
+  /** `0-8191,9000` */
+  readonly slots: string;
+}
+
+export class ClusterMonitor {
+  readonly #endpoints: readonly string[];
+  readonly #journal: Journal;
+  readonly #stop = new AbortController();
+  readonly #terms = new Map<string, { leader: string | null; term: number }>();
+  #epoch = 0;
+  #view: ClusterView | null = null;
+  #shards: readonly MonitoredShard[] = [];
+  #running: Promise<void> = Promise.resolve();
+
+  constructor(endpoints: readonly string[], journal: Journal) {
+    this.#endpoints = endpoints;
+    this.#journal = journal;
+  }
+
+  /** Shards that own slots in the latest map. */
+  get shards(): readonly MonitoredShard[] {
+    return this.#shards;
+  }
+
+  get epoch(): number {
+    return this.#epoch;
+  }
+
+  /** The last view received at the highest epoch. Health fields reflect only the reporting node. */
+  get view(): ClusterView | null {
+    return this.#view;
+  }
+
+  /** Nodes that lead the controller or a shard. */
+  get leaders(): readonly string[] {
+    return [...this.#terms.values()].flatMap(({ leader }) => (leader === null ? [] : [leader]));
+  }
+
+  /** Polls once, then continues in the background. Throws if no node returns a map. */
+  async start(): Promise<void> {
+    await this.#poll();
+    this.#running = this.#loop();
+    if (this.#shards.length === 0) throw new Error(`no shard map from ${this.#endpoints.join(', ')}`);
+  }
+
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  async #loop(): Promise<void> {
+    while (!this.#stop.signal.aborted) {
+      await sleep(INTERVAL_MS, this.#stop.signal);
+      await this.#poll();
+    }
+  }
+
+  async #poll(): Promise<void> {
+    await Promise.all(
+      this.#endpoints.map(async (endpoint) => {
+        const view = await viewOf(endpoint);
+        if (view !== null) this.#update(view);
+      }),
+    );
+  }
+
+  #update(view: ClusterView): void {
+    if (view.epoch < this.#epoch) return;
+    this.#view = view;
+    const atMs = this.#journal.now();
+    if (view.epoch > this.#epoch) {
+      this.#epoch = view.epoch;
+      this.#shards = view.shards.filter((shard) => shard.slot_count > 0).map(({ id, slots }) => ({ id, slots }));
+      this.#journal.epochs.push({ atMs, epoch: view.epoch, shards: this.#shards.map(({ id }) => id) });
+    }
+    this.#recordLeader('controller', view.controller.leader, view.controller.term);
+    for (const { id, leader, term } of view.shards) this.#recordLeader(id, leader, term);
+  }
+
+  #recordLeader(group: string, leader: string | null, term: number | null): void {
+    const known = this.#terms.get(group) ?? { leader: null, term: -1 };
+    // Keep a known leader when another node reports none for the same term.
+    if (term === null || term < known.term || (term === known.term && leader === null)) return;
+    if (term === known.term && leader === known.leader) return;
+    this.#terms.set(group, { leader, term });
+    this.#journal.leaders.push({ atMs: this.#journal.now(), group, leader, term });
+  }
+}
