@@ -177,7 +177,7 @@ export function describeOperation(operation: Operation): string {
   return parts.join(' ');
 }
 
-export function describeOutcome(outcome: Outcome): string {
+function describeOutcome(outcome: Outcome): string {
   const parts: string[] = [outcome.kind];
   if ('value' in outcome) parts.push(JSON.stringify(outcome.value));
   if ('created' in outcome) parts.push(outcome.created === true ? 'created' : 'replaced');

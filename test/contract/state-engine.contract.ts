@@ -372,9 +372,9 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         await engines.remove('a-2');
         await engines.remove('never-there');
         expect(await engines.list()).toEqual(['shard-1']);
-        const anew = await engines.open('a-2');
-        expect(await anew.range(ALL)).toEqual([]);
-        await anew.close();
+        const recreated = await engines.open('a-2');
+        expect(await recreated.range(ALL)).toEqual([]);
+        await recreated.close();
       });
 
       it('reject a second open and unsafe names', async () => {

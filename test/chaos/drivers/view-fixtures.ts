@@ -4,7 +4,7 @@ import type { ClusterView } from '../../../src/kv/client/index.js';
 type Shard = ClusterView['shards'][number];
 
 /** The first member leads. `n4?` is down, `n4+` a learner, `n4!` damaged. */
-export function shardOf(id: string, members: string): Shard {
+function shardOf(id: string, members: string): Shard {
   const parsed = members.split(' ').map((text, i) => {
     const node = text.replace(/[?+!]$/, '');
     const role = text.endsWith('?') ? 'unknown' : text.endsWith('+') ? 'learner' : i === 0 ? 'leader' : 'follower';

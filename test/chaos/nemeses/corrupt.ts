@@ -16,7 +16,7 @@ function filesBelow(directory: string): string[] {
 }
 
 /** Flips bytes in the first three quarters only: corruption at the end of a log looks like a torn write. */
-export function flipBytes(file: string, random: SimRandom, flips = FLIPS): number {
+function flipBytes(file: string, random: SimRandom, flips = FLIPS): number {
   const handle = openSync(file, 'r+');
   try {
     const size = Math.floor(fstatSync(handle).size * 0.75);

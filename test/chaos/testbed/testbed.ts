@@ -32,7 +32,7 @@ export interface Testbed {
 }
 
 /** How many nodes can be lost while every shard keeps a quorum. */
-export const maxLostNodes = (replicas: number): number => Math.floor((replicas - 1) / 2);
+const maxLostNodes = (replicas: number): number => Math.floor((replicas - 1) / 2);
 
 export interface LossState {
   readonly lost: ReadonlySet<string>;

@@ -79,7 +79,7 @@ describe('controller failover', () => {
       const ofOld = cluster.replica(deposed, 0);
       await cluster.until(
         () => ofOld.applied === cluster.replica(cluster.leaderOf(0)!, 0).applied,
-        'the old one to catch up',
+        'the old leader to catch up',
       );
       expect(ofOld.machine.stateHash()).toBe(cluster.controller().stateHash());
       expect([step, await wrongKeys(cluster, KEYS, same, deposed)]).toEqual([step, []]);

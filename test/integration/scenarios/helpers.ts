@@ -86,7 +86,7 @@ export async function reshard(cluster: SimCluster, shards: number, at = 'n1'): P
 }
 
 /** Requests a reshard that must fail, and returns the error code. */
-export async function reshardErrorCode(cluster: SimCluster, shards: number, at: string): Promise<string> {
+async function reshardErrorCode(cluster: SimCluster, shards: number, at: string): Promise<string> {
   return errorOf(await cluster.settle(cluster.node(at).admin.reshard({ shards, dry_run: false }, 5_000))).code;
 }
 

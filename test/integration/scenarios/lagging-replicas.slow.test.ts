@@ -30,7 +30,7 @@ describe('lagging replicas', () => {
     await cluster.start(sleeper);
     await cluster.untilHealthy();
     const leader = (): number => cluster.replica(cluster.leaderOf(1)!, 1).applied;
-    await cluster.until(() => cluster.replica(sleeper, 1).applied === leader(), 'the one that slept to catch up');
+    await cluster.until(() => cluster.replica(sleeper, 1).applied === leader(), 'the lagging replica to catch up');
     // The missed entries were compacted, so the replica needed a snapshot.
     expect(cluster.replica(sleeper, 1).status().firstIndex).toBeGreaterThan(missed + 1);
 
