@@ -266,7 +266,7 @@ function healthOf(
     if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
   };
   add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
-  add(inState('degraded'), 'lacks a replica but serves', 'lack a replica but serve');
+  add(inState('degraded'), 'is degraded but still serving', 'are degraded but still serving');
   if (controllerLeader === null) {
     const served = leaderless.length === 0 ? 'keys are served, ' : '';
     parts.push(`the controller has no leader: ${served}the map cannot change`);

@@ -35,7 +35,10 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       if (maps.map === null) return noMap(context);
       const found = await withTimeout(clock, transport.discover(peer), Math.max(1, deadline.remainingMs), null);
       if (found === null) {
-        return fail('unavailable', `no node that can join responds at ${peer}: it needs join and an empty data_dir`);
+        return fail(
+          'unavailable',
+          `no joinable node at ${peer}; use the peer port of a node started with 'join' and an empty data_dir`,
+        );
       }
       const { node, incarnation } = found;
       if (maps.map.gone.includes(node)) {

@@ -1,7 +1,8 @@
 #!/usr/bin/env node
+/** Entry point of the `quorate` executable. */
+
 import { ExitCode } from './common/errors.js';
 import { info } from './common/output.js';
-/** Entry point of the `quorate` executable. */
 import { run } from './program.js';
 
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {

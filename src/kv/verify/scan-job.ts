@@ -1,6 +1,6 @@
 /**
  * One replica's part in a verification: waits for the checkpoint, scans the engine snapshot taken there, and keeps the
- * result until it is released.
+ * result until it is released. If replicas differ, a second scan (`listing`) collects the affected slots' records.
  *
  *   waiting ──checkpoint──► reading ──► read ──► listing ──► listed
  *      └──────────────────────┴──► failed

@@ -2,7 +2,7 @@
 import { expect } from 'vitest';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { type PlanState, type ShardMap, SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
-import { errorOf, get, put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { get, put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 export { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
@@ -83,11 +83,6 @@ export async function waitForPlan(cluster: SimCluster, id: string): Promise<Plan
 
 export async function reshard(cluster: SimCluster, shards: number, at = 'n1'): Promise<PlanState> {
   return waitForPlan(cluster, await startReshard(cluster, shards, at));
-}
-
-/** Requests a reshard that must fail, and returns the error code. */
-async function reshardErrorCode(cluster: SimCluster, shards: number, at: string): Promise<string> {
-  return errorOf(await cluster.settle(cluster.node(at).admin.reshard({ shards, dry_run: false }, 5_000))).code;
 }
 
 /** The production client over simulated HTTP. */

@@ -138,7 +138,7 @@ function renderStored(head: KvHead, outcome: KvOutcome & { kind: 'stored' }, epo
 
 function renderPreconditionFailed(outcome: KvOutcome & { kind: 'precondition_failed' }, epoch: number): HttpResponse {
   const { revision, shard } = outcome;
-  const detail = revision === null ? 'there is no such key' : `the key exists, at revision ${revision}`;
+  const detail = `condition not met: the key ${revision === null ? 'does not exist' : `is at revision ${revision}`}`;
   const response = problemResponse({ code: 'precondition_failed', detail, shard }, epoch);
   if (revision !== null) response.headers.push('ETag', `"${revision}"`);
   return response;

@@ -1,3 +1,4 @@
+/** Tracks which slots have changed since their rows were last written. */
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 
 /** A set of changed slots in insertion order. Cheaper than `Set` to fill and clear in every apply round. */

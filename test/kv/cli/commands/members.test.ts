@@ -167,7 +167,7 @@ describe('nodes drain', () => {
     );
     expect([exit, err, requests.length]).toEqual([
       1,
-      "quorate: s1 needs 3 nodes, 2 would be left; add a node first with 'quorate nodes add HOST:PORT'\n",
+      "quorate: s1 needs 3 nodes, 2 would be left; see 'quorate nodes add --help'\n",
       1,
     ]);
     const unknown = await runAgainst(() => problem(404, 'not_found', 'there is no node n3'), args);

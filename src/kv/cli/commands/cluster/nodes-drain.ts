@@ -13,7 +13,7 @@ import { withClient } from '../with-client.js';
 const SHARDS_WIDTH = 48;
 
 const HINTS = {
-  plan_impossible: "add a node first with 'quorate nodes add HOST:PORT'",
+  plan_impossible: "see 'quorate nodes add --help'",
   conflict: "see 'quorate nodes list' and 'quorate reshard status'",
   not_found: "see 'quorate nodes list'",
 };
