@@ -14,36 +14,50 @@ export interface TransportTls {
 }
 
 type LookupCallback = Parameters<LookupFunction>[2];
-/** Callbacks of the DNS lookups in flight, by host. */
-const lookups = new Map<string, LookupCallback[]>();
+interface LookupWaiter {
+  readonly done: LookupCallback;
+  readonly abandoned: () => boolean;
+}
+
+/** Dials waiting for a DNS lookup, by host. */
+const lookups = new Map<string, LookupWaiter[]>();
+/** Results that arrived after their dials had timed out, by host. Each is used at most once. */
+const lateResults = new Map<string, Parameters<LookupCallback>>();
+/** Longer than the maximum backoff between two dials. */
+const LATE_RESULT_TTL_MS = 5_000;
 
 /**
- * Shares a DNS lookup between dials. If the first name server is down, a lookup takes longer (5 s by default) than the
- * dial timeout, so separate lookups would never finish in time.
+ * Shares a DNS lookup between successive dials. If the first name server is down, a lookup takes longer (5 s by
+ * default) than the dial timeout, so separate lookups would never finish in time.
  */
-const lookupOnce: LookupFunction = (host, options, done) => {
-  const others = lookups.get(host);
-  if (others !== undefined) {
-    others.push(done);
-    return;
-  }
-  const waiting = [done];
+function sharedLookup(host: string, options: Parameters<LookupFunction>[1], waiter: LookupWaiter): void {
+  const late = lateResults.get(host);
+  lateResults.delete(host);
+  if (late !== undefined) return void setImmediate(() => waiter.done(...late));
+  const waiting = lookups.get(host) ?? [];
+  if (waiting.push(waiter) > 1) return;
   lookups.set(host, waiting);
   lookUp(host, options, (...result) => {
     lookups.delete(host);
-    for (const each of waiting) each(...result);
+    if (result[0] === null && waiting.every(({ abandoned }) => abandoned())) {
+      lateResults.set(host, result);
+      setTimeout(() => lateResults.get(host) === result && lateResults.delete(host), LATE_RESULT_TTL_MS).unref();
+    }
+    for (const { done } of waiting) done(...result);
   });
-};
+}
 
-/** A DNS lookup that omits the given addresses. */
+/** A shared DNS lookup that omits the given addresses. */
 const lookupExcept =
-  (except: ReadonlySet<string>): LookupFunction =>
-  (host, options, done) =>
-    lookupOnce(host, options, (error, found) => {
+  (except: ReadonlySet<string>, abandoned: () => boolean): LookupFunction =>
+  (host, options, done) => {
+    const filter: LookupCallback = (error, found) => {
       const left = Array.isArray(found) ? found.filter(({ address }) => !except.has(address)) : [];
       if (error !== null || left.length > 0) done(error, left);
       else done(new Error(`${host} has no other address`), left);
-    });
+    };
+    sharedLookup(host, options, { done: except.size === 0 ? done : filter, abandoned });
+  };
 
 interface Dialled {
   readonly socket: Socket;
@@ -53,12 +67,14 @@ interface Dialled {
 
 /** Connects to `to`. If the host is a name, skips the addresses in `except`. */
 export function dial(to: HostPort, tls: TransportTls | undefined, except: ReadonlySet<string>): Dialled {
-  const lookup = except.size === 0 ? lookupOnce : lookupExcept(except);
+  let socket: Socket;
+  const lookup = lookupExcept(except, () => socket.destroyed);
   if (tls === undefined) {
-    return { socket: dialTcp({ host: to.host, port: to.port, noDelay: true, lookup }), ready: 'connect' };
+    socket = dialTcp({ host: to.host, port: to.port, noDelay: true, lookup });
+    return { socket, ready: 'connect' };
   }
   const { key, cert, ca, checkServerIdentity } = tls;
-  const socket = dialTls({
+  socket = dialTls({
     ...to,
     lookup,
     key,

@@ -269,13 +269,15 @@ describe('TCP transport', () => {
     expect(b.stats()).toMatchObject({ framesReceived: 100, inbound: 1 });
   });
 
-  it('connects when DNS takes longer than the dial timeout', async () => {
-    // A fifth of the production times, backoff included: a lookup that ends between two dials is wasted.
-    const a = await open('n1', { handshakeMs: 600, backoffMaxMs: 200 });
+  it.each([
+    { when: 'during a later dial', limits: { handshakeMs: 600, backoffMaxMs: 200 }, lookupMs: 1_000 },
+    { when: 'between two dials', limits: { handshakeMs: 600, backoffMinMs: 1_000 }, lookupMs: 700 },
+  ])('connects when a slow DNS lookup finishes $when', async ({ limits, lookupMs }) => {
+    const a = await open('n1', limits);
     const b = await open('n2');
     const events = eventsOf(a);
     // As if the first server in resolv.conf were down.
-    const lookup = mockDns(['127.0.0.1'], 1_000);
+    const lookup = mockDns(['127.0.0.1'], lookupMs);
     try {
       const address = `n2.test:${b.address.port}`;
       a.setPeers(new Map([['n2', { address, incarnation: null }]]));
