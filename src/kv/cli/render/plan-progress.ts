@@ -1,7 +1,7 @@
 /** Shows the progress of a running plan, as one bar per move or as log lines. */
 import type { PlanMoveView, PlanView } from '../../client/index.js';
 import { info } from '../common/output.js';
-import { amountText, rateAndEtaText } from './plan-status.js';
+import { amountText, rateAndEta } from './plan-status.js';
 
 export interface PlanProgress {
   show(plan: PlanView): void;
@@ -71,7 +71,7 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
           way: `${move.from}→${move.to}`.padEnd(8),
           phase: move.phase.padEnd(8),
           // Rate and ETA come first, so that they survive truncation at 80 columns.
-          numbers: `${rateAndEtaText(move)}, ${amountText(move)}`,
+          numbers: [...rateAndEta(move), amountText(move)].join(', '),
         };
         bars[line] ??= multi.create(100, 0, payload);
         bars[line].update(percent.get(move) ?? 0, payload);
@@ -94,7 +94,7 @@ export function planLog(): PlanProgress {
       for (const move of plan.moves) {
         if (phases.get(move.id) === move.phase) continue;
         phases.set(move.id, move.phase);
-        info(`${move.id} ${move.from}→${move.to} ${move.phase}: ${amountText(move)}, ${rateAndEtaText(move)}`);
+        info(`${move.id} ${move.from}→${move.to} ${move.phase}: ${[amountText(move), ...rateAndEta(move)].join(', ')}`);
       }
     },
     end() {},

@@ -23,8 +23,11 @@ const rateText = (move: PlanMoveView): string => (move.rate === null ? '-' : `${
 
 export const amountText = ({ keys, bytes }: PlanMoveView): string => `${countText(keys)} keys, ${byteText(bytes)}`;
 
-export const rateAndEtaText = (move: PlanMoveView): string =>
-  `${rateText(move)}${move.eta_ms === null ? '' : `, ETA ${durationText(move.eta_ms)}`}`;
+/** Returns the rate and the ETA, omitting whichever is unknown. */
+export const rateAndEta = (move: PlanMoveView): string[] => [
+  ...(move.rate === null ? [] : [rateText(move)]),
+  ...(move.eta_ms === null ? [] : [`ETA ${durationText(move.eta_ms)}`]),
+];
 
 function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
   const rows = plan.moves.map((move) => [

@@ -129,6 +129,7 @@ describe('reshard', () => {
     );
     expect(exit).toBe(0);
     expect(err).toContain('m1 s1→s3 moving: 5 keys, 512 B, 40 keys/s, ETA 2.0s\n');
+    expect(err).toContain('m1 s1→s3 done: 10 keys, 1.0 KiB\n');
     expect(err).toContain('plan 5 done\n');
     const rows = out.split('\n').map((line) => line.split(/ {2,}/));
     expect(rows).toContainEqual(['m1', 's1', 's3', '4096', 'done', '10', '1.0 KiB', '-', '-', '12ms', 'ab12']);
