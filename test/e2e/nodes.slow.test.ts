@@ -103,7 +103,7 @@ describe('node membership', () => {
     const missing = async () => (await viewFrom(survivor)).missing_replicas;
     await until('its replicas to be reported missing', TIMEOUT_MS, async () => (await missing()).length > 0);
     for (const { state, reason } of await missing()) {
-      expect([state, reason]).toEqual(['blocked', expect.stringContaining('not allowed')]);
+      expect([state, reason]).toEqual(['blocked', expect.stringContaining('rebuild_after is off')]);
     }
     const set = await rawRequest(survivor.http, '/v1/admin/settings', {
       method: 'PUT',
