@@ -20,7 +20,7 @@ const ADAPTERS = [
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
   /^src\/kv\/(store\/engine|http|cli)\//,
-  /^src\/kv\/client\/(axios-send|system-ports)\.ts$/,
+  /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(config\/config-file|telemetry\/telemetry|node\/(identity|listeners|start-node|system-ports))\.ts$/,
 ];
 const IO_MODULE =

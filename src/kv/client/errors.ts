@@ -1,6 +1,6 @@
 /** The client's error classes, and parsing of error responses. */
 import { ERRORS, type ErrorCode } from '../api/errors.js';
-import type { HttpResponse } from './http-send.js';
+import type { HttpResponse } from './transport/http-send.js';
 
 export interface Problem {
   readonly code: ErrorCode;

@@ -25,11 +25,13 @@ export type {
   VerifySummary,
   VerifyView,
 } from '../api/index.js';
-export type { AdminOperation, AdminRequest, AdminResponse } from './admin-request.js';
-export { type AxiosSend, createAxiosSend } from './axios-send.js';
+export type { PlanHistory } from './admin/admin-client.js';
+export type { AdminOperation, AdminRequest, AdminResponse } from './admin/admin-request.js';
+export type * from './admin/types.js';
 export { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
-export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './http-send.js';
 export { encodeBytes, encodeKeyPath, type KeyInput, keyBytes } from './key-path.js';
-export { type PlanHistory, QuorateClient } from './quorate-client.js';
+export { QuorateClient } from './quorate-client.js';
 export type { ClientClock, ClientRandom } from './system-ports.js';
+export { type AxiosSend, createAxiosSend } from './transport/axios-send.js';
+export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './transport/http-send.js';
 export type * from './types.js';

@@ -1,6 +1,6 @@
 /** Decodes successful responses. A malformed one throws `QuorateError` with code `internal`. */
 import { QuorateError, revisionOf } from './errors.js';
-import type { HttpResponse } from './http-send.js';
+import type { HttpResponse } from './transport/http-send.js';
 import type { GetResult, ListedKey, ListedPage, PutResult } from './types.js';
 
 type Fields = Readonly<Record<string, unknown>>;

@@ -1,8 +1,8 @@
 /** Options and results of `QuorateClient`. */
 import type { Consistency } from '../api/index.js';
-import type { HttpSend } from './http-send.js';
 import type { KeyInput } from './key-path.js';
 import type { ClientClock, ClientRandom } from './system-ports.js';
+import type { HttpSend } from './transport/http-send.js';
 
 export interface QuorateClientOptions {
   /** Base URLs of one or more nodes, such as `http://127.0.0.1:7001`. Other nodes are discovered. */
@@ -92,67 +92,3 @@ export interface ListedPage {
   /** Cursor of the next page, or null on the last page. */
   readonly cursor: string | null;
 }
-
-export interface PlanOptions extends CallOptions {
-  /** Return the plan without starting it. */
-  readonly dryRun?: boolean | undefined;
-  /** Target pause per batch of slots; best effort. Default 50. */
-  readonly maxPauseMs?: number | undefined;
-  /** Copy rate limit in bytes per second, at least 1,024. */
-  readonly maxRateBytes?: number | undefined;
-}
-
-export interface ReshardOptions extends PlanOptions {
-  readonly shards: number;
-  readonly replicas?: number | undefined;
-  /** Quantity to distribute evenly. Default `slots`. */
-  readonly by?: 'slots' | 'bytes' | 'keys' | undefined;
-  /** Relative weights by shard ID. They persist for later plans. */
-  readonly weights?: Readonly<Record<string, number>> | undefined;
-  /** Shards to leave unchanged. */
-  readonly excludeShards?: readonly string[] | undefined;
-  /** Nodes to avoid when placing new shards. */
-  readonly excludeNodes?: readonly string[] | undefined;
-}
-
-export interface MoveOptions extends PlanOptions {
-  /** Slots and inclusive ranges, such as `0-99,200`. */
-  readonly slots: string;
-  /** Destination shard, such as `s2`. */
-  readonly to: string;
-}
-
-export type BalanceOptions = PlanOptions;
-
-export interface BalanceSettingsOptions extends CallOptions {
-  /** Start rebalancing plans automatically. */
-  readonly auto?: boolean | undefined;
-  /** A shard is overloaded at this percentage above its fair share. */
-  readonly limitPercent?: number | undefined;
-  /** How long an overload must last. */
-  readonly holdSeconds?: number | undefined;
-}
-
-/** Node IDs. At least one is required, and none may appear twice. */
-export interface ChangeMembersOptions extends CallOptions {
-  readonly add?: readonly string[] | undefined;
-  readonly remove?: readonly string[] | undefined;
-}
-
-export interface SettingsOptions extends CallOptions {
-  /** Downtime, such as `10m`, after which a node's replicas are rebuilt elsewhere. Null disables rebuilding. */
-  readonly rebuildAfter: string | null;
-}
-
-export interface VerifyOptions extends CallOptions {
-  /** Shards to scan record by record. Default: all, or none if `plan` is set (only slot digests are compared). */
-  readonly shards?: readonly string[] | undefined;
-  /** ID of a plan whose receipts to check. */
-  readonly plan?: string | undefined;
-  /** Read rate limit per node in MiB/s. Default 8. */
-  readonly mibPerS?: number | undefined;
-  /** Time limit for scanning a replica. Default 6 hours. */
-  readonly giveUpMs?: number | undefined;
-}
-
-export type PlanAction = 'pause' | 'resume' | 'cancel';

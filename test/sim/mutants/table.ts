@@ -187,7 +187,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'unsafe-client-retry',
     property: 'the client does not retry an unprotected write with an unknown outcome',
-    file: 'src/kv/client/attempt-outcome.ts',
+    file: 'src/kv/client/calls/attempt-outcome.ts',
     find: 'error instanceof NotSent',
     replace: 'true',
     seed: 1,

@@ -2,9 +2,9 @@
  * Chooses the node for each request from cached slot owners, leaders and recent failures. The cache is only a hint:
  * nodes forward requests, so a stale entry costs one extra hop.
  */
-import { parseSlots, SLOT_COUNT } from '../../shardctrl/model/slot-ranges.js';
-import { slotOfKey } from '../../shardctrl/model/slots.js';
-import type { ClusterView } from '../api/index.js';
+import { parseSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import type { ClusterView } from '../../api/index.js';
 
 /** How long to avoid an unreachable node. Doubles with each consecutive failure. */
 const PENALTY_MS = { first: 250, max: 10_000 } as const;

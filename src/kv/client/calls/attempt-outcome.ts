@@ -1,6 +1,6 @@
 /** Classifies one attempt by whether the request may have been applied, which decides whether a retry is safe. */
-import { type Problem, readProblem, unexpectedResponse } from './errors.js';
-import { type HttpResponse, NotSent } from './http-send.js';
+import { type Problem, readProblem, unexpectedResponse } from '../errors.js';
+import { type HttpResponse, NotSent } from '../transport/http-send.js';
 
 export type Attempt =
   | { readonly kind: 'response'; readonly base: string; readonly response: HttpResponse }

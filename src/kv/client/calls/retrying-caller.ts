@@ -4,12 +4,13 @@
  * This does not use a retry library: time and jitter must be injectable for the simulator, and the result depends on
  * all earlier attempts. Once one attempt may have been applied, a later failure is `OutcomeUnknown`.
  */
-import type { ClusterView, ErrorCode } from '../api/index.js';
+import type { ClusterView, ErrorCode } from '../../api/index.js';
+import { OutcomeUnknown, type Problem, QuorateError } from '../errors.js';
+import type { ClientClock, ClientRandom } from '../system-ports.js';
+import type { HttpRequest, HttpResponse, HttpSend } from '../transport/http-send.js';
+import type { CallOptions } from '../types.js';
 import { type Attempt, classifyAttempt } from './attempt-outcome.js';
-import { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
-import type { HttpRequest, HttpResponse, HttpSend } from './http-send.js';
 import type { LeaderDirectory } from './leader-directory.js';
-import type { ClientClock, ClientRandom } from './system-ports.js';
 
 /**
  * Why a call can be retried after an attempt that may have been applied.
@@ -46,8 +47,10 @@ export interface CallerPorts {
   readonly directory: LeaderDirectory;
   /** See `QuorateClientOptions.failFast`. */
   readonly failFast: boolean;
+  readonly timeoutMs: number;
 }
 
+const TIMEOUT_MS_MAX = 300_000;
 const BACKOFF_MS = { first: 20, max: 1_000 } as const;
 /**
  * Bounds one attempt, so that a hung node leaves time to try others. The limit doubles after every node has timed out,
@@ -107,6 +110,18 @@ export class RetryingCaller {
 
   constructor(ports: CallerPorts) {
     this.#ports = ports;
+  }
+
+  get directory(): LeaderDirectory {
+    return this.#ports.directory;
+  }
+
+  timeoutOf(options: CallOptions): number {
+    const timeoutMs = options.timeoutMs ?? this.#ports.timeoutMs;
+    if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {
+      throw new RangeError(`timeoutMs: must be above 0 and at most ${TIMEOUT_MS_MAX}`);
+    }
+    return timeoutMs;
   }
 
   /**

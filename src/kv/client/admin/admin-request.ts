@@ -2,9 +2,9 @@
  * Encodes calls of admin routes. A route is identified by its method and path, which the compiler checks against the
  * route table. Only the table's types are imported, so the client does not load the schemas.
  */
-import type { AdminOperations, RequestOf, ResponseOf } from '../api/index.js';
-import { encodeBytes } from './key-path.js';
-import type { Call } from './retrying-caller.js';
+import type { AdminOperations, RequestOf, ResponseOf } from '../../api/index.js';
+import type { Call } from '../calls/retrying-caller.js';
+import { encodeBytes } from '../key-path.js';
 
 /** The method and path of an admin route, such as `GET /v1/admin/reshard/{id}`. */
 export type AdminOperation = keyof AdminOperations;
