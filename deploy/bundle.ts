@@ -4,15 +4,28 @@
  */
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { build } from 'esbuild';
+import { build, type Plugin } from 'esbuild';
 
 const ROOT = join(import.meta.dirname, '..');
 const OUT = join(ROOT, 'dist', 'kv', 'cli');
 
+/** Gives `quorate/embedded` the client that applications import, so that `instanceof` works on its errors. */
+const sharedClient: Plugin = {
+  name: 'shared-client',
+  setup: ({ onResolve }) =>
+    onResolve({ filter: /\/client\/index\.js$/ }, ({ resolveDir }) =>
+      resolveDir.endsWith('embedded') ? { path: 'quorate', external: true } : undefined,
+    ),
+};
+
 const { outputFiles } = await build({
   absWorkingDir: ROOT,
   // The write-ahead log loads its worker from the same directory.
-  entryPoints: { main: 'src/kv/cli/main.ts', 'log-worker': 'src/raft/log/log-worker.ts' },
+  entryPoints: {
+    main: 'src/kv/cli/main.ts',
+    embedded: 'src/kv/embedded/index.ts',
+    'log-worker': 'src/raft/log/log-worker.ts',
+  },
   outdir: OUT,
   bundle: true,
   // Dynamic imports become separate chunks, so that `quorate get` does not load the server.
@@ -22,6 +35,7 @@ const { outputFiles } = await build({
   target: 'node20.19',
   // These packages load native addons or locale files relative to their own directories.
   external: ['@node-rs/crc32', 'level', 'msgpackr', 'yargs'],
+  plugins: [sharedClient],
   // Bundled CommonJS libraries call `require` for built-in modules.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
   sourcemap: true,

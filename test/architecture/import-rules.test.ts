@@ -11,7 +11,7 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance',
   'src/kv':
-    'api client config store rpc cluster peers replica load routing migration verify admin telemetry http node cli',
+    'api client config store rpc cluster peers replica load routing migration verify admin telemetry http node embedded cli',
   'src/kv/store': 'engine format state commands migration verify',
 };
 
@@ -19,7 +19,7 @@ const LAYERS = {
 const ADAPTERS = [
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
-  /^src\/kv\/(store\/engine|http|cli)\//,
+  /^src\/kv\/(store\/engine|http|embedded|cli)\//,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(config\/config-file|telemetry\/telemetry|node\/(identity|listeners|start-node|system-ports))\.ts$/,
 ];

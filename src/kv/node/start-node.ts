@@ -16,7 +16,7 @@ import { hasLog, type Identity, openIdentity, saveIdentity, savePeersUnlessDiskF
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
 import type { NodeSetup } from './node-options.js';
-import { systemBusyMs, systemClock, systemRandom } from './system-ports.js';
+import { createNodeClock, systemBusyMs, systemRandom } from './system-ports.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */
@@ -58,6 +58,8 @@ async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, 
   let identity = openIdentity(config.dataDir, config.id);
   checkDataDir(config, identity, logDirectory);
 
+  const clock = createNodeClock();
+  lifecycle.onStop(clock.close);
   const wal = await openLogStorage({ directory: logDirectory });
   lifecycle.onStop(() => wal.close());
   wal.onFailure(fatal);
@@ -82,7 +84,7 @@ async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, 
   const node = await ClusterNode.start(
     setupOf(config, identity, logMemory),
     {
-      clock: systemClock,
+      clock,
       random: systemRandom,
       log: wal,
       transport,

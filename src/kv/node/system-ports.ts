@@ -25,6 +25,33 @@ export const systemClock: Clock = {
   },
 };
 
+/** The system clock for one node. `close` cancels its timers, so that a stopped node never keeps the process alive. */
+export function createNodeClock(): Clock & { close(): void } {
+  const pending = new Set<Timer>();
+  let closed = false;
+  return {
+    ...systemClock,
+    after(delayMs, run) {
+      const cancel = (): void => {
+        pending.delete(timer);
+        timer.cancel();
+      };
+      const timer = after(delayMs, () => {
+        pending.delete(timer);
+        run();
+      });
+      if (closed) timer.cancel();
+      else pending.add(timer);
+      return { cancel };
+    },
+    close() {
+      closed = true;
+      for (const timer of pending) timer.cancel();
+      pending.clear();
+    },
+  };
+}
+
 /** Total time that the event loop has been busy. */
 export const systemBusyMs = (): number => performance.eventLoopUtilization().active;
 

@@ -40,7 +40,9 @@ export async function openLogStorage(options: OpenLogOptions): Promise<LogStorag
     control: control.memory,
     ring,
   };
-  const worker = new Worker(options.workerUrl ?? new URL('./log-worker.js', import.meta.url), { workerData });
+  const url = options.workerUrl ?? new URL('./log-worker.js', import.meta.url);
+  // An embedding process may have flags that break a worker, such as `--input-type` or a loader.
+  const worker = new Worker(url, { workerData, execArgv: [] });
   try {
     return new WorkerLogStorage(worker, lock, control, ring, await opened(worker));
   } catch (error) {

@@ -1,0 +1,65 @@
+/** Uses `quorate/embedded` as an application does: from the build, in a process that must exit by itself. */
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { expect, it, onTestFinished, vi } from 'vitest';
+
+vi.setConfig({ testTimeout: 90_000 });
+
+/** Runs a script and expects it to print nothing and to leave no files. */
+async function run(body: string): Promise<void> {
+  const TMPDIR = mkdtempSync(join(tmpdir(), 'quorate-app-'));
+  onTestFinished(() => rmSync(TMPDIR, { recursive: true }));
+  const script = `
+    import assert from 'node:assert/strict';
+    import { QuorateError } from 'quorate';
+    import { startCluster } from 'quorate/embedded';
+    ${body}`;
+  const options = { cwd: join(import.meta.dirname, '../..'), env: { ...process.env, TMPDIR }, timeout: 80_000 };
+  const output = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', script], options);
+  expect(output).toEqual({ stdout: '', stderr: '' });
+  expect(readdirSync(TMPDIR)).toEqual([]);
+}
+
+it('serves through a node restart and a reshard, and leaves no handle open', () =>
+  run(`
+    const cluster = await startCluster();
+    const { client, endpoints } = cluster;
+    await client.put('k', 'v');
+    await cluster.stopNode('n1');
+    await assert.rejects(fetch(endpoints[0] + '/livez'));
+    await assert.rejects(client.put('k', 'w', { ifNoneMatch: '*' }), QuorateError);
+    await cluster.startNode('n1');
+    await cluster.reshard(3);
+    await cluster.reshard(3);
+    assert.equal((await client.cluster()).shards.length, 3);
+    assert.equal(await (await fetch(endpoints[0] + '/v1/kv/k')).text(), 'v');
+    await cluster.close();
+    await new Promise(setImmediate);
+    assert.deepEqual(process.getActiveResourcesInfo().filter((type) => /Timeout|TCP|Port/.test(type)), []);
+  `));
+
+it('runs independent clusters side by side and closes one during a restart', () =>
+  run(`
+    const [a, b] = await Promise.all([
+      startCluster({ nodes: 2, shards: 1 }),
+      startCluster({ settings: { 'limits.value_bytes': 4 } }),
+    ]);
+    await a.client.put('k', 'large');
+    assert.equal(await b.client.get('k'), null);
+    await assert.rejects(b.client.put('k', 'large'), { code: 'value_too_large' });
+    await assert.rejects(a.stopNode('n3'), /the nodes are n1 to n2/);
+    await Promise.all([a.stopNode('n1'), a.startNode('n1'), a.close(), a.close(), b.close()]);
+    await assert.rejects(a.startNode('n1'), /closed/);
+  `));
+
+it('rejects invalid options', () =>
+  run(`
+    await assert.rejects(startCluster({ nodes: 1 }), /nodes: must be/);
+    await assert.rejects(startCluster({ shards: 0 }), /shards: must be/);
+    await assert.rejects(startCluster({ shard: 2 }), /shard: unknown option/);
+    await assert.rejects(startCluster({ settings: { logs: 'x' } }), /logs: unknown setting/);
+    await assert.rejects(startCluster({ settings: { data_dir: 'x' } }), /data_dir: cannot be set/);
+  `));
