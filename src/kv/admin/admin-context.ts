@@ -1,7 +1,7 @@
 /** The parts of a node that admin handlers use, and helpers that several handlers share. */
 import type { Clock, NodeId, ReplicaHost, Transport } from '../../raft/index.js';
 import { type ControllerCommand, type ControllerResult, type ShardPort, shardName } from '../../shardctrl/index.js';
-import { type Failure, fail, ok, type Result } from '../api/result.js';
+import { type Failure, fail, ok, type Result, upgradeRequired } from '../api/result.js';
 import type { ControllerClient, ControllerOutcome } from '../cluster/controller-client.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
@@ -93,6 +93,8 @@ export function rejectedCommand(context: AdminContext, result: ControllerResult)
       return fail('not_found', `there is no shard ${shardName(result.group)}`);
     case 'malformed':
       return fail('invalid_argument', result.detail);
+    case 'upgrade_required':
+      return upgradeRequired('this operation');
     case 'not_initialised':
       return noMap(context);
     default:

@@ -24,6 +24,7 @@ export const ERRORS = {
   cross_slot: { status: 422, title: 'Keys in several slots', retryable: false },
   plan_impossible: { status: 422, title: 'Plan impossible', retryable: false },
   conflict: { status: 409, title: 'Conflict', retryable: false },
+  upgrade_required: { status: 409, title: 'Upgrade required', retryable: false },
   unauthenticated: { status: 401, title: 'Unauthenticated', retryable: false },
   permission_denied: { status: 403, title: 'Permission denied', retryable: false },
   overloaded: { status: 429, title: 'Overloaded', retryable: true },

@@ -22,3 +22,7 @@ export type Result<T> = { readonly ok: true; readonly value: T } | Failure;
 export const ok = <T>(value: T): Result<T> => ({ ok: true, value });
 
 export const fail = (code: ErrorCode, detail: string): Failure => ({ ok: false, error: { code, detail } });
+
+/** The error for a feature that is above the cluster's feature level. */
+export const upgradeRequired = (feature: string): Failure =>
+  fail('upgrade_required', `to use ${feature}, upgrade every node and run 'quorate upgrade finalize'`);

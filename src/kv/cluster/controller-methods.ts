@@ -97,6 +97,8 @@ const mapResponse: z.ZodType<MapResponse> = z.object({
     controller: z.object(groupMembers),
     draining: z.array(z.string()),
     gone: z.array(z.string()),
+    level: count.optional(),
+    targetLevel: count.optional(),
     nodes: z.array(
       z.object({
         id: z.string(),

@@ -4,6 +4,7 @@
  */
 import type { Clock, Replica, ReplicaHost } from '../../raft/index.js';
 import {
+  activeLevel,
   CONTROLLER_GROUP,
   type ControllerCommand,
   type ControllerProposalOutcome,
@@ -11,6 +12,7 @@ import {
   type ControllerStateMachine,
   decodeControllerCommand,
   encodeControllerCommand,
+  requiredLevel,
   type ShardMap,
 } from '../../shardctrl/index.js';
 import type { Rpc } from '../rpc/rpc.js';
@@ -94,6 +96,9 @@ export async function proposeToController(
   const decoded = decodeControllerCommand(data);
   if (!decoded.ok) {
     return { kind: 'applied', result: { kind: 'malformed', detail: decoded.detail }, index: replica.applied };
+  }
+  if (requiredLevel(decoded.command) > activeLevel(controllerMachineOf(replica).map())) {
+    return { kind: 'applied', result: { kind: 'upgrade_required' }, index: replica.applied };
   }
   const outcome = await propose(replica, data);
   return outcome.kind === 'applied' ? { ...outcome, result: outcome.result as ControllerResult } : outcome;

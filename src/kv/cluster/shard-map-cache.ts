@@ -4,8 +4,10 @@
  * A destination shard serves migrated slots one controller commit before the map shows it. Ownership hints bridge that
  * gap. A wrong hint only costs a retry, because shards check ownership when they apply a request.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
 import {
+  activeLevel,
   containsSlot,
   eachSlot,
   groupsOf,
@@ -13,7 +15,9 @@ import {
   type ShardMap,
   SLOT_COUNT,
   type SlotRanges,
+  targetLevel,
 } from '../../shardctrl/index.js';
+import { type ApiError, upgradeRequired } from '../api/result.js';
 
 const NO_NODES: readonly NodeId[] = [];
 
@@ -40,6 +44,19 @@ export class ShardMapCache {
   /** 0 before the first map. */
   get epoch(): number {
     return this.#map?.epoch ?? 0;
+  }
+
+  /** The cluster's active feature level; 0 before the first map. */
+  get level(): number {
+    return activeLevel(this.#map);
+  }
+
+  /** Returns null if `level` is active, and otherwise the error for a request that uses `feature`. */
+  requireLevel(level: number, feature: string): ApiError | null {
+    if (level <= this.level) return null;
+    if (this.#map === null) return { code: 'unavailable', detail: 'this node has no shard map yet' };
+    if (level > targetLevel(this.#map)) return upgradeRequired(feature).error;
+    return { code: 'unavailable', detail: `cannot use ${feature} yet: the upgrade is being finalized` };
   }
 
   /** Returns the shard to route the slot to, or 0 before the first map. */

@@ -84,8 +84,8 @@ export class ShardPortAdapter implements ShardPort {
     return this.#options.shardClient.call(shard, shardMethods.purged, { kind: 'purged', shard, slots }, timeoutMs);
   }
 
-  async ready(shard: GroupId, timeoutMs: number): Promise<void> {
-    await this.#options.shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard }, timeoutMs);
+  async ready(shard: GroupId, timeoutMs: number, level = 0): Promise<void> {
+    await this.#options.shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard, level }, timeoutMs);
   }
 
   async probeCommit(shard: GroupId, timeoutMs: number): Promise<void> {

@@ -22,7 +22,11 @@ export function serveShardQueries(options: ShardQueryOptions): void {
   const reclaims = new SingleFlight<true>();
   rpc.serve(shardMethods.stats, ({ shard, slots }) => read(shards, shard, (machine) => machine.slotStats(slots)));
   rpc.serve(shardMethods.purged, ({ shard, slots }) => read(shards, shard, (machine) => machine.purged(slots)));
-  rpc.serve(shardMethods.ready, ({ shard }) => read(shards, shard, () => true as const));
+  rpc.serve(shardMethods.ready, async ({ shard, level = 0 }) =>
+    (shards.leaderMachine(shard)?.level ?? 0) < level
+      ? shards.redirect(shard)
+      : read(shards, shard, () => true as const),
+  );
   rpc.serve(shardMethods.mark, ({ shard, token }) => appendCheckpoint(shards, shard, token));
   rpc.serve(shardMethods.reclaim, ({ shard, run }) => reclaims.run(shard, run, () => reclaim(options, shard)));
 }

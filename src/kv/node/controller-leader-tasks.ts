@@ -15,6 +15,7 @@ import {
   controllerMembers,
   type LoadPort,
   MemberDriver,
+  NEWEST_LEVEL,
   type NodeEntry,
   PlanDriver,
   type ShardPort,
@@ -145,7 +146,14 @@ export class ControllerLeaderTasks {
     const attempt = JSON.stringify({ nodes, shards, replicas });
     if (attempt === this.#rejectedBootstrap) return;
     const clusterId = Array.from({ length: 32 }, () => Math.floor(random.next() * 16).toString(16)).join('');
-    const proposed = await this.#propose(replica, { kind: 'init', clusterId, nodes, shards, replicas });
+    const proposed = await this.#propose(replica, {
+      kind: 'init',
+      clusterId,
+      nodes,
+      shards,
+      replicas,
+      level: NEWEST_LEVEL,
+    });
     // If the outcome is unknown, a later tick checks whether a map exists.
     if (proposed.kind !== 'applied') return;
     const { result } = proposed;

@@ -1,4 +1,5 @@
 /** Wires the shard-level services: migration, membership changes, verification scans and background maintenance. */
+
 import { importPage } from '../migration/destination.js';
 import { LocalShards } from '../migration/local-shards.js';
 import { OrphanedMoves } from '../migration/orphaned-moves.js';
@@ -11,6 +12,7 @@ import { MigrationSource } from '../migration/source.js';
 import { MigrationThrottle } from '../migration/throttle.js';
 import { expiryTask } from '../replica/expiry-task.js';
 import { initialSlotsTask } from '../replica/initial-slots-task.js';
+import { levelTask } from '../replica/level-task.js';
 import { serveMembers } from '../replica/members-service.js';
 import { ShardMaintenance } from '../replica/shard-maintenance.js';
 import { shardMethods } from '../replica/shard-methods.js';
@@ -30,7 +32,13 @@ export class ShardServices {
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
     const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
     const source = new MigrationSource({ self, clock, host, maps, shards, shardClient, throttle, hints, orphans });
-    const tasks = [initialSlotsTask(maps, controller), purgeTask(clock, throttle), expiryTask, orphans.adoptionTask];
+    const tasks = [
+      levelTask(maps),
+      initialSlotsTask(maps, controller),
+      purgeTask(clock, throttle),
+      expiryTask,
+      orphans.adoptionTask,
+    ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
     this.#scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => throttle.yieldToCutovers() });
     this.port = new ShardPortAdapter({ self, clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });

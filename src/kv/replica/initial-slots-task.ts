@@ -30,7 +30,8 @@ export function initialSlotsTask(maps: ShardMapCache, controller: ControllerClie
     async run(shard) {
       const { id, machine } = shard;
       const slots = unclaimed.get(id) ?? (await fetchInitialSlots(shard));
-      if (slots === null) return;
+      // A shard that serves slots must accept every command of the active level.
+      if (slots === null || machine.level < maps.level) return;
       const slot = slots[0]?.[0];
       const neverOwned =
         slot !== undefined && machine.stateOf(slot) === SlotState.None && machine.highestMoveOf(slot) === 0;

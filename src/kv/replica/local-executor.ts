@@ -6,7 +6,7 @@
 import type { GroupId, ProposalRejection, ProposalWaiter, ReadWaiter, Replica } from '../../raft/index.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
-import { addsData, type KvResult, type LookupResult, stampCommand, writeTarget } from '../store/index.js';
+import { addsData, type KvResult, type LookupResult, levelOf, stampCommand, writeTarget } from '../store/index.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
@@ -54,6 +54,8 @@ export class LocalExecutor {
     if (replica.isReadyLeader && !machine.serves(slot)) {
       return waiter.applied({ kind: 'not_serving', slot, state: machine.stateOf(slot), move: machine.moveOf(slot) });
     }
+    // The router has checked the cluster's level, so this leader has yet to apply `set_level`.
+    if (levelOf(command) > machine.level) return waiter.rejected('not_leader');
     if (addsData(command) && !diskGuard.acceptsWrites(replica.group)) return waiter.rejected('disk_full');
     const clock = proposalClockOf(replica.group);
     if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');

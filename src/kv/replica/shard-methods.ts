@@ -104,7 +104,7 @@ export const shardMethods = {
   cutOver: defineLeaderMethod(Method.CutOver, cutoverRequest, cutoverResponse),
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
-  ready: query('ready', {}, z.literal(true)),
+  ready: query('ready', { level: count.optional() }, z.literal(true)),
   /** Sent to every member, not only the leader. Requests with the same `run` share one compaction. */
   reclaim: query('reclaim', { run: z.string().max(200) }, z.literal(true)),
   /** Appends a verification checkpoint and returns its index. Of several with one token, the first counts. */

@@ -23,6 +23,7 @@ import {
   isWriteResult,
   type KvResult,
   type LookupResult,
+  levelOf,
   type NotServing,
 } from '../store/index.js';
 import { AdaptiveTimeout } from './adaptive-timeout.js';
@@ -145,8 +146,10 @@ export class Router implements AttemptOwner {
   }
 
   #attemptWrite(operation: Operation): void {
-    const { self, leaders, executor } = this.#options;
+    const { self, maps, leaders, executor } = this.#options;
     const { shard } = operation;
+    const error = maps.requireLevel(levelOf(operation.command!), operation.request.kind);
+    if (error !== null) return this.#finish(operation, { kind: 'failed', error });
     const replica = leaders.localReplica(shard);
     if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {
       // Only the first attempt owns the buffer: afterwards it may be in the log.

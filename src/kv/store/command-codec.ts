@@ -52,6 +52,9 @@ export function decodeCommand(data: Uint8Array): StampedCommand | Malformed {
 
 const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionOfTag(command[TAG_AT] ?? 0);
 
+/** The feature level that the command needs. */
+export const levelOf = (command: Uint8Array): number => traitsOf(command)?.level ?? 0;
+
 /** True if the command can grow the shard. */
 export const addsData = (command: Uint8Array): boolean => traitsOf(command)?.addsData === true;
 

@@ -15,6 +15,7 @@ export {
   encodeCommand,
   hasIdempotencyKey,
   hasTtl,
+  levelOf,
   stampCommand,
   writeTarget,
 } from './command-codec.js';

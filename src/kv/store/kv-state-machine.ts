@@ -78,6 +78,9 @@ export class KvStateMachine implements StateMachine {
       return malformed(error);
     }
     const state = this.#opened;
+    if ((definition.level ?? 0) > state.level) {
+      return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
+    }
     if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(bytes));
     return definition.apply(state, command, entry.index);
   }
@@ -133,6 +136,11 @@ export class KvStateMachine implements StateMachine {
   /** The replicated clock: the highest timestamp applied, in Unix time. */
   get clockMs(): number {
     return this.#opened.clockMs;
+  }
+
+  /** The feature level that the shard has logged. */
+  get level(): number {
+    return this.#opened.level;
   }
 
   /** The revision of the latest change to any key. */

@@ -1,9 +1,11 @@
 /** Lists every command that a shard's log can contain. Encoding, dispatch and the union types derive from this list. */
+
 import type { WriteCommand, WriteResult } from '../api/keys.js';
 import type { CommandDefinition } from './commands/definition.js';
 import { deleteKey } from './commands/delete.js';
 import { expire } from './commands/expire.js';
 import { put } from './commands/put.js';
+import { setLevel } from './commands/set-level.js';
 import type { Malformed } from './format/types.js';
 import { forget } from './migration/forget-command.js';
 import { page } from './migration/page-command.js';
@@ -39,6 +41,7 @@ const COMMANDS = [
   abortImport,
   unfreeze,
   deleteSlots,
+  setLevel,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

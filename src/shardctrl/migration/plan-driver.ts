@@ -5,6 +5,7 @@
  */
 
 import { type DriverOptions, LeaderScope, type StallListener } from '../leader-scope.js';
+import { activeLevel } from '../model/feature-level.js';
 import { type Batch, DRIVER_ENDED, isMoved, type PlanMove, type PlanState, slotsToStart } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
@@ -171,7 +172,12 @@ class PlanReconciler {
     }
     const limit = this.#scope.untilPlanEnds(plan.id);
     await this.#reclaimer.reclaimIfDue(plan.id, move.from, pending, limit);
-    const probe = (timeoutMs: number) => shards.probeWritable(move.to, timeoutMs);
+    const level = activeLevel(controller.state().map());
+    const probe = async (timeoutMs: number) => {
+      // A new shard must reach the level of the source before it imports any of its rows.
+      if (level > 0) await shards.ready(move.to, timeoutMs, level);
+      await shards.probeWritable(move.to, timeoutMs);
+    };
     if ((await this.#scope.retry(pending, probe, limit)) === null) return;
     const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), settings.batchSlots);
     const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);

@@ -69,6 +69,9 @@ export interface ShardMap {
   readonly draining: readonly NodeId[];
   /** Removed nodes. Their ids are never reused. */
   readonly gone: readonly NodeId[];
+  /** Both are absent at level 0, whose rows predate them. Read them with `activeLevel` and `targetLevel`. */
+  readonly level?: number | undefined;
+  readonly targetLevel?: number | undefined;
 }
 
 export const CONTROLLER_GROUP: GroupId = 0;

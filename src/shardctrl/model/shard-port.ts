@@ -170,8 +170,8 @@ export interface ShardPort {
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]>;
   /** True once the slots are in state `None` and have no records in the shard. */
   purged(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<boolean>;
-  /** Resolves once the shard has a leader that has committed in its term. */
-  ready(shard: GroupId, timeoutMs: number): Promise<void>;
+  /** Resolves once the shard has a leader that has committed in its term, and has logged the feature `level`. */
+  ready(shard: GroupId, timeoutMs: number, level?: number): Promise<void>;
   /** Resolves once the shard has committed a probe entry. A shard with full disks is `ready` but fails this. */
   probeCommit(shard: GroupId, timeoutMs: number): Promise<void>;
   /** Like `probeCommit`, but also requires disk space for new data. */

@@ -1,6 +1,7 @@
 /** Holds the controller state in memory and writes every change through to rows. Validation is left to the commands. */
 
 import { type GroupId, ReplicaCorruptError, type StateEngine, type StateRows } from '../../raft/index.js';
+import { activeLevel } from '../model/feature-level.js';
 import {
   type LegacyMove,
   type LegacyPlan,
@@ -146,6 +147,11 @@ export class ControllerState {
   requireMap(): ShardMap {
     if (this.#map === null) throw new Error('invariant: the controller is not initialised');
     return this.#map;
+  }
+
+  /** The active feature level. Commands branch on this, never on the build. */
+  get level(): number {
+    return activeLevel(this.#map);
   }
 
   get clockMs(): number {

@@ -13,7 +13,7 @@ import { KeyHandle } from './key-handle.js';
 
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,
-    Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'addsData'> {
+    Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'> {
   /** Performs the write. Called only if the slot is served, the request is not a replay and its condition holds. */
   apply(key: KeyHandle, command: Command): WriteResult;
 }
@@ -36,6 +36,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(
     kind: spec.kind,
     tag: spec.tag,
     results: [...spec.results, 'precondition_failed', 'conflict', 'not_serving'],
+    level: spec.level ?? 0,
     isWrite: true,
     addsData: spec.addsData ?? false,
     takesTtl: spec.takesTtl ?? false,

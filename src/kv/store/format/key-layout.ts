@@ -3,7 +3,7 @@
  * Functions that extract bytes from a row key return views.
  *
  *   0x00 ...                reserved for the Raft runtime
- *   0x01                    layout version, revision, clock (store-state.ts)
+ *   0x01                    layout version, revision, clock, feature level (store-state.ts)
  *   0x02 block:u8           migration state of 256 slots (slot-control.ts)
  *   0x03 block:u8           totals of 256 slots (totals-table.ts)
  *   0x04 move:u64           freeze or install receipt (receipts.ts)

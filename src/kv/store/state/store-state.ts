@@ -2,7 +2,9 @@
  * The state that commands operate on: rows, slot tables, the revision counter and the clock. The in-memory part equals
  * the stored rows plus the changes of the current apply round (one batch of entries).
  *
- *   meta row := version:u8=1 crc:u32 layout:u8 ever_owned:u8 revision:f64 clock_ms:f64
+ *   meta row := version:u8=1 crc:u32 layout:u8 ever_owned:u8 revision:f64 clock_ms:f64 [level:u8]
+ *
+ * At feature level 0, the level is left out of the meta row and the state hash.
  */
 import type { StateEngine, StateRows } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
@@ -21,6 +23,7 @@ import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
 
 const FORMAT = 1;
+const LEVEL_AT = 23;
 
 /** A change to a key. Migration emits none: importing and purging move records without changing them. */
 export interface KeyChange {
@@ -56,6 +59,8 @@ export class StoreState {
   revision = 0;
   /** The highest timestamp applied, in Unix time. */
   clockMs = 0;
+  /** The feature level that the shard has logged. Commands branch on this, never on the build. */
+  level = 0;
   readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
   onKeyChange: KeyChangeListener | undefined;
   onMark: ((token: string, index: number) => void) | undefined;
@@ -92,6 +97,7 @@ export class StoreState {
     const meta = decodeMeta(row);
     this.revision = meta.revision;
     this.clockMs = meta.clockMs;
+    this.level = meta.level;
     this.#writtenMeta = row;
   }
 
@@ -134,22 +140,24 @@ export class StoreState {
   }
 }
 
-export const stateHashOf = (slots: string, migration: string, { revision, clockMs }: Meta): string =>
-  `${slots}-${migration}-${revision}-${clockMs}`;
+export const stateHashOf = (slots: string, migration: string, { revision, clockMs, level }: Meta): string =>
+  `${slots}-${migration}-${revision}-${clockMs}${level === 0 ? '' : `-${level}`}`;
 
 export interface Meta {
   readonly revision: number;
   readonly clockMs: number;
+  readonly level: number;
 }
 
 function encodeMeta(meta: Meta): Buffer {
-  const row = Buffer.allocUnsafe(23);
+  const row = Buffer.allocUnsafe(meta.level === 0 ? LEVEL_AT : LEVEL_AT + 1);
   row[0] = FORMAT;
   row[5] = LAYOUT_VERSION;
   // `ever_owned` is no longer used.
   row[6] = 0;
   row.writeDoubleLE(meta.revision, 7);
   row.writeDoubleLE(meta.clockMs, 15);
+  if (meta.level > 0) row[LEVEL_AT] = meta.level;
   row.writeUInt32LE(crc32cOf(row, 5, row.length), 1);
   return row;
 }
@@ -163,5 +171,5 @@ export function decodeMeta(row: Buffer): Meta {
   if (row[5] !== LAYOUT_VERSION) {
     throw new Error(`the shard's data has layout ${row[5]}, expected ${LAYOUT_VERSION}`);
   }
-  return { revision: row.readDoubleLE(7), clockMs: row.readDoubleLE(15) };
+  return { revision: row.readDoubleLE(7), clockMs: row.readDoubleLE(15), level: row[LEVEL_AT] ?? 0 };
 }

@@ -21,13 +21,13 @@ export interface MemoryState {
 }
 
 export function copyMemoryState(state: StoreState, index: number): MemoryState {
-  const { slots, revision, clockMs } = state;
+  const { slots, revision, clockMs, level } = state;
   return {
     index,
     totals: copySlotArrays(slots),
     control: slots.control.copy(),
     migrationHash: state.migrationHash(),
-    meta: { revision, clockMs },
+    meta: { revision, clockMs, level },
   };
 }
 

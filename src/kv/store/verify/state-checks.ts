@@ -59,8 +59,9 @@ export function checkStoredState(stored: StoredState, memory: MemoryState, findi
   }
   if (stored.migrationHash !== memory.migrationHash)
     findings.addWithoutSlot('state', 'stored receipts, dirty keys or tombstones differ from memory');
-  const { revision, clockMs } = memory.meta;
+  const { revision, clockMs, level } = memory.meta;
   const { meta } = stored;
+  if (meta.level !== level) findings.addWithoutSlot('state', `level ${meta.level} is stored, ${level} is in memory`);
   if (meta.revision !== revision || meta.clockMs !== clockMs)
     findings.addWithoutSlot(
       'state',

@@ -32,10 +32,12 @@ export const init = defineCommand(
     shards: z.int(),
     /** Null means three, or the number of nodes if that is lower. */
     replicas: z.int().nullable(),
+    /** The highest feature level that all of the nodes support. */
+    level: field.level.default(0),
   },
   (state, command, { stampMs }) => {
     if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
-    const { clusterId, nodes, shards, replicas } = command;
+    const { clusterId, nodes, shards, replicas, level } = command;
     const duplicate = checkDuplicates(nodes);
     if (duplicate !== null) return { kind: 'refused', reason: duplicate };
     if (shards < 1 || shards > SHARDS_MAX) {
@@ -53,6 +55,7 @@ export const init = defineCommand(
       controller: controllerOf(nodes),
       draining: [],
       gone: [],
+      ...(level === 0 ? {} : { level }),
     };
     state.initialise(map, stampMs);
     return { kind: 'initialised', epoch: 1 };

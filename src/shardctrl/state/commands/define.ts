@@ -1,6 +1,7 @@
 /** `defineCommand` and the field schemas that several controller commands share. */
 
 import * as z from 'zod';
+import { NEWEST_LEVEL } from '../../model/feature-level.js';
 import { isNormalized, type SlotRanges } from '../../model/slot-ranges.js';
 import type { ControllerState } from '../controller-state.js';
 import type { ControllerResult } from './result.js';
@@ -10,6 +11,11 @@ export interface EntryContext {
   readonly index: number;
   /** The entry's timestamp (Unix time), never lower than that of an earlier entry. */
   readonly stampMs: number;
+}
+
+interface CommandTraits<Command> {
+  /** The feature level that the command needs. Use a function if only some of its fields need one. Default: 0. */
+  readonly level?: number | ((command: Command) => number);
 }
 
 /**
@@ -22,13 +28,15 @@ export function defineCommand<Kind extends string, Fields extends z.ZodRawShape>
   kind: Kind,
   fields: Fields,
   apply: (state: ControllerState, command: z.output<z.ZodObject<Fields>>, entry: EntryContext) => ControllerResult,
+  { level = 0 }: CommandTraits<z.output<z.ZodObject<Fields>>> = {},
 ) {
-  return { kind, schema: z.object({ kind: z.literal(kind), ...fields }), apply };
+  return { kind, level, schema: z.object({ kind: z.literal(kind), ...fields }), apply };
 }
 
 export const field = {
   name: z.string().min(1).max(255),
   count: z.int().min(0),
+  level: z.int().min(0).max(NEWEST_LEVEL),
   shard: z.int().min(1),
   text: z.string().max(2_000),
   slots: z.custom<SlotRanges>(

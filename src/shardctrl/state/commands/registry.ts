@@ -28,8 +28,15 @@ export type ControllerCommand = z.input<Schema>;
 /** A command as decoded: validated, with defaults filled in. */
 export type CheckedCommand = z.output<Schema>;
 
+/** The feature level that the cluster needs for this command. */
+export function requiredLevel(command: CheckedCommand): number {
+  const { level } = BY_KIND.get(command.kind)!;
+  return typeof level === 'number' ? level : level(command as never);
+}
+
 export function applyCommand(state: ControllerState, command: CheckedCommand, entry: EntryContext): ControllerResult {
   if (state.map === null && command.kind !== 'init') return { kind: 'not_initialised' };
+  if (requiredLevel(command) > state.level) return { kind: 'upgrade_required' };
   // TypeScript cannot tell that the definition found by `kind` accepts this member of the union.
   return BY_KIND.get(command.kind)!.apply(state, command as never, entry);
 }

@@ -27,5 +27,7 @@ export type ControllerResult =
   | { readonly kind: 'ok' }
   /** The command was stale or premature and had no effect. */
   | { readonly kind: 'nothing'; readonly detail: string }
+  /** The command needs a higher feature level than the cluster has. */
+  | { readonly kind: 'upgrade_required' }
   /** The entry has an unknown version, kind or shape. */
   | { readonly kind: 'malformed'; readonly detail: string };

@@ -339,6 +339,7 @@ describe('service errors', () => {
       wrong_shard: 421,
       cross_slot: 422,
       plan_impossible: 422,
+      upgrade_required: 409,
       conflict: 409,
       unauthenticated: 401,
       permission_denied: 403,

@@ -187,7 +187,7 @@ describe('command encoding', () => {
     expect(problem('0107', STAMP, 'c800', '61'.repeat(200))).toBe('none');
     for (const row of ['1500', '10000000', '154000'])
       expect(problem('0109', STAMP, '01000000', `0${row.length / 2}00`, row)).toContain('not a dirty key or tombstone');
-    for (const kind of ['00', '05', '12', 'ff'])
+    for (const kind of ['00', '05', 'fe', 'ff'])
       expect(problem('01', kind, STAMP, TWO, SLOTS_BYTES)).toContain('unknown kind');
   });
 

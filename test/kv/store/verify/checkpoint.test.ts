@@ -312,7 +312,7 @@ describe('a checkpoint of corrupt rows reports', () => {
       },
       close: () => view.close(),
     };
-    const meta = { revision: 0, clockMs: 0 };
+    const meta = { revision: 0, clockMs: 0, level: 0 };
     const kept = { index: 1, totals: new TotalsTable(), control: new SlotControl(), migrationHash: '', meta };
     const report = await new View(snapshot, kept).read(FULL, UNTHROTTLED);
     expect(report!.blocks).toBeNull();

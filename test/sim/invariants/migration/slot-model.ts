@@ -31,9 +31,9 @@ export interface Before {
 
 type MoveCommand = Extract<KvCommand, { readonly kind: GuardedKind; readonly slots: SlotRanges }>;
 
-type SlotlessCommand = Extract<KvCommand, { readonly kind: 'mark' | 'forget' }>;
+type SlotlessCommand = Extract<KvCommand, { readonly kind: 'mark' | 'forget' | 'set_level' }>;
 const touchesNoSlot = (command: KvCommand): command is SlotlessCommand =>
-  command.kind === 'mark' || command.kind === 'forget';
+  command.kind === 'mark' || command.kind === 'forget' || command.kind === 'set_level';
 
 export const STATES: Readonly<Record<SlotStateName, SlotState>> = {
   none: SlotState.None,

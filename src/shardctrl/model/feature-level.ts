@@ -1,0 +1,14 @@
+/**
+ * The feature level selects which log entries, rows and RPCs a cluster uses, so that the builds of two releases can run
+ * side by side. See docs/design/upgrades.md.
+ */
+import type { ShardMap } from './shard-map.js';
+
+/** The highest level that this build supports. A release that adds anything replicated raises it by one. */
+export const NEWEST_LEVEL = 1;
+
+/** The level whose features may be used: every shard that owns slots has logged it. */
+export const activeLevel = (map: ShardMap | null): number => map?.level ?? 0;
+
+/** The level that shards must log. It is above the active level while an upgrade is being finalized. */
+export const targetLevel = (map: ShardMap | null): number => map?.targetLevel ?? activeLevel(map);
