@@ -31,6 +31,10 @@ const origin = z.string().refine((text) => text === '*' || (URL.canParse(text) &
   error: 'must be an origin like https://console.example.com, without a path, or "*"',
 });
 
+const hostName = shortText.regex(/^(?:\*|[\w.-]+)$/, {
+  error: 'must be a host name like kv.example.com, without a port, or "*"',
+});
+
 const addressPair = z.strictObject({ http: address.optional(), peer: address.optional() });
 
 /** Applied to the file's content after environment variables and flags are merged into it. */
@@ -64,6 +68,7 @@ export const configSchema = z.strictObject({
       inflight_bytes: integer(65_536, 2 ** 36).default(67_108_864),
     })
     .prefault({}),
+  http: z.strictObject({ allowed_hosts: z.array(hostName).prefault([]) }).prefault({}),
   cors: z.strictObject({ origins: z.array(origin).prefault([]) }).prefault({}),
   log: z.strictObject({ level: z.enum(LOG_LEVELS).default('info') }).prefault({}),
 });

@@ -42,6 +42,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'raft.snapshot_log_bytes', kind: 'integer', describe: 'Log retained for a lagging replica' },
   { path: 'limits.value_bytes', kind: 'integer', describe: 'Maximum value size' },
   { path: 'limits.inflight_bytes', kind: 'integer', describe: 'Maximum bytes in flight before requests get 429' },
+  { path: 'http.allowed_hosts', kind: 'list', describe: 'Comma-separated names allowed in the Host header' },
   { path: 'cors.origins', kind: 'list', describe: 'Comma-separated allowed CORS origins' },
   { path: 'log.level', kind: 'text', describe: 'Log level: fatal, error, warn, info, debug, trace or silent' },
 ];

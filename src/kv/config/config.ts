@@ -47,6 +47,7 @@ export interface NodeConfig {
     readonly snapshotLogBytes: number;
   };
   readonly limits: { readonly valueBytes: number; readonly inflightBytes: number };
+  readonly http: { readonly allowedHosts: readonly string[] };
   readonly cors: { readonly origins: readonly string[] };
   readonly log: { readonly level: LogLevel };
 }
@@ -149,6 +150,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
       snapshotLogBytes: raft.snapshot_log_bytes,
     },
     limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes },
+    http: { allowedHosts: checked.http.allowed_hosts },
     cors: checked.cors,
     log: checked.log,
   };

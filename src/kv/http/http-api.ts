@@ -3,11 +3,12 @@
  * hot path; all others go to Express. The caller starts listening.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import type { AdminService, KvService } from '../api/index.js';
+import type { AdminService, ApiError, KvService } from '../api/index.js';
 import type { ApiMetrics, RequestLog } from '../api/request-observers.js';
 import { createExpressApp } from './admin/express-app.js';
 import { targetKind } from './keys/exchange.js';
 import { KvListener } from './keys/listener.js';
+import { BrowserGuard } from './server/browser-guard.js';
 import { handleClientError, rejectConnect } from './server/client-error.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
@@ -25,6 +26,8 @@ export interface HttpApiOptions {
     /** Maximum total size of the bodies of writes in flight. */
     readonly inflightBytes: number;
     readonly cors: { readonly origins: readonly string[] } | null;
+    /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
+    readonly hosts: readonly string[] | null;
   };
   readonly log: RequestLog;
   readonly metrics: ApiMetrics;
@@ -61,7 +64,9 @@ interface HalfOpenServer {
 
 export function createHttpApi(options: HttpApiOptions): HttpApi {
   const { kv, config } = options;
-  const responder = new Responder(options.log, options.metrics, config.cors && new CorsPolicy(config.cors.origins));
+  const cors = config.cors && new CorsPolicy(config.cors.origins);
+  const guard = new BrowserGuard(cors, config.hosts);
+  const responder = new Responder(options.log, options.metrics, cors);
   const listener = new KvListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
   const server = createServer({
@@ -91,11 +96,18 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     }
     const coding = req.headers['transfer-encoding'];
     if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
-      rejectCoding(req, res, coding);
+      // RFC 9112 section 6.1. Node.js decodes only `chunked`.
+      const detail = `Transfer-Encoding: ${coding} is not supported; use chunked`;
+      rejectUnread(req, res, { code: 'not_implemented', detail });
+      return;
+    }
+    const target = originForm(req.url ?? '');
+    const denial = guard.check(req.headers, target);
+    if (denial !== null) {
+      rejectUnread(req, res, { code: 'permission_denied', detail: denial });
       return;
     }
     if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
-    const target = originForm(req.url ?? '');
     const kind = targetKind(target);
     if (kind === 'key') {
       listener.onKey(req, res, target);
@@ -109,11 +121,8 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
   };
-  /** RFC 9112 section 6.1. Node.js decodes only `chunked`. */
-  const rejectCoding = (req: IncomingMessage, res: ServerResponse, coding: string): void => {
-    const detail = `Transfer-Encoding: ${coding} is not supported; use chunked`;
-    const response = problemResponse({ code: 'not_implemented', detail }, kv.epoch());
-    responder.sendBeforeBody(invalidCall(req, res), response, 0);
+  const rejectUnread = (req: IncomingMessage, res: ServerResponse, error: ApiError): void => {
+    responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), 0);
   };
 
   server.on('request', route);

@@ -1,4 +1,5 @@
 /** Opens a node's two network listeners: the peer transport and the HTTP API. */
+import { lookup } from 'node:dns/promises';
 import { readFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
@@ -37,6 +38,8 @@ export async function listenHttp(
   telemetry: Telemetry,
   log: NodeLogger,
 ): Promise<{ url: string; close: (graceMs: number) => Promise<void> }> {
+  const { host, port } = addressOf(config.listen.http);
+  const { address } = await lookup(host);
   const api = createHttpApi({
     kv: node.kv,
     admin: node.admin,
@@ -44,16 +47,16 @@ export async function listenHttp(
       valueBytes: config.limits.valueBytes,
       inflightBytes: config.limits.inflightBytes,
       cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
+      hosts: allowedHosts(config, address),
     },
     log,
     metrics: telemetry.requests,
     prometheus: telemetry.prometheus,
   });
   api.server.maxConnections = maxConnections();
-  const { host, port } = addressOf(config.listen.http);
   await new Promise<void>((resolve, reject) => {
     api.server.once('error', reject);
-    api.server.listen(port, host, () => {
+    api.server.listen(port, address, () => {
       api.server.off('error', reject);
       resolve();
     });
@@ -61,6 +64,21 @@ export async function listenHttp(
   const bound = api.server.address() as AddressInfo;
   const name = bound.family === 'IPv6' ? `[${bound.address}]` : bound.address;
   return { url: `http://${name}:${bound.port}`, close: (graceMs) => api.close(graceMs) };
+}
+
+const LOOPBACK = /^(?:localhost|[0:]+:0*1|(?:::ffff:)?127(?:\.\d+){3})$/i;
+
+/**
+ * Returns the names that clients may use for this node, or null for any. A container that is published on the host's
+ * loopback address listens on all interfaces, so the advertised address counts too.
+ */
+export function allowedHosts(
+  { http, listen, advertise }: Pick<NodeConfig, 'http' | 'listen' | 'advertise'>,
+  boundAddress: string,
+): string[] | null {
+  const isLocal = LOOPBACK.test(boundAddress) || LOOPBACK.test(addressOf(advertise.http).host);
+  if (http.allowedHosts.includes('*') || (!isLocal && http.allowedHosts.length === 0)) return null;
+  return [...http.allowedHosts, ...[listen.http, advertise.http, advertise.peer].map((own) => addressOf(own).host)];
 }
 
 /** Half of the descriptor limit. The rest is reserved for storage, where a failure to open a file is fatal. */

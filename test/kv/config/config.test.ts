@@ -64,6 +64,7 @@ describe('valid configuration', () => {
         join: [],
         raft: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 67_108_864 },
         limits: { valueBytes: 1_048_576, inflightBytes: 67_108_864 },
+        http: { allowedHosts: [] },
         cors: { origins: [] },
         log: { level: 'info' },
       },

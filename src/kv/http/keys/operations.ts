@@ -7,7 +7,7 @@ import * as z from 'zod';
 import { component, keyEncoding } from '../../api/admin/schemas.js';
 import type { KvOutcome } from '../../api/index.js';
 import { duration, enc, json, timeout } from '../server/openapi-parts.js';
-import { CONTENT_TYPE_DEFAULT, matchesRevision } from '../server/request-headers.js';
+import { matchesRevision } from '../server/request-headers.js';
 import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { keyMembers } from './key-text.js';
 import { createHeadParser, idempotencyOf, type KeyOperation, type KvHead } from './request.js';
@@ -81,8 +81,8 @@ export const KEY_OPERATIONS: readonly KeyOperation[] = [
 
 export const parseKvHead = createHeadParser(KEY_OPERATIONS);
 
-/** Content types that can run scripts in a browser. They are sandboxed because the admin API shares this origin. */
-const ACTIVE_CONTENT = /html|xml|svg/i;
+/** Content types that browsers hand to a viewer or split into parts, where the sandbox may not apply. */
+const DOWNLOAD_ONLY = /pdf|multipart|rfc822/i;
 
 export function renderKvOutcome(head: KvHead, outcome: KvOutcome, epoch: number): HttpResponse {
   switch (outcome.kind) {
@@ -116,14 +116,15 @@ function renderFound(head: KvHead, outcome: KvOutcome & { kind: 'found' }, epoch
     epochText(epoch),
     'X-Content-Type-Options',
     'nosniff',
+    // For every type: browsers differ in which ones run scripts, and the admin API shares this origin.
+    'Content-Security-Policy',
+    "default-src 'none'; sandbox",
   ];
   if (outcome.expiresInMs !== null)
     headers.push('X-Quorate-Expires-In', String(Math.max(0, Math.ceil(outcome.expiresInMs))));
   if (notModified) return { status: 304, headers, body: EMPTY_BODY };
   headers.push('Content-Type', contentType, 'Content-Length', String(outcome.value.length));
-  if (contentType !== CONTENT_TYPE_DEFAULT && ACTIVE_CONTENT.test(contentType)) {
-    headers.push('Content-Security-Policy', "default-src 'none'; sandbox");
-  }
+  if (DOWNLOAD_ONLY.test(contentType)) headers.push('Content-Disposition', 'attachment');
   return { status: 200, headers, body: outcome.value };
 }
 

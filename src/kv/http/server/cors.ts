@@ -39,11 +39,15 @@ export class CorsPolicy {
     this.#origins = new Set(origins);
   }
 
+  allows(origin: string): boolean {
+    return this.#any || this.#origins.has(origin);
+  }
+
   /** Appends the CORS headers. `Vary` is set for disallowed origins too, so that caches keep them apart. */
   decorate(req: IncomingMessage, headers: string[]): void {
     if (!this.#any) headers.push('Vary', 'Origin');
     const { origin } = req.headers;
-    if (origin === undefined || !(this.#any || this.#origins.has(origin))) return;
+    if (origin === undefined || !this.allows(origin)) return;
     headers.push('Access-Control-Allow-Origin', this.#any ? '*' : origin, 'Access-Control-Expose-Headers', EXPOSED);
   }
 
@@ -51,7 +55,7 @@ export class CorsPolicy {
   preflight(req: IncomingMessage, epoch: number): HttpResponse | null {
     if (req.method !== 'OPTIONS' || req.headers['access-control-request-method'] === undefined) return null;
     const { origin } = req.headers;
-    if (origin === undefined || !(this.#any || this.#origins.has(origin))) return null;
+    if (origin === undefined || !this.allows(origin)) return null;
     const headers = [
       'Access-Control-Allow-Methods',
       ALLOWED_METHODS,

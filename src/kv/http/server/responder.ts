@@ -132,6 +132,8 @@ export class Responder {
     const { headers } = response;
     // Without this, a caching proxy may reuse a 200 or 404 for minutes (RFC 9111 section 4.2.2).
     headers.push('Cache-Control', 'no-cache');
+    // Stops foreign pages from embedding a value or probing for a key where the browser sends no `Sec-Fetch-Site`.
+    headers.push('Cross-Origin-Resource-Policy', 'same-origin');
     if (close) headers.push('Connection', 'close');
     // Return the id if the client sent one, or may need it to report an error.
     if (response.status >= 400 || call.req.headers['x-request-id'] !== undefined)

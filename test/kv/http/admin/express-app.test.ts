@@ -133,7 +133,7 @@ describe('CORS', () => {
     const reply = await api.call('GET', '/v1/kv/a', { headers: { Origin: origin } });
     expect(reply.headers['access-control-allow-origin']).toBeUndefined();
     const headers = { Origin: origin, 'Access-Control-Request-Method': 'PUT' };
-    expect((await api.call('OPTIONS', '/v1/kv/a', { headers })).status).toBe(405);
+    expect((await api.call('OPTIONS', '/v1/kv/a', { headers })).status).toBe(403);
   });
 
   it('allows only the listed origins', async () => {
@@ -157,7 +157,7 @@ describe('CORS', () => {
     const stranger = await api.call('GET', '/v1/kv/a', { headers: { Origin: 'https://evil.example' } });
     expect([stranger.headers['access-control-allow-origin'], stranger.headers.vary]).toEqual([undefined, 'Origin']);
     const refused = await api.call('OPTIONS', '/v1/kv/a', { headers: { Origin: 'https://evil.example', ...asks } });
-    expect(refused.status).toBe(405);
+    expect(refused.status).toBe(403);
   });
 
   it('allows every origin with *', async () => {

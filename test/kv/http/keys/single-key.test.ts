@@ -157,9 +157,10 @@ describe('GET and HEAD', () => {
     }
   });
 
-  it('sandbox stored HTML', async () => {
-    await api.call('PUT', '/v1/kv/a', { body: '<script>', headers: { 'Content-Type': 'text/html' } });
-    expect((await api.call('GET', '/v1/kv/a')).headers['content-security-policy']).toContain('sandbox');
+  it.each(['text/html', 'text/xsl', 'text/plain', 'x/unknown'])('sandbox a value of type %s', async (type) => {
+    await api.call('PUT', '/v1/kv/a', { body: '<script>', headers: { 'Content-Type': type } });
+    const { headers } = await api.call('GET', '/v1/kv/a');
+    expect(headers['content-security-policy']).toBe("default-src 'none'; sandbox");
   });
 
   it('return 404 for a missing key', async () => {
