@@ -134,12 +134,16 @@ export class MigrationSource {
     if (!freeze.ok) return freeze;
     if (freeze.value.kind !== 'frozen') return respond({ kind: 'refused', shard: from, answer: freeze.value });
     const frozen = freeze.value.receipt;
+    const machine = shards.leaderMachine(from);
+    if (machine === null) return shards.redirect(from);
 
     // Estimate the next commit from this one, capped in case an outage delayed it.
     const commitMs = Math.min(elapsedMs(), maxPauseMs, MAX_COMMIT_MS);
     const budgetMs = Math.max(maxPauseMs - elapsedMs(), commitMs);
     const { digest, revision, clock_ms } = frozen;
-    const command = encodeCommand({ kind: 'install', move, round, slots, digest, revision, clock_ms }, 0);
+    const install = { kind: 'install', move, round, slots, digest, revision, clock_ms } as const;
+    const handoff = { freeze: [from, frozen.index], inherited: [...machine.handoffs] } as const;
+    const command = encodeCommand(machine.level === 0 ? install : { ...install, handoff }, 0);
     const copy = await this.#copy(
       // Backing out takes two commits, so it is worth waiting that much longer for the install.
       { from, to, move, slots, since, maxRate: null, notesMax: null, timeout_ms: budgetMs + 2 * commitMs },

@@ -148,6 +148,11 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.revision;
   }
 
+  /** The handoff vector, by shard (see state/handoffs.ts). The same object until the next install. */
+  get handoffs(): ReadonlyMap<number, number> {
+    return this.#opened.handoffs.vector;
+  }
+
   servedSlots(): SlotRanges {
     const { control } = this.#opened.slots;
     if (Buffer.compare(this.#servedStates, control.state) !== 0) {

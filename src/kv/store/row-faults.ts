@@ -2,12 +2,13 @@
  * Verifies the checksum of any row, so that a snapshot's sender detects corruption instead of spreading it. Index rows
  * have no checksum; they are compared with their record when used.
  */
-import { CorruptStateError } from './format/corrupt-state-error.js';
 
+import { CorruptStateError } from './format/corrupt-state-error.js';
 import { idempotencyFault } from './format/idempotency-codec.js';
 import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.js';
 import { recordFault } from './format/record-codec.js';
 import { changeRowFault } from './state/change-table.js';
+import { decodeHandoffs } from './state/handoffs.js';
 import { decodeReceipt } from './state/receipts.js';
 import { servedInBlock } from './state/slot-control.js';
 import { decodeMeta } from './state/store-state.js';
@@ -25,6 +26,8 @@ export function rowFault(key: Buffer, value: Buffer): string | null {
       return totalsFault(key, value);
     case Table.Receipt:
       return faultThrownBy(() => decodeReceipt(key, value));
+    case Table.Handoffs:
+      return faultThrownBy(() => decodeHandoffs(value));
     case Table.Record:
       return recordFault(keyOfRecord(key), value);
     case Table.Idempotency:

@@ -39,6 +39,9 @@ export interface FreezeReceipt extends SlotTotals {
   readonly index: number;
 }
 
+/** An entry in a shard's log. */
+export type LogPosition = readonly [shard: GroupId, index: number];
+
 export interface InstallCommand {
   readonly kind: 'install';
   readonly move: MoveId;
@@ -47,6 +50,8 @@ export interface InstallCommand {
   readonly digest: string;
   readonly revision: number;
   readonly clock_ms: number;
+  /** The source's Freeze entry and its handoff vector. Present from feature level 1. */
+  readonly handoff?: { readonly freeze: LogPosition; readonly inherited: readonly LogPosition[] };
 }
 
 export type SlotCommand =

@@ -7,8 +7,9 @@
  *   slots   := count:u16 (first:u16 last:u16)+          -- sorted, disjoint, not adjacent
  *   key     := length:u16 bytes
  *   token   := length:u8 ascii                          -- an idempotency key
+ *   position := shard:f64 index:f64
  */
-import { isNormalized, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
+import { isNormalized, type LogPosition, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { type ByteReader, DecodeError } from './byte-reader.js';
 import type { ByteWriter } from './byte-writer.js';
@@ -51,6 +52,11 @@ export function readSlots(reader: ByteReader): SlotRanges {
   if (count === 0 || !isNormalized(slots)) throw new DecodeError('has an invalid slot set');
   return slots;
 }
+
+export const writePosition = (writer: ByteWriter, [shard, index]: LogPosition): ByteWriter =>
+  writer.f64(shard).f64(index);
+
+export const readPosition = (reader: ByteReader): LogPosition => [reader.count('shard'), reader.count('index')];
 
 export function checkKeyLength(length: number): void {
   if (length < 1 || length > KEY_BYTES_MAX) throw new DecodeError(`has a key of ${length} bytes`);

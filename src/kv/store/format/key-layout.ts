@@ -8,6 +8,7 @@
  *   0x03 block:u8           totals of 256 slots (totals-table.ts)
  *   0x04 move:u64           freeze or install receipt (receipts.ts)
  *   0x05 number:u64         totals journal (totals-table.ts)
+ *   0x07                    handoff vector (handoffs.ts)
  *   0x10 key                record (record-codec.ts)
  *   0x11 slot:u16 key       slot index; empty value, written when the key is created
  *   0x12 id                 idempotency record (idempotency-codec.ts)
@@ -29,6 +30,7 @@ export const Table = {
   Totals: 0x03,
   Receipt: 0x04,
   TotalsJournal: 0x05,
+  Handoffs: 0x07,
   Record: 0x10,
   SlotIndex: 0x11,
   Idempotency: 0x12,

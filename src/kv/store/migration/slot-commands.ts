@@ -4,7 +4,7 @@
  *
  *   begin_export, abort_import, unfreeze, delete := move:f64 slots
  *   freeze, bar, thaw := move:f64 round:f64 slots
- *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64
+ *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 [freeze:position list(position)]
  *   init              := slots
  */
 import {
@@ -18,7 +18,7 @@ import {
 } from '../../../shardctrl/index.js';
 import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.js';
 import { DecodeError } from '../format/byte-reader.js';
-import { readSlots, writeSlots } from '../format/command-fields.js';
+import { readList, readPosition, readSlots, writeList, writePosition, writeSlots } from '../format/command-fields.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotControl } from '../state/slot-control.js';
 import type { StoreState } from '../state/store-state.js';
@@ -110,18 +110,24 @@ export const install = defineStep<Step<'install'>>({
       const digest = Buffer.from(command.digest, 'hex');
       if (digest.length !== 16) throw new Error('invariant: a digest must have 32 hexadecimal digits');
       writer.raw(digest).f64(command.revision).f64(command.clock_ms);
+      if (command.handoff === undefined) return;
+      writePosition(writer, command.handoff.freeze);
+      writeList(writer, command.handoff.inherited, (position) => writePosition(writer, position));
     },
     read(reader) {
       const common = ROUND_CODEC.read(reader);
       const digest = reader.raw(16, 'digest').toString('hex');
       const revision = reader.count('revision');
       if (revision > REVISION_MAX) throw new DecodeError('has a revision out of range');
-      return { ...common, digest, revision, clock_ms: reader.count('clock') };
+      const fields = { ...common, digest, revision, clock_ms: reader.count('clock') };
+      if (reader.remaining === 0) return fields;
+      const freeze = readPosition(reader);
+      return { ...fields, handoff: { freeze, inherited: readList(reader, () => readPosition(reader)) } };
     },
   },
   guard: guards.checkInstall,
   apply(state, command, index) {
-    const { move, round, slots } = command;
+    const { move, round, slots, handoff } = command;
     const sums = state.slots.rangeTotals(slots);
     if (sums.digest !== command.digest) return { kind: 'mismatch', sums };
     endImport(state, slots);
@@ -129,6 +135,9 @@ export const install = defineStep<Step<'install'>>({
     // Revisions and time must not go backwards for the moved keys.
     state.revision = Math.max(state.revision, command.revision);
     state.clockMs = Math.max(state.clockMs, command.clock_ms);
+    if (handoff !== undefined) {
+      state.handoffs.merge(state.rows, [handoff.freeze, ...handoff.inherited]);
+    }
     const { revision, clockMs } = state;
     state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
     return { kind: 'installed', index, sums };

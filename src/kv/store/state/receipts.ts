@@ -7,15 +7,13 @@
  */
 import type { StateRows } from '../../../raft/index.js';
 import type { MoveId, SlotTotals } from '../../../shardctrl/index.js';
-import { ByteReader, DecodeError } from '../format/byte-reader.js';
-import { ByteWriter } from '../format/byte-writer.js';
-import { crc32cOf } from '../format/checksum.js';
+import { DecodeError } from '../format/byte-reader.js';
+import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { addHash, hashPair, subtractHash } from '../format/digest.js';
 import { receiptKey, Table } from '../format/key-layout.js';
 import { type RowReader, tableRows } from './slot-table.js';
 
-const FORMAT = 1;
 const HASH_SEED = 0x3c6ef372;
 
 export interface Receipt {
@@ -80,33 +78,17 @@ export class Receipts {
 }
 
 function encode(key: Buffer, { kind, round, index, revision, clockMs, sums }: Receipt): Buffer {
-  const row = new ByteWriter()
-    .u8(FORMAT)
-    .u32(0)
-    .u8(kind === 'freeze' ? 1 : 2)
-    .f64(round)
-    .f64(index)
-    .f64(revision)
-    .f64(clockMs)
-    .f64(sums.keys)
-    .f64(sums.bytes)
-    .f64(sums.idempotencyRecords)
-    .raw(Buffer.from(sums.digest, 'hex'))
-    .done();
-  row.writeUInt32LE(checksum(key, row), 1);
-  return row;
+  return writeCheckedRow(key, (writer) => {
+    writer.u8(kind === 'freeze' ? 1 : 2);
+    writer.f64(round).f64(index).f64(revision).f64(clockMs);
+    writer.f64(sums.keys).f64(sums.bytes).f64(sums.idempotencyRecords).raw(Buffer.from(sums.digest, 'hex'));
+  });
 }
-
-const checksum = (key: Buffer, row: Buffer): number => crc32cOf(row, 5, row.length, crc32cOf(key, 0, key.length));
 
 /** Throws `CorruptStateError`. */
 export function decodeReceipt(key: Buffer, row: Buffer): Receipt {
-  if (row[0] !== FORMAT) throw new CorruptStateError(`a receipt has format ${row[0]}, expected ${FORMAT}`);
-  if (row.length < 5 || row.readUInt32LE(1) !== checksum(key, row)) {
-    throw new CorruptStateError('checksum of a receipt does not match');
-  }
   try {
-    const reader = new ByteReader(row, 5);
+    const reader = readCheckedRow(key, row, 'a receipt');
     const kind = reader.u8('kind') === 1 ? 'freeze' : 'install';
     const round = reader.count('round');
     const index = reader.count('index');

@@ -6,6 +6,7 @@
  *
  * At feature level 0, the level is left out of the meta row and the state hash.
  */
+
 import type { StateEngine, StateRows } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
 import type { KvRecord } from '../../api/keys.js';
@@ -17,6 +18,7 @@ import type { NotServing } from '../format/types.js';
 import { ChangeTable } from './change-table.js';
 import { DueHint } from './due-hint.js';
 import { ExportCache } from './export-cache.js';
+import { Handoffs } from './handoffs.js';
 import { ImportHighWaterMarks } from './import-high-water-marks.js';
 import { Receipts } from './receipts.js';
 import { SlotTable } from './slot-table.js';
@@ -55,6 +57,7 @@ export class StoreState {
   readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
   readonly exported: ExportCache = new ExportCache();
   readonly receipts: Receipts;
+  readonly handoffs: Handoffs;
   /** The revision of the latest change to any key. */
   revision = 0;
   /** The highest timestamp applied, in Unix time. */
@@ -74,6 +77,7 @@ export class StoreState {
     this.dirtyKeys = new ChangeTable(Table.DirtyKey, this.#migrationHash);
     this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
     this.receipts = new Receipts(this.#migrationHash);
+    this.handoffs = new Handoffs(this.#migrationHash);
   }
 
   /** Loads the state. Rejects with `CorruptStateError`, or a plain error for an unsupported layout version. */
@@ -90,6 +94,7 @@ export class StoreState {
     await state.dirtyKeys.open(engine);
     await state.tombstones.open(engine);
     await state.receipts.open(engine);
+    await state.handoffs.open(engine);
     return state;
   }
 
@@ -130,7 +135,7 @@ export class StoreState {
     return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
   }
 
-  /** Returns the hash of the dirty keys, tombstones and receipts. */
+  /** Returns the hash of the dirty keys, tombstones, receipts and handoff vector. */
   migrationHash(): string {
     return digestText(this.#migrationHash);
   }

@@ -1,8 +1,10 @@
 /** Loads from a checkpoint the metadata that a replica would load at open. */
+
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { digestText } from '../format/digest.js';
 import { META_KEY, Table, tableStart } from '../format/key-layout.js';
 import { ChangeTable } from '../state/change-table.js';
+import { Handoffs } from '../state/handoffs.js';
 import { Receipts } from '../state/receipts.js';
 import { type RowReader, SlotTable } from '../state/slot-table.js';
 import { decodeMeta, type Meta } from '../state/store-state.js';
@@ -27,5 +29,6 @@ export async function readStoredState(reader: RowReader): Promise<StoredState> {
   await dirtyKeys.open(reader);
   await tombstones.open(reader);
   await new Receipts(migrationHash).open(reader);
+  await new Handoffs(migrationHash).open(reader);
   return { slots, dirtyKeys, tombstones, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
 }
