@@ -12,7 +12,7 @@ import { metrics } from '@opentelemetry/api';
 import type { KvOutcome, KvService } from '../../src/kv/api/index.js';
 import { createHttpApi } from '../../src/kv/http/http-api.js';
 import { createOtelApiMetrics } from '../../src/kv/telemetry/otel-api-metrics.js';
-import { FakeAdmin } from '../kv/http/fake-services.js';
+import { FakeAdmin, FakeKv } from '../kv/http/fake-services.js';
 
 const VALUE = Buffer.alloc(64, 'v');
 
@@ -28,12 +28,9 @@ function constantKv(): KvService {
     shard: 's1',
   };
   const stored: KvOutcome = { kind: 'stored', created: false, revision: 123_457, version: 4, shard: 's1' };
-  return {
-    epoch: () => 12,
-    shardOf: () => null,
-    execute: (request, _context, done) => done(request.kind === 'get' ? found : stored),
-    list: async () => ({ kind: 'page', items: [], next: null }),
-  };
+  const kv = new FakeKv();
+  kv.execute = (request, _context, done) => done(request.kind === 'get' ? found : stored);
+  return kv;
 }
 
 function apiServer(): Server {

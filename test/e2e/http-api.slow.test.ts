@@ -178,7 +178,7 @@ describe('keys and values over HTTP', () => {
       404,
       'not_found',
     ],
-    ['an unimplemented route', '/v1/batch', { method: 'POST', body: 'x'.repeat(100_000) }, 501, 'not_implemented'],
+    ['a batch that is not JSON', '/v1/batch', { method: 'POST', body: 'x'.repeat(100_000) }, 400, 'invalid_body'],
   ];
   it.each(BAD)('rejects %s with the documented error', async (_what, path, request, status, code) => {
     for (const base of cluster.endpoints) {

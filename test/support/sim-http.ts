@@ -9,7 +9,7 @@ import {
   NotSent,
   QuorateClient,
 } from '../../src/kv/client/index.js';
-import { handleApi } from '../../src/kv/http/keys/exchange.js';
+import { handleApi } from '../../src/kv/http/data/exchange.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
 import type { SimClock, SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';

@@ -28,6 +28,12 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
       shardOf: (key) => kv.shardOf(key),
       execute: (request, context, done) =>
         removal.reason === null ? kv.execute(request, context, done) : done(failed(removal.reason)),
+      batch: async (requests, context) => {
+        const { reason } = removal;
+        return reason === null ? kv.batch(requests, context) : requests.map(() => failed(reason));
+      },
+      deleteRange: async (range, context) =>
+        removal.reason === null ? kv.deleteRange(range, context) : failed(removal.reason),
       list: (request, context) =>
         removal.reason === null ? kv.list(request, context) : Promise.resolve(failed(removal.reason)),
     },

@@ -10,6 +10,11 @@ export const CLUSTER_TEXT_MAX = 255;
 export const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
 
 export const KEY_BYTES_MAX = 1_024;
+export const IDEMPOTENCY_KEY = /^[\x21-\x7e]{1,128}$/;
+export const CONTENT_TYPE = /^[\x20-\x7e]{0,256}$/;
+export const BATCH_OPS_MAX = 1_000;
+/** Maximum size of the body of a batch or transaction. */
+export const JSON_BODY_BYTES_MAX = 4 * 1_048_576;
 /** 100 years, which keeps expiry times far below 2^53. */
 export const DURATION_MS_MAX = 36_500 * 86_400_000;
 

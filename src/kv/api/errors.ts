@@ -21,10 +21,10 @@ export const ERRORS = {
   value_too_large: { status: 413, title: 'Value too large', retryable: false },
   key_too_large: { status: 414, title: 'Key too large', retryable: false },
   wrong_shard: { status: 421, title: 'Wrong shard', retryable: true },
-  cross_slot: { status: 422, title: 'Keys in several slots', retryable: false },
   plan_impossible: { status: 422, title: 'Plan impossible', retryable: false },
   conflict: { status: 409, title: 'Conflict', retryable: false },
   upgrade_required: { status: 409, title: 'Upgrade required', retryable: false },
+  not_a_number: { status: 409, title: 'Not a number', retryable: false },
   unauthenticated: { status: 401, title: 'Unauthenticated', retryable: false },
   permission_denied: { status: 403, title: 'Permission denied', retryable: false },
   overloaded: { status: 429, title: 'Overloaded', retryable: true },
@@ -33,7 +33,6 @@ export const ERRORS = {
   unavailable: { status: 503, title: 'Unavailable', retryable: true },
   outcome_unknown: { status: 504, title: 'Outcome unknown', retryable: false },
   internal: { status: 500, title: 'Internal error', retryable: false },
-  not_implemented: { status: 501, title: 'Not implemented', retryable: false },
 } satisfies Record<string, ErrorDefinition>;
 
 export type ErrorCode = keyof typeof ERRORS;

@@ -9,4 +9,5 @@ export type * from './admin/settings.js';
 export type * from './admin/verification.js';
 export type * from './errors.js';
 export type * from './keys.js';
+export type * from './ops.js';
 export type * from './result.js';

@@ -34,18 +34,35 @@ export interface DeleteCommand extends KeyWrite {
   readonly kind: 'delete';
 }
 
+export interface IncrCommand extends KeyWrite {
+  readonly kind: 'incr';
+  /** A signed 64-bit integer. */
+  readonly by: bigint;
+  /** Applies only if the key is created. 0 for no expiry. */
+  readonly ttlMs: number;
+}
+
+export interface TouchCommand extends KeyWrite {
+  readonly kind: 'touch';
+  readonly ttlMs: number;
+}
+
 /** A write to one key. Each kind is defined by a module in `store/commands/`. */
-export type WriteCommand = PutCommand | DeleteCommand;
+export type WriteCommand = PutCommand | DeleteCommand | IncrCommand | TouchCommand;
 
 /** The result of an applied write. Must survive JSON serialization: it is forwarded and recorded for retries. */
 export type WriteResult =
   | { readonly kind: 'stored'; readonly created: boolean; readonly revision: number; readonly version: number }
   | { readonly kind: 'deleted'; readonly revision: number }
+  | { readonly kind: 'incremented'; readonly value: string; readonly revision: number; readonly version: number }
+  | { readonly kind: 'touched'; readonly revision: number; readonly version: number }
+  /** The value or the sum is not a 64-bit integer. */
+  | { readonly kind: 'not_a_number' }
   | { readonly kind: 'missing' }
   /** `revision` is null if the key does not exist. */
   | { readonly kind: 'precondition_failed'; readonly revision: number | null };
 
-export type Consistency = 'linearizable' | 'stale';
+export type Consistency = 'linearizable' | 'session' | 'stale';
 
 export interface ReadMode {
   readonly consistency: Consistency;
@@ -58,12 +75,15 @@ export interface GetRequest extends ReadMode {
   readonly key: Buffer;
 }
 
-export interface ListRangeRequest extends ReadMode {
-  readonly kind: 'list';
+export interface KeyRange {
   /** Inclusive. */
   readonly start: Buffer;
   /** Exclusive, or null for no upper bound. */
   readonly end: Buffer | null;
+}
+
+export interface ListRangeRequest extends KeyRange, ReadMode {
+  readonly kind: 'list';
   readonly limit: number;
   readonly keysOnly: boolean;
 }
@@ -76,7 +96,8 @@ export interface RequestContext {
   readonly requestId: string;
 }
 
-export type KvRequest = (WriteCommand & { readonly key: Buffer }) | GetRequest;
+export type KvWrite = WriteCommand & { readonly key: Buffer };
+export type KvRequest = KvWrite | GetRequest;
 
 /** A stored value with its metadata. */
 export interface KvRecord {
@@ -120,6 +141,9 @@ export type ListOutcome =
     }
   | Failed;
 
+/** `more` is true if keys may remain in the range. */
+export type DeleteRangeOutcome = { readonly kind: 'deleted'; readonly count: number; readonly more: boolean } | Failed;
+
 export interface KvService {
   /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
   epoch(): number;
@@ -127,5 +151,9 @@ export interface KvService {
   shardOf(key: Buffer): number | null;
   /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
+  /** Resolves to one outcome per request. Requests are independent, except that those on one key run in order. */
+  batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]>;
+  /** Deletes the first keys of a range, at most as many as fit in a batch. */
+  deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;
 }

@@ -1,5 +1,4 @@
 /** The logging and metrics interfaces of the HTTP server, which keep it independent of pino and OpenTelemetry. */
-import type { KvRequest } from './keys.js';
 
 /** A subset of the pino logger. */
 export interface RequestLog {
@@ -9,8 +8,8 @@ export interface RequestLog {
   error(fields: object, message: string): void;
 }
 
-/** The `operation` label of request metrics. */
-export type ApiOperation = KvRequest['kind'] | 'head' | 'list' | 'admin' | 'probe' | 'invalid';
+/** The `operation` label of request metrics: the name of a data route, or `admin`, `probe` or `invalid`. */
+export type ApiOperation = string;
 
 export interface ApiMetrics {
   /** Called once per response, on the hot path. Must be cheap and must not throw. */

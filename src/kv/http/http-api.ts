@@ -1,13 +1,13 @@
 /**
- * Creates the HTTP server. Requests under `/v1/kv` go straight to the key listener, because Express is too slow for the
+ * Creates the HTTP server. Requests for data routes go straight to their listener, because Express is too slow for the
  * hot path; all others go to Express. The caller starts listening.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AdminService, ApiError, KvService } from '../api/index.js';
 import type { ApiMetrics, RequestLog } from '../api/request-observers.js';
 import { createExpressApp } from './admin/express-app.js';
-import { targetKind } from './keys/exchange.js';
-import { KvListener } from './keys/listener.js';
+import { resourceOf } from './data/dispatch.js';
+import { DataListener } from './data/listener.js';
 import { BrowserGuard } from './server/browser-guard.js';
 import { handleClientError, rejectConnect } from './server/client-error.js';
 import { Connections } from './server/connections.js';
@@ -67,7 +67,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const cors = config.cors && new CorsPolicy(config.cors.origins);
   const guard = new BrowserGuard(cors, config.hosts);
   const responder = new Responder(options.log, options.metrics, cors);
-  const listener = new KvListener(kv, responder, config);
+  const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
   const server = createServer({
     keepAliveTimeout: KEEP_ALIVE_MS,
@@ -96,9 +96,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     }
     const coding = req.headers['transfer-encoding'];
     if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
-      // RFC 9112 section 6.1. Node.js decodes only `chunked`.
+      // Node.js decodes only `chunked`.
       const detail = `Transfer-Encoding: ${coding} is not supported; use chunked`;
-      rejectUnread(req, res, { code: 'not_implemented', detail });
+      rejectUnread(req, res, { code: 'invalid_argument', detail });
       return;
     }
     const target = originForm(req.url ?? '');
@@ -108,11 +108,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       return;
     }
     if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
-    const kind = targetKind(target);
-    if (kind === 'key') {
-      listener.onKey(req, res, target);
-    } else if (kind === 'list') {
-      listener.onList(req, res, target);
+    const resource = resourceOf(target);
+    if (resource !== undefined) {
+      listener.serve(req, res, resource, target);
     } else {
       req.url = target;
       app(req, res);

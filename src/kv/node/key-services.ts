@@ -4,6 +4,8 @@ import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
 import { LoadMeter } from '../load/load-meter.js';
 import { LocalExecutor } from '../replica/local-executor.js';
+import { runBatch } from '../routing/batch.js';
+import { deleteRange } from '../routing/delete-range.js';
 import { ForwardService } from '../routing/forward-service.js';
 import { ListService } from '../routing/list-service.js';
 import { Router } from '../routing/router.js';
@@ -43,6 +45,8 @@ export class KeyServices {
       epoch: () => maps.epoch,
       shardOf: (key) => ((maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null),
       execute: (request, context, done) => this.router.execute(request, context, done),
+      batch: (requests, context) => runBatch({ clock, router: this.router }, requests, context),
+      deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       list: (request, context) => lists.list(request, context),
     };
   }

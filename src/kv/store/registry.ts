@@ -4,6 +4,8 @@ import type { WriteCommand, WriteResult } from '../api/keys.js';
 import type { CommandDefinition } from './commands/definition.js';
 import { deleteKey } from './commands/delete.js';
 import { expire } from './commands/expire.js';
+import { incr } from './commands/incr.js';
+import { touch } from './commands/touch.js';
 import { put } from './commands/put.js';
 import { setLevel } from './commands/set-level.js';
 import type { Malformed } from './format/types.js';
@@ -42,6 +44,8 @@ const COMMANDS = [
   unfreeze,
   deleteSlots,
   setLevel,
+  incr,
+  touch,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

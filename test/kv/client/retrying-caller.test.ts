@@ -336,7 +336,6 @@ test.each([
   [412, 'precondition_failed'],
   [413, 'value_too_large'],
   [414, 'key_too_large'],
-  [501, 'not_implemented'],
 ])('does not retry %i %s', async (status, code) => {
   const { client, calls } = fixture(() => problem(status, code));
   await expect(client.put('k', 'v')).rejects.toMatchObject({ code, status, detail: `detail of ${code}` });

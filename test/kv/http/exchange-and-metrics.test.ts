@@ -6,26 +6,23 @@ import {
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
 import { describe, expect, it } from 'vitest';
-import { type ExchangeResponse, handleApi, handleKv } from '../../../src/kv/http/keys/exchange.js';
+import { type ExchangeResponse, handleApi } from '../../../src/kv/http/data/exchange.js';
 import { createOtelApiMetrics } from '../../../src/kv/telemetry/otel-api-metrics.js';
 import { ApiFixture } from './api-fixture.js';
 import { FakeKv } from './fake-services.js';
 
 const NOTHING = Buffer.alloc(0);
 
-describe('handleKv', () => {
-  it('responds synchronously and accepts header names in any case', () => {
+describe('handleApi', () => {
+  it('accepts header names in any case', async () => {
     const kv = new FakeKv();
     const replies: ExchangeResponse[] = [];
-    const done = (reply: ExchangeResponse): void => {
-      replies.push(reply);
-    };
     const headers = { 'content-TYPE': 'text/plain', 'If-None-Match': '*' };
-    handleKv(kv, { method: 'PUT', url: '/v1/kv/a', headers, body: Buffer.from('v') }, done);
-    handleKv(kv, { method: 'PUT', url: '/v1/kv/a', headers, body: Buffer.from('w') }, done);
-    handleKv(kv, { method: 'GET', url: '/v1/kv/a', headers: {}, body: NOTHING }, done);
-    handleKv(kv, { method: 'HEAD', url: '/v1/kv/a', headers: {}, body: NOTHING }, done);
-    handleKv(kv, { method: 'GET', url: '/v1/other', headers: {}, body: NOTHING }, done);
+    replies.push(await handleApi(kv, { method: 'PUT', url: '/v1/kv/a', headers, body: Buffer.from('v') }));
+    replies.push(await handleApi(kv, { method: 'PUT', url: '/v1/kv/a', headers, body: Buffer.from('w') }));
+    replies.push(await handleApi(kv, { method: 'GET', url: '/v1/kv/a', headers: {}, body: NOTHING }));
+    replies.push(await handleApi(kv, { method: 'HEAD', url: '/v1/kv/a', headers: {}, body: NOTHING }));
+    replies.push(await handleApi(kv, { method: 'GET', url: '/v1/other', headers: {}, body: NOTHING }));
     expect(replies.map(({ status }) => status)).toEqual([201, 412, 200, 200, 404]);
     expect(replies[1]!.headers['etag']).toBe('"1"');
     expect(replies[2]!.headers).toMatchObject({ 'content-type': 'text/plain', 'x-quorate-epoch': '7' });

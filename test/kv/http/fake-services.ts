@@ -2,6 +2,8 @@
 import { ADMIN_ROUTE_NAMES, type AdminRouteName } from '../../../src/kv/api/admin/routes.js';
 import type {
   AdminService,
+  DeleteRangeOutcome,
+  KeyRange,
   KvOutcome,
   KvRequest,
   KvService,
@@ -12,6 +14,8 @@ import type {
   RequestContext,
   Result,
 } from '../../../src/kv/api/index.js';
+import { runBatch } from '../../../src/kv/routing/batch.js';
+import { deleteRange } from '../../../src/kv/routing/delete-range.js';
 import type { Condition } from '../../../src/kv/store/index.js';
 
 interface Stored {
@@ -22,6 +26,8 @@ interface Stored {
   version: number;
   ttlMs: number;
 }
+
+const clock = { monotonicMs: () => 0 };
 
 export class FakeKv implements KvService {
   readonly records = new Map<string, Stored>();
@@ -53,6 +59,14 @@ export class FakeKv implements KvService {
     else respond();
   }
 
+  batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]> {
+    return runBatch({ clock, router: this }, requests, context);
+  }
+
+  deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome> {
+    return deleteRange(this, clock, range, context);
+  }
+
   #apply(request: KvRequest): KvOutcome {
     const name = Buffer.from(request.key).toString('hex');
     const old = this.records.get(name);
@@ -68,6 +82,7 @@ export class FakeKv implements KvService {
       this.records.delete(name);
       return { kind: 'deleted', revision: ++this.#revision, shard: 's1' };
     }
+    if (request.kind !== 'put') return { kind: 'missing', shard: 's1' };
     const record: Stored = {
       key: Buffer.from(request.key),
       value: Buffer.from(request.value),

@@ -18,21 +18,12 @@ export interface Endpoint extends Pick<Route, 'method' | 'path'> {
 type Handler = (input: object, timeoutMs: number) => Promise<Result<object>>;
 
 export function createEndpoints(admin: AdminService, epoch: () => number): Endpoint[] {
-  const reserved = (method: Route['method'], path: string): Endpoint => ({
-    method,
-    path,
-    handle: () =>
-      problemResponse({ code: 'not_implemented', detail: `${method} ${path} is not implemented yet` }, epoch()),
-  });
   return [
     // The cast is safe because the input is validated against the schemas that the handler's type is derived from.
     ...ADMIN_ROUTE_NAMES.map((name) => routeEndpoint(ADMIN_ROUTES[name], admin[name] as Handler, epoch)),
     { method: 'GET', path: '/livez', handle: () => jsonResponse(200, '{"status":"ok"}', epoch()) },
     { method: 'GET', path: '/readyz', handle: ({ query }) => readinessResponse(admin, query, epoch()) },
     { method: 'GET', path: '/openapi.json', handle: () => jsonResponse(200, serialize(openApiDocument()), epoch()) },
-    reserved('POST', '/v1/batch'),
-    reserved('POST', '/v1/txn'),
-    reserved('GET', '/v1/watch'),
   ];
 }
 

@@ -1,5 +1,5 @@
 /**
- * Serves every path outside `/v1/kv` with Express. Express only routes: its own responses and headers (HTML errors,
+ * Serves the admin routes and probes with Express. Express only routes: its own responses and headers (HTML errors,
  * stack traces, `X-Powered-By`) never reach a client.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -13,12 +13,12 @@ import express, {
 import type { AdminService, KvService } from '../../api/index.js';
 import type { ApiOperation } from '../../api/request-observers.js';
 import { fail } from '../../api/result.js';
-import { noSuchPath } from '../keys/exchange.js';
+import { parseJson } from '../server/json-input.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { parseQuery, pathEnd } from '../server/query.js';
 import { requestIdOf } from '../server/request-headers.js';
 import type { Call, Responder } from '../server/responder.js';
-import { type HttpResponse, methodNotAllowed, problemResponse, rejectionResponse } from '../server/response.js';
+import { type HttpResponse, internalError, methodNotAllowed, noSuchPath, rejectionResponse } from '../server/response.js';
 import { createEndpoints, type Endpoint } from './endpoints.js';
 
 interface ExpressAppOptions {
@@ -47,7 +47,7 @@ export function createExpressApp(options: ExpressAppOptions): Express {
     mount(app, path, atPath, options);
   }
   if (options.prometheus !== undefined) mountMetrics(app, options.prometheus, options);
-  app.use((req, res) => responder.send(callOf(res, req), noSuchPath(kv, req.originalUrl)));
+  app.use((req, res) => responder.send(callOf(res, req), noSuchPath(req.originalUrl, kv.epoch())));
   app.use(errorHandler(options));
   return app;
 }
@@ -107,8 +107,8 @@ function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
       if (result.kind === 'whole') {
         JSON_LIMITS.budget.release(result.body.length, null);
         const parsed = parseJson(result.body);
-        if (parsed === null) {
-          responder.send(callOf(res, req), rejection('the body is not JSON'));
+        if (!parsed.ok) {
+          responder.send(callOf(res, req), rejectionResponse(parsed, kv.epoch()));
           return;
         }
         req.body = parsed.value;
@@ -118,17 +118,6 @@ function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
       }
     });
   };
-}
-
-/** Returns null for invalid JSON. An empty body counts as `{}`, so that validation names the missing fields. */
-function parseJson(body: Buffer): { readonly value: unknown } | null {
-  if (body.length === 0) return { value: {} };
-  try {
-    // Unlike `toString`, TextDecoder skips a byte order mark.
-    return { value: JSON.parse(new TextDecoder().decode(body)) as unknown };
-  } catch {
-    return null;
-  }
 }
 
 const METHODS = { GET: 'get', POST: 'post', PUT: 'put', DELETE: 'delete' } as const;
@@ -182,7 +171,6 @@ function errorHandler({ kv, responder }: ExpressAppOptions): ErrorRequestHandler
       res.destroy();
       return;
     }
-    const detail = 'internal error; search the node log for the request id';
-    responder.send(call, problemResponse({ code: 'internal', detail }, kv.epoch()));
+    responder.send(call, internalError(kv.epoch()));
   };
 }

@@ -3,7 +3,7 @@ import * as z from 'zod';
 import type { Route } from '../../api/admin/route.js';
 import { ADMIN_ROUTES } from '../../api/admin/routes.js';
 import { components } from '../../api/admin/schemas.js';
-import { keyPaths } from '../keys/openapi.js';
+import { dataOperations } from '../data/openapi.js';
 import {
   componentUri,
   embedded,
@@ -11,10 +11,15 @@ import {
   json,
   parameters,
   problem,
+  problems,
+  type Operation,
   SCHEMA_OPTIONS,
   timeout,
 } from '../server/openapi-parts.js';
 import { hasKeyParameter } from './route-input.js';
+
+/** The errors of a route that changes the cluster. */
+const CHANGE_ERRORS = ['invalid_body', 'not_found', 'conflict', 'plan_impossible', 'outcome_unknown'] as const;
 
 let document: object | undefined;
 
@@ -23,7 +28,7 @@ export function openApiDocument(): object {
   document ??= {
     openapi: '3.1.0',
     info: { title: 'Quorate', version: '1', description: 'Every response carries X-Quorate-Epoch.' },
-    paths: { ...keyPaths(), ...adminPaths(), ...probePaths() },
+    paths: pathsOf([...dataOperations(), ...Object.entries(ADMIN_ROUTES).map(adminOperation), ...probeOperations()]),
     components: { schemas: componentSchemas() },
   };
   return document;
@@ -34,39 +39,57 @@ function componentSchemas(): object {
   return Object.fromEntries(Object.entries(schemas).map(([id, schema]) => [id, embedded(schema)]));
 }
 
-function adminPaths(): object {
+function pathsOf(operations: readonly Operation[]): object {
   const paths: Record<string, object> = {};
-  for (const route of Object.values(ADMIN_ROUTES)) {
-    paths[route.path] = { ...paths[route.path], [route.method.toLowerCase()]: operation(route) };
+  for (const { method, path, ...operation } of operations) {
+    const responses = Object.entries(operation.responses).map(([status, response]) => [
+      status,
+      method === 'HEAD' ? { ...response, content: undefined } : response,
+    ]);
+    paths[path] = { ...paths[path], [method.toLowerCase()]: { ...operation, responses: Object.fromEntries(responses) } };
   }
   return paths;
 }
 
-function operation(route: Route): object {
-  const { summary, params, query, body, response, status = 200, errors = {} } = route;
+function adminOperation([operationId, route]: [string, Route]): Operation {
+  const { method, path, summary, params, query, body, response, status = 200, errors = {} } = route;
   const responses: Record<string, object> = { [status]: json(status === 202 ? 'Started' : 'Success', response) };
   if (route.isPreview !== undefined) responses[200] = json('A preview; nothing was started', response);
   for (const [code, description] of Object.entries(errors)) responses[code] = problem(description);
   return {
+    method,
+    path,
+    operationId,
     summary,
+    tags: ['admin'],
     parameters: [
       ...parameters('path', params?.shape),
       ...parameters('query', { ...query?.shape, ...(hasKeyParameter(route) ? { enc } : {}), timeout }),
     ],
     requestBody: body && { ...json('Unknown fields are rejected', body), required: !body.safeParse({}).success },
-    responses: { ...responses, default: problem() },
+    responses: { ...problems(method === 'GET' ? ['not_found'] : CHANGE_ERRORS), ...responses },
   };
 }
 
-function probePaths(): object {
-  const probe = (summary: string, response: object, query = {}) => ({
-    get: { summary, parameters: parameters('query', query), responses: { 200: response, default: problem() } },
+function probeOperations(): Operation[] {
+  const probe = (operationId: string, path: string, summary: string, responses: object, query = {}): Operation => ({
+    method: 'GET',
+    path,
+    operationId,
+    summary,
+    tags: ['node'],
+    parameters: parameters('query', query),
+    responses: { ...responses, 400: problem('`invalid_argument`') },
   });
-  return {
-    '/livez': probe('Liveness probe', json('The process is running', z.object({ status: z.string() }))),
-    '/readyz': probe('Readiness probe', json('The node can serve requests', z.object({ ready: z.boolean() })), {
-      verbose: z.string().optional().describe('List the individual checks'),
-    }),
-    '/metrics': probe('Prometheus metrics', { description: 'Text exposition format', content: { 'text/plain': {} } }),
-  };
+  const live = { 200: json('The process is running', z.object({ status: z.string() })) };
+  const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })).optional();
+  const ready = { 200: json('Ready', z.object({ ready: z.boolean(), checks })), 503: problem('Not ready') };
+  const verbose = z.boolean().optional().describe('List the individual checks');
+  const metrics = { 200: { description: 'Text exposition format', content: { 'text/plain': {} } } };
+  return [
+    probe('livez', '/livez', 'Liveness probe', live),
+    probe('readyz', '/readyz', 'Readiness probe', ready, { verbose }),
+    probe('metrics', '/metrics', 'Prometheus metrics', metrics),
+    probe('openapi', '/openapi.json', 'This document', { 200: json('OpenAPI 3.1', z.object({ openapi: z.string() })) }),
+  ];
 }

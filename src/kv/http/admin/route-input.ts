@@ -3,7 +3,7 @@ import * as z from 'zod';
 import type { Route } from '../../api/admin/route.js';
 import { keyBytes } from '../../api/admin/schemas.js';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
-import type { ErrorCode } from '../../api/errors.js';
+import { validate } from '../server/json-input.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { keyParameter } from '../keys/key-text.js';
 import { encodingParameter, flagParameter, parseInteger, type Query, textParameter } from '../server/query.js';
@@ -31,11 +31,11 @@ export function parseInput(route: Route, request: RawRequest): Result<object> {
     if (!field.ok) return field;
     if (field.value !== null) decoded[name] = field.value;
   }
-  const query = validate(route.query, decoded, 'invalid_argument');
+  const query = validate(route.query ?? NO_FIELDS, decoded, 'invalid_argument');
   if (!query.ok) return query;
-  const params = validate(route.params, request.params, 'invalid_argument');
+  const params = validate(route.params ?? NO_FIELDS, request.params, 'invalid_argument');
   if (!params.ok) return params;
-  const body = validate(route.body, request.body, 'invalid_body');
+  const body = validate(route.body ?? NO_FIELDS, request.body, 'invalid_body');
   return body.ok ? ok({ ...params.value, ...query.value, ...body.value }) : body;
 }
 
@@ -57,20 +57,4 @@ function decodeKeyParameter(query: Query, name: string): Result<Buffer> {
   const decoded = keyParameter(query, name, base64url.value, KEY_BYTES_MAX);
   if (decoded === null) return fail('invalid_key', `${name} is missing or empty`);
   return decoded.ok ? ok(decoded.key) : decoded;
-}
-
-/** Replaces zod's messages where they would mention JavaScript types such as `undefined`. */
-const plainMessages: z.core.$ZodErrorMap = (issue) => {
-  if (issue.code !== 'invalid_type') return undefined;
-  if (issue.path === undefined || issue.path.length === 0) return 'the body must be a JSON object';
-  return issue.input === undefined ? 'is missing' : undefined;
-};
-
-function validate(schema: z.ZodObject | undefined, value: unknown, code: ErrorCode): Result<object> {
-  const result = (schema ?? NO_FIELDS).safeParse(value, { error: plainMessages });
-  if (result.success) return ok(result.data);
-  const issues = result.error.issues.map(({ path, message }) =>
-    path.length === 0 ? message : `${path.join('.')}: ${message}`,
-  );
-  return fail(code, issues.join('; '));
 }

@@ -1,6 +1,7 @@
 /** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
 import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import type { ListedItem } from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import { decodePercent } from '../server/percent.js';
 import type { Query } from '../server/query.js';
@@ -21,7 +22,7 @@ export function decodeBase64url(text: string): Buffer | null {
   return bytes.toString('base64url') === digits ? bytes : null;
 }
 
-type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
+export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
 
 /** Percent-decodes `text[from..to)`, then base64url-decodes it if requested. `what` names the input in errors. */
 export function decodeKey(
@@ -63,6 +64,16 @@ export function keyMembers(key: Buffer): string {
 export function valueMembers(value: Buffer): string {
   if (isUtf8(value)) return `"value":${JSON.stringify(value.toString('utf8'))},"encoding":"utf8"`;
   return `"value":"${value.toString('base64')}","encoding":"base64"`;
+}
+
+export const revisionMembers = ({ revision, version }: Pick<ListedItem, 'revision' | 'version'>): string =>
+  `"revision":"${revision}","version":${version}`;
+
+/** Returns the members of a list item other than its key, without braces. */
+export function recordMembers(record: Omit<ListedItem, 'key' | 'expires_ms'>, withValue: boolean): string {
+  const value = withValue ? `${valueMembers(record.value)},` : '';
+  const expiry = record.expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(record.expiresInMs))}`;
+  return `${value}${revisionMembers(record)},"content_type":${JSON.stringify(record.contentType)}${expiry}`;
 }
 
 /** Decodes a key in a query parameter. Returns null if the parameter is absent or empty. */

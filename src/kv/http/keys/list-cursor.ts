@@ -6,19 +6,13 @@
  *   digest = first 8 bytes of SHA-256 over u32be(length of start), start, 0 | 1, end
  */
 import { createHash } from 'node:crypto';
+import type { KeyRange } from '../../api/index.js';
 import { decodeBase64url } from './key-text.js';
 
 const VERSION = 1;
 const DIGEST_BYTES = 8;
 
-export interface Bounds {
-  /** Inclusive. */
-  readonly start: Buffer;
-  /** Exclusive, or null for no upper bound. */
-  readonly end: Buffer | null;
-}
-
-function digestOf(bounds: Bounds): Buffer {
+function digestOf(bounds: KeyRange): Buffer {
   const startLength = Buffer.alloc(4);
   startLength.writeUInt32BE(bounds.start.length);
   const hash = createHash('sha256').update(startLength).update(bounds.start);
@@ -27,13 +21,13 @@ function digestOf(bounds: Bounds): Buffer {
   return hash.digest().subarray(0, DIGEST_BYTES);
 }
 
-export function encodeCursor(bounds: Bounds, next: Buffer): string {
+export function encodeCursor(bounds: KeyRange, next: Buffer): string {
   return Buffer.concat([Buffer.of(VERSION), digestOf(bounds), next]).toString('base64url');
 }
 
 type CursorDecoding = { readonly ok: true; readonly next: Buffer } | { readonly ok: false; readonly detail: string };
 
-export function decodeCursor(text: string, bounds: Bounds): CursorDecoding {
+export function decodeCursor(text: string, bounds: KeyRange): CursorDecoding {
   const bytes = decodeBase64url(text);
   if (bytes === null || bytes.length < 1 + DIGEST_BYTES) return { ok: false, detail: 'cursor is malformed' };
   if (bytes[0] !== VERSION) return { ok: false, detail: `cursor is of version ${bytes[0]}, expected ${VERSION}` };

@@ -1,48 +1,36 @@
 /** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
-import type { ListRangeRequest, RequestContext } from '../../api/index.js';
+import type { ListRangeRequest, KeyRange } from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import {
   encodingParameter,
   flagParameter,
   integerParameter,
   type Parsed,
-  parseQuery,
-  pathEnd,
   type Query,
   textParameter,
   withoutEmpty,
 } from '../server/query.js';
-import type { RequestHeaders } from '../server/request-headers.js';
-import { methodNotAllowed, type Rejection } from '../server/response.js';
+import type { RequestHead } from '../data/route.js';
 import { BOUND_BYTES_MAX, keyParameter } from './key-text.js';
-import { type Bounds, decodeCursor } from './list-cursor.js';
-import { parseContext, parseReadMode } from './request.js';
+import { decodeCursor } from './list-cursor.js';
+import { parseReadMode } from './request.js';
 
-const LIST_ALLOW = 'GET, HEAD';
-const LIMIT_DEFAULT = 100;
-const LIMIT_MAX = 1_000;
+export const LIMIT_DEFAULT = 100;
+export const LIMIT_MAX = 1_000;
 /** An empty value counts as absent, so that a client's paging loop needs no special first request. */
 const MAY_BE_EMPTY: ReadonlySet<string> = new Set(['prefix', 'start', 'end', 'limit', 'cursor', 'keys_only']);
-const PARAMETERS: ReadonlySet<string> = new Set([...MAY_BE_EMPTY, 'enc', 'timeout', 'consistency', 'max_staleness']);
 const NOTHING = Buffer.alloc(0);
 
 export interface ListHead {
-  readonly ok: true;
-  readonly bounds: Bounds;
+  readonly bounds: KeyRange;
   /** Null if the range is empty. */
   readonly request: ListRangeRequest | null;
-  readonly context: RequestContext;
 }
 
-export function parseListHead(method: string, target: string, headers: RequestHeaders): ListHead | Rejection {
-  if (method !== 'GET' && method !== 'HEAD') return methodNotAllowed(method, LIST_ALLOW);
-  const parsed = parseQuery(target, pathEnd(target), PARAMETERS);
-  if (!parsed.ok) return parsed;
-  const query = withoutEmpty(parsed.value, MAY_BE_EMPTY);
+export function parseList(head: RequestHead): Parsed<ListHead> {
+  const query = withoutEmpty(head.query, MAY_BE_EMPTY);
   const bounds = parseBounds(query);
   if (!bounds.ok) return bounds;
-  const context = parseContext(query, headers);
-  if (!context.ok) return context;
   const mode = parseReadMode(query);
   if (!mode.ok) return mode;
   const limit = integerParameter(query, 'limit', 1, LIMIT_MAX);
@@ -62,10 +50,10 @@ export function parseListHead(method: string, target: string, headers: RequestHe
     consistency: mode.value.consistency,
     maxStalenessMs: mode.value.maxStalenessMs,
   };
-  return { ok: true, bounds: bounds.value, request: empty ? null : request, context: context.value };
+  return { ok: true, value: { bounds: bounds.value, request: empty ? null : request } };
 }
 
-function parseStart(query: Query, bounds: Bounds): Parsed<Buffer> {
+function parseStart(query: Query, bounds: KeyRange): Parsed<Buffer> {
   const cursor = textParameter(query, 'cursor');
   if (!cursor.ok) return cursor;
   if (cursor.value === null || cursor.value === '') return { ok: true, value: bounds.start };
@@ -73,7 +61,7 @@ function parseStart(query: Query, bounds: Bounds): Parsed<Buffer> {
   return decoded.ok ? { ok: true, value: decoded.next } : fail('invalid_argument', decoded.detail);
 }
 
-function parseBounds(query: Query): Parsed<Bounds> {
+export function parseBounds(query: Query): Parsed<KeyRange> {
   const base64url = encodingParameter(query);
   if (!base64url.ok) return base64url;
   const prefix = keyParameter(query, 'prefix', base64url.value, BOUND_BYTES_MAX);

@@ -1,7 +1,7 @@
 /** Renders a list page as JSON. A page ends early at 4 MiB, so only a missing `cursor` marks the end of the list. */
-import type { ListedItem, ListOutcome } from '../../api/index.js';
+import type { ListOutcome } from '../../api/index.js';
 import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
-import { keyMembers, valueMembers } from './key-text.js';
+import { keyMembers, recordMembers } from './key-text.js';
 import { encodeCursor } from './list-cursor.js';
 import type { ListHead } from './list-request.js';
 
@@ -20,16 +20,8 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
       next = item.key;
       break;
     }
-    items.push(renderItem(item, keysOnly));
+    items.push(`{${keyMembers(item.key)},${recordMembers(item, !keysOnly)}}`);
   }
   const cursor = next === null ? '' : `,"cursor":"${encodeCursor(head.bounds, next)}"`;
   return jsonResponse(200, `{"items":[${items.join(',')}]${cursor}}`, epoch);
-}
-
-function renderItem(item: ListedItem, keysOnly: boolean): string {
-  const value = keysOnly ? '' : `${valueMembers(item.value)},`;
-  const expiry = item.expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(item.expiresInMs))}`;
-  const type = JSON.stringify(item.contentType);
-  const key = keyMembers(item.key);
-  return `{${key},${value}"revision":"${item.revision}","version":${item.version},"content_type":${type}${expiry}}`;
 }

@@ -1,8 +1,22 @@
 /** Builders for the parameters and responses of the OpenAPI document. */
 import * as z from 'zod';
-import { component, components } from '../../api/admin/schemas.js';
+import { components } from '../../api/admin/schemas.js';
 import { DURATION_PATTERN } from '../../api/duration.js';
-import { ERRORS } from '../../api/errors.js';
+import { ERRORS, type ErrorCode } from '../../api/errors.js';
+import { IDEMPOTENCY_KEY } from '../../api/cluster-limits.js';
+import { problemSchema } from '../../api/ops.js';
+
+/** An OpenAPI operation object, with its place in the document. */
+export interface Operation {
+  readonly method: string;
+  readonly path: string;
+  readonly operationId: string;
+  readonly summary: string;
+  readonly tags: readonly string[];
+  readonly parameters: readonly object[];
+  readonly requestBody?: object | undefined;
+  readonly responses: Readonly<Record<number, object>>;
+}
 
 /** Input mode leaves response objects open, so that adding a field does not break generated clients. */
 export const SCHEMA_OPTIONS = { io: 'input', unrepresentable: 'any' } as const;
@@ -18,14 +32,18 @@ function jsonSchema(schema: z.ZodType): object {
   return id === undefined ? embedded(z.toJSONSchema(schema, SCHEMA_OPTIONS)) : { $ref: componentUri(id) };
 }
 
+const field = (schema: z.ZodType): object => ({
+  required: !schema.safeParse(undefined).success,
+  description: schema.description,
+  schema: jsonSchema(schema),
+});
+
 export function parameters(location: 'path' | 'query' | 'header', shape: Record<string, z.ZodType> = {}): object[] {
-  return Object.entries(shape).map(([name, schema]) => ({
-    name,
-    in: location,
-    required: !schema.safeParse(undefined).success,
-    description: schema.description,
-    schema: jsonSchema(schema),
-  }));
+  return Object.entries(shape).map(([name, schema]) => ({ name, in: location, ...field(schema) }));
+}
+
+export function responseHeaders(shape: Record<string, z.ZodType>): object {
+  return Object.fromEntries(Object.entries(shape).map(([name, schema]) => [name, field(schema)]));
 }
 
 export function json(description: string, schema: z.ZodType, mediaType = 'application/json'): object {
@@ -36,19 +54,24 @@ export const duration = z.string().regex(DURATION_PATTERN).optional();
 export const timeout = duration.describe('How long the request may wait; default 8s, at most 60s');
 export const enc = z.literal('b64url').optional().describe('Keys in the path and query are base64url');
 
-const problemSchema = component('Problem', {
-  type: z.string(),
-  title: z.string(),
-  status: z.int(),
-  detail: z.string(),
-  code: z.enum(Object.keys(ERRORS)),
-  retryable: z.boolean(),
-  shard: z.string().optional(),
-  slot: z.int().optional(),
-  epoch: z.int().optional(),
-  leader: z.string().optional(),
-  phase: z.string().optional(),
-});
+export const READ_QUERY = {
+  consistency: z.enum(['linearizable', 'session', 'stale']).default('linearizable'),
+  max_staleness: duration.describe('Maximum staleness, with consistency=stale'),
+};
+export const IDEMPOTENCY_HEADER = {
+  'Idempotency-Key': z.string().regex(IDEMPOTENCY_KEY).optional().describe('Makes retries safe for 10 minutes'),
+};
 
-export const problem = (description = 'An error (RFC 9457), identified by `code`'): object =>
-  json(description, problemSchema, 'application/problem+json');
+export const problem = (description: string): object => json(description, problemSchema, 'application/problem+json');
+
+const COMMON_ERRORS: readonly ErrorCode[] = ['invalid_argument', 'overloaded', 'internal', 'no_leader', 'unavailable'];
+
+/** Returns the responses, by status, for these error codes and those that every route can return. */
+export function problems(codes: readonly ErrorCode[]): Record<number, object> {
+  const names = new Map<number, string[]>();
+  for (const code of new Set([...COMMON_ERRORS, ...codes])) {
+    const { status } = ERRORS[code];
+    names.set(status, [...(names.get(status) ?? []), `\`${code}\``]);
+  }
+  return Object.fromEntries([...names].map(([status, list]) => [status, problem(list.join(', '))]));
+}

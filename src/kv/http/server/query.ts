@@ -2,12 +2,12 @@
  * Parses query strings. Unknown and repeated parameters are rejected: ignoring a misspelled `tll=5s` would store a key
  * that never expires.
  */
-import { parseDuration } from '../../api/duration.js';
+import { DURATION_RULE, parseDuration } from '../../api/duration.js';
 import { fail } from '../../api/result.js';
 import { decodePercent } from './percent.js';
 import type { Rejection } from './response.js';
 
-export const TIMEOUT_MS_DEFAULT = 8_000;
+const TIMEOUT_MS_DEFAULT = 8_000;
 const TIMEOUT_MS_MAX = 60_000;
 
 export type Parsed<T> = { readonly ok: true; readonly value: T } | Rejection;
@@ -55,7 +55,7 @@ function decodeText(raw: string): string | null {
 /** Decodes a parameter as UTF-8. The value is null if the parameter is absent. */
 export function textParameter(query: Query, name: string): Parsed<string | null> {
   const raw = query.get(name);
-  if (raw === undefined) return { ok: true, value: null };
+  if (raw === undefined) return NOT_GIVEN;
   const text = decodeText(raw ?? '');
   if (text === null) return fail('invalid_argument', `${name} has a malformed percent-escape`);
   return { ok: true, value: text };
@@ -67,7 +67,7 @@ export function durationParameter(query: Query, name: string, maxMs: number, max
   if (text.value === null) return NOT_GIVEN;
   const durationMs = parseDuration(text.value);
   if (durationMs === null) {
-    return fail('invalid_argument', `${name} must be a positive integer with ms, s, m, h or d, such as 500ms or 8s`);
+    return fail('invalid_argument', `${name} ${DURATION_RULE}`);
   }
   if (durationMs > maxMs) return fail('invalid_argument', `${name} must be at most ${maxText}`);
   return { ok: true, value: durationMs };

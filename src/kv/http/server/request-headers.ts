@@ -1,5 +1,6 @@
 /** Parses request headers: conditions, idempotency key, content type and request id. */
 
+import { CONTENT_TYPE, IDEMPOTENCY_KEY } from '../../api/cluster-limits.js';
 import type { Condition } from '../../api/keys.js';
 import { fail } from '../../api/result.js';
 import type { Parsed } from './query.js';
@@ -9,10 +10,8 @@ import type { Rejection } from './response.js';
 export type RequestHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;
 
 export const CONTENT_TYPE_DEFAULT = 'application/octet-stream';
-const CONTENT_TYPE_LENGTH_MAX = 256;
 
-const VISIBLE_1_128 = /^[\x21-\x7e]{1,128}$/;
-const VISIBLE_AND_SPACE = /^[\x20-\x7e]*$/;
+const REQUEST_ID = /^[\x21-\x7e]{1,128}$/;
 const REVISION_TAG = /^"(0|[1-9][0-9]*)"$/;
 
 const NONE: Parsed<Condition> = { ok: true, value: { kind: 'none' } };
@@ -40,23 +39,27 @@ export function parseCondition(headers: RequestHeaders): Parsed<Condition> {
   if (digits === undefined) {
     return fail('invalid_argument', 'If-Match must be * or one quoted revision, such as "42"');
   }
-  // No key has a revision this large. Clamping it yields a 412 with the current revision.
-  return { ok: true, value: { kind: 'revision', revision: Math.min(Number(digits), Number.MAX_SAFE_INTEGER) } };
+  return { ok: true, value: revisionCondition(Number(digits)) };
+}
+
+/** No key has a revision beyond the safe integers. Clamping one yields a 412 with the current revision. */
+export function revisionCondition(revision: number): Condition {
+  return { kind: 'revision', revision: Math.min(revision, Number.MAX_SAFE_INTEGER) };
 }
 
 /** The value is null if the header is absent. */
 export function parseIdempotencyKey(headers: RequestHeaders): Parsed<string | null> {
   const key = headerText(headers, 'idempotency-key');
   if (key === undefined) return { ok: true, value: null };
-  if (VISIBLE_1_128.test(key)) return { ok: true, value: key };
+  if (IDEMPOTENCY_KEY.test(key)) return { ok: true, value: key };
   return fail('invalid_argument', 'Idempotency-Key must be 1 to 128 visible ASCII characters');
 }
 
 export function parseContentType(headers: RequestHeaders): Parsed<string> {
   const type = headerText(headers, 'content-type');
   if (type === undefined || type === '') return { ok: true, value: CONTENT_TYPE_DEFAULT };
-  if (type.length > CONTENT_TYPE_LENGTH_MAX || !VISIBLE_AND_SPACE.test(type)) {
-    return fail('invalid_argument', `Content-Type must be at most ${CONTENT_TYPE_LENGTH_MAX} visible ASCII characters`);
+  if (!CONTENT_TYPE.test(type)) {
+    return fail('invalid_argument', 'Content-Type must be at most 256 visible ASCII characters');
   }
   return { ok: true, value: type };
 }
@@ -99,7 +102,7 @@ const processPrefix = `${process.pid.toString(36)}-${Math.floor(performance.time
 /** Returns the client's `X-Request-Id` if it is safe to log, or else generates an id. */
 export function requestIdOf(headers: RequestHeaders): string {
   const given = headers['x-request-id'];
-  if (typeof given === 'string' && VISIBLE_1_128.test(given)) return given;
+  if (typeof given === 'string' && REQUEST_ID.test(given)) return given;
   requestCount += 1;
   return processPrefix + requestCount.toString(36);
 }

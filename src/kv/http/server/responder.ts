@@ -9,7 +9,8 @@ import type { ApiMetrics, ApiOperation, RequestLog } from '../../api/request-obs
 import { declaredLength, expectsContinue } from './body-reader.js';
 import type { CorsPolicy } from './cors.js';
 import { requestIdOf } from './request-headers.js';
-import type { HttpResponse } from './response.js';
+import type { HttpResponse, ResponseStream } from './response.js';
+import { writeStream } from './response-stream.js';
 import { LARGE_BYTES, UnreadResponses } from './unread-responses.js';
 
 const SLOW_MS = 1_000;
@@ -34,6 +35,7 @@ export class Responder {
   readonly #metrics: ApiMetrics;
   readonly #cors: CorsPolicy | null;
   readonly #unread = new UnreadResponses();
+  readonly #streams = new Set<ResponseStream>();
   #closing = false;
 
   constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null) {
@@ -42,9 +44,10 @@ export class Responder {
     this.#cors = cors;
   }
 
-  /** Makes every further response close its connection. */
+  /** Ends all streams and makes every further response close its connection. */
   beginClosing(): void {
     this.#closing = true;
+    for (const stream of this.#streams) stream.close();
   }
 
   /** Responds to a CORS preflight. Returns false if `req` is not an allowed preflight. */
@@ -60,9 +63,11 @@ export class Responder {
 
   send(call: Call, response: HttpResponse): void {
     const { res } = call;
-    const { body } = response;
-    this.#writeHead(call, response, this.#closing);
-    if (body.length < LARGE_BYTES) {
+    const { body, stream } = response;
+    this.#writeHead(call, response, this.#closing || stream !== undefined);
+    if (stream !== undefined) {
+      this.#startStream(call, stream);
+    } else if (body.length < LARGE_BYTES) {
       res.end(body);
     } else {
       // Node.js would keep both the string, on the limited JavaScript heap, and an encoded copy.
@@ -126,6 +131,14 @@ export class Responder {
       { err: error, request_id: call.requestId, method: call.req.method, url: call.req.url },
       'request failed',
     );
+  }
+
+  #startStream(call: Call, stream: ResponseStream): void {
+    if (this.#closing) stream.close();
+    this.#streams.add(stream);
+    writeStream(call.res, stream)
+      .catch((error: unknown) => this.logFailure(call, error))
+      .finally(() => this.#streams.delete(stream));
   }
 
   #writeHead(call: Call, response: HttpResponse, close: boolean): void {

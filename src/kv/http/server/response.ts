@@ -9,6 +9,16 @@ export interface HttpResponse {
   readonly headers: string[];
   /** A string is sent as UTF-8. */
   readonly body: string | Buffer;
+  /** If present, sent instead of `body`. */
+  readonly stream?: ResponseStream;
+}
+
+/** A response body of unknown length, pulled at the pace of the client. */
+export interface ResponseStream {
+  /** Resolves to the next chunk, or to null at the end. Never called concurrently. */
+  next(): Promise<string | null>;
+  /** Releases the stream's resources and makes `next` resolve to null. May be called repeatedly. */
+  close(): void;
 }
 
 /** An error found by the HTTP layer before it calls a service. */
@@ -55,14 +65,13 @@ export interface ProblemOptions {
   readonly extra?: Readonly<Record<string, unknown>>;
 }
 
-/** Builds an RFC 9457 problem document. `Retry-After` is 1 s, the shortest delay it can express. */
-export function problemResponse(error: ApiError, epoch: number, options: ProblemOptions = {}): HttpResponse {
+/** Serializes an RFC 9457 problem document. */
+export function problemJson(error: ApiError, options: ProblemOptions = {}): string {
   const definition = ERRORS[error.code];
-  const status = options.status ?? definition.status;
-  const body = JSON.stringify({
+  return JSON.stringify({
     type: `urn:quorate:error:${error.code}`,
     title: options.title ?? definition.title,
-    status,
+    status: options.status ?? definition.status,
     detail: error.detail,
     code: error.code,
     retryable: definition.retryable,
@@ -74,6 +83,12 @@ export function problemResponse(error: ApiError, epoch: number, options: Problem
     phase: error.phase,
     ...options.extra,
   });
+}
+
+/** `Retry-After` is 1 s, the shortest delay it can express. */
+export function problemResponse(error: ApiError, epoch: number, options: ProblemOptions = {}): HttpResponse {
+  const status = options.status ?? ERRORS[error.code].status;
+  const body = problemJson(error, options);
   const headers = [
     'Content-Type',
     'application/problem+json',
@@ -85,6 +100,14 @@ export function problemResponse(error: ApiError, epoch: number, options: Problem
   if (status === 503 || status === 429) headers.push('Retry-After', '1');
   return { status, headers, body };
 }
+
+export function noSuchPath(target: string, epoch: number): HttpResponse {
+  const path = target.split('?', 1)[0]!;
+  return problemResponse({ code: 'not_found', detail: `no such path: ${path.slice(0, 200)}` }, epoch);
+}
+
+export const internalError = (epoch: number): HttpResponse =>
+  problemResponse({ code: 'internal', detail: 'internal error; search the node log for the request id' }, epoch);
 
 export function rejectionResponse(rejection: Rejection, epoch: number): HttpResponse {
   const response = problemResponse(rejection.error, epoch, rejection.problem);

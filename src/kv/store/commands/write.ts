@@ -11,17 +11,25 @@ import type { CommandDefinition, Tagged } from './definition.js';
 import { type Conflict, IdempotencyHandle } from './idempotency.js';
 import { KeyHandle } from './key-handle.js';
 
+/** What a write may do to its key. */
+export type KeyAccess = Pick<KeyHandle, 'revision' | 'version' | 'read' | 'expiryFor' | 'put' | 'delete'>;
+
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,
     Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'> {
   /** Performs the write. Called only if the slot is served, the request is not a replay and its condition holds. */
-  apply(key: KeyHandle, command: Command): WriteResult;
+  apply(key: KeyAccess, command: Command): WriteResult;
+}
+
+export interface WriteDefinition<Command extends Tagged> extends CommandDefinition<Command, WriteResult | Conflict | NotServing> {
+  /** Performs the write without the shared steps. */
+  applyTo(key: KeyAccess, command: Command): WriteResult;
 }
 
 /** Defines a client's write to one key. */
 export function defineWrite<Command extends WriteFields & Tagged>(
   spec: WriteSpec<Command>,
-): CommandDefinition<Command, WriteResult | Conflict | NotServing> {
+): WriteDefinition<Command> {
   function execute(state: StoreState, slot: number, command: Command): WriteResult {
     const key = new KeyHandle(state, slot, command.key);
     const { revision } = key;
@@ -42,6 +50,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(
     takesTtl: spec.takesTtl ?? false,
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
+    applyTo: spec.apply,
     apply(state, command) {
       const { key, idempotency } = command;
       const slot = slotOfKey(key);

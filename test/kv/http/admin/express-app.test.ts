@@ -69,24 +69,6 @@ describe('probes', () => {
 });
 
 describe('routing', () => {
-  it.each([
-    ['POST', '/v1/batch'],
-    ['POST', '/v1/txn'],
-    ['GET', '/v1/watch?prefix=a'],
-  ])('%s %s is 501', async (method, path) => {
-    await expectCode(method, path, 501, 'not_implemented', method === 'POST' ? '{"any":1}' : undefined);
-  });
-
-  it.each([
-    ['not JSON', 'not json'],
-    ['over the admin limit', `{"ops":"${'x'.repeat(100_000)}"}`],
-    ['several megabytes', 'x'.repeat(3_000_000)],
-  ])('returns 501 and keeps the connection if the body is %s', async (_, body) => {
-    await expectCode('POST', '/v1/batch', 501, 'not_implemented', body);
-    await expectCode('POST', '/v1/txn', 501, 'not_implemented', body);
-    expect((await api.call('GET', '/v1/cluster')).status).toBe(200);
-  });
-
   it('unknown paths are 404 as JSON', async () => {
     for (const path of ['/', '/v1', '/v1/nope', '/v1/admin', '/index.html', '/v1/cluster/map/x', '/__proto__']) {
       await expectCode('GET', path, 404, 'not_found');

@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { encodeBytes } from '../../../../src/kv/client/key-path.js';
-import { handleApi } from '../../../../src/kv/http/keys/exchange.js';
+import { handleApi } from '../../../../src/kv/http/data/exchange.js';
 import { decodePercent } from '../../../../src/kv/http/server/percent.js';
 import { ApiFixture } from '../api-fixture.js';
 import { FakeKv } from '../fake-services.js';
@@ -166,7 +166,7 @@ describe('properties', () => {
         fc.array(piece),
         async (method, start, pieces) => {
           const reply = await api.raw(method, start + pieces.join(''));
-          expect(reply.status === 501 || (reply.status >= 200 && reply.status < 500)).toBe(true);
+          expect(reply.status >= 200 && reply.status < 500).toBe(true);
           if (reply.status >= 400) expect(reply.head).toContain('Content-Type: application/problem+json');
         },
       ),

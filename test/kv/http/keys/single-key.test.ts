@@ -199,8 +199,8 @@ describe('GET and HEAD', () => {
   });
 
   it.each([
-    ['consistency=lease', 501, 'not_implemented'],
-    ['consistency=session', 501, 'not_implemented'],
+    ['consistency=lease', 400, 'invalid_argument'],
+    ['consistency=session&max_staleness=1s', 400, 'invalid_argument'],
     ['consistency=strong', 400, 'invalid_argument'],
     ['max_staleness=1s', 400, 'invalid_argument'],
     ['consistency=stale&max_staleness=0s', 400, 'invalid_argument'],
@@ -338,7 +338,7 @@ describe('service errors', () => {
       value_too_large: 413,
       key_too_large: 414,
       wrong_shard: 421,
-      cross_slot: 422,
+      not_a_number: 409,
       plan_impossible: 422,
       upgrade_required: 409,
       conflict: 409,
@@ -350,7 +350,6 @@ describe('service errors', () => {
       unavailable: 503,
       outcome_unknown: 504,
       internal: 500,
-      not_implemented: 501,
     });
   });
 
@@ -385,12 +384,12 @@ describe('request context', () => {
   });
 
   it('405 with Allow for other methods', async () => {
-    for (const method of ['POST', 'PATCH', 'OPTIONS']) {
+    for (const method of ['PATCH', 'OPTIONS']) {
       const reply = await api.call(method, '/v1/kv/a', { body: '' });
       await expectProblem(reply, 405, 'method_not_allowed');
-      expect(reply.headers.allow).toBe('GET, HEAD, PUT, DELETE');
+      expect(reply.headers.allow).toBe('GET, HEAD, PUT, POST, DELETE');
     }
-    expect((await api.call('PUT', '/v1/kv', { body: 'x' })).headers.allow).toBe('GET, HEAD');
+    expect((await api.call('PUT', '/v1/kv', { body: 'x' })).headers.allow).toBe('GET, HEAD, DELETE');
   });
 
   it('counts every response once', async () => {

@@ -366,14 +366,14 @@ describe('connections', () => {
     expect(JSON.parse(reply.body)).toMatchObject({ status, code: 'invalid_argument' });
   });
 
-  it('returns 501 for a transfer coding other than chunked', async () => {
+  it('returns 400 for a transfer coding other than chunked', async () => {
     await start();
     const socket = await api.socket();
     const head = 'PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: gzip, chunked\r\n\r\n';
     socket.write(`${head}${chunk(3)}0\r\n\r\n`);
     const reply = parseRaw(await socket.untilClosed());
-    expect(reply.status).toBe(501);
-    expect(reply.body).toContain('"code":"not_implemented"');
+    expect(reply.status).toBe(400);
+    expect(reply.body).toContain('"code":"invalid_argument"');
     expect(api.kv.requests).toEqual([]);
   });
 

@@ -57,7 +57,7 @@ export class ClientModel {
     if (due.kind !== 'stored' && due.kind !== 'deleted') return;
     expect(revision).toBeGreaterThan(this.#lastRevisions.get(textOf(key)) ?? 0);
     this.#lastRevisions.set(textOf(key), revision);
-    if (command.kind === 'delete') this.#records.delete(textOf(key));
+    if (command.kind !== 'put') this.#records.delete(textOf(key));
     else this.#records.set(textOf(key), recordAfter(command, old, revision, clockMs));
   }
 

@@ -1,0 +1,102 @@
+/** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
+import * as z from 'zod';
+import { component, components, type Infer, keyEncoding } from './admin/schemas.js';
+import { CONTENT_TYPE, IDEMPOTENCY_KEY } from './cluster-limits.js';
+import { INT64_PATTERN } from './counter.js';
+import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
+import { ERRORS } from './errors.js';
+
+/** An array whose length is checked first, so that a huge invalid one does not produce an error per element. */
+export function boundedArray<Item extends z.ZodType>(item: Item, max: number) {
+  return z.preprocess((value, context) => {
+    if (Array.isArray(value) && value.length > max) context.addIssue(`must have at most ${max} elements`);
+    return value;
+  }, z.array(item).max(max));
+}
+
+const encoding = keyEncoding.optional().describe('Default: utf8');
+const ttl = z.string().regex(DURATION_PATTERN, DURATION_RULE).describe('Time to live; at most 36500d');
+
+/** Accepts a JSON number as well as a string, although only a string is exact beyond 2^53. */
+const numeric = (pattern: RegExp, integer: z.ZodInt, rule: string) =>
+  z.union([z.string().regex(pattern, rule), integer], rule);
+
+export const keyFields = {
+  key: z.string().meta({ minLength: 1, description: '1 to 1,024 bytes' }),
+  key_encoding: encoding,
+};
+export const valueFields = { value: z.string(), encoding };
+export const revisionInput = numeric(/^(0|[1-9][0-9]*)$/, z.int().min(0), 'must be a revision such as "42"');
+export const revision = z
+  .string()
+  .regex(/^[0-9]+$/)
+  .describe('A string, because it may exceed 2^53');
+
+function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(read: Read, write: Write) {
+  const contentType = z.string().regex(CONTENT_TYPE, 'must be at most 256 visible ASCII characters').optional();
+  const by = numeric(INT64_PATTERN, z.int(), 'must be a 64-bit integer').optional().describe('Default: 1');
+  const op = <Name extends string, Shape extends z.ZodRawShape>(name: Name, shape: Shape) =>
+    z.strictObject({ op: z.literal(name), ...keyFields, ...shape });
+  return [
+    op('get', read),
+    op('put', { ...valueFields, content_type: contentType, ttl: ttl.optional(), ...write }),
+    op('delete', write),
+    op('incr', { by, ttl: ttl.optional(), ...write }),
+    op('touch', { ttl, ...write }),
+  ] as const;
+}
+
+const OP_RULE = 'must be a get, put, delete, incr or touch operation';
+const entityTag = numeric(/^(\*|[0-9]+|"[0-9]+")$/, z.int().min(0), 'must be "*" or a revision such as "42"');
+
+/** An operation of a transaction. */
+export const opSchema = z.discriminatedUnion('op', operations({}, {}), OP_RULE).register(components, { id: 'Op' });
+
+const batchOperations = operations(
+  { if_none_match: entityTag.optional() },
+  {
+    if_match: entityTag.optional(),
+    if_none_match: z.literal('*', 'must be "*" on a write').optional(),
+    idempotency_key: z.string().regex(IDEMPOTENCY_KEY, 'must be 1 to 128 visible ASCII characters').optional(),
+  },
+);
+
+/** An operation of a batch. The additional fields stand for the headers of a single request. */
+export const batchOpSchema = z.discriminatedUnion('op', batchOperations, OP_RULE).register(components, { id: 'BatchOp' });
+
+export const problemSchema = component('Problem', {
+  type: z.string(),
+  title: z.string(),
+  status: z.int(),
+  detail: z.string(),
+  code: z.enum(Object.keys(ERRORS)),
+  retryable: z.boolean(),
+  shard: z.string().optional(),
+  slot: z.int().optional(),
+  epoch: z.int().optional(),
+  leader: z.string().optional(),
+  phase: z.string().optional(),
+});
+
+export const itemSchema = component('Item', {
+  key: z.string(),
+  key_encoding: keyEncoding,
+  value: z.string().optional(),
+  encoding: keyEncoding.optional(),
+  revision,
+  version: z.int(),
+  content_type: z.string(),
+  expires_in: z.int().optional().describe('Milliseconds'),
+});
+
+export const opResultSchema = component('Result', {
+  status: z.int().describe('The HTTP status that a single request would have'),
+  ...itemSchema.partial({ revision: true, version: true, content_type: true }).shape,
+  deleted: z.literal(true).optional(),
+  shard: z.string().optional(),
+  error: problemSchema.optional(),
+});
+
+export type Op = z.output<typeof opSchema>;
+export type BatchOp = z.output<typeof batchOpSchema>;
+export type OpResult = Infer<typeof opResultSchema>;

@@ -1,0 +1,84 @@
+/** Matches a request to a data route, validates it and runs it, independently of sockets. */
+import { JSON_BODY_BYTES_MAX } from '../../api/cluster-limits.js';
+import type { KvService } from '../../api/index.js';
+import { fail } from '../../api/result.js';
+import { parseJson, validate } from '../server/json-input.js';
+import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.js';
+import { checkBodyHeaders, parseNoForward, type RequestHeaders, requestIdOf } from '../server/request-headers.js';
+import { type HttpResponse, methodNotAllowed, type Rejection, rejectionResponse } from '../server/response.js';
+import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead } from './route.js';
+import { DATA_ROUTES } from './routes.js';
+
+/** The routes of one path, by method. */
+export type Resource = Map<string, { readonly route: DataRoute; readonly parameters: ReadonlySet<string> }>;
+
+const RESOURCES = new Map<string, Resource>();
+for (const route of DATA_ROUTES) {
+  const parameters = new Set([...Object.keys(route.query), 'timeout']);
+  const resource: Resource = RESOURCES.get(route.path) ?? new Map();
+  RESOURCES.set(route.path, resource.set(route.method, { route, parameters }));
+}
+
+/** Returns undefined if no data route has the target's path. */
+export const resourceOf = (target: string): Resource | undefined =>
+  RESOURCES.get(target.startsWith(KEY_PREFIX) ? KEY_PATH : target.slice(0, pathEnd(target)));
+
+/** A request that is valid apart from its body. */
+export interface Accepted {
+  readonly ok: true;
+  readonly route: DataRoute;
+  readonly head: RequestHead;
+  /** Undefined if the route takes a JSON body. */
+  readonly input: unknown;
+}
+
+/** Validates what can be validated before the body is read. */
+export function accept(
+  resource: Resource,
+  method: string,
+  target: string,
+  headers: RequestHeaders,
+  valueBytes: number,
+): Accepted | Rejection {
+  const match = resource.get(method);
+  if (match === undefined) return methodNotAllowed(method, [...resource.keys()].join(', '));
+  const { route, parameters } = match;
+  const query = parseQuery(target, pathEnd(target), parameters);
+  if (!query.ok) return query;
+  const timeout = timeoutParameter(query.value);
+  if (!timeout.ok) return timeout;
+  const noForward = parseNoForward(headers);
+  if (!noForward.ok) return noForward;
+  const rejection = route.body === undefined ? null : checkBodyHeaders(headers);
+  if (rejection !== null) return rejection;
+  const context = { timeoutMs: timeout.value, noForward: noForward.value, requestId: requestIdOf(headers) };
+  const head = { target, query: query.value, headers, context, valueBytes };
+  if (typeof route.body === 'object') return { ok: true, route, head, input: undefined };
+  const input = route.parse(head, undefined);
+  return input.ok ? { ok: true, route, head, input: input.value } : input;
+}
+
+export const bodyBytesMax = ({ route, head }: Accepted): number =>
+  route.body === 'value' ? head.valueBytes : JSON_BODY_BYTES_MAX;
+
+export const bodyTooLarge = ({ route }: Accepted, maxBytes: number): Rejection =>
+  fail('value_too_large', `the ${route.body === 'value' ? 'value' : 'body'} must be at most ${maxBytes} bytes`);
+
+/** Calls `respond` exactly once, possibly synchronously, unless it throws or rejects. */
+export function dispatch(
+  kv: KvService,
+  request: Accepted,
+  body: Buffer,
+  respond: (response: HttpResponse) => void,
+): void | Promise<void> {
+  const input = inputOf(request, body);
+  if (!input.ok) return respond(rejectionResponse(input, kv.epoch()));
+  return request.route.run(kv, input.value, { context: request.head.context, value: body, respond });
+}
+
+function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {
+  if (typeof route.body !== 'object') return { ok: true, value: input };
+  const json = parseJson(body);
+  const valid = json.ok ? validate(route.body, json.value, 'invalid_body') : json;
+  return valid.ok ? route.parse(head, valid.value) : valid;
+}

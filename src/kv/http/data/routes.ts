@@ -1,0 +1,7 @@
+/** The table of all data routes. Routing, the `Allow` header, metric labels and the OpenAPI document derive from it. */
+import { batchRoute } from '../keys/batch-route.js';
+import { keyRoutes } from '../keys/key-routes.js';
+import { rangeRoutes } from '../keys/range-routes.js';
+import type { DataRoute } from './route.js';
+
+export const DATA_ROUTES: readonly DataRoute[] = [...keyRoutes, ...rangeRoutes, batchRoute];

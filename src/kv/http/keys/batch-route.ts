@@ -1,0 +1,43 @@
+/** The route `/v1/batch`: independent operations, each with its own result. */
+import * as z from 'zod';
+import { component } from '../../api/admin/schemas.js';
+import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
+import { batchOpSchema, boundedArray, opResultSchema } from '../../api/ops.js';
+import { fail, ok } from '../../api/result.js';
+import { parseOps, renderResult } from '../data/ops.js';
+import { defineRoute } from '../data/route.js';
+import { json, READ_QUERY } from '../server/openapi-parts.js';
+import { jsonResponse } from '../server/response.js';
+import { parseReadMode } from './request.js';
+
+const batchResults = component('BatchResults', { results: z.array(opResultSchema) });
+
+/** Ignoring one of these would silently drop the protection that the client asked for. */
+const PER_OPERATION_HEADERS = ['idempotency-key', 'if-match', 'if-none-match'];
+
+export const batchRoute = defineRoute({
+  name: 'batch',
+  method: 'POST',
+  path: '/v1/batch',
+  summary: 'Run independent operations; those on one key run in order',
+  query: READ_QUERY,
+  body: z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }),
+  responses: () => ({ 200: json('One result per operation, in order', batchResults) }),
+  errors: ['invalid_key', 'key_too_large'],
+  parse({ query, headers, valueBytes }, { ops }) {
+    const header = PER_OPERATION_HEADERS.find((name) => headers[name] !== undefined);
+    if (header !== undefined) {
+      const field = header.replaceAll('-', '_');
+      return fail('invalid_argument', `a batch takes no ${header} header; set ${field} on each operation`);
+    }
+    const mode = parseReadMode(query);
+    if (!mode.ok) return mode;
+    const requests = parseOps(ops, 'ops', valueBytes, mode.value);
+    return requests.ok ? ok({ requests: requests.value, tags: ops.map((op) => op.if_none_match) }) : requests;
+  },
+  async run(kv, { requests, tags }, { context, respond }) {
+    const outcomes = await kv.batch(requests, context);
+    const results = outcomes.map((outcome, i) => renderResult(requests[i]!.key, outcome, tags[i]));
+    respond(jsonResponse(200, `{"results":[${results.join(',')}]}`, kv.epoch()));
+  },
+});

@@ -1,0 +1,30 @@
+/** Writes a streamed response body to a socket. */
+import type { ServerResponse } from 'node:http';
+import type { ResponseStream } from './response.js';
+
+/**
+ * Resolves when the stream has ended or the client has disconnected, and rejects if the stream fails. The next chunk is
+ * requested only once the socket has room, so a slow client holds one chunk beyond the socket's buffer.
+ */
+export async function writeStream(res: ServerResponse, stream: ResponseStream): Promise<void> {
+  let resume = (): void => {};
+  res.on('drain', () => resume());
+  res.once('close', () => {
+    stream.close();
+    resume();
+  });
+  res.flushHeaders();
+  try {
+    while (!res.destroyed) {
+      const chunk = await stream.next();
+      if (chunk === null || res.destroyed) return;
+      if (res.write(chunk)) continue;
+      await new Promise<void>((resolve) => {
+        resume = resolve;
+      });
+    }
+  } finally {
+    stream.close();
+    res.end();
+  }
+}
