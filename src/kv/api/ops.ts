@@ -62,7 +62,9 @@ const batchOperations = operations(
 );
 
 /** An operation of a batch. The additional fields stand for the headers of a single request. */
-export const batchOpSchema = z.discriminatedUnion('op', batchOperations, OP_RULE).register(components, { id: 'BatchOp' });
+export const batchOpSchema = z
+  .discriminatedUnion('op', batchOperations, OP_RULE)
+  .register(components, { id: 'BatchOp' });
 
 export const problemSchema = component('Problem', {
   type: z.string(),

@@ -13,12 +13,18 @@ import express, {
 import type { AdminService, KvService } from '../../api/index.js';
 import type { ApiOperation } from '../../api/request-observers.js';
 import { fail } from '../../api/result.js';
-import { parseJson } from '../server/json-input.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
+import { parseJson } from '../server/json-input.js';
 import { parseQuery, pathEnd } from '../server/query.js';
 import { requestIdOf } from '../server/request-headers.js';
 import type { Call, Responder } from '../server/responder.js';
-import { type HttpResponse, internalError, methodNotAllowed, noSuchPath, rejectionResponse } from '../server/response.js';
+import {
+  type HttpResponse,
+  internalError,
+  methodNotAllowed,
+  noSuchPath,
+  rejectionResponse,
+} from '../server/response.js';
 import { createEndpoints, type Endpoint } from './endpoints.js';
 
 interface ExpressAppOptions {

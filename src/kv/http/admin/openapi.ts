@@ -9,10 +9,10 @@ import {
   embedded,
   enc,
   json,
+  type Operation,
   parameters,
   problem,
   problems,
-  type Operation,
   SCHEMA_OPTIONS,
   timeout,
 } from '../server/openapi-parts.js';
@@ -46,7 +46,10 @@ function pathsOf(operations: readonly Operation[]): object {
       status,
       method === 'HEAD' ? { ...response, content: undefined } : response,
     ]);
-    paths[path] = { ...paths[path], [method.toLowerCase()]: { ...operation, responses: Object.fromEntries(responses) } };
+    paths[path] = {
+      ...paths[path],
+      [method.toLowerCase()]: { ...operation, responses: Object.fromEntries(responses) },
+    };
   }
   return paths;
 }

@@ -3,9 +3,9 @@ import * as z from 'zod';
 import type { Route } from '../../api/admin/route.js';
 import { keyBytes } from '../../api/admin/schemas.js';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
-import { validate } from '../server/json-input.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { keyParameter } from '../keys/key-text.js';
+import { validate } from '../server/json-input.js';
 import { encodingParameter, flagParameter, parseInteger, type Query, textParameter } from '../server/query.js';
 
 export interface RawRequest {

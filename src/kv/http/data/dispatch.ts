@@ -58,8 +58,9 @@ export function accept(
   return input.ok ? { ok: true, route, head, input: input.value } : input;
 }
 
-export const bodyBytesMax = ({ route, head }: Accepted): number =>
-  route.body === 'value' ? head.valueBytes : JSON_BODY_BYTES_MAX;
+/** A JSON body beyond the node's budget for all bodies would never fit, so it is too large rather than retryable. */
+export const bodyBytesMax = ({ route, head }: Accepted, budgetBytes = JSON_BODY_BYTES_MAX): number =>
+  route.body === 'value' ? head.valueBytes : Math.min(JSON_BODY_BYTES_MAX, budgetBytes);
 
 export const bodyTooLarge = ({ route }: Accepted, maxBytes: number): Rejection =>
   fail('value_too_large', `the ${route.body === 'value' ? 'value' : 'body'} must be at most ${maxBytes} bytes`);

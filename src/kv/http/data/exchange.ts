@@ -1,6 +1,13 @@
 /** Serves the data routes without sockets, for the simulator's clients. */
 import type { KvService } from '../../api/index.js';
-import { EMPTY_BODY, type HttpResponse, headersRecord, noSuchPath, type ResponseStream, rejectionResponse } from '../server/response.js';
+import {
+  EMPTY_BODY,
+  type HttpResponse,
+  headersRecord,
+  noSuchPath,
+  type ResponseStream,
+  rejectionResponse,
+} from '../server/response.js';
 import { accept, bodyBytesMax, bodyTooLarge, dispatch, resourceOf } from './dispatch.js';
 
 interface Exchange {
@@ -22,7 +29,11 @@ export interface ExchangeResponse {
 }
 
 /** Handles a request. Rejects only if the service throws. */
-export function handleApi(kv: KvService, exchange: Exchange, limits = { valueBytes: 1_048_576 }): Promise<ExchangeResponse> {
+export function handleApi(
+  kv: KvService,
+  exchange: Exchange,
+  limits = { valueBytes: 1_048_576 },
+): Promise<ExchangeResponse> {
   const { method, url, headers, body } = exchange;
   return new Promise((resolve, reject) => {
     const respond = (response: HttpResponse): void => resolve(exchangeResponse(method, response));

@@ -6,22 +6,10 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { KvService } from '../../api/index.js';
 import { fail } from '../../api/result.js';
-import {
-  BodyBudget,
-  declaredLength,
-  expectsContinue,
-  readBody,
-  type Shard,
-} from '../server/body-reader.js';
+import { BodyBudget, declaredLength, expectsContinue, readBody, type Shard } from '../server/body-reader.js';
 import { requestIdOf } from '../server/request-headers.js';
 import type { Call, Responder } from '../server/responder.js';
-import {
-  EMPTY_BODY,
-  type HttpResponse,
-  internalError,
-  type Rejection,
-  rejectionResponse,
-} from '../server/response.js';
+import { EMPTY_BODY, type HttpResponse, internalError, type Rejection, rejectionResponse } from '../server/response.js';
 import { type Accepted, accept, bodyBytesMax, bodyTooLarge, dispatch, type Resource } from './dispatch.js';
 
 export class DataListener {
@@ -59,8 +47,7 @@ export class DataListener {
 
   #readAndRun(call: Call, request: Accepted): void {
     const budget = this.#budget;
-    // A body beyond the whole budget would never fit, so it must not be reported as retryable.
-    const maxBytes = Math.min(bodyBytesMax(request), budget.limitBytes);
+    const maxBytes = bodyBytesMax(request, budget.limitBytes);
     const key = request.route.keyOf?.(request.input);
     const shard = key === undefined ? null : this.#kv.shardOf(key);
     const declaredBytes = declaredLength(call.req);

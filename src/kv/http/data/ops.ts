@@ -32,7 +32,11 @@ export function parseKey(fields: { key: string; key_encoding?: Encoding }, at: s
   return fail(key.length === 0 ? 'invalid_key' : 'key_too_large', `${at}.key: must be 1 to ${KEY_BYTES_MAX} bytes`);
 }
 
-export function parseValue(fields: { value: string; encoding?: Encoding }, at: string, maxBytes: number): Result<Buffer> {
+export function parseValue(
+  fields: { value: string; encoding?: Encoding },
+  at: string,
+  maxBytes: number,
+): Result<Buffer> {
   const value = decodeText(fields.value, fields.encoding);
   if (value === null) return fail('invalid_body', `${at}.value: is not valid ${fields.encoding ?? 'utf8'}`);
   if (value.length > maxBytes) return fail('value_too_large', `${at}.value: must be at most ${maxBytes} bytes`);
@@ -106,7 +110,8 @@ export function renderResult(key: Buffer, outcome: KvOutcome, ifNoneMatch?: stri
   const result = (status: number, members: string) => `{"status":${status},${keyMembers(key)},${members}${shard}}`;
   switch (outcome.kind) {
     case 'found': {
-      const matches = ifNoneMatch !== undefined && (ifNoneMatch === '*' || revisionOfTag(ifNoneMatch) === outcome.revision);
+      const matches =
+        ifNoneMatch !== undefined && (ifNoneMatch === '*' || revisionOfTag(ifNoneMatch) === outcome.revision);
       return result(matches ? 304 : 200, recordMembers(outcome, !matches));
     }
     case 'stored':

@@ -27,7 +27,11 @@ const NO_FORWARD = {
   'X-Quorate-No-Forward': z.enum(['0', '1']).optional().describe('`1`: fail with wrong_shard instead of forwarding'),
 };
 const WRITE_HEADERS = {
-  'If-Match': z.string().regex(/^(\*|"(0|[1-9][0-9]*)")$/).optional().describe('The required revision; `*`: any'),
+  'If-Match': z
+    .string()
+    .regex(/^(\*|"(0|[1-9][0-9]*)")$/)
+    .optional()
+    .describe('The required revision; `*`: any'),
   'If-None-Match': z.literal('*').optional().describe('The key must not exist'),
   ...IDEMPOTENCY_HEADER,
   ...NO_FORWARD,

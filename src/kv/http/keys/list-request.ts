@@ -1,6 +1,7 @@
 /** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
-import type { ListRangeRequest, KeyRange } from '../../api/index.js';
+import type { KeyRange, ListRangeRequest } from '../../api/index.js';
 import { fail } from '../../api/result.js';
+import type { RequestHead } from '../data/route.js';
 import {
   encodingParameter,
   flagParameter,
@@ -10,7 +11,6 @@ import {
   textParameter,
   withoutEmpty,
 } from '../server/query.js';
-import type { RequestHead } from '../data/route.js';
 import { BOUND_BYTES_MAX, keyParameter } from './key-text.js';
 import { decodeCursor } from './list-cursor.js';
 import { parseReadMode } from './request.js';

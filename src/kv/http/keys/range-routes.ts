@@ -56,7 +56,9 @@ const deletePrefix = defineRoute({
       return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');
     }
     const bounds = parseBounds(query);
-    return bounds.ok && bounds.value.start.length === 0 ? fail('invalid_argument', 'prefix is missing or empty') : bounds;
+    return bounds.ok && bounds.value.start.length === 0
+      ? fail('invalid_argument', 'prefix is missing or empty')
+      : bounds;
   },
   async run(kv, range, { context, respond }) {
     const outcome = await kv.deleteRange(range, context);

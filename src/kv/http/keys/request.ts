@@ -4,7 +4,14 @@ import { parseInt64 } from '../../api/counter.js';
 import type { Condition, GetRequest, KvWrite, ReadMode } from '../../api/index.js';
 import { fail, ok } from '../../api/result.js';
 import { KEY_PREFIX, type RequestHead } from '../data/route.js';
-import { durationParameter, encodingParameter, type Parsed, pathEnd, type Query, textParameter } from '../server/query.js';
+import {
+  durationParameter,
+  encodingParameter,
+  type Parsed,
+  pathEnd,
+  type Query,
+  textParameter,
+} from '../server/query.js';
 import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.js';
 import { withIdempotency } from './fingerprint.js';
 import { decodeKey, type KeyDecoding } from './key-text.js';
@@ -16,7 +23,8 @@ function parsePathKey({ target, query }: RequestHead): KeyDecoding {
   const base64url = encodingParameter(query);
   if (!base64url.ok) return base64url;
   const decoded = decodeKey(target, KEY_PREFIX.length, pathEnd(target), base64url.value ? KEY_BASE64URL : KEY_LITERAL);
-  if (decoded.ok && decoded.key.length === 0) return fail('invalid_key', 'the key is empty; it must be 1 to 1,024 bytes');
+  if (decoded.ok && decoded.key.length === 0)
+    return fail('invalid_key', 'the key is empty; it must be 1 to 1,024 bytes');
   return decoded;
 }
 

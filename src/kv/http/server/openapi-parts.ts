@@ -1,9 +1,9 @@
 /** Builders for the parameters and responses of the OpenAPI document. */
 import * as z from 'zod';
 import { components } from '../../api/admin/schemas.js';
+import { IDEMPOTENCY_KEY } from '../../api/cluster-limits.js';
 import { DURATION_PATTERN } from '../../api/duration.js';
 import { ERRORS, type ErrorCode } from '../../api/errors.js';
-import { IDEMPOTENCY_KEY } from '../../api/cluster-limits.js';
 import { problemSchema } from '../../api/ops.js';
 
 /** An OpenAPI operation object, with its place in the document. */

@@ -21,15 +21,14 @@ interface WriteSpec<Command extends Tagged>
   apply(key: KeyAccess, command: Command): WriteResult;
 }
 
-export interface WriteDefinition<Command extends Tagged> extends CommandDefinition<Command, WriteResult | Conflict | NotServing> {
+export interface WriteDefinition<Command extends Tagged>
+  extends CommandDefinition<Command, WriteResult | Conflict | NotServing> {
   /** Performs the write without the shared steps. */
   applyTo(key: KeyAccess, command: Command): WriteResult;
 }
 
 /** Defines a client's write to one key. */
-export function defineWrite<Command extends WriteFields & Tagged>(
-  spec: WriteSpec<Command>,
-): WriteDefinition<Command> {
+export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpec<Command>): WriteDefinition<Command> {
   function execute(state: StoreState, slot: number, command: Command): WriteResult {
     const key = new KeyHandle(state, slot, command.key);
     const { revision } = key;

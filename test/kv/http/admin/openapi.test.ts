@@ -28,7 +28,10 @@ it.each([
   ['post', '/v1/admin/shards/{id}/members', ['202']],
   ['post', '/v1/admin/reshard', ['200', '202']],
 ])('lists the statuses of %s %s', (method, path, statuses) => {
-  expect(Object.keys(paths[path][method].responses)).toEqual([...statuses, ...'400 404 409 422 429 500 503 504'.split(' ')]);
+  expect(Object.keys(paths[path][method].responses)).toEqual([
+    ...statuses,
+    ...'400 404 409 422 429 500 503 504'.split(' '),
+  ]);
 });
 
 it.each([

@@ -182,11 +182,11 @@ it.each<[string, RegExp]>([
   ['PUT /v1/admin/balance', /name at least one$/],
   [`POST ${MEMBERS} {}`, /^add, remove: name at least one node/],
   [`POST ${MEMBERS} {"add":[],"remove":[]}`, /^add, remove: name at least one node/],
-  [`POST ${MEMBERS} {"add":["n4"],"remove":["n 1"]}`, /^remove\.0: must be a node id/],
-  [`POST ${MEMBERS} {"add":["n4","n4"]}`, /^add\.1: n4 is named twice/],
-  [`POST ${MEMBERS} {"add":["n4"],"remove":["n4"]}`, /^remove\.0: n4 is named twice/],
+  [`POST ${MEMBERS} {"add":["n4"],"remove":["n 1"]}`, /^remove\[0\]: must be a node id/],
+  [`POST ${MEMBERS} {"add":["n4","n4"]}`, /^add\[1\]: n4 is named twice/],
+  [`POST ${MEMBERS} {"add":["n4"],"remove":["n4"]}`, /^remove\[0\]: n4 is named twice/],
   [`POST ${TRANSFER} {"to":""}`, /^to: must be a node id/],
-  ['POST /v1/admin/verify {"shards":["1"]}', /^shards\.0: must be a shard id such as "s1"/],
+  ['POST /v1/admin/verify {"shards":["1"]}', /^shards\[0\]: must be a shard id such as "s1"/],
   ['POST /v1/admin/verify {"shards":["s1","s1"]}', /^shards: a shard is named twice/],
 ])('explains the error in %s', (request, detail) => expectRejected(request, 'invalid_body', detail));
 
