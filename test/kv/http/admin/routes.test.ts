@@ -171,7 +171,7 @@ it.each<[request: string, valid: object, invalid: Record<string, unknown[]>]>([
   for (const [field, values] of Object.entries(invalid)) {
     for (const value of values) {
       const body = JSON.stringify({ ...valid, [field]: value });
-      await expectRejected(`${request} ${body}`, 'invalid_body', new RegExp(`^${field}[.:]`));
+      await expectRejected(`${request} ${body}`, 'invalid_body', new RegExp(`^${field}[.:[]`));
     }
   }
 });
