@@ -243,7 +243,15 @@ export interface ViewableRows extends StateRows {
 export interface StateMachine {
   /** Loads in-memory state before the first `apply`. Installing a snapshot creates and opens a new instance. */
   open(engine: StateEngine, rows: ViewableRows): Promise<void>;
-  /** Applies a committed entry and returns the result for its proposer. Must not throw on malformed entries. */
+  /**
+   * Checks a proposal on the leader. Returns null to append it, or the result for its proposer to keep it out of the
+   * log. Must refuse whatever `apply` cannot decode, because such an entry would stop every replica.
+   */
+  screen?(data: Uint8Array): unknown;
+  /**
+   * Applies a committed entry and returns the result for its proposer. Throws `UnsupportedFormatError` if it cannot
+   * decode the entry: skipping it would make this replica diverge from those that can.
+   */
   apply(entry: Entry): unknown;
   /** Called after each round of entries, before the round's rows are written as one atomic batch. */
   endRound(): void;

@@ -32,6 +32,8 @@ const replicaSchema = z.object({
   last: z.number(),
   leader: z.string().nullable(),
   state: z.enum(['ok', 'damaged', 'snapshot']),
+  /** Qualifies `damaged`. It is not a state of its own, because older nodes reject unknown states. */
+  unsupported: z.boolean().optional(),
   keys: z.number().nullable(),
   bytes: z.number().nullable(),
   /** Requests per second served by this replica. Absent in reports from older versions. */
@@ -75,7 +77,10 @@ export class ClusterReporter {
       const replica = host.get(group);
       return replica === undefined ? [] : [{ ...reportOf(group, replica), ...this.#loadOf(group, replica) }];
     });
-    return [...hosted, ...host.unopenedGroups().map(unopenedReport)];
+    return [...hosted, ...host.unopenedGroups().map(unopenedReport)].map((report) => ({
+      ...report,
+      unsupported: host.damaged(report.group)?.unsupported === true,
+    }));
   }
 
   #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
@@ -244,11 +249,10 @@ function sumOf(replicas: readonly { readonly report: ReplicaReport | undefined }
 }
 
 function memberView(node: NodeId, report: ReplicaReport | undefined, last: number | null): MemberView {
-  if (report === undefined || report.role === UNKNOWN) {
-    return { node, role: UNKNOWN, applied: null, lag: null, state: report?.state ?? 'down' };
-  }
+  const state = report?.unsupported ? 'unsupported' : (report?.state ?? 'down');
+  if (report === undefined || report.role === UNKNOWN) return { node, role: UNKNOWN, applied: null, lag: null, state };
   const lag = last === null ? null : Math.max(0, last - report.applied);
-  return { node, role: report.role, applied: report.applied, lag, state: report.state };
+  return { node, role: report.role, applied: report.applied, lag, state };
 }
 
 /** Summarizes the cluster's health in one line. */

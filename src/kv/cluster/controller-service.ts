@@ -4,15 +4,12 @@
  */
 import type { Clock, Replica, ReplicaHost } from '../../raft/index.js';
 import {
-  activeLevel,
   CONTROLLER_GROUP,
   type ControllerCommand,
   type ControllerProposalOutcome,
   type ControllerResult,
   type ControllerStateMachine,
-  decodeControllerCommand,
   encodeControllerCommand,
-  requiredLevel,
   type ShardMap,
 } from '../../shardctrl/index.js';
 import type { Rpc } from '../rpc/rpc.js';
@@ -86,20 +83,13 @@ export function serveController({ clock, host, rpc, proposalClock }: ControllerS
   });
 }
 
-/** Proposes to the local replica. Rejects a malformed command first, so that retries cannot fill the log with it. */
+/** Proposes to the local replica. */
 export async function proposeToController(
   replica: Replica,
   proposalClock: ProposalClock,
   command: ControllerCommand,
 ): Promise<ControllerProposalOutcome> {
   const data = encodeControllerCommand(command, proposalClock.next(controllerMachineOf(replica).clockMs));
-  const decoded = decodeControllerCommand(data);
-  if (!decoded.ok) {
-    return { kind: 'applied', result: { kind: 'malformed', detail: decoded.detail }, index: replica.applied };
-  }
-  if (requiredLevel(decoded.command) > activeLevel(controllerMachineOf(replica).map())) {
-    return { kind: 'applied', result: { kind: 'upgrade_required' }, index: replica.applied };
-  }
   const outcome = await propose(replica, data);
   return outcome.kind === 'applied' ? { ...outcome, result: outcome.result as ControllerResult } : outcome;
 }

@@ -2,7 +2,13 @@
  * The replicated state machine of a shard. Applies the commands in registry.ts and serves queries on the result. It is
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
-import type { Entry, StateEngine, StateMachine, ViewableRows } from '../../raft/index.js';
+import {
+  type Entry,
+  type StateEngine,
+  type StateMachine,
+  UnsupportedFormatError,
+  type ViewableRows,
+} from '../../raft/index.js';
 import {
   type MoveId,
   NO_SLOTS,
@@ -14,14 +20,14 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../shardctrl/index.js';
-import { decodeHeader, stampOf } from './command-codec.js';
+import { decodeCommand, decodeHeader, stampOf } from './command-codec.js';
 import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { listPage } from './commands/list.js';
 import { asBuffer } from './format/byte-reader.js';
 import { malformed } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
 import { decodeCheckedRecord } from './format/record-codec.js';
-import type { ListPage, ListRequest, LookupResult } from './format/types.js';
+import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
 import { type ExportCursor, type ExportPage, exportRecords } from './migration/export-scan.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
@@ -54,7 +60,7 @@ export class KvStateMachine implements StateMachine {
     this.#journal = journal;
   }
 
-  /** Loads the state. Rejects with `CorruptStateError`, or a plain error for an unsupported layout version. */
+  /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     this.#state = await StoreState.open(engine, rows, this.#journal);
     this.#state.onKeyChange = this.#onKeyChange;
@@ -66,7 +72,12 @@ export class KvStateMachine implements StateMachine {
     return this.#state;
   }
 
-  /** Applies a committed entry. Undecodable bytes yield `malformed`. Throws only `CorruptStateError`. */
+  screen(data: Uint8Array): Malformed | null {
+    const decoded = decodeCommand(data);
+    return 'command' in decoded ? null : decoded;
+  }
+
+  /** Applies a committed entry. Throws `UnsupportedFormatError` or `CorruptStateError`. */
   apply(entry: Entry): KvResult {
     const bytes = asBuffer(entry.data);
     let definition: AnyDefinition;
@@ -75,7 +86,7 @@ export class KvStateMachine implements StateMachine {
       definition = decodeHeader(bytes);
       command = definition.decode(bytes);
     } catch (error) {
-      return malformed(error);
+      throw new UnsupportedFormatError(`log entry ${entry.index} (${malformed(error).detail})`);
     }
     const state = this.#opened;
     if ((definition.level ?? 0) > state.level) {

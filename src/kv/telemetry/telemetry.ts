@@ -60,6 +60,7 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
   const term = gauge('raft_term', 'Current term');
   const applied = gauge('raft_applied_index', 'Applied index');
   const damaged = gauge('raft_damaged', '1 if the replica is corrupt and not serving');
+  const unsupported = gauge('raft_unsupported', '1 if the replica has stopped because it needs a newer build');
   const reads = gauge('shard_reads_per_second', 'Reads per second on the local replica (60 s half-life)');
   const writes = gauge('shard_writes_per_second', 'Writes per second on the local replica (60 s half-life)');
   const logBytes = gauge('log_bytes', 'Bytes of the write-ahead log on disk');
@@ -73,7 +74,11 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
       result.observe(epoch, sources.maps.epoch, { node });
       result.observe(active, sources.router.active, { node });
       const labelsOf = (group: GroupId) => ({ node, group: group === CONTROLLER_GROUP ? 'controller' : `s${group}` });
-      for (const group of sources.host.unopenedGroups()) result.observe(damaged, 1, labelsOf(group));
+      for (const group of [...sources.host.unopenedGroups(), ...sources.host.groups()]) {
+        const failure = sources.host.damaged(group);
+        result.observe(damaged, failure?.unsupported === false ? 1 : 0, labelsOf(group));
+        result.observe(unsupported, failure?.unsupported === true ? 1 : 0, labelsOf(group));
+      }
       for (const group of sources.host.groups()) {
         const replica = sources.host.get(group);
         if (replica === undefined) continue;
@@ -81,7 +86,6 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
         result.observe(leader, replica.isLeader ? 1 : 0, labels);
         result.observe(term, replica.term, labels);
         result.observe(applied, replica.applied, labels);
-        result.observe(damaged, replica.damage === null ? 0 : 1, labels);
         if (group === CONTROLLER_GROUP) continue;
         const load = sources.load.sum(sources.maps.shard(group)?.slots ?? []);
         result.observe(reads, load.reads, labels);
@@ -93,6 +97,6 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
       result.observe(syncs, stats.syncs, { node });
       result.observe(records, stats.records, { node });
     },
-    [epoch, active, leader, term, applied, damaged, reads, writes, logBytes, segments, syncs, records],
+    [epoch, active, leader, term, applied, damaged, unsupported, reads, writes, logBytes, segments, syncs, records],
   );
 }

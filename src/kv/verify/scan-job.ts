@@ -72,7 +72,8 @@ export class ScanJob {
 
   #unavailableReason(replica: Replica | undefined): string | null {
     const damaged = this.#options.host.damaged(this.shard);
-    if (damaged !== undefined) return `replica is corrupt: ${damaged.reason}`;
+    if (damaged !== undefined)
+      return `replica ${damaged.unsupported ? 'has stopped' : 'is corrupt'}: ${damaged.reason}`;
     return replica === undefined ? 'node hosts no replica of the shard' : null;
   }
 

@@ -1,6 +1,6 @@
 /** The runtime: drives Raft cores with a log, a transport and state engines. */
 export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
-export { isUnreadable, ReplicaCorruptError } from './context/corruption.js';
+export { isUnreadable, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
 export type { EventSink, RaftSettings } from './context/environment.js';
 export { ClockJumpDetector, wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';

@@ -28,7 +28,7 @@ import {
 } from '../ports.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../transport/index.js';
 import { RowCache } from './apply/row-cache.js';
-import { isCorruption } from './context/corruption.js';
+import { isCorruption, UnsupportedFormatError } from './context/corruption.js';
 import {
   type EventSink,
   type RaftSettings,
@@ -55,12 +55,14 @@ interface ReplicaHostOptions {
   readonly event: EventSink;
 }
 
-/** A replica stopped by corruption. It does not vote or acknowledge. Its files stay until it is removed. */
+/** A replica that has failed. It does not vote or acknowledge. Its files stay until it is removed. */
 interface DamagedReplica {
   readonly group: GroupId;
   /** Null if the log is too corrupt to identify the replica. */
   readonly id: ReplicaId | null;
   readonly reason: string;
+  /** The replica is not corrupted: it needs a newer build, and must not be rebuilt. */
+  readonly unsupported: boolean;
 }
 
 const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -163,8 +165,9 @@ export class ReplicaHost {
         const replica = await this.#openReplica(id, recovered);
         this.#replicas.set(recovered.group, replica);
       } catch (error) {
-        if (!isCorruption(error)) throw error;
-        this.#markDamaged(recovered.group, id, error.message);
+        const unsupported = error instanceof UnsupportedFormatError;
+        if (!unsupported && !isCorruption(error)) throw error;
+        this.#markDamaged(recovered.group, id, error.message, unsupported);
       }
     }
   }
@@ -174,9 +177,11 @@ export class ReplicaHost {
     return Replica.open({ id, recovered, environment: this.#environment, shared: this.#shared, schedule });
   }
 
-  #markDamaged(group: GroupId, id: ReplicaId | null, reason: string): void {
-    this.#damaged.set(group, { group, id, reason });
-    this.#options.event('error', `replica is damaged and was not started: ${reason}`, { group });
+  #markDamaged(group: GroupId, id: ReplicaId | null, reason: string, unsupported = false): void {
+    this.#damaged.set(group, { group, id, reason, unsupported });
+    this.#options.event('error', `replica ${unsupported ? '' : 'is damaged and '}was not started: ${reason}`, {
+      group,
+    });
   }
 
   // ---- Replicas
@@ -187,7 +192,8 @@ export class ReplicaHost {
 
   damaged(group: GroupId): DamagedReplica | undefined {
     const replica = this.#replicas.get(group);
-    if (replica !== undefined && replica.damage !== null) return { group, id: replica.id, reason: replica.damage };
+    if (replica !== undefined && replica.damage !== null)
+      return { group, id: replica.id, reason: replica.damage, unsupported: replica.unsupported };
     return this.#damaged.get(group);
   }
 

@@ -246,6 +246,11 @@ export class Replica {
     return this.#lifecycle.damage;
   }
 
+  /** True if `damage` is not corruption: the replica needs a newer build. */
+  get unsupported(): boolean {
+    return this.#lifecycle.unsupported;
+  }
+
   get snapshotIncoming(): boolean {
     return this.#installer.inProgress;
   }
@@ -316,6 +321,11 @@ export class Replica {
   propose(data: Uint8Array, waiter: ProposalWaiter): void {
     if (!this.isLeader) {
       waiter.rejected('not_leader');
+      return;
+    }
+    const refusal = this.machine.screen?.(data) ?? null;
+    if (refusal !== null) {
+      waiter.applied(refusal, this.applied);
       return;
     }
     this.#inbox.add(this.#blocks.keep(data), waiter);

@@ -10,6 +10,8 @@
  *   2  A no-op plan replaces a preceding no-op plan. Receipts of pruned plans are deleted incrementally.
  *   3  A drain is rejected if it would leave another drain without a destination.
  *   4  Time spent paused is excluded from a move's duration.
+ *
+ * Later changes depend on the feature level instead, which also keeps them away from older replicas.
  */
 
 import * as z from 'zod';
@@ -20,7 +22,7 @@ const RULES = 4;
 
 const envelope = z.object({
   stamp_ms: z.number().min(0),
-  rules: z.int().min(1).default(1),
+  rules: z.int().min(1).max(RULES).default(1),
   command: controllerCommandSchema,
 });
 

@@ -10,6 +10,7 @@ import {
   type StateEngine,
   type StateMachine,
   type StateRows,
+  UnsupportedFormatError,
 } from '../../raft/index.js';
 import type { MemberChange } from '../model/member-change.js';
 import type { Batch, PlanId, PlanState, PlanSummary, StoredReceipt, Tombstone } from '../model/plan.js';
@@ -19,7 +20,7 @@ import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { type PlanThroughput, throughputOf } from '../planner/plan-forecast.js';
 import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
 import { decodeControllerCommand } from './command-codec.js';
-import { applyCommand } from './commands/registry.js';
+import { applyCommand, requiredLevel } from './commands/registry.js';
 import type { ControllerResult } from './commands/result.js';
 import { rowFault } from './controller-rows.js';
 import { ControllerState } from './controller-state.js';
@@ -42,11 +43,17 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#state;
   }
 
-  /** Returns null for entries that are not commands. */
+  screen(data: Uint8Array): ControllerResult | null {
+    const decoded = decodeControllerCommand(data);
+    if (!decoded.ok) return { kind: 'malformed', detail: decoded.detail };
+    return requiredLevel(decoded.command) > this.#opened.level ? { kind: 'upgrade_required' } : null;
+  }
+
+  /** Returns null for entries that are not commands. Throws `UnsupportedFormatError`. */
   apply(entry: Entry): ControllerResult | null {
     if (entry.kind !== EntryKind.Command) return null;
     const decoded = decodeControllerCommand(entry.data);
-    if (!decoded.ok) return { kind: 'malformed', detail: decoded.detail };
+    if (!decoded.ok) throw new UnsupportedFormatError(`log entry ${entry.index} (${decoded.detail})`);
     const state = this.#opened;
     state.rules = decoded.rules;
     const stampMs = Math.max(decoded.stamp_ms, state.clockMs);

@@ -1,7 +1,13 @@
 /** Holds the controller state in memory and writes every change through to rows. Validation is left to the commands. */
 
-import { type GroupId, ReplicaCorruptError, type StateEngine, type StateRows } from '../../raft/index.js';
-import { activeLevel } from '../model/feature-level.js';
+import {
+  type GroupId,
+  ReplicaCorruptError,
+  type StateEngine,
+  type StateRows,
+  UnsupportedFormatError,
+} from '../../raft/index.js';
+import { activeLevel, NEWEST_LEVEL, targetLevel } from '../model/feature-level.js';
 import {
   type LegacyMove,
   type LegacyPlan,
@@ -49,6 +55,8 @@ interface Meta {
   readonly nextPlan: number;
   /** The highest proposal timestamp applied (Unix time). */
   readonly clock_ms: number;
+  /** The feature level needed to read the other rows. Absent at level 0. */
+  readonly level?: number;
 }
 
 const planNumber = (plan: PlanId): number => Number(plan.slice(1));
@@ -77,6 +85,9 @@ export class ControllerState {
   /** Rejects if a row is corrupt or has an unknown format. */
   static async open(engine: StateEngine, rows: StateRows): Promise<ControllerState> {
     const state = new ControllerState(rows);
+    // Checked first, because a newer level may have kinds of rows that would look corrupt.
+    const level = (state.#rows.get(rowKey(RowKind.Meta)) as Meta | undefined)?.level ?? 0;
+    if (level > NEWEST_LEVEL) throw new UnsupportedFormatError(`feature level ${level}`);
     const moves = new Map<number, PlanMove[]>();
     let gte: Uint8Array = Uint8Array.of(0x01);
     for (;;) {
@@ -168,15 +179,16 @@ export class ControllerState {
   }
 
   #putMeta(change: Partial<Meta>): void {
-    this.#meta = { ...this.#requireMeta(), ...change };
+    const level = targetLevel(this.#map);
+    this.#meta = { ...this.#requireMeta(), ...change, ...(level === 0 ? {} : { level }) };
     this.#rows.put(rowKey(RowKind.Meta), this.#meta);
   }
 
   initialise(map: ShardMap, clockMs: number): void {
     const nextShard = Math.max(0, ...map.shards.map((shard) => shard.id)) + 1;
     this.#meta = { clusterId: map.clusterId, epoch: map.epoch, nextShard, nextPlan: 1, clock_ms: clockMs };
-    this.#putMeta({});
     this.#map = map;
+    this.#putMeta({});
     this.#rows.put(rowKey(RowKind.Epoch, map.epoch), { kind: 'full', map } satisfies EpochRow);
   }
 

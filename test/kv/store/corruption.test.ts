@@ -114,7 +114,7 @@ describe('open', () => {
     row.writeUInt32LE(crc32c(row.subarray(5)), 1);
     await shard.engine.write([{ key: Buffer.from([0x01]), value: row }]);
     await expect(new KvStateMachine().open(shard.engine, NOT_ROWS)).rejects.toThrow(
-      "the shard's data has layout 3, expected 2",
+      'this build does not support data layout 3',
     );
     await shard.engine.write([{ key: Buffer.from([0x01]), value: null }]);
     await expect(new KvStateMachine().open(shard.engine, NOT_ROWS)).rejects.toThrow('no meta row');
@@ -127,7 +127,7 @@ it('reports a truncated meta row with the error code that the runtime expects', 
   await expect(shard.reopen()).rejects.toMatchObject({ name: 'CorruptStateError', code: 'DAMAGED_STATE' });
 });
 
-it('returns malformed for an undecodable entry and changes nothing', async () => {
+it('screens out an undecodable proposal and changes nothing', async () => {
   const shard = await Machine.create();
   const hash = shard.machine.stateHash();
   expect(shard.applyBytes(Buffer.alloc(0))).toMatchObject({ kind: 'malformed' });

@@ -34,7 +34,7 @@ async function withDamaged(seed: string): Promise<{ world: World; n2: WorldNode 
 describe('a replica whose state machine detects corruption', () => {
   it('stops while the group continues', async () => {
     const { world, n2 } = await withDamaged('others');
-    expect(n2.host.damaged(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is corrupt' });
+    expect(n2.host.damaged(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is corrupt', unsupported: false });
     await world.put(['b=1', 'c=1']);
     expect(n2.propose('d=1').outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
     expect(n2.read(() => 0).rejected).toBe(true);

@@ -90,6 +90,8 @@ export class MemoryController {
   }
 
   applyBytes(data: Uint8Array): ControllerResult {
+    const refusal = this.machine.screen(data);
+    if (refusal !== null) return refusal;
     this.#index++;
     const result = this.machine.apply({ term: term(1), index: index(this.#index), kind: EntryKind.Command, data });
     this.machine.endRound();

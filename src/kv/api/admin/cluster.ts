@@ -17,7 +17,7 @@ const member = z.object({
   role: z.string().describe('leader, follower, candidate, learner or unknown'),
   applied: z.int().nullable(),
   lag: z.int().nullable().describe("Entries behind the end of the leader's log"),
-  state: z.string().describe('ok, down, damaged or snapshot'),
+  state: z.string().describe('ok, down, damaged, unsupported (needs a newer build) or snapshot'),
 });
 
 const shard = z.object({

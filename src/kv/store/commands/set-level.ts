@@ -19,8 +19,7 @@ export const setLevel = defineCommand<{ readonly kind: 'set_level'; readonly lev
     return { level };
   },
   apply(state, { level }) {
-    if (level <= state.level) return { kind: 'ok' };
-    state.level = level;
+    state.level = Math.max(state.level, level);
     return { kind: 'ok' };
   },
 });

@@ -7,8 +7,8 @@
  * At feature level 0, the level is left out of the meta row and the state hash.
  */
 
-import type { StateEngine, StateRows } from '../../../raft/index.js';
-import { SlotState } from '../../../shardctrl/index.js';
+import { type StateEngine, type StateRows, UnsupportedFormatError } from '../../../raft/index.js';
+import { NEWEST_LEVEL, SlotState } from '../../../shardctrl/index.js';
 import type { KvRecord } from '../../api/keys.js';
 import { crc32cOf } from '../format/checksum.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
@@ -80,7 +80,7 @@ export class StoreState {
     this.handoffs = new Handoffs(this.#migrationHash);
   }
 
-  /** Loads the state. Rejects with `CorruptStateError`, or a plain error for an unsupported layout version. */
+  /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   static async open(engine: StateEngine, rows: StateRows, journal?: JournalSize): Promise<StoreState> {
     const state = new StoreState(engine, rows, journal);
     const meta = engine.get(META_KEY);
@@ -167,14 +167,14 @@ function encodeMeta(meta: Meta): Buffer {
   return row;
 }
 
-/** Throws `CorruptStateError`, or a plain error for an unsupported layout version. */
+/** Throws `CorruptStateError` or `UnsupportedFormatError`. */
 export function decodeMeta(row: Buffer): Meta {
   if (row[0] !== FORMAT) throw new CorruptStateError(`the meta row has format ${row[0]}, expected ${FORMAT}`);
   if (row.length < 7 || row.readUInt32LE(1) !== crc32cOf(row, 5, row.length)) {
     throw new CorruptStateError('checksum of the meta row does not match');
   }
-  if (row[5] !== LAYOUT_VERSION) {
-    throw new Error(`the shard's data has layout ${row[5]}, expected ${LAYOUT_VERSION}`);
-  }
-  return { revision: row.readDoubleLE(7), clockMs: row.readDoubleLE(15), level: row[LEVEL_AT] ?? 0 };
+  if (row[5] !== LAYOUT_VERSION) throw new UnsupportedFormatError(`data layout ${row[5]}`);
+  const level = row[LEVEL_AT] ?? 0;
+  if (level > NEWEST_LEVEL) throw new UnsupportedFormatError(`feature level ${level}`);
+  return { revision: row.readDoubleLE(7), clockMs: row.readDoubleLE(15), level };
 }

@@ -1,6 +1,6 @@
 /**
  * The `mark` command: picks the log index at which replicas take a verification checkpoint. It changes no state, not
- * even the clock, so a build that cannot decode it still has the same state.
+ * even the clock.
  *
  *   body := length:u16 ascii
  */

@@ -5,7 +5,7 @@
 import type { Index, Term } from '../../core/index.js';
 
 export interface ProposalWaiter {
-  /** The entry was committed and applied locally. `result` comes from the state machine. */
+  /** The entry was committed and applied locally, or screened out. `result` comes from the state machine. */
   applied(result: unknown, index: Index): void;
   /** The proposal will never be applied. */
   rejected(reason: ProposalRejection): void;

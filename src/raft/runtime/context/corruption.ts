@@ -5,6 +5,15 @@ export class ReplicaCorruptError extends Error {
   readonly code = 'REPLICA_DAMAGED';
 }
 
+/** An entry or a state is intact, but this build cannot interpret it. The replica stops until a newer build runs. */
+export class UnsupportedFormatError extends Error {
+  override readonly name = 'UnsupportedFormat';
+
+  constructor(what: string) {
+    super(`this build does not support ${what}; upgrade this node`);
+  }
+}
+
 /** An engine read failed for a reason other than corruption, such as too many open files. */
 export class EngineReadError extends Error {
   override readonly name = 'EngineUnreadable';

@@ -2,7 +2,7 @@
  * Tracks whether a replica is active. It becomes inactive on shutdown, on corruption (which affects only this replica)
  * or on an I/O error (which stops the node). It then sends and writes nothing, and all waiters are completed.
  */
-import { EngineReadError, isCorruption } from './corruption.js';
+import { EngineReadError, isCorruption, UnsupportedFormatError } from './corruption.js';
 import type { EventSink } from './environment.js';
 
 interface LifecycleHooks {
@@ -19,6 +19,7 @@ interface LifecycleHooks {
 export class ReplicaLifecycle {
   readonly #options: LifecycleHooks;
   #damage: string | null = null;
+  #unsupported = false;
   #stopped = false;
   #failed = false;
 
@@ -40,12 +41,19 @@ export class ReplicaLifecycle {
     return this.#damage;
   }
 
-  /** Stops this replica after corruption or an invariant failure. */
+  /** True if the replica failed only because it needs a newer build. Its files are intact. */
+  get unsupported(): boolean {
+    return this.#unsupported;
+  }
+
+  /** Stops this replica after corruption, an invariant failure or an unsupported entry. */
   markDamaged(error: Error): void {
     if (!this.active) return;
     this.#damage = error.message;
     this.#options.freeze();
-    this.#options.event('error', `replica is damaged and has stopped: ${error.message}`, { stack: error.stack });
+    this.#unsupported = error instanceof UnsupportedFormatError;
+    const what = this.#unsupported ? 'has stopped' : 'is damaged and has stopped';
+    this.#options.event('error', `replica ${what}: ${error.message}`, { stack: error.stack });
     this.#options.abandon();
     this.#options.changed();
   }

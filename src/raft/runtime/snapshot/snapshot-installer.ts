@@ -11,7 +11,7 @@ import type { Applier } from '../apply/applier.js';
 import { createState, type OpenState } from '../apply/open-state.js';
 import type { PendingProposals } from '../apply/pending-proposals.js';
 import type { RowCache } from '../apply/row-cache.js';
-import { asError } from '../context/corruption.js';
+import { asError, UnsupportedFormatError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
 import { SnapshotReceiver, type StagedSnapshot } from './snapshot-receiver.js';
@@ -92,7 +92,9 @@ export class SnapshotInstaller {
         () => this.#offer(incoming),
         (error: unknown) => {
           if (lifecycle.stopped) return undefined;
-          this.#context.event('error', `cannot open received snapshot: ${asError(error).message}`);
+          // Another snapshot would be no easier to read.
+          if (error instanceof UnsupportedFormatError) lifecycle.fail(error);
+          else this.#context.event('error', `cannot open received snapshot: ${asError(error).message}`);
           this.#incoming = null;
           return this.#drop(staged);
         },

@@ -92,6 +92,8 @@ export class Machine {
   }
 
   applyBytes(data: Uint8Array): KvResult {
+    const refusal = this.machine.screen(data);
+    if (refusal !== null) return refusal;
     this.#index++;
     return this.machine.apply({ term: term(1), index: index(this.#index), kind: EntryKind.Command, data });
   }
