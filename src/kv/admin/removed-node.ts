@@ -26,6 +26,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     kv: {
       epoch: () => kv.epoch(),
       shardOf: (key) => kv.shardOf(key),
+      openSession: (token) => kv.openSession(token),
       execute: (request, context, done) =>
         removal.reason === null ? kv.execute(request, context, done) : done(failed(removal.reason)),
       batch: async (requests, context) => {

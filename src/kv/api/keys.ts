@@ -1,5 +1,5 @@
 /** The key-value service: requests that read, write and list keys, and their outcomes. */
-import type { ApiError } from './result.js';
+import type { ApiError, Result } from './result.js';
 
 /** The precondition of a write, from `If-Match` or `If-None-Match` (RFC 9110 section 13). */
 export type Condition =
@@ -88,12 +88,24 @@ export interface ListRangeRequest extends KeyRange, ReadMode {
   readonly keysOnly: boolean;
 }
 
+/** What a client has seen, including through the current request. */
+export interface Session {
+  /** Records the position of a replica that served the request: an encoded `SessionVector`, or '' for none. */
+  observe(position: string): void;
+  /** Returns the index that a replica of the shard must have applied, or null if the read must be linearizable. */
+  requiredIndex(shard: number): number | null;
+  /** Returns the `X-Quorate-Session` header of the response, or null before this node has joined a cluster. */
+  token(): string | null;
+}
+
 export interface RequestContext {
   /** The request completes within this time, with 503 or 504 if necessary. */
   readonly timeoutMs: number;
   /** Set by `X-Quorate-No-Forward: 1`: fail with `wrong_shard` instead of forwarding to another node. */
   readonly noForward: boolean;
   readonly requestId: string;
+  /** Without it, session reads are linearizable. */
+  readonly session?: Session;
 }
 
 export type KvWrite = WriteCommand & { readonly key: Buffer };
@@ -149,6 +161,8 @@ export interface KvService {
   epoch(): number;
   /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
   shardOf(key: Buffer): number | null;
+  /** Begins a request with its `X-Quorate-Session` header, if any. */
+  openSession(token: string | undefined): Result<Session>;
   /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
   /** Resolves to one outcome per request. Requests are independent, except that those on one key run in order. */

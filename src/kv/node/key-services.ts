@@ -9,6 +9,7 @@ import { deleteRange } from '../routing/delete-range.js';
 import { ForwardService } from '../routing/forward-service.js';
 import { ListService } from '../routing/list-service.js';
 import { Router } from '../routing/router.js';
+import { openSession } from '../routing/session.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 
@@ -25,7 +26,7 @@ export class KeyServices {
       context;
     this.meter = new LoadMeter(clock, random);
     const executor = new LocalExecutor({ diskGuard, proposalClockOf, load: this.meter });
-    this.#forwards = new ForwardService({ host, rpc, executor });
+    this.#forwards = new ForwardService({ host, rpc, maps, executor });
     this.router = new Router({
       self,
       clock,
@@ -44,8 +45,9 @@ export class KeyServices {
     this.kv = {
       epoch: () => maps.epoch,
       shardOf: (key) => ((maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null),
+      openSession: (token) => openSession(maps, token),
       execute: (request, context, done) => this.router.execute(request, context, done),
-      batch: (requests, context) => runBatch({ clock, router: this.router }, requests, context),
+      batch: (requests, context) => runBatch({ clock, rpc, maps, router: this.router }, requests, context),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       list: (request, context) => lists.list(request, context),
     };

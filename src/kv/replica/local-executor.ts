@@ -7,6 +7,7 @@ import type { GroupId, ProposalRejection, ProposalWaiter, ReadWaiter, Replica } 
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { addsData, type KvResult, type LookupResult, levelOf, stampCommand, writeTarget } from '../store/index.js';
+import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
@@ -75,17 +76,16 @@ export class LocalExecutor {
   /**
    * Calls `waiter.ready`, possibly synchronously, once the replica's state is fresh enough for `lookup`. If the lookup
    * finds the state unreadable, the replica stops and `waiter.rejected` follows.
-   * @param maxStalenessMs null for a linearizable read
+   * @param maxStalenessMs null for a linearizable or session read
+   * @param sessionIndex for a session read, the applied index from which it needs no confirmation by the leader
    */
-  read(replica: Replica, maxStalenessMs: number | null, waiter: KeyReadWaiter): void {
-    if (maxStalenessMs !== null) {
-      if (replica.stalenessMs() <= maxStalenessMs) {
-        if (!readStateSync(replica, waiter)) waiter.rejected('no_replica');
-        return;
-      }
-      // A leader falls back to a linearizable read, since no other replica can be fresher.
-      if (!replica.isLeader) return waiter.rejected('too_stale');
+  read(replica: Replica, maxStalenessMs: number | null, sessionIndex: number | null, waiter: KeyReadWaiter): void {
+    if (maxStalenessMs === null ? hasReached(replica, sessionIndex) : replica.stalenessMs() <= maxStalenessMs) {
+      if (!readStateSync(replica, waiter)) waiter.rejected('no_replica');
+      return;
     }
+    // On a leader, a stale read falls back to a linearizable one, since no other replica can be fresher.
+    if (maxStalenessMs !== null && !replica.isLeader) return waiter.rejected('too_stale');
     if (replica.leaderNode === null) return waiter.rejected('not_leader');
     replica.read(waiter);
   }

@@ -2,7 +2,7 @@
  * One attempt of an operation. It is the waiter passed to the executor, which avoids closures on the hot path. A
  * superseded attempt no longer triggers retries, but its result can still complete the operation.
  */
-import type { GroupId, NodeId } from '../../raft/index.js';
+import type { GroupId, NodeId, Replica } from '../../raft/index.js';
 import type { KeyReadWaiter, KeyWriteWaiter, Rejection } from '../replica/local-executor.js';
 import type { KvResult } from '../store/index.js';
 import type { Operation } from './operation.js';
@@ -23,14 +23,17 @@ export class Attempt implements KeyWriteWaiter, KeyReadWaiter {
   readonly shard: GroupId;
   readonly to: NodeId;
   readonly sentMs: number;
+  /** Undefined if the attempt was forwarded. */
+  readonly replica: Replica | undefined;
 
-  constructor(owner: AttemptOwner, operation: Operation, to: NodeId, sentMs: number) {
+  constructor(owner: AttemptOwner, operation: Operation, to: NodeId, sentMs: number, replica?: Replica) {
     this.owner = owner;
     this.operation = operation;
     this.number = operation.attempt;
     this.shard = operation.shard;
     this.to = to;
     this.sentMs = sentMs;
+    this.replica = replica;
   }
 
   /** False once a later attempt has started. */

@@ -4,11 +4,18 @@
  */
 import type { Clock } from '../../raft/index.js';
 import { ERRORS } from '../api/errors.js';
-import type { KvOutcome, KvRequest, KvService, RequestContext } from '../api/index.js';
+import type { KvOutcome, KvRequest, RequestContext } from '../api/index.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { BATCH_READ_BYTES, Bundler } from './bundle.js';
+import type { SharedBatch } from './operation.js';
+import type { Router } from './router.js';
 
 interface BatchOptions {
   readonly clock: Pick<Clock, 'monotonicMs'>;
-  readonly router: Pick<KvService, 'execute'>;
+  readonly router: Pick<Router, 'execute'>;
+  readonly rpc: Pick<Rpc, 'call'>;
+  readonly maps: Pick<ShardMapCache, 'level'>;
 }
 
 const notAttempted = (cause: string): KvOutcome => ({
@@ -17,6 +24,10 @@ const notAttempted = (cause: string): KvOutcome => ({
 });
 const BLOCKED = notAttempted('an earlier operation on this key did not complete');
 const TIMED_OUT = notAttempted('earlier operations on this key used up the timeout');
+const OVERFLOW: KvOutcome = {
+  kind: 'failed',
+  error: { code: 'overloaded', detail: `the batch has read ${BATCH_READ_BYTES} bytes; read this key in another request` },
+};
 
 /** True if the operation may still be applied, by itself or through a retry. Later ones must not overtake it. */
 const isUnsettled = (outcome: KvOutcome): boolean =>
@@ -36,21 +47,38 @@ function positionsByKey(requests: readonly KvRequest[]): number[][] {
 
 /** Resolves to one outcome per request, within the timeout of `context`. */
 export async function runBatch(
-  { clock, router }: BatchOptions,
+  { clock, router, rpc, maps }: BatchOptions,
   requests: readonly KvRequest[],
   context: RequestContext,
 ): Promise<KvOutcome[]> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
+  const batch: SharedBatch = { bundler: new Bundler(rpc, maps), overflow: null };
+  let readBytes = 0;
 
-  function run(request: KvRequest, isFirst: boolean): KvOutcome | Promise<KvOutcome> {
-    const remaining = isFirst ? context : { ...context, timeoutMs: Math.ceil(deadlineMs - clock.monotonicMs()) };
-    return remaining.timeoutMs <= 0 ? TIMED_OUT : new Promise((done) => router.execute(request, remaining, done));
+  function withinLimit(outcome: KvOutcome): KvOutcome {
+    if (outcome.kind !== 'found') return outcome;
+    if (batch.overflow !== null) return batch.overflow;
+    readBytes += outcome.value.length;
+    if (readBytes >= BATCH_READ_BYTES) batch.overflow = OVERFLOW;
+    return outcome;
+  }
+
+  const run = (request: KvRequest, within: RequestContext): Promise<KvOutcome> =>
+    new Promise((resolve) => router.execute(request, within, (outcome) => resolve(withinLimit(outcome)), batch));
+
+  async function runSuccessor(request: KvRequest): Promise<KvOutcome> {
+    const timeoutMs = Math.ceil(deadlineMs - clock.monotonicMs());
+    if (timeoutMs <= 0) return TIMED_OUT;
+    // A stale read could miss the effect of its predecessor.
+    const isStale = request.kind === 'get' && request.consistency === 'stale';
+    return run(isStale ? { ...request, consistency: 'linearizable' } : request, { ...context, timeoutMs });
   }
 
   async function runInOrder(positions: readonly number[]): Promise<void> {
     for (const position of positions) {
-      const outcome = await run(requests[position]!, position === positions[0]);
+      const request = requests[position]!;
+      const outcome = await (position === positions[0] ? run(request, context) : runSuccessor(request));
       outcomes[position] = outcome;
       if (isUnsettled(outcome)) return;
     }

@@ -6,6 +6,9 @@
 import type { ReplicaHost } from '../../raft/index.js';
 import { slotOfKey } from '../../shardctrl/index.js';
 import type { LocalExecutor } from '../replica/local-executor.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { positionOf } from '../replica/session-position.js';
+import { bundleHandler } from './bundle.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import type { Reply, Rpc } from '../rpc/rpc.js';
@@ -22,6 +25,7 @@ import {
 export interface ForwardServiceOptions {
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
   readonly executor: LocalExecutor;
 }
 
@@ -34,13 +38,15 @@ export class ForwardService {
     this.#options = options;
     options.rpc.handle(Method.Write, (_from, body, reply) => this.#write(body, reply));
     options.rpc.handle(Method.Get, (_from, body, reply) => this.#get(body, reply));
+    options.rpc.handle(Method.WriteBundle, bundleHandler(this.#write.bind(this)));
+    options.rpc.handle(Method.GetBundle, bundleHandler(this.#get.bind(this)));
   }
 
   #write(body: Buffer, reply: Reply): void {
     const request = decodeWriteRequest(body);
     if (request === null) return reply(new Error('invalid request'));
     this.received++;
-    const { host, executor } = this.#options;
+    const { host, maps, executor } = this.#options;
     // If all nodes were paused, this one is still the leader, but its next timestamp expires the idempotency records.
     if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRejection('not_leader', null));
     const { shard, slot } = request;
@@ -52,25 +58,26 @@ export class ForwardService {
     executor.write(replica, slot, command, 'owned', {
       applied: (result) => {
         executor.recordWrite(slot, command, result);
-        reply(encodeResultReply(machine.clockMs, encodeResult(result)));
+        reply(encodeResultReply(machine.clockMs, encodeResult(result), positionOf(replica, maps)));
       },
       rejected: (reason) => reply(encodeRejection(reason, replica.leaderNode)),
       unknown: () => reply(UNKNOWN_REPLY),
     });
   }
 
-  #get(body: Buffer, reply: Reply): void {
+  #get(body: Buffer, reply: Reply, isFull?: () => boolean): void {
     const request = decodeGetRequest(body);
     if (request === null) return reply(new Error('invalid request'));
     this.received++;
-    const { host, executor } = this.#options;
-    const { shard, maxStalenessMs, key } = request;
+    const { host, maps, executor } = this.#options;
+    const { shard, maxStalenessMs, sessionIndex, key } = request;
     const replica = host.get(shard);
     if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
-    executor.read(replica, maxStalenessMs, {
+    executor.read(replica, maxStalenessMs, sessionIndex, {
       ready: () => {
+        if (isFull?.()) return reply(encodeRejection('overloaded', null));
         const result = executor.lookup(replica, slotOfKey(key), key);
-        reply(encodeResultReply(kvMachineOf(replica).clockMs, encodeLookup(result)));
+        reply(encodeResultReply(kvMachineOf(replica).clockMs, encodeLookup(result), positionOf(replica, maps)));
       },
       rejected: (reason = 'not_leader') =>
         reply(encodeRejection(reason, reason === 'too_stale' ? replica.leaderNode : null)),

@@ -10,6 +10,7 @@ import type { ApiError, ListOutcome, ListRangeRequest, RequestContext } from '..
 import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { hasReached, positionOf } from '../replica/session-position.js';
 import { readState } from '../replica/state-access.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { ERROR_BACKOFF_MS } from '../rpc/rpc.js';
@@ -18,7 +19,7 @@ import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay, readBarrier, timedOut } from '../rpc/waiting.js';
 import type { ListItem, ListPage, ListRequest } from '../store/index.js';
 import { ListCoverage } from './list-coverage.js';
-import { stalenessBound } from './operation.js';
+import { sessionIndexOf, stalenessBound } from './operation.js';
 
 /** A page may end early at this size (docs/api.md). */
 const PAGE_BYTES = 4 * 1024 * 1024;
@@ -51,9 +52,18 @@ export interface ListServiceOptions {
 interface PageRequest {
   readonly shard: number;
   readonly request: ListRequest;
-  /** Null for a linearizable read. */
+  /** Null for a linearizable or session read. */
   readonly maxStaleness_ms: number | null;
+  /** Present for a session read. */
+  readonly session_index?: number | undefined;
   readonly timeout_ms: number;
+}
+
+type PageRead = Omit<PageRequest, 'timeout_ms'>;
+
+interface PageResponse extends ListPage {
+  /** The result of `positionOf`, unless it is empty. */
+  readonly position?: string | undefined;
 }
 
 const bytes = z.instanceof(Uint8Array).transform((b) => Buffer.from(b.buffer, b.byteOffset, b.byteLength));
@@ -68,11 +78,12 @@ const requestSchema: z.ZodType<PageRequest> = z.object({
     keysOnly: z.boolean(),
   }),
   maxStaleness_ms: z.number().nullable(),
+  session_index: z.number().optional(),
   timeout_ms: z.number(),
 });
 
 /** Null if the replica cannot serve the request now. */
-const pageSchema: z.ZodType<ListPage | null> = z
+const pageSchema: z.ZodType<PageResponse | null> = z
   .object({
     items: z.array(
       z.object({
@@ -86,6 +97,7 @@ const pageSchema: z.ZodType<ListPage | null> = z
     ),
     served: z.array(z.tuple([z.number(), z.number()])),
     next: bytes.nullable(),
+    position: z.string().optional(),
   })
   .nullable();
 
@@ -93,6 +105,7 @@ const listMethod = defineMethod(Method.List, requestSchema, pageSchema);
 
 /** One attempt on every shard that owns missing slots. */
 interface Round {
+  readonly context: RequestContext;
   readonly attempt: number;
   readonly attemptMs: number;
   readonly deadlineMs: number;
@@ -135,7 +148,7 @@ export class ListService {
       const startMs = clock.monotonicMs();
       // Double after every second timeout, by which time more than one replica has been tried.
       const attemptMs = Math.min(ATTEMPT_MS.max, ATTEMPT_MS.first * 2 ** Math.floor(timeouts / 2));
-      const round = { attempt, attemptMs, deadlineMs, retryDelayMs: RETRY_MS };
+      const round = { context, attempt, attemptMs, deadlineMs, retryDelayMs: RETRY_MS };
       const failedShards = await this.#runRound(request, coverage, round);
       if (timedOut(clock.monotonicMs() - startMs, attemptMs)) timeouts++;
       if (coverage.complete) return this.#merge(coverage, request);
@@ -167,7 +180,9 @@ export class ListService {
     );
     await Promise.all(
       owners.map(async ({ id }) => {
-        const page = await this.#fetchPage({ shard: id, request: range, maxStaleness_ms: maxStalenessMs }, round);
+        const read = { shard: id, request: range, maxStaleness_ms: maxStalenessMs };
+        const page = await this.#fetchForSession(read, sessionIndexOf(request, round.context, id), round);
+        round.context.session?.observe(page?.position ?? '');
         if (page === null) failedShards.push(id);
         else coverage.add(page);
       }),
@@ -175,10 +190,18 @@ export class ListService {
     return failedShards;
   }
 
-  async #fetchPage(request: Omit<PageRequest, 'timeout_ms'>, round: Round): Promise<ListPage | null> {
+  async #fetchForSession(read: PageRead, index: number | null, round: Round): Promise<PageResponse | null> {
+    if (index === null) return this.#fetchPage(read, round);
+    const page = await this.#fetchPage({ ...read, session_index: index }, round);
+    // Overdue keys are left out of the list, but a lagging replica may only have missed their renewal.
+    const hasOverdue = page?.items.some((item) => this.#options.clusterClock.isOverdue(item.expires_ms));
+    return hasOverdue ? this.#fetchPage(read, round) : page;
+  }
+
+  async #fetchPage(request: PageRead, round: Round): Promise<PageResponse | null> {
     const { clock, host, rpc, maps, leaders, self } = this.#options;
     const { attempt, attemptMs, deadlineMs } = round;
-    const readFrom = async (node: NodeId): Promise<ListPage | null> => {
+    const readFrom = async (node: NodeId): Promise<PageResponse | null> => {
       const timeoutMs = Math.max(1, Math.min(attemptMs, deadlineMs - clock.monotonicMs()));
       const result = await rpc.request(node, listMethod, { ...request, timeout_ms: timeoutMs }, timeoutMs);
       if (result.kind === 'error') round.retryDelayMs = ERROR_BACKOFF_MS;
@@ -187,7 +210,7 @@ export class ListService {
     const { shard } = request;
     const replica = host.get(shard);
     const canReadLocally =
-      replica !== undefined && (request.maxStaleness_ms !== null || leaders.canConfirmRead(replica));
+      replica !== undefined && (request.maxStaleness_ms !== null || hasReached(replica, request.session_index ?? null) || leaders.canConfirmRead(replica));
     if (attempt % 2 === 1 && canReadLocally) {
       const page = await readFrom(self);
       if (page !== null || clock.monotonicMs() >= deadlineMs) return page;
@@ -200,11 +223,11 @@ export class ListService {
     return to === undefined ? null : readFrom(to);
   }
 
-  async #readLocalPage(list: PageRequest): Promise<ListPage | null> {
+  async #readLocalPage(list: PageRequest): Promise<PageResponse | null> {
     const replica = this.#options.host.get(list.shard);
     if (replica === undefined || replica.damage !== null) return null;
     const staleMs = list.maxStaleness_ms;
-    if (staleMs === null || replica.stalenessMs() > staleMs) {
+    if (staleMs === null ? !hasReached(replica, list.session_index ?? null) : replica.stalenessMs() > staleMs) {
       // A leader can refresh its state with a read barrier.
       if (staleMs !== null && !replica.isLeader) return null;
       if (!(await readBarrier(replica, this.#options.clock, list.timeout_ms))) return null;
@@ -214,7 +237,10 @@ export class ListService {
       // Queue for at most half of the timeout, leaving the rest for the read.
       return this.#reads.run(list.timeout_ms / 2, async (waited) => {
         const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
-        return tooOld ? null : machine.listPage(list.request);
+        if (tooOld) return null;
+        const page = await machine.listPage(list.request);
+        const position = positionOf(replica, this.#options.maps);
+        return position === '' ? page : { ...page, position };
       });
     });
   }

@@ -3,6 +3,8 @@
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
 import type { ApiError, KvOutcome, KvRequest, ReadMode, RequestContext } from '../api/index.js';
+import { STALENESS_MS_MAX } from '../api/cluster-limits.js';
+import type { Bundler } from './bundle.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
 /** Why an operation is waiting. Determines its error if the deadline passes. */
@@ -22,11 +24,22 @@ export type WaitReason =
     };
 
 const UNKNOWN_OUTCOME = 'it may or may not have been applied. Read the key, or retry with the same Idempotency-Key';
-const MAX_STALENESS_MS = 10_000;
 
-/** Returns how stale the result of a read may be in milliseconds, or null for a linearizable read. */
+/** Returns how stale the result of a read may be in milliseconds, or null unless it is a stale read. */
 export function stalenessBound({ consistency, maxStalenessMs }: ReadMode): number | null {
-  return consistency === 'stale' ? Math.min(maxStalenessMs ?? MAX_STALENESS_MS, MAX_STALENESS_MS) : null;
+  return consistency === 'stale' ? Math.min(maxStalenessMs ?? STALENESS_MS_MAX, STALENESS_MS_MAX) : null;
+}
+
+/** Returns the index that a replica of `shard` must have applied to serve a session read, or null for other reads. */
+export function sessionIndexOf({ consistency }: ReadMode, { session }: RequestContext, shard: GroupId): number | null {
+  return consistency === 'session' && session !== undefined ? session.requiredIndex(shard) : null;
+}
+
+/** What the operations of one batch share. */
+export interface SharedBatch {
+  readonly bundler: Bundler;
+  /** The outcome of all further reads once the response is full; until then null. */
+  overflow: KvOutcome | null;
 }
 
 export class Operation {
@@ -54,6 +67,7 @@ export class Operation {
   shard: GroupId = 0;
   /** The shard charged for admission, even if the slot migrates later. */
   admittedShard: GroupId = 0;
+  batch: SharedBatch | undefined;
   finished = false;
   /** Index in `InflightRequests`, or -1. */
   position = -1;

@@ -11,6 +11,7 @@ import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LocalExecutor, Rejection } from '../replica/local-executor.js';
+import { hasReached, positionOf } from '../replica/session-position.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import type { CallResult, Rpc } from '../rpc/rpc.js';
@@ -32,7 +33,7 @@ import { Attempt, type AttemptOwner } from './attempt.js';
 import { decodeForwardReply, encodeGetRequest, encodeWriteRequest, type ForwardReply } from './forward-codec.js';
 import { InflightRequests } from './inflight-requests.js';
 import { LeaderSearch } from './leader-search.js';
-import { Operation, stalenessBound, type WaitReason } from './operation.js';
+import { Operation, type SharedBatch, sessionIndexOf, stalenessBound, type WaitReason } from './operation.js';
 import { foundOutcome, writeOutcome } from './outcomes.js';
 
 const SWEEP_MS = 20;
@@ -97,9 +98,10 @@ export class Router implements AttemptOwner {
     return this.#admission.admitted;
   }
 
-  execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void {
+  execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void, batch?: SharedBatch): void {
     const command = request.kind === 'get' ? null : encodeCommand(request, 0);
     const operation = new Operation(request, context, command, this.#options.clock, done);
+    operation.batch = batch;
     if (this.#closed) return operation.fail({ code: 'unavailable', detail: 'this node is shutting down' });
     operation.admittedShard = this.#options.maps.ownerOf(operation.slot);
     const rejection = this.#admission.enter(operation.admittedShard, operation.valueBytes);
@@ -154,7 +156,7 @@ export class Router implements AttemptOwner {
     if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {
       // Only the first attempt owns the buffer: afterwards it may be in the log.
       const buffer = operation.attempt === 1 ? 'owned' : 'shared';
-      return executor.write(replica, operation.slot, operation.command!, buffer, this.#startAttempt(operation, self));
+      return executor.write(replica, operation.slot, operation.command!, buffer, this.#startAttempt(operation, self, replica));
     }
     if (operation.context.noForward) return this.#redirectOrWait(operation);
     const to = this.#search.target(shard, operation.attempt);
@@ -165,10 +167,12 @@ export class Router implements AttemptOwner {
   #attemptRead(operation: Operation, request: GetRequest): void {
     const { maps, self, leaders, executor } = this.#options;
     const { shard, attempt } = operation;
+    if (operation.batch?.overflow) return this.#finish(operation, operation.batch.overflow);
     const maxStalenessMs = stalenessBound(request);
+    const sessionIndex = sessionIndexOf(request, operation.context, shard);
     const replica = leaders.localReplica(shard);
-    if (replica !== undefined && this.#shouldReadLocally(operation, replica, maxStalenessMs)) {
-      return executor.read(replica, maxStalenessMs, this.#startAttempt(operation, self));
+    if (replica !== undefined && this.#shouldReadLocally(operation, replica, maxStalenessMs, sessionIndex)) {
+      return executor.read(replica, maxStalenessMs, sessionIndex, this.#startAttempt(operation, self, replica));
     }
     if (operation.context.noForward) return this.#redirectOrWait(operation);
     const reason: WaitReason = maxStalenessMs === null ? { kind: 'no_leader', shard } : { kind: 'too_stale', shard };
@@ -178,16 +182,17 @@ export class Router implements AttemptOwner {
     const next = others[(replica === undefined ? attempt : Math.floor(attempt / 2)) % others.length];
     const to = leader !== null && leader !== self && attempt <= 2 ? leader : next;
     if (to === undefined) return this.#wait(operation, reason);
-    const body = encodeGetRequest({ shard, maxStalenessMs, key: request.key });
+    const body = encodeGetRequest({ shard, maxStalenessMs, sessionIndex, key: request.key });
     this.#forward(operation, to, Method.Get, body);
   }
 
-  #shouldReadLocally({ attempt, context }: Operation, replica: Replica, maxStalenessMs: number | null): boolean {
+  #shouldReadLocally({ attempt, context }: Operation, replica: Replica, maxStalenessMs: number | null, sessionIndex: number | null): boolean {
     if (maxStalenessMs === null && replica.isLeader) return true;
-    if (context.noForward) return maxStalenessMs !== null;
+    if (context.noForward) return maxStalenessMs !== null || hasReached(replica, sessionIndex);
     // Every second attempt goes to a peer, in case this replica is partitioned or lagging.
     if (attempt % 2 === 0) return false;
     if (maxStalenessMs !== null) return replica.isLeader || replica.stalenessMs() <= maxStalenessMs;
+    if (hasReached(replica, sessionIndex)) return true;
     return replica.leaderNode !== null && this.#options.leaders.canConfirmRead(replica);
   }
 
@@ -202,13 +207,14 @@ export class Router implements AttemptOwner {
 
   #forward(operation: Operation, to: NodeId, method: Method, body: Buffer): void {
     const attempt = this.#startAttempt(operation, to);
-    const remainingMs = operation.deadlineMs - this.#options.clock.monotonicMs();
-    this.#options.rpc.call(to, method, body, remainingMs + CALL_GRACE_MS, (result) =>
-      this.#onCallResult(attempt, result),
-    );
+    const { batch, shard, deadlineMs } = operation;
+    const timeoutMs = deadlineMs - attempt.sentMs + CALL_GRACE_MS;
+    const done = (result: CallResult): void => this.#onCallResult(attempt, result);
+    if (batch === undefined) this.#options.rpc.call(to, method, body, timeoutMs, done);
+    else batch.bundler.add({ to, shard, method, body, timeoutMs, done });
   }
 
-  #startAttempt(operation: Operation, to: NodeId): Attempt {
+  #startAttempt(operation: Operation, to: NodeId, replica?: Replica): Attempt {
     operation.inFlight = true;
     operation.to = to;
     const now = this.#options.clock.monotonicMs();
@@ -217,7 +223,7 @@ export class Router implements AttemptOwner {
       : this.#readTimeouts.timeoutMs(to, now, operation.deadlineMs);
     operation.retryAtMs = now + timeoutMs;
     if (operation.isWrite) operation.maybeApplied++;
-    return new Attempt(this, operation, to, now);
+    return new Attempt(this, operation, to, now, replica);
   }
 
   onReadReady(attempt: Attempt): void {
@@ -225,6 +231,8 @@ export class Router implements AttemptOwner {
     if (operation.finished) return;
     const replica = this.#options.leaders.localReplica(shard);
     if (replica === undefined) return this.onRejected(attempt, 'not_leader');
+    if (operation.batch?.overflow) return this.#finish(operation, operation.batch.overflow);
+    operation.context.session?.observe(positionOf(replica, this.#options.maps));
     const result = this.#options.executor.lookup(replica, operation.slot, operation.request.key);
     this.#onLookup(attempt, result, kvMachineOf(replica).clockMs);
   }
@@ -260,6 +268,7 @@ export class Router implements AttemptOwner {
   #onReply(attempt: Attempt, reply: ForwardReply): void {
     const { operation, shard, to } = attempt;
     if (reply.kind === 'unknown') return this.onUnknown(attempt);
+    if (reply.kind === 'result') operation.context.session?.observe(reply.position);
     if (reply.kind === 'rejected') {
       const redirect = this.#search.onRejection(shard, to, LEADER_REJECTIONS.includes(reply.reason), reply.leader);
       // Follow only the first redirects at once: two nodes may name each other.
@@ -278,9 +287,12 @@ export class Router implements AttemptOwner {
   }
 
   onApplied(attempt: Attempt, result: KvResult): void {
-    const { operation } = attempt;
-    const { self, executor } = this.#options;
-    if (attempt.to === self) executor.recordWrite(operation.slot, operation.command!, result);
+    const { operation, replica } = attempt;
+    const { maps, executor } = this.#options;
+    if (replica !== undefined) {
+      executor.recordWrite(operation.slot, operation.command!, result);
+      operation.context.session?.observe(positionOf(replica, maps));
+    }
     if (operation.finished) return;
     if (isWriteResult(result)) return this.#finish(operation, writeOutcome(result, attempt.shard));
     switch (result.kind) {

@@ -23,6 +23,8 @@ export const Method = {
   CutOver: 17,
   OwnershipHint: 18,
   Relay: 19,
+  WriteBundle: 26,
+  GetBundle: 27,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -13,7 +13,10 @@ import type {
   ReadinessView,
   RequestContext,
   Result,
+  Session,
 } from '../../../src/kv/api/index.js';
+import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
+import { openSession } from '../../../src/kv/routing/session.js';
 import { runBatch } from '../../../src/kv/routing/batch.js';
 import { deleteRange } from '../../../src/kv/routing/delete-range.js';
 import type { Condition } from '../../../src/kv/store/index.js';
@@ -27,6 +30,7 @@ interface Stored {
   ttlMs: number;
 }
 
+const maps = new ShardMapCache();
 const clock = { monotonicMs: () => 0 };
 
 export class FakeKv implements KvService {
@@ -51,6 +55,10 @@ export class FakeKv implements KvService {
     return this.sharded ? key[0]! : null;
   }
 
+  openSession(token: string | undefined): Result<Session> {
+    return openSession(maps, token);
+  }
+
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void {
     this.requests.push({ request, context });
     if (this.throws !== null) throw this.throws;
@@ -60,7 +68,7 @@ export class FakeKv implements KvService {
   }
 
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]> {
-    return runBatch({ clock, router: this }, requests, context);
+    return runBatch({ clock, router: this, rpc: { call() {} }, maps }, requests, context);
   }
 
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome> {

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
+import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { LocalExecutor } from '../../../src/kv/replica/local-executor.js';
 import {
   decodeForwardReply,
@@ -29,9 +30,14 @@ describe('the forwarding codec', () => {
       fc.property(fc.nat(2 ** 32 - 1), fc.nat(16_383), fc.option(fc.nat(10_000)), bytes, (shard, slot, ageMs, key) => {
         const command = Buffer.concat([Buffer.alloc(10), key]);
         expect(decodeWriteRequest(encodeWriteRequest(shard, slot, command))).toEqual({ shard, slot, command });
-        const request = { shard, maxStalenessMs: ageMs, key };
+        const request = { shard, maxStalenessMs: ageMs, sessionIndex: null, key };
         expect(decodeGetRequest(encodeGetRequest(request))).toEqual(request);
-        expect(decodeForwardReply(encodeResultReply(slot, key))).toEqual({ kind: 'result', clockMs: slot, body: key });
+        const inSession = { shard, maxStalenessMs: null, sessionIndex: shard * slot, key };
+        expect(decodeGetRequest(encodeGetRequest(inSession))).toEqual(inSession);
+        for (const position of ['', '0.1-2a']) {
+          const reply = decodeForwardReply(encodeResultReply(slot, key, position));
+          expect(reply).toEqual({ kind: 'result', clockMs: slot, position, body: key });
+        }
       }),
       { seed: 5 },
     );
@@ -62,11 +68,12 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
   const load = new CountedRequests();
   const fake = {
     damage: null,
+    applied: 1,
     isLeader: true,
     isReadyLeader: true,
     leaderNode: 'n1',
     stalenessMs: () => 0,
-    machine: { clockMs: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
+    machine: { level: 0, clockMs: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
     propose: (data: Buffer, waiter: ProposalWaiter) => proposed.push({ data, waiter }),
     read: (waiter: ReadWaiter) => reads.push(waiter),
     ...replica,
@@ -77,6 +84,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
       maxMessageAgeMs: () => 0,
     } as unknown as ReplicaHost,
     rpc: { handle: (method: Method, handler: Handler) => handlers.set(method, handler) } as unknown as Rpc,
+    maps: new ShardMapCache(),
     executor: new LocalExecutor({
       proposalClockOf: () => ({ next: () => 123, mustDefer }) as unknown as ProposalClock,
       load,
@@ -109,7 +117,7 @@ describe('ForwardService', () => {
     );
   });
 
-  it.each([Method.Write, Method.Get])('replies with an error to a truncated request (method %i)', (method) => {
+  it.each([Method.Write, Method.Get, Method.WriteBundle, Method.GetBundle])('replies with an error to a truncated request (method %i)', (method) => {
     expect(setup().send(method, Buffer.of(1))).toEqual([new Error('invalid request')]);
   });
 
@@ -164,7 +172,7 @@ describe('ForwardService', () => {
 
   it('waits for the read barrier and enforces the maximum staleness', () => {
     const { send, reads } = setup();
-    const get = { shard: 1, maxStalenessMs: null, key: Buffer.from('k') };
+    const get = { shard: 1, maxStalenessMs: null, sessionIndex: null, key: Buffer.from('k') };
     const replies = send(Method.Get, encodeGetRequest(get));
     expect(replies).toEqual([]);
     reads[0]!.ready();
@@ -189,16 +197,16 @@ describe('ForwardService', () => {
     proposed[0]!.waiter.rejected('disk_full');
     proposed[1]!.waiter.applied(NOT_SERVED, 1 as never);
     proposed[2]!.waiter.applied({ kind: 'stored', created: true, revision: 7, version: 1 }, 2 as never);
-    send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: null, key: Buffer.from('k') }));
+    send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: null, sessionIndex: null, key: Buffer.from('k') }));
     reads[0]!.ready();
     expect(counted).toEqual([`wrote ${slot} k`, `read ${slot} k`]);
     const follower = setup({ isLeader: false, stalenessMs: () => 600 });
     follower.send(Method.Write, encodeWriteRequest(1, slot, command()));
-    follower.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, key: Buffer.from('k') }));
-    const none = { clockMs: 77, serves: () => false, stateOf: () => 0, moveOf: () => 0, lookup: () => NOT_SERVED };
+    follower.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, sessionIndex: null, key: Buffer.from('k') }));
+    const none = { level: 0, clockMs: 77, serves: () => false, stateOf: () => 0, moveOf: () => 0, lookup: () => NOT_SERVED };
     const gone = setup({ machine: none });
     gone.send(Method.Write, encodeWriteRequest(1, slot, command()));
-    gone.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, key: Buffer.from('k') }));
+    gone.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, sessionIndex: null, key: Buffer.from('k') }));
     expect([follower.counted, gone.counted]).toEqual([[], []]);
   });
 });

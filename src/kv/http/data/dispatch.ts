@@ -4,7 +4,7 @@ import type { KvService } from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import { parseJson, validate } from '../server/json-input.js';
 import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.js';
-import { checkBodyHeaders, parseNoForward, type RequestHeaders, requestIdOf } from '../server/request-headers.js';
+import { checkBodyHeaders, headerText, parseNoForward, type RequestHeaders, requestIdOf } from '../server/request-headers.js';
 import { type HttpResponse, methodNotAllowed, type Rejection, rejectionResponse } from '../server/response.js';
 import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead } from './route.js';
 import { DATA_ROUTES } from './routes.js';
@@ -34,6 +34,7 @@ export interface Accepted {
 
 /** Validates what can be validated before the body is read. */
 export function accept(
+  kv: KvService,
   resource: Resource,
   method: string,
   target: string,
@@ -51,7 +52,9 @@ export function accept(
   if (!noForward.ok) return noForward;
   const rejection = route.body === undefined ? null : checkBodyHeaders(headers);
   if (rejection !== null) return rejection;
-  const context = { timeoutMs: timeout.value, noForward: noForward.value, requestId: requestIdOf(headers) };
+  const session = kv.openSession(headerText(headers, 'x-quorate-session'));
+  if (!session.ok) return session;
+  const context = { timeoutMs: timeout.value, noForward: noForward.value, requestId: requestIdOf(headers), session: session.value };
   const head = { target, query: query.value, headers, context, valueBytes };
   if (typeof route.body === 'object') return { ok: true, route, head, input: undefined };
   const input = route.parse(head, undefined);
@@ -74,7 +77,14 @@ export function dispatch(
 ): void | Promise<void> {
   const input = inputOf(request, body);
   if (!input.ok) return respond(rejectionResponse(input, kv.epoch()));
-  return request.route.run(kv, input.value, { context: request.head.context, value: body, respond });
+  const { context } = request.head;
+  const respondWithToken = (response: HttpResponse): void => {
+    // A stream's headers are sent before it has read anything.
+    const token = response.stream === undefined ? context.session?.token() : null;
+    if (token) response.headers.push('X-Quorate-Session', token);
+    respond(response);
+  };
+  return request.route.run(kv, input.value, { context, value: body, respond: respondWithToken });
 }
 
 function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {

@@ -39,7 +39,7 @@ export function handleApi(
     const respond = (response: HttpResponse): void => resolve(exchangeResponse(method, response));
     const resource = resourceOf(url);
     if (resource === undefined) return respond(noSuchPath(url, kv.epoch()));
-    const request = accept(resource, method, url, lowerCaseNames(headers), limits.valueBytes);
+    const request = accept(kv, resource, method, url, lowerCaseNames(headers), limits.valueBytes);
     if (!request.ok) return respond(rejectionResponse(request, kv.epoch()));
     const maxBytes = bodyBytesMax(request);
     if (body.length > maxBytes) return respond(rejectionResponse(bodyTooLarge(request, maxBytes), kv.epoch()));

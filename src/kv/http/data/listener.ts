@@ -31,7 +31,7 @@ export class DataListener {
 
   serve(req: IncomingMessage, res: ServerResponse, resource: Resource, target: string): void {
     const startMs = performance.now();
-    const request = accept(resource, req.method ?? '', target, req.headers, this.#valueBytes);
+    const request = accept(this.#kv, resource, req.method ?? '', target, req.headers, this.#valueBytes);
     if (!request.ok) {
       this.#reject({ req, res, operation: 'invalid', requestId: requestIdOf(req.headers), startMs }, request);
       return;

@@ -1,10 +1,12 @@
 /** Describes the data routes in the OpenAPI document. */
 import * as z from 'zod';
+import { SESSION_TOKEN } from '../../api/session-token.js';
 import { json, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
 import { type DataRoute, KEY_PATH } from './route.js';
 import { DATA_ROUTES } from './routes.js';
 
 const key = z.string().min(1).describe('1 to 1,024 bytes, percent-encoded; `/` needs no escape');
+const session = z.string().regex(SESSION_TOKEN).optional().describe('The same header of an earlier response');
 
 function requestBody({ body }: DataRoute): object | undefined {
   if (body !== 'value') return body && { ...json('At most 4 MiB', body), required: !body.safeParse({}).success };
@@ -34,7 +36,7 @@ export const dataOperations = (): Operation[] =>
     parameters: [
       ...parameters('path', route.path === KEY_PATH ? { key } : {}),
       ...parameters('query', { ...route.query, timeout }),
-      ...parameters('header', route.headers),
+      ...parameters('header', { ...route.headers, 'X-Quorate-Session': session }),
     ],
     requestBody: requestBody(route),
     responses: { ...route.responses(), ...errorResponses(route) },
