@@ -26,7 +26,10 @@ const BLOCKED = notAttempted('an earlier operation on this key did not complete'
 const TIMED_OUT = notAttempted('earlier operations on this key used up the timeout');
 const OVERFLOW: KvOutcome = {
   kind: 'failed',
-  error: { code: 'overloaded', detail: `the batch has read ${BATCH_READ_BYTES} bytes; read this key in another request` },
+  error: {
+    code: 'overloaded',
+    detail: `the batch has read ${BATCH_READ_BYTES} bytes; read this key in another request`,
+  },
 };
 
 /** True if the operation may still be applied, by itself or through a retry. Later ones must not overtake it. */

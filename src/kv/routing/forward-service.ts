@@ -5,15 +5,15 @@
 
 import type { ReplicaHost } from '../../raft/index.js';
 import { slotOfKey } from '../../shardctrl/index.js';
-import type { LocalExecutor } from '../replica/local-executor.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { LocalExecutor } from '../replica/local-executor.js';
 import { positionOf } from '../replica/session-position.js';
-import { bundleHandler } from './bundle.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import type { Reply, Rpc } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
 import { encodeLookup, encodeResult } from '../store/index.js';
+import { bundleHandler } from './bundle.js';
 import {
   decodeGetRequest,
   decodeWriteRequest,

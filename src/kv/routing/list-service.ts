@@ -210,7 +210,10 @@ export class ListService {
     const { shard } = request;
     const replica = host.get(shard);
     const canReadLocally =
-      replica !== undefined && (request.maxStaleness_ms !== null || hasReached(replica, request.session_index ?? null) || leaders.canConfirmRead(replica));
+      replica !== undefined &&
+      (request.maxStaleness_ms !== null ||
+        hasReached(replica, request.session_index ?? null) ||
+        leaders.canConfirmRead(replica));
     if (attempt % 2 === 1 && canReadLocally) {
       const page = await readFrom(self);
       if (page !== null || clock.monotonicMs() >= deadlineMs) return page;

@@ -2,10 +2,10 @@
 
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
-import type { ApiError, KvOutcome, KvRequest, ReadMode, RequestContext } from '../api/index.js';
 import { STALENESS_MS_MAX } from '../api/cluster-limits.js';
-import type { Bundler } from './bundle.js';
+import type { ApiError, KvOutcome, KvRequest, ReadMode, RequestContext } from '../api/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import type { Bundler } from './bundle.js';
 
 /** Why an operation is waiting. Determines its error if the deadline passes. */
 export type WaitReason =

@@ -156,7 +156,13 @@ export class Router implements AttemptOwner {
     if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {
       // Only the first attempt owns the buffer: afterwards it may be in the log.
       const buffer = operation.attempt === 1 ? 'owned' : 'shared';
-      return executor.write(replica, operation.slot, operation.command!, buffer, this.#startAttempt(operation, self, replica));
+      return executor.write(
+        replica,
+        operation.slot,
+        operation.command!,
+        buffer,
+        this.#startAttempt(operation, self, replica),
+      );
     }
     if (operation.context.noForward) return this.#redirectOrWait(operation);
     const to = this.#search.target(shard, operation.attempt);
@@ -186,7 +192,12 @@ export class Router implements AttemptOwner {
     this.#forward(operation, to, Method.Get, body);
   }
 
-  #shouldReadLocally({ attempt, context }: Operation, replica: Replica, maxStalenessMs: number | null, sessionIndex: number | null): boolean {
+  #shouldReadLocally(
+    { attempt, context }: Operation,
+    replica: Replica,
+    maxStalenessMs: number | null,
+    sessionIndex: number | null,
+  ): boolean {
     if (maxStalenessMs === null && replica.isLeader) return true;
     if (context.noForward) return maxStalenessMs !== null || hasReached(replica, sessionIndex);
     // Every second attempt goes to a peer, in case this replica is partitioned or lagging.

@@ -16,9 +16,9 @@ import type {
   Session,
 } from '../../../src/kv/api/index.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
-import { openSession } from '../../../src/kv/routing/session.js';
 import { runBatch } from '../../../src/kv/routing/batch.js';
 import { deleteRange } from '../../../src/kv/routing/delete-range.js';
+import { openSession } from '../../../src/kv/routing/session.js';
 import type { Condition } from '../../../src/kv/store/index.js';
 
 interface Stored {

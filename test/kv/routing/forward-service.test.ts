@@ -117,9 +117,12 @@ describe('ForwardService', () => {
     );
   });
 
-  it.each([Method.Write, Method.Get, Method.WriteBundle, Method.GetBundle])('replies with an error to a truncated request (method %i)', (method) => {
-    expect(setup().send(method, Buffer.of(1))).toEqual([new Error('invalid request')]);
-  });
+  it.each([Method.Write, Method.Get, Method.WriteBundle, Method.GetBundle])(
+    'replies with an error to a truncated request (method %i)',
+    (method) => {
+      expect(setup().send(method, Buffer.of(1))).toEqual([new Error('invalid request')]);
+    },
+  );
 
   it('does not modify the received frame', () => {
     const { send, proposed } = setup();
@@ -202,11 +205,24 @@ describe('ForwardService', () => {
     expect(counted).toEqual([`wrote ${slot} k`, `read ${slot} k`]);
     const follower = setup({ isLeader: false, stalenessMs: () => 600 });
     follower.send(Method.Write, encodeWriteRequest(1, slot, command()));
-    follower.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, sessionIndex: null, key: Buffer.from('k') }));
-    const none = { level: 0, clockMs: 77, serves: () => false, stateOf: () => 0, moveOf: () => 0, lookup: () => NOT_SERVED };
+    follower.send(
+      Method.Get,
+      encodeGetRequest({ shard: 1, maxStalenessMs: 500, sessionIndex: null, key: Buffer.from('k') }),
+    );
+    const none = {
+      level: 0,
+      clockMs: 77,
+      serves: () => false,
+      stateOf: () => 0,
+      moveOf: () => 0,
+      lookup: () => NOT_SERVED,
+    };
     const gone = setup({ machine: none });
     gone.send(Method.Write, encodeWriteRequest(1, slot, command()));
-    gone.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, sessionIndex: null, key: Buffer.from('k') }));
+    gone.send(
+      Method.Get,
+      encodeGetRequest({ shard: 1, maxStalenessMs: 500, sessionIndex: null, key: Buffer.from('k') }),
+    );
     expect([follower.counted, gone.counted]).toEqual([[], []]);
   });
 });

@@ -27,7 +27,11 @@ let document: object | undefined;
 export function openApiDocument(): object {
   document ??= {
     openapi: '3.1.0',
-    info: { title: 'Quorate', version: '1', description: 'Every response carries X-Quorate-Epoch; reads and writes also return X-Quorate-Session.' },
+    info: {
+      title: 'Quorate',
+      version: '1',
+      description: 'Every response carries X-Quorate-Epoch; reads and writes also return X-Quorate-Session.',
+    },
     paths: pathsOf([...dataOperations(), ...Object.entries(ADMIN_ROUTES).map(adminOperation), ...probeOperations()]),
     components: { schemas: componentSchemas() },
   };

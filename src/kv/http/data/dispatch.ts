@@ -4,7 +4,13 @@ import type { KvService } from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import { parseJson, validate } from '../server/json-input.js';
 import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.js';
-import { checkBodyHeaders, headerText, parseNoForward, type RequestHeaders, requestIdOf } from '../server/request-headers.js';
+import {
+  checkBodyHeaders,
+  headerText,
+  parseNoForward,
+  type RequestHeaders,
+  requestIdOf,
+} from '../server/request-headers.js';
 import { type HttpResponse, methodNotAllowed, type Rejection, rejectionResponse } from '../server/response.js';
 import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead } from './route.js';
 import { DATA_ROUTES } from './routes.js';
@@ -54,7 +60,12 @@ export function accept(
   if (rejection !== null) return rejection;
   const session = kv.openSession(headerText(headers, 'x-quorate-session'));
   if (!session.ok) return session;
-  const context = { timeoutMs: timeout.value, noForward: noForward.value, requestId: requestIdOf(headers), session: session.value };
+  const context = {
+    timeoutMs: timeout.value,
+    noForward: noForward.value,
+    requestId: requestIdOf(headers),
+    session: session.value,
+  };
   const head = { target, query: query.value, headers, context, valueBytes };
   if (typeof route.body === 'object') return { ok: true, route, head, input: undefined };
   const input = route.parse(head, undefined);

@@ -371,7 +371,12 @@ describe('request context', () => {
     const reply = await api.call('GET', '/v1/kv/a', {
       headers: { 'X-Quorate-No-Forward': '1', 'X-Request-Id': 'abc-1' },
     });
-    expect(api.kv.requests[0]!.context).toEqual({ timeoutMs: 8_000, noForward: true, requestId: 'abc-1', session: expect.any(Object) });
+    expect(api.kv.requests[0]!.context).toEqual({
+      timeoutMs: 8_000,
+      noForward: true,
+      requestId: 'abc-1',
+      session: expect.any(Object),
+    });
     expect(reply.headers['x-request-id']).toBe('abc-1');
   });
 
