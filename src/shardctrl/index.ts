@@ -23,7 +23,13 @@ export * from './planner/plan-forecast.js';
 export * from './planner/receipt-audit.js';
 export type { ReshardSpec } from './planner/reshard-spec.js';
 export { decodeControllerCommand, encodeControllerCommand } from './state/command-codec.js';
-export { type CheckedCommand, type ControllerCommand, requiredLevel } from './state/commands/registry.js';
+export {
+  type CheckedCommand,
+  type ControllerCommand,
+  controllerCommandSchema,
+  requiredLevel,
+} from './state/commands/registry.js';
 export type { ControllerResult } from './state/commands/result.js';
 export { ControllerStateMachine } from './state/controller-state-machine.js';
 export * from './state/driver-ports.js';
+export { startUpgradeDriver } from './upgrade/upgrade-driver.js';

@@ -9,7 +9,7 @@ const ROOT = join(import.meta.dirname, '../..');
 /** Within each folder, a subfolder may import only those listed before it. */
 const LAYERS = {
   src: 'raft shardctrl kv',
-  'src/shardctrl': 'model planner state migration membership balance',
+  'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
     'api client config store rpc cluster peers replica load routing migration verify admin telemetry http node embedded cli',
   'src/kv/store': 'engine format state commands migration verify',

@@ -6,7 +6,7 @@ import type { ApiError, KvOutcome, KvRequest, RequestContext, Result } from '../
 import { ClusterNode } from '../../src/kv/node/index.js';
 import type { KvStateMachine } from '../../src/kv/store/index.js';
 import type { Clock, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
-import type { ControllerStateMachine } from '../../src/shardctrl/index.js';
+import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
 import { type CrashKind, SimEngines } from './engine/sim-engine.js';
@@ -37,7 +37,10 @@ export interface Machine {
   disk: SimDisk;
   engines: SimEngines;
   labels: Readonly<Record<string, string>>;
+  /** The feature level of the build, used from the next start. */
+  supportedLevel: number;
   /** As in `node.json`. */
+  pledgedLevel: number;
   incarnation: string;
   clusterId: string | null;
   knownPeers: ReadonlyMap<string, PeerAddress>;
@@ -72,6 +75,8 @@ export class SimCluster {
     readonly nodes: number;
     readonly shards: number;
     readonly seed?: number;
+    /** The feature level that the initial members support. Default: the newest. */
+    readonly level?: number;
     /** null: one per node, up to three. */
     readonly replicas?: number | null;
     readonly raft?: Partial<RaftSettings>;
@@ -87,10 +92,10 @@ export class SimCluster {
       replicas: options.replicas === undefined ? Math.min(3, options.nodes) : options.replicas,
     };
     this.http = new SimHttp(this.scheduler, this.machines, this.random);
-    for (const id of ids) this.#add(id, null);
+    for (const id of ids) this.#add(id, null, options.level);
   }
 
-  #add(id: string, joins: readonly string[] | null): void {
+  #add(id: string, joins: readonly string[] | null, supportedLevel = NEWEST_LEVEL): void {
     const crashListeners = new Set<() => void>();
     this.machines.set(id, {
       id,
@@ -99,6 +104,8 @@ export class SimCluster {
       disk: new SimDisk({ random: this.random.fork(`disk-${id}`), name: id }),
       engines: new SimEngines(),
       labels: {},
+      supportedLevel,
+      pledgedLevel: 0,
       incarnation: `i-${id}`,
       clusterId: null,
       knownPeers: new Map(),
@@ -116,10 +123,11 @@ export class SimCluster {
   }
 
   /** Adds and starts a node that joins through `others`. */
-  async join(id: string, others: readonly string[]): Promise<ClusterNode> {
+  async join(id: string, others: readonly string[], level?: number): Promise<ClusterNode> {
     this.#add(
       id,
       others.map((other) => addressOf(other)),
+      level,
     );
     return this.start(id);
   }
@@ -167,6 +175,8 @@ export class SimCluster {
       {
         self: { id, http: `${id}:80`, peer: address, labels, incarnation },
         clusterId: machine.clusterId,
+        supportedLevel: machine.supportedLevel,
+        pledgedLevel: machine.pledgedLevel,
         // Copied, because a test may change it before starting the next node.
         bootstrap: machine.joins === null ? { ...this.bootstrap } : null,
         join: machine.joins ?? [],
@@ -192,6 +202,9 @@ export class SimCluster {
         fatal: (error) => this.errors.push(`${id} fatal: ${error.stack}`),
         saveClusterId: (clusterId) => {
           machine.clusterId = clusterId;
+        },
+        savePledge: (level) => {
+          machine.pledgedLevel = level;
         },
         savePeers: (peers) => {
           machine.knownPeers = peers;
@@ -230,6 +243,7 @@ export class SimCluster {
     if (what === 'log and states') return;
     machine.incarnation = `${machine.incarnation}-again`;
     machine.clusterId = null;
+    machine.pledgedLevel = 0;
     machine.knownPeers = new Map();
   }
 

@@ -1,10 +1,19 @@
 /** The parts of a node that admin handlers use, and helpers that several handlers share. */
+
 import type { Clock, NodeId, ReplicaHost, Transport } from '../../raft/index.js';
-import { type ControllerCommand, type ControllerResult, type ShardPort, shardName } from '../../shardctrl/index.js';
+import {
+  type ControllerCommand,
+  type ControllerResult,
+  controllerCommandSchema,
+  requiredLevel,
+  type ShardPort,
+  shardName,
+} from '../../shardctrl/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../api/result.js';
 import type { ControllerClient, ControllerOutcome } from '../cluster/controller-client.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
+import type { LevelPledge } from '../cluster/level-pledge.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { BalanceService } from '../load/balance-service.js';
 import type { LoadMeter } from '../load/load-meter.js';
@@ -22,6 +31,7 @@ export interface AdminContext {
   readonly nowMs: () => number;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
+  readonly pledge: LevelPledge;
   readonly leaders: LeaderCache;
   readonly controller: ControllerClient;
   readonly liveness: NodeLiveness;
@@ -69,6 +79,10 @@ export async function propose(
   timeoutMs: number,
   statusPath: string,
 ): Promise<Result<Extract<ControllerOutcome, { kind: 'result' }>>> {
+  // The leader checks the level too, unless it runs an older build, which would log new fields and then ignore them.
+  const checked = controllerCommandSchema.safeParse(command);
+  const error = checked.success ? context.maps.requireLevel(requiredLevel(checked.data), 'this operation') : null;
+  if (error !== null) return { ok: false, error };
   const outcome = await context.controller.propose(command, timeoutMs);
   if (outcome.kind === 'unavailable') return controllerTimeout(context, 'no_leader');
   return outcome.kind === 'unknown' ? unconfirmed(statusPath) : ok(outcome);
@@ -81,6 +95,7 @@ export function rejectedCommand(context: AdminContext, result: ControllerResult)
   switch (result.kind) {
     case 'conflict':
     case 'change_conflict':
+    case 'upgrade_blocked':
     case 'nothing':
       return fail('conflict', result.detail);
     case 'plan_impossible':

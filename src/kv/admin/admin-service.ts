@@ -1,4 +1,5 @@
 /** Assembles a node's admin API from the handlers of each area. A route without a handler does not compile. */
+
 import type { AdminService } from '../api/index.js';
 import type { AdminContext } from './admin-context.js';
 import { balanceHandlers } from './balance-handlers.js';
@@ -7,6 +8,7 @@ import { memberHandlers } from './member-handlers.js';
 import { planHandlers } from './plan-handlers.js';
 import { readiness } from './readiness.js';
 import { settingsHandlers } from './settings-handlers.js';
+import { upgradeHandlers } from './upgrade-handlers.js';
 
 export function createAdminService(context: AdminContext): AdminService {
   const { verifier } = context;
@@ -16,6 +18,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...balanceHandlers(context),
     ...memberHandlers(context),
     ...settingsHandlers(context),
+    ...upgradeHandlers(context),
     verify: (request, timeoutMs) => verifier.start(request, timeoutMs),
     verifications: (_, timeoutMs) => verifier.list(timeoutMs),
     verification: ({ id }, timeoutMs) => verifier.show(id, timeoutMs),

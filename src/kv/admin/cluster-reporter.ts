@@ -23,6 +23,7 @@ import { delay } from '../rpc/waiting.js';
 import type { AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { nodeView } from './node-view.js';
+import { upgradeView } from './upgrade-view.js';
 
 const replicaSchema = z.object({
   group: z.number(),
@@ -134,6 +135,7 @@ export class ClusterReporter {
     const plan = await pendingPlan;
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
     const { balance, ...controllerView } = this.#controller(reports);
+    const upgrade = upgradeView(this.#context, map, plan !== null);
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
@@ -142,6 +144,7 @@ export class ClusterReporter {
       shards,
       controller: controllerView,
       balance,
+      ...(upgrade.state === 'finalized' ? {} : { upgrade }),
       missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, liveness, self) : [],
     };
   }

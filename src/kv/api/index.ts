@@ -6,6 +6,7 @@ export type * from './admin/plans.js';
 export type * from './admin/route.js';
 export type * from './admin/routes.js';
 export type * from './admin/settings.js';
+export type * from './admin/upgrade.js';
 export type * from './admin/verification.js';
 export type * from './errors.js';
 export type * from './keys.js';

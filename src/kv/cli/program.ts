@@ -16,6 +16,7 @@ import { nodesCommand } from './commands/cluster/nodes.js';
 import { settingsCommand } from './commands/cluster/settings.js';
 import { shardsCommand } from './commands/cluster/shards.js';
 import { statusCommand } from './commands/cluster/status.js';
+import { upgradeCommand } from './commands/cluster/upgrade.js';
 import { verifyCommand } from './commands/cluster/verify.js';
 import { devCommand } from './commands/dev.js';
 import { delCommand } from './commands/keys/del.js';
@@ -50,6 +51,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   nodesCommand,
   shardsCommand,
   settingsCommand,
+  upgradeCommand,
   verifyCommand,
 ];
 

@@ -17,6 +17,7 @@ export type {
   PlanView,
   ReceiptView,
   SettingsView,
+  UpgradeView,
   VerifyDifference,
   VerifyPlanView,
   VerifyReplicaView,

@@ -15,7 +15,6 @@ import {
   type ShardMap,
   SLOT_COUNT,
   type SlotRanges,
-  targetLevel,
 } from '../../shardctrl/index.js';
 import { type ApiError, upgradeRequired } from '../api/result.js';
 
@@ -31,6 +30,11 @@ export class ShardMapCache {
   #replicas = new Map<GroupId, readonly NodeId[]>();
   #retired: readonly GroupId[] = [];
   readonly #listeners = new Set<() => void>();
+  readonly #pledge: { readonly level: number };
+
+  constructor(pledge = { level: 0 }) {
+    this.#pledge = pledge;
+  }
 
   get map(): ShardMap | null {
     return this.#map;
@@ -55,8 +59,9 @@ export class ShardMapCache {
   requireLevel(level: number, feature: string): ApiError | null {
     if (level <= this.level) return null;
     if (this.#map === null) return { code: 'unavailable', detail: 'this node has no shard map yet' };
-    if (level > targetLevel(this.#map)) return upgradeRequired(feature).error;
-    return { code: 'unavailable', detail: `cannot use ${feature} yet: the upgrade is being finalized` };
+    // The map may be stale, but a level cannot be active unless this node has pledged it.
+    if (level > this.#pledge.level) return upgradeRequired(feature).error;
+    return { code: 'unavailable', detail: `cannot use ${feature} yet: 'quorate upgrade finalize' has not completed` };
   }
 
   /** Returns the shard to route the slot to, or 0 before the first map. */

@@ -106,6 +106,7 @@ export class ClusterNode {
       addressBook,
       liveness,
       requests: router,
+      pledge: context.pledge,
       store: hooks,
       event,
       failed,
@@ -116,6 +117,7 @@ export class ClusterNode {
     this.#controllerTasks = new ControllerLeaderTasks({
       self: setup.self,
       bootstrap: setup.bootstrap,
+      supportedLevel: context.pledge.supported,
       initialVoters,
       clock,
       random,
@@ -159,6 +161,7 @@ export class ClusterNode {
       nowMs: () => clusterClock.nowMs(),
       controller,
       liveness,
+      pledge: context.pledge,
       diskSpace: diskGuard,
       shards,
       addressBook,

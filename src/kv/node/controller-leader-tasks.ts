@@ -15,10 +15,10 @@ import {
   controllerMembers,
   type LoadPort,
   MemberDriver,
-  NEWEST_LEVEL,
   type NodeEntry,
   PlanDriver,
   type ShardPort,
+  startUpgradeDriver,
 } from '../../shardctrl/index.js';
 import { controllerMachineOf, proposeToController } from '../cluster/controller-service.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
@@ -46,6 +46,7 @@ interface ControllerLeaderTasksOptions {
   readonly loads: LoadPort;
   readonly liveness: NodeLiveness;
   readonly bootstrap: BootstrapSpec | null;
+  readonly supportedLevel: number;
   /** The voters that the local controller replica was created with. */
   readonly initialVoters: () => readonly NodeId[];
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
@@ -58,6 +59,7 @@ export class ControllerLeaderTasks {
   #plans: PlanDriver | null = null;
   #members: MemberDriver | null = null;
   #balance: BalanceDriver | null = null;
+  #stopUpgrades: (() => void) | null = null;
   #driverTerm = 0;
   /** The bootstrap parameters that the controller last rejected, so that they are not proposed again. */
   #rejectedBootstrap: string | null = null;
@@ -146,13 +148,15 @@ export class ControllerLeaderTasks {
     const attempt = JSON.stringify({ nodes, shards, replicas });
     if (attempt === this.#rejectedBootstrap) return;
     const clusterId = Array.from({ length: 32 }, () => Math.floor(random.next() * 16).toString(16)).join('');
+    const levels = nodes.flatMap(({ id }) => liveness.lastHeartbeat(id)?.supportedLevel ?? []);
+    const level = Math.min(this.#options.supportedLevel, ...levels);
     const proposed = await this.#propose(replica, {
       kind: 'init',
       clusterId,
       nodes,
       shards,
       replicas,
-      level: NEWEST_LEVEL,
+      level,
     });
     // If the outcome is unknown, a later tick checks whether a map exists.
     if (proposed.kind !== 'applied') return;
@@ -209,6 +213,7 @@ export class ControllerLeaderTasks {
     this.#driverTerm = replica.term;
     this.#plans = new PlanDriver({ clock, shards, controller, event });
     this.#plans.start();
+    this.#stopUpgrades = startUpgradeDriver({ clock, shards, controller, event });
     const healthy = (node: NodeId): boolean => node === self.id || liveness.isReachable(node);
     const confirm = (): Promise<boolean> => readBarrier(replica, clock, READ_BARRIER_TIMEOUT_MS);
     const downForMs = (node: NodeId): number | null => (node === self.id ? null : liveness.downForMs(node));
@@ -239,6 +244,8 @@ export class ControllerLeaderTasks {
   #stopDrivers(): void {
     this.#plans?.stop();
     this.#plans = null;
+    this.#stopUpgrades?.();
+    this.#stopUpgrades = null;
     this.#members?.stop();
     this.#members = null;
     this.#balance?.stop();

@@ -6,7 +6,10 @@
  *
  * A restarted node has no shard map at first. `peers` lets it find the cluster even if its join addresses are gone, and
  * `incarnations` lets it reject a peer that has lost its disk meanwhile. Both are omitted when empty.
+ *
+ * `format` is one more than the pledged feature level. Every build refuses a format above its own.
  */
+
 import { randomBytes } from 'node:crypto';
 import {
   closeSync,
@@ -22,11 +25,12 @@ import {
 import { join } from 'node:path';
 import * as z from 'zod';
 import { isDiskFull, type PeerAddress } from '../../raft/index.js';
+import { NEWEST_LEVEL } from '../../shardctrl/index.js';
 
-const FORMAT = 1;
+const formatSchema = z.object({ format: z.int().min(1) });
 
 const identitySchema = z.strictObject({
-  format: z.literal(FORMAT),
+  ...formatSchema.shape,
   id: z.string().min(1),
   incarnation: z.string().regex(/^[0-9a-f]{32}$/),
   /** Null until the node has bootstrapped or joined a cluster. */
@@ -39,6 +43,7 @@ export interface Identity {
   readonly id: string;
   readonly incarnation: string;
   readonly clusterId: string | null;
+  readonly pledgedLevel: number;
   readonly peers: ReadonlyMap<string, PeerAddress>;
 }
 
@@ -48,21 +53,35 @@ function createIdentity(dataDir: string, id: string): Identity {
   } catch (error) {
     throw new Error(`cannot create data_dir ${dataDir}: ${(error as Error).message}`);
   }
-  const fresh: Identity = { id, incarnation: randomBytes(16).toString('hex'), clusterId: null, peers: new Map() };
+  const fresh: Identity = {
+    id,
+    incarnation: randomBytes(16).toString('hex'),
+    clusterId: null,
+    pledgedLevel: 0,
+    peers: new Map(),
+  };
   saveIdentity(dataDir, fresh);
   return fresh;
+}
+
+function parseFile<T>(file: string, text: string, schema: z.ZodType<T>): T {
+  try {
+    return schema.parse(JSON.parse(text));
+  } catch {
+    throw new Error(`${file} is corrupt or has an unsupported format; restore the original file`);
+  }
 }
 
 /** Loads the identity, or creates it on the first start. Throws if the file is invalid or belongs to another node. */
 export function openIdentity(dataDir: string, id: string): Identity {
   const file = join(dataDir, 'node.json');
   if (!existsSync(file)) return createIdentity(dataDir, id);
-  let parsed: z.infer<typeof identitySchema>;
-  try {
-    parsed = identitySchema.parse(JSON.parse(readFileSync(file, 'utf8')));
-  } catch {
-    throw new Error(`${file} is corrupt or has an unsupported format; restore the original file`);
+  const text = readFileSync(file, 'utf8');
+  const level = parseFile(file, text, formatSchema).format - 1;
+  if (level > NEWEST_LEVEL) {
+    throw new Error(`${file} needs a build with feature level ${level}: a finalized upgrade cannot be rolled back`);
   }
+  const parsed = parseFile(file, text, identitySchema);
   if (parsed.id !== id) {
     // Left by a failed first start, perhaps with a mistyped id.
     if (parsed.cluster_id === null && !hasLog(join(dataDir, 'log'))) return createIdentity(dataDir, id);
@@ -73,7 +92,7 @@ export function openIdentity(dataDir: string, id: string): Identity {
     ([node, address]) => [node, { address, incarnation: incarnations[node] ?? null }] as const,
   );
   const peers = new Map(known);
-  return { id, incarnation: parsed.incarnation, clusterId: parsed.cluster_id, peers };
+  return { id, incarnation: parsed.incarnation, clusterId: parsed.cluster_id, pledgedLevel: level, peers };
 }
 
 /** True if the log directory contains anything besides its lock. */
@@ -91,7 +110,8 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
     ...(addresses.length === 0 ? {} : { peers: Object.fromEntries(addresses) }),
     ...(incarnations.length === 0 ? {} : { incarnations: Object.fromEntries(incarnations) }),
   };
-  const text = `${JSON.stringify({ format: FORMAT, id, incarnation, cluster_id: clusterId, ...known }, null, 2)}\n`;
+  const format = identity.pledgedLevel + 1;
+  const text = `${JSON.stringify({ format, id, incarnation, cluster_id: clusterId, ...known }, null, 2)}\n`;
   const fd = openSync(`${file}.new`, 'w');
   try {
     // `writeSync` may silently write only a part if the disk is full.

@@ -1,4 +1,5 @@
 /** Opens a node's replicas and creates the components that most of its services share. */
+
 import {
   type Clock,
   type EventSink,
@@ -10,11 +11,12 @@ import {
   ReplicaHost,
   type Transport,
 } from '../../raft/index.js';
-import { CONTROLLER_GROUP, ControllerStateMachine, controllerMembers } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, ControllerStateMachine, controllerMembers, NEWEST_LEVEL } from '../../shardctrl/index.js';
 import { ClusterClock } from '../cluster/cluster-clock.js';
 import { ControllerClient } from '../cluster/controller-client.js';
 import { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import { LeaderCache } from '../cluster/leader-cache.js';
+import { LevelPledge, pledgeMethod } from '../cluster/level-pledge.js';
 import { ProposalClock } from '../cluster/proposal-clock.js';
 import { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { AddressBook } from '../peers/address-book.js';
@@ -37,6 +39,7 @@ export interface NodeContext {
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
+  readonly pledge: LevelPledge;
   readonly clusterClock: ClusterClock;
   readonly addressBook: AddressBook;
   readonly liveness: NodeLiveness;
@@ -56,14 +59,19 @@ export interface NodeContext {
 export async function openNodeContext(
   setup: NodeSetup,
   { clock, random, log, transport, engines, nearlyFull }: NodePorts,
-  { event, fatal }: NodeHooks,
+  { event, fatal, savePledge }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
   const self = setup.self.id;
   const failed = (error: unknown): void =>
     event('error', 'a background task failed', { error: error instanceof Error ? error.stack : String(error) });
   const rpc = new Rpc(transport, clock, random, failed);
-  const maps = new ShardMapCache();
+  const pledge = new LevelPledge(setup.supportedLevel ?? NEWEST_LEVEL, setup.pledgedLevel, savePledge);
+  rpc.serve(pledgeMethod, ({ level }) => {
+    pledge.raise(level);
+    return setup.self.incarnation;
+  });
+  const maps = new ShardMapCache(pledge);
   const clusterClock = new ClusterClock(clock, () => (maps.map?.nodes.length ?? setup.bootstrap?.nodes.size ?? 1) - 1);
   const host = await ReplicaHost.open({
     clock,
@@ -121,6 +129,7 @@ export async function openNodeContext(
     rpc,
     host,
     maps,
+    pledge,
     clusterClock,
     addressBook,
     liveness,

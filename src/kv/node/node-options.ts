@@ -39,6 +39,10 @@ export interface NodeSetup {
   readonly self: NodeEntry;
   /** Null until the node has bootstrapped or joined a cluster. */
   readonly clusterId: string | null;
+  /** The feature level last passed to `NodeHooks.savePledge`, or 0. */
+  readonly pledgedLevel: number;
+  /** The feature level to advertise. Default: the newest. A lower one simulates an older build. */
+  readonly supportedLevel?: number;
   /** The cluster to create. Once it exists, only the addresses are used, as seeds. */
   readonly bootstrap: BootstrapSpec | null;
   /** Peer addresses (`host:port`) of a running cluster to join. */
@@ -56,6 +60,8 @@ export interface NodeSetup {
 
 export interface NodeHooks extends MembershipStore {
   readonly event: EventSink;
+  /** Durably records that builds without this feature level must not start on this node's data. */
+  readonly savePledge: (level: number) => void;
   /** Reports an error after which the node must stop, such as a failed fsync. */
   readonly fatal: (error: Error) => void;
 }

@@ -99,6 +99,10 @@ async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, 
         identity = { ...identity, clusterId };
         saveIdentity(config.dataDir, identity);
       },
+      savePledge: (pledgedLevel) => {
+        saveIdentity(config.dataDir, { ...identity, pledgedLevel });
+        identity = { ...identity, pledgedLevel };
+      },
       savePeers: (peers) => {
         identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) =>
           log.warn({ err: error }, 'disk full: peer addresses not saved'),
@@ -169,6 +173,7 @@ function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory): 
       incarnation: identity.incarnation,
     },
     clusterId: identity.clusterId,
+    pledgedLevel: identity.pledgedLevel,
     bootstrap:
       config.bootstrap === null
         ? null

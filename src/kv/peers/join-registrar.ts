@@ -1,7 +1,7 @@
 /** Registers joining nodes with the controller, which rejects an id that is in use or was removed. */
 import type { EventSink, NodeId } from '../../raft/index.js';
-import type { NodeEntry } from '../../shardctrl/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
+import type { Heartbeat } from './node-liveness.js';
 
 const REGISTER_TIMEOUT_MS = 2_000;
 
@@ -22,12 +22,12 @@ export class JoinRegistrar {
   }
 
   /** Proposes the node in the background. Its next heartbeat triggers a retry. */
-  register(node: NodeEntry): void {
+  register({ node, supportedLevel }: Pick<Heartbeat, 'node' | 'supportedLevel'>): void {
     const { controller, failed } = this.#options;
     if (this.#registering.has(node.id)) return;
     this.#registering.add(node.id);
     controller
-      .propose({ kind: 'register_node', node }, REGISTER_TIMEOUT_MS)
+      .propose({ kind: 'register_node', node, level: supportedLevel }, REGISTER_TIMEOUT_MS)
       .then((response) => {
         if (response.kind !== 'result') return;
         if (response.result.kind === 'refused') this.#recordRejection(node.id, response.result.reason);

@@ -32,6 +32,9 @@ export interface Heartbeat {
   readonly founders: readonly NodeId[] | null;
   /** The sender's process start time on its own clock; 0 from older versions. */
   readonly began_ms: number;
+  /** The highest feature level of the sender's build, and the one it has pledged; 0 from older versions. */
+  readonly supportedLevel: number;
+  readonly pledgedLevel: number;
   /** Nodes that responded to the sender recently, to which it can relay requests. */
   readonly reaches: readonly NodeId[];
   /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
@@ -59,6 +62,8 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   joins: z.boolean().default(false),
   founders: z.array(z.string()).max(100).nullable().default(null),
   began_ms: z.number().default(0),
+  supportedLevel: z.int().min(0).default(0),
+  pledgedLevel: z.int().min(0).default(0),
   reaches: z.array(z.string()).default([]),
   nearlyFull: z.boolean().default(false),
 });

@@ -2,11 +2,13 @@
  * Keeps this node connected to the right peers. Reacts to heartbeats, transport events and new shard maps by updating
  * the address book, registering joining nodes and detecting this node's own removal.
  */
+
 import type { Clock, EventSink, NodeId, PeerAddress, PeerEvent, ReplicaHost, Transport } from '../../raft/index.js';
-import { CONTROLLER_GROUP, type NodeEntry, type ShardMap } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, targetLevel } from '../../shardctrl/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
+import type { LevelPledge } from '../cluster/level-pledge.js';
 import type { MapWatcher } from '../cluster/map-watcher.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { AddressBook, NodeAddress } from './address-book.js';
@@ -44,6 +46,7 @@ interface PeerManagerOptions {
   readonly liveness: NodeLiveness;
   /** Client requests in flight, which are drained and then closed if this node is removed. */
   readonly requests: { readonly active: number; close(): void };
+  readonly pledge: LevelPledge;
   readonly store: MembershipStore;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
@@ -56,6 +59,8 @@ export class PeerManager {
   readonly registrar: JoinRegistrar;
   readonly #options: PeerManagerOptions;
   readonly #discovery: SeedDiscovery;
+  /** Members whose build lacks the cluster's feature level. Nothing is sent to them. */
+  readonly #outdated = new Set<NodeId>();
   readonly #startedMs: number;
   #clusterId: string | null;
 
@@ -124,7 +129,20 @@ export class PeerManager {
   }
 
   #updateTransport(): void {
-    this.#options.transport.setPeers(this.#peers());
+    this.#options.transport.setPeers(new Map([...this.#peers()].filter(([node]) => !this.#outdated.has(node))));
+  }
+
+  /** A new member pledges on its first map. Until then, it can be restarted with a build that would skip entries. */
+  #checkLevel({ node: { id }, supportedLevel }: Heartbeat): void {
+    const { maps, event } = this.#options;
+    const level = targetLevel(maps.map);
+    const outdated = supportedLevel < level && maps.map?.nodes.some((node) => node.id === id) === true;
+    if (outdated === this.#outdated.has(id)) return;
+    if (outdated) {
+      this.#outdated.add(id);
+      event('warn', `${id} does not support feature level ${level} and is disconnected; upgrade it`, { peer: id });
+    } else this.#outdated.delete(id);
+    this.#updateTransport();
   }
 
   #disconnect(): void {
@@ -145,11 +163,14 @@ export class PeerManager {
       joins: this.#discovery.isJoining,
       founders: initialVoters(),
       began_ms: this.#startedMs,
+      supportedLevel: this.#options.pledge.supported,
+      pledgedLevel: this.#options.pledge.level,
       nearlyFull: diskGuard.isNearlyFull(self.id),
     };
   }
 
-  #onUnknownNode({ node, clusterId, controllers, epoch, joins }: Heartbeat): void {
+  #onUnknownNode(heartbeat: Heartbeat): void {
+    const { node, clusterId, controllers, epoch, joins } = heartbeat;
     const { self, maps, mapWatcher, addressBook } = this.#options;
     // Every node that we know may have been replaced while we were down. Then only their successors contact us.
     if (clusterId !== null && clusterId === this.#clusterId) {
@@ -157,16 +178,18 @@ export class PeerManager {
       mapWatcher.observeEpoch(epoch);
     }
     const isMember = maps.map?.nodes.some(({ id }) => id === self.id) === true;
-    if (isMember && joins) this.registrar.register(node);
+    if (isMember && joins) this.registrar.register(heartbeat);
     // A member is inviting us, and its heartbeat may be our only source for its address.
     else if (this.#discovery.isJoining && clusterId !== null) addressBook.addDiscovered(node.id, node.peer);
   }
 
-  #onHeartbeat({ node, controllers, controllerLeader, epoch, joins, began_ms: startedMs }: Heartbeat): void {
+  #onHeartbeat(heartbeat: Heartbeat): void {
+    this.#checkLevel(heartbeat);
+    const { node, controllers, controllerLeader, epoch, joins, began_ms: startedMs } = heartbeat;
     const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;
     addressBook.learnControllers(controllers, epoch);
     if (this.duplicates.observe(node.id, startedMs)) addressBook.updateAddress(node.id, node.peer);
-    if (joins && addressBook.isInvited(node.id)) this.registrar.register(node);
+    if (joins && addressBook.isInvited(node.id)) this.registrar.register(heartbeat);
     const needsHint = host.get(CONTROLLER_GROUP) === undefined || epoch > maps.epoch;
     if (needsHint && controllerLeader !== null && controllerLeader !== self.id) {
       leaders.hint(CONTROLLER_GROUP, controllerLeader);
@@ -186,6 +209,7 @@ export class PeerManager {
 
   #onMap(map: ShardMap): void {
     const { self, host, maps, addressBook, liveness, store } = this.#options;
+    this.#persist(() => this.#options.pledge.raise(targetLevel(map)));
     if (this.#clusterId === null) {
       this.#clusterId = map.clusterId;
       this.#persist(() => store.saveClusterId(map.clusterId));

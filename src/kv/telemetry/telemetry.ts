@@ -5,7 +5,7 @@ import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
 import type { GroupId, LogStorage, ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, NEWEST_LEVEL } from '../../shardctrl/index.js';
 import type { ApiMetrics } from '../api/request-observers.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LoadMeter } from '../load/load-meter.js';
@@ -55,6 +55,12 @@ export function startTelemetry(nodeId: string): Telemetry {
 function observeNode(meter: Meter, node: string, sources: MetricSources, log: LogStorage): void {
   const gauge = (name: string, description: string) => meter.createObservableGauge(`quorate_${name}`, { description });
   const epoch = gauge('map_epoch', 'Epoch of the newest shard map known to this node');
+  gauge('feature_level', 'Active feature level of the cluster').addCallback((result) => {
+    if (sources.maps.map !== null) result.observe(sources.maps.level, { node });
+  });
+  gauge('feature_level_supported', 'Highest feature level of this build').addCallback((result) =>
+    result.observe(NEWEST_LEVEL, { node }),
+  );
   const active = gauge('operations_active', 'Key operations in flight on this node');
   const leader = gauge('raft_leader', '1 if this node leads the group');
   const term = gauge('raft_term', 'Current term');

@@ -32,6 +32,7 @@ export type MapDelta =
   | { readonly kind: 'replicas'; readonly group: GroupId; readonly replicas: number }
   /** Unlisted shards keep their weight. */
   | { readonly kind: 'weights'; readonly weights: readonly ShardWeight[] }
+  | { readonly kind: 'level'; readonly level: number; readonly targetLevel: number }
   | { readonly kind: 'draining'; readonly node: NodeId }
   | { readonly kind: 'gone'; readonly node: NodeId }
   | { readonly kind: 'retired'; readonly shard: GroupId };
@@ -105,6 +106,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       const weights = new Map(delta.weights);
       return { shards: map.shards.map((shard) => ({ ...shard, weight: weights.get(shard.id) ?? shard.weight })) };
     }
+    case 'level':
+      return { level: delta.level, targetLevel: delta.targetLevel };
     case 'draining':
       return { draining: [...map.draining, delta.node] };
     case 'gone':

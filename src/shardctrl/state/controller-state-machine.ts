@@ -58,6 +58,8 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     state.rules = decoded.rules;
     const stampMs = Math.max(decoded.stamp_ms, state.clockMs);
     const result = applyCommand(state, decoded.command, { index: entry.index, stampMs });
+    // A replica of the first release may still be a member. It skips these commands, so they must change nothing.
+    if (result.kind === 'upgrade_required' || result.kind === 'upgrade_blocked') return result;
     state.advanceClock(stampMs);
     state.sweep();
     this.#changed = true;

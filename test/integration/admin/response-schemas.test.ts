@@ -28,6 +28,8 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.startBalance, { dry_run: true });
   await call(admin.setBalance, { hold_s: 60 });
   await call(admin.settings, {});
+  await call(admin.upgrade, {});
+  await call(admin.finalizeUpgrade, {});
   await call(admin.changeSettings, { rebuild_after: '1h' });
 
   const cancelled = await call(admin.move, { slots: '0-999', to: 's2', dry_run: false, max_rate_bytes: 1_024 });

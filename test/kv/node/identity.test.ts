@@ -16,6 +16,7 @@ describe('node.json', () => {
     const data = join(directory, 'not', 'there', 'yet');
     const first = openIdentity(data, 'n1');
     expect(first).toEqual({
+      pledgedLevel: 0,
       id: 'n1',
       incarnation: expect.stringMatching(/^[0-9a-f]{32}$/),
       clusterId: null,
@@ -72,12 +73,29 @@ describe('node.json', () => {
       join(directory, 'node.json'),
       `{"format":1,"id":"n1","incarnation":"${incarnation}","cluster_id":"c"}`,
     );
-    expect(openIdentity(directory, 'n1')).toEqual({ id: 'n1', incarnation, clusterId: 'c', peers: new Map() });
+    expect(openIdentity(directory, 'n1')).toEqual({
+      id: 'n1',
+      incarnation,
+      pledgedLevel: 0,
+      clusterId: 'c',
+      peers: new Map(),
+    });
+  });
+
+  it('stores the pledged level as the format, and refuses a level that it does not support', () => {
+    const identity = openIdentity(directory, 'n1');
+    const format = () => JSON.parse(readFileSync(join(directory, 'node.json'), 'utf8')).format;
+    expect(format()).toBe(1);
+    saveIdentity(directory, { ...identity, pledgedLevel: 1 });
+    expect(format()).toBe(2);
+    expect(openIdentity(directory, 'n1').pledgedLevel).toBe(1);
+    saveIdentity(directory, { ...identity, pledgedLevel: 99 });
+    expect(() => openIdentity(directory, 'n1')).toThrow('needs a build with feature level 99');
   });
 
   it.each([
     ['invalid JSON', '{"format":1,'],
-    ['an unknown format', '{"format":2,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null}'],
+    ['an unknown format', '{"format":0,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null}'],
     ['no incarnation', '{"format":1,"id":"n1","cluster_id":null}'],
     [
       'invalid peers',

@@ -11,7 +11,7 @@ it('logs a rejected node as peer, without overwriting the node field', async () 
     event: (level, text, fields) => log[level](fields, text),
     failed: (error) => expect.fail(String(error)),
   });
-  registrar.register({ id: 'n4', http: '', peer: '', labels: {}, incarnation: '' });
+  registrar.register({ node: { id: 'n4', http: '', peer: '', labels: {}, incarnation: '' }, supportedLevel: 1 });
   await new Promise((resolve) => setImmediate(resolve));
   expect(lines.map((line) => JSON.parse(line))).toMatchObject([{ node: 'n1', peer: 'n4' }]);
 });

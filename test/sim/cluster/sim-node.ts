@@ -7,6 +7,7 @@ import { ClusterNode, type NodeSetup } from '../../../src/kv/node/index.js';
 import type { JournalSize } from '../../../src/kv/store/index.js';
 import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../../src/raft/index.js';
 import { LogFullError } from '../../../src/raft/log/index.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { SimClock, type SimScheduler } from '../../support/clock.js';
 import { type DiskCopy, SimDisk } from '../../support/disk.js';
 import { DurableLog, type PersistedState } from '../../support/durable-log.js';
@@ -137,6 +138,10 @@ export class SimNode {
 
   /** The event loop utilization that the node reports. */
   readonly #busyShare: number;
+  /** The feature level of the build, used from the next start. */
+  supportedLevel = NEWEST_LEVEL;
+  /** As in `node.json`. */
+  pledgedLevel = 0;
   /** Probability that creating an engine fails for lack of space. */
   engineFailureRate = 0;
   /** Called before each write to the log. */
@@ -301,6 +306,8 @@ export class SimNode {
     const setup: NodeSetup = {
       self: { id, http: `${id}:80`, peer: address, labels, incarnation: this.#incarnation },
       clusterId: this.#clusterId,
+      supportedLevel: this.supportedLevel,
+      pledgedLevel: this.pledgedLevel,
       bootstrap: joins === null ? { ...bootstrap, nodes: new Map(initialMembers) } : null,
       join: joins?.map((seed) => initialMembers.get(seed)!) ?? [],
       knownPeers: this.#knownPeers,
@@ -333,6 +340,9 @@ export class SimNode {
         fatal,
         saveClusterId: (clusterId) => {
           if (alive()) this.#clusterId = clusterId;
+        },
+        savePledge: (level) => {
+          if (alive()) this.pledgedLevel = level;
         },
         savePeers: (peers) => {
           this.#knownPeers = peers;
@@ -465,6 +475,7 @@ export class SimNode {
     this.#engines = this.#newEngines();
     this.#incarnation = `${this.#incarnation}-2`;
     this.#clusterId = null;
+    this.pledgedLevel = 0;
     this.#knownPeers = new Map();
   }
 

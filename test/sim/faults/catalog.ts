@@ -64,6 +64,7 @@ export const FAULTS = [
   'late_request',
   'controller_outage',
   'graceful_stop',
+  'rolling_upgrade',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -132,6 +133,7 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['late_request', 0.2],
   ['controller_outage', 0.1],
   ['graceful_stop', 0.25],
+  ['rolling_upgrade', 0.25],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */
@@ -224,6 +226,8 @@ export function drawFaults(random: SimRandom): Set<Fault> {
     faults.add('slot_moves');
     for (const fault of DISTURBS_CONTROLLER_OUTAGE) faults.delete(fault);
   }
+  // Finalization needs a pledge from every node.
+  if (DISK_LOSSES.some((fault) => faults.has(fault))) faults.delete('rolling_upgrade');
   if (faults.size === 0) faults.add('kill');
   return faults;
 }

@@ -9,6 +9,7 @@ import type { SimNode } from '../cluster/sim-node.js';
 import { MAX_CLOCK_DRIFT } from '../common/constants.js';
 import type { Fault } from '../faults/catalog.js';
 import { ControllerAccounting } from '../invariants/controller/accounting.js';
+import { FeatureLevels } from '../invariants/controller/feature-levels.js';
 import { ImmutableMaps } from '../invariants/controller/immutable-maps.js';
 import { MonotonicEpochs } from '../invariants/controller/monotonic-epochs.js';
 import { ProposedOnce } from '../invariants/controller/proposed-once.js';
@@ -123,6 +124,7 @@ export class Invariants {
       new AppliedIsDurable((id, group, index, term) => this.cluster.node(id).holds(group, index, term)),
       new OneOwner(),
       new SlotsCovered(),
+      new FeatureLevels((id) => this.cluster.node(id).pledgedLevel),
       this.immutableMaps,
       new ReplicaIds(),
       this.#settled,

@@ -16,6 +16,7 @@ import { newestMap } from '../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
 import { SimNode } from '../cluster/sim-node.js';
 import { CHECKOUT, Trace } from '../common/trace.js';
+import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
 import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
@@ -187,6 +188,14 @@ export class Simulation {
   }
 
   async #play(http: SimHttp, workload: Workload): Promise<void> {
+    const beginUpgrade = this.#faults.has('rolling_upgrade')
+      ? prepareRollingUpgrade({
+          scheduler: this.#scheduler,
+          nodes: this.#nodes,
+          random: this.#random.fork('upgrade'),
+          failed: (what) => this.#fail(what),
+        })
+      : null;
     for (const node of this.#nodes) if (node.isInitialMember) node.start();
     const early = this.#random.fork('early plan');
     if (early.chance(EARLY_PLAN_PROBABILITY)) {
@@ -228,11 +237,13 @@ export class Simulation {
     this.#invariants.commandChecker.onApplied((group, command, result) => nemesis.applied(command, result, group));
     this.#invariants.watcher.onLeader((view, what) => nemesis.onRaftEvent(view, what));
     nemesis.start();
+    beginUpgrade?.();
     const endMs = this.#scheduler.nowMs + this.#options.seconds * 1000;
     await this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1);
     if (this.#violation !== null) return;
     nemesis.recover();
-    const healed = (): boolean => nemesis.isQuiescent && this.#cluster.healthy() && this.#cluster.isControllerIdle();
+    const healed = (): boolean =>
+      nemesis.isQuiescent && isFinalized(this.#nodes) && this.#cluster.healthy() && this.#cluster.isControllerIdle();
     await this.#until(healed, RECOVERY_TIMEOUT_MS);
     workload.stop();
     const settled = await this.#until(

@@ -1,8 +1,10 @@
 /** Routes that read the cluster status and the shard map, and locate a key. */
+
 import * as z from 'zod';
 import { balanceSummary } from './balance.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
+import { upgrade } from './upgrade.js';
 
 const nodeFields = { id: z.string(), http: z.string(), peer: z.string(), labels: z.record(z.string(), z.string()) };
 
@@ -51,6 +53,7 @@ const cluster = component('Cluster', {
   shards: z.array(shard),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
+  upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),
 });
 

@@ -2,12 +2,14 @@
  * The table of all admin routes. Express routing, validation, the OpenAPI document, the handler types and the types of
  * `QuorateClient.request` are derived from it.
  */
+
 import { balanceRoutes } from './balance.js';
 import { clusterRoutes, type ReadinessView } from './cluster.js';
 import { memberRoutes } from './members.js';
 import { planRoutes } from './plans.js';
 import type { Handlers } from './route.js';
 import { settingsRoutes } from './settings.js';
+import { upgradeRoutes } from './upgrade.js';
 import { verificationRoutes } from './verification.js';
 
 export const ADMIN_ROUTES = {
@@ -16,6 +18,7 @@ export const ADMIN_ROUTES = {
   ...balanceRoutes,
   ...memberRoutes,
   ...settingsRoutes,
+  ...upgradeRoutes,
   ...verificationRoutes,
 };
 

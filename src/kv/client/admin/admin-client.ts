@@ -13,6 +13,7 @@ import type {
   ReceiptsView,
   ReceiptView,
   SettingsView,
+  UpgradeView,
   VerifyRunsView,
   VerifyView,
 } from '../../api/index.js';
@@ -279,6 +280,25 @@ export class AdminClient {
    */
   async changeSettings({ rebuildAfter, ...options }: SettingsOptions): Promise<SettingsView> {
     return this.#admin('PUT /v1/admin/settings', { rebuild_after: rebuildAfter }, options, 'rebuild_after');
+  }
+
+  /**
+   * Returns the feature level of the cluster and of each node.
+   * @throws QuorateError `not_found` from a node whose build predates feature levels
+   * @example const { state, level } = await client.upgradeStatus();
+   */
+  async upgradeStatus(options: CallOptions = {}): Promise<UpgradeView> {
+    return this.#admin('GET /v1/admin/upgrade', {}, options, 'newest_level');
+  }
+
+  /**
+   * Finalizes a rolling upgrade, which enables the new features and rules out a downgrade. If the returned state is
+   * still `finalizing`, the cluster continues on its own.
+   * @throws QuorateError `conflict` if a node is unreachable or runs an older build, or a plan is not finished
+   * @example await client.finalizeUpgrade();
+   */
+  async finalizeUpgrade(options: CallOptions = {}): Promise<UpgradeView> {
+    return this.#admin('POST /v1/admin/upgrade/finalize', {}, options, 'newest_level', IDEMPOTENT);
   }
 
   /**

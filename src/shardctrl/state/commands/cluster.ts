@@ -1,6 +1,7 @@
 /** Commands that create the cluster, register nodes and change cluster-wide settings. */
 
 import * as z from 'zod';
+import { targetLevel } from '../../model/feature-level.js';
 import { SHARDS_MAX } from '../../model/limits.js';
 import { HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN, REBUILD_AFTER_MIN_MS } from '../../model/settings.js';
 import {
@@ -86,31 +87,38 @@ function evenSlots(ids: readonly number[]): Map<number, SlotRanges> {
 
 /**
  * Adds a node or updates its addresses and labels. A known id with a different incarnation is rejected: it means a
- * wiped disk or a reused id, and such a node must not vote.
+ * wiped disk or a reused id, and such a node must not vote. `level` is the highest feature level that it supports.
  */
-export const registerNode = defineCommand('register_node', { node: nodeSchema }, (state, command) => {
-  const map = state.requireMap();
-  const { node } = command;
-  if (map.gone.includes(node.id)) {
-    return { kind: 'refused', reason: `${node.id} was permanently removed from this cluster; join under a new name` };
-  }
-  const known = map.nodes.find((other) => other.id === node.id);
-  if (known !== undefined && known.incarnation !== node.incarnation) {
-    const reason =
-      `${node.id} is registered with incarnation ${known.incarnation}, not ${node.incarnation}: its disk ` +
-      'was lost or its name is used twice; join under a new name';
-    return { kind: 'refused', reason };
-  }
-  const clone = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);
-  if (clone !== undefined) {
-    return {
-      kind: 'refused',
-      reason: `${node.id} has the incarnation of ${clone.id}: its data directory is a copy of that node's`,
-    };
-  }
-  if (known !== undefined && sameNode(known, node)) return { kind: 'registered', epoch: map.epoch, changed: false };
-  return { kind: 'registered', epoch: state.changeMap({ kind: 'node', node }), changed: true };
-});
+export const registerNode = defineCommand(
+  'register_node',
+  { node: nodeSchema, level: field.count.default(0) },
+  (state, command) => {
+    const map = state.requireMap();
+    const { node } = command;
+    if (map.gone.includes(node.id)) {
+      return { kind: 'refused', reason: `${node.id} was permanently removed from this cluster; join under a new name` };
+    }
+    const known = map.nodes.find((other) => other.id === node.id);
+    if (known !== undefined && known.incarnation !== node.incarnation) {
+      const reason =
+        `${node.id} is registered with incarnation ${known.incarnation}, not ${node.incarnation}: its disk ` +
+        'was lost or its name is used twice; join under a new name';
+      return { kind: 'refused', reason };
+    }
+    if (known === undefined && command.level < targetLevel(map)) {
+      return { kind: 'refused', reason: `${node.id} does not support feature level ${targetLevel(map)}; upgrade it` };
+    }
+    const clone = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);
+    if (clone !== undefined) {
+      return {
+        kind: 'refused',
+        reason: `${node.id} has the incarnation of ${clone.id}: its data directory is a copy of that node's`,
+      };
+    }
+    if (known !== undefined && sameNode(known, node)) return { kind: 'registered', epoch: map.epoch, changed: false };
+    return { kind: 'registered', epoch: state.changeMap({ kind: 'node', node }), changed: true };
+  },
+);
 
 /** Sets the rebuild delay. Rebuilds already in flight continue. */
 export const changeSettings = defineCommand(

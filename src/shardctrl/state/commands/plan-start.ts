@@ -1,6 +1,7 @@
 /** Commands that start a plan. Only one plan runs at a time. */
 
 import * as z from 'zod';
+import { targetLevel } from '../../model/feature-level.js';
 import { WEIGHT_MAX, WEIGHT_MIN } from '../../model/limits.js';
 import { isNoop, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
 import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
@@ -130,6 +131,8 @@ function startPlan(
       detail: `plan ${running.id} is not finished; one plan runs at a time`,
     };
   }
+  // Slots must not move between shards of different levels.
+  if (state.level < targetLevel(state.map)) return { kind: 'nothing', detail: 'an upgrade is being finalized' };
   const drafted = draftFrom(state.requireMap());
   if (!drafted.ok) return { kind: 'plan_impossible', missing: drafted.missing };
   const { draft } = drafted;

@@ -12,8 +12,9 @@ import * as members from './members.js';
 import * as planLifecycle from './plan-lifecycle.js';
 import * as planStart from './plan-start.js';
 import type { ControllerResult } from './result.js';
+import * as upgrade from './upgrade.js';
 
-const COMMANDS = Object.values({ ...batch, ...cluster, ...members, ...planLifecycle, ...planStart });
+const COMMANDS = Object.values({ ...batch, ...cluster, ...members, ...planLifecycle, ...planStart, ...upgrade });
 const BY_KIND = new Map(COMMANDS.map((command) => [command.kind, command]));
 
 type Schema = (typeof COMMANDS)[number]['schema'];

@@ -29,5 +29,6 @@ export type ControllerResult =
   | { readonly kind: 'nothing'; readonly detail: string }
   /** The command needs a higher feature level than the cluster has. */
   | { readonly kind: 'upgrade_required' }
+  | { readonly kind: 'upgrade_blocked'; readonly detail: string }
   /** The command has an unknown version, kind or shape, and was not logged. */
   | { readonly kind: 'malformed'; readonly detail: string };

@@ -1,0 +1,71 @@
+/** `quorate upgrade`: shows or finalizes a rolling upgrade. */
+
+import type { Argv } from 'yargs';
+import type { QuorateClient, UpgradeView } from '../../../client/index.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { CliError, withHints } from '../../common/errors.js';
+import { type Colors, print } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
+import { countText } from '../../render/format.js';
+import { renderTable } from '../../render/table.js';
+import { withClient } from '../with-client.js';
+
+async function render(colors: Colors, view: UpgradeView): Promise<string> {
+  const columns = ['NODE', 'SUPPORTS', 'PLEDGED'].map((title) => ({ title }));
+  const rows = view.nodes.map((node) => [node.id, countText(node.supported_level), countText(node.pledged_level)]);
+  return [
+    view.state === 'finalized' ? colors.green(view.detail) : colors.yellow(view.detail),
+    `state ${view.state}  active level ${view.level}  newest level ${view.newest_level}`,
+    '',
+    await renderTable(colors, columns, rows),
+  ].join('\n');
+}
+
+async function finalize(client: QuorateClient): Promise<UpgradeView> {
+  return poll({
+    initial: await client.finalizeUpgrade(),
+    fetch: () => client.upgradeStatus(),
+    isDone: ({ state }) => state !== 'finalizing',
+    onUpdate: () => undefined,
+    onStall: ({ detail }) => void process.stderr.write(`${detail}; see 'quorate status' for shards without a leader\n`),
+  });
+}
+
+type Call = (client: QuorateClient) => Promise<UpgradeView>;
+
+/** Nodes of the first release lack the upgrade routes. If one of them responds, the other nodes are tried. */
+async function callUpgradedNode(args: GlobalOptions, call: Call): Promise<UpgradeView> {
+  const callAt = (endpoints: string) =>
+    withClient({ ...args, endpoints }, call).catch((error: unknown) => {
+      if (error instanceof Error && 'code' in error && error.code === 'not_found') return null;
+      throw error;
+    });
+  let view = await callAt(args.endpoints);
+  if (view !== null) return view;
+  const { nodes } = await withClient(args, (client) => client.cluster());
+  for (const { http, state } of nodes) if (state === 'healthy') view ??= await callAt(http);
+  if (view === null) throw new CliError('no node has been upgraded yet; restart each node with the new build');
+  return view;
+}
+
+async function run(args: GlobalOptions, call: Call): Promise<void> {
+  const view = await withHints({ conflict: "see 'quorate upgrade status'" }, () => callUpgradedNode(args, call));
+  await print(args.output, view, (colors) => render(colors, view));
+}
+
+export const upgradeCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command('upgrade', 'Show or finalize a rolling upgrade', (upgrade) =>
+    upgrade
+      .command(
+        ['status', '$0'],
+        'Show the feature level of the cluster and its nodes',
+        (command) => command.example('$0 upgrade status', 'Check whether every node runs the new build'),
+        (args) => run(args, (client) => client.upgradeStatus()),
+      )
+      .command(
+        'finalize',
+        'Enable the new features; this rules out a downgrade',
+        (command) => command.example('$0 upgrade finalize', 'Finalize after upgrading every node'),
+        (args) => run(args, finalize),
+      ),
+  );

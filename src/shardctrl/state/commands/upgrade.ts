@@ -1,0 +1,29 @@
+/** Commands that finalize an upgrade. See docs/design/upgrades.md. */
+
+import * as z from 'zod';
+import { targetLevel } from '../../model/feature-level.js';
+import { defineCommand, field } from './define.js';
+
+/** Instructs the shards to log a level. `pledged` has the incarnations of the nodes that have pledged it. */
+export const raiseLevel = defineCommand(
+  'raise_level',
+  { level: field.level, pledged: z.array(field.name).readonly() },
+  (state, { level, pledged }) => {
+    const map = state.requireMap();
+    if (level <= targetLevel(map)) return { kind: 'ok' };
+    const joined = map.nodes.find(({ incarnation }) => !pledged.includes(incarnation));
+    if (joined !== undefined) return { kind: 'upgrade_blocked', detail: `${joined.id} joined during finalization` };
+    const plan = state.runningPlan();
+    if (plan !== null) return { kind: 'upgrade_blocked', detail: `plan ${plan.id} is not finished` };
+    state.changeMap({ kind: 'level', level: state.level, targetLevel: level });
+    return { kind: 'ok' };
+  },
+);
+
+/** Enables the features of a level that every shard has logged. */
+export const activateLevel = defineCommand('activate_level', { level: field.level }, (state, { level }) => {
+  const target = targetLevel(state.map);
+  if (level <= state.level || level > target) return { kind: 'nothing', detail: `level ${level} is not pending` };
+  state.changeMap({ kind: 'level', level, targetLevel: target });
+  return { kind: 'ok' };
+});
