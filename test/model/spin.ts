@@ -35,12 +35,13 @@ export function check(variant: Variant, limits: Limits, withRun: boolean): Outco
   const folder = mkdtempSync(join(tmpdir(), 'quorate-model-'));
   const begunMs = Date.now();
   try {
-    copyFileSync(MODEL, join(folder, 'move.pml'));
+    const model = join(import.meta.dirname, variant.model);
+    copyFileSync(model, join(folder, 'model.pml'));
     const flags = Object.entries(variant.defines).map(([name, value]) => `-D${name}=${value}`);
-    run(folder, 'spin', ['-a', ...flags, 'move.pml'], limits.timeMs);
+    run(folder, 'spin', ['-a', ...flags, 'model.pml'], limits.timeMs);
     run(folder, 'gcc', [...compileFlags(variant, limits), '-o', 'pan', 'pan.c'], limits.timeMs);
     const text = explore(folder, variant, limits);
-    const { found, states } = read(text, violations(readFileSync(MODEL, 'utf8')));
+    const { found, states } = read(text, violations(readFileSync(model, 'utf8')));
     const bad = found !== 'quiet' && found !== 'unfinished';
     const steps = bad && (withRun || found !== variant.expected) ? replay(folder, flags, limits.timeMs) : [];
     return { found, states, seconds: (Date.now() - begunMs) / 1000, run: steps };
@@ -90,9 +91,9 @@ export function read(text: string, names: ReadonlyMap<number, string>): { found:
 
 /** Returns the model's `printf` lines along the counterexample. */
 function replay(folder: string, flags: readonly string[], timeoutMs: number): string[] {
-  const text = run(folder, 'spin', ['-t', ...flags, 'move.pml'], timeoutMs);
+  const text = run(folder, 'spin', ['-t', ...flags, 'model.pml'], timeoutMs);
   return text
     .split('\n')
     .map((line) => line.trim())
-    .filter((line) => /^(ctl|[01]|client): |^(driver|shard leader) crashes/.test(line));
+    .filter((line) => /^(ctl|txn|[01]|client): |^(driver|shard leader) crashes/.test(line));
 }

@@ -3,11 +3,12 @@
  * which must fail in a given way.
  */
 
-/** An assertion name from move.pml, `cycle` for a livelock, or `quiet` for no violation. */
+/** An assertion name from the model, `cycle` for a livelock, or `quiet` for no violation. */
 export type Finding = string;
 
 export interface Variant {
   readonly name: string;
+  readonly model: 'move.pml' | 'txn.pml';
   /** `bfs` finds a shortest counterexample; `cycles` looks for livelocks. */
   readonly search: 'dfs' | 'bfs' | 'cycles';
   readonly defines: Readonly<Record<string, number>>;
@@ -37,6 +38,7 @@ function defines(bounds: Bounds): Record<string, number> {
 
 const holds = (name: string, bounds: Bounds, search: Variant['search'] = 'dfs', quick = false): Variant => ({
   name,
+  model: 'move.pml',
   search,
   defines: defines(bounds),
   expected: 'quiet',
@@ -88,6 +90,7 @@ const without = (
   const dropped = Object.fromEntries(guards.split(' + ').map((guard) => [`G_${guard}`, 0]));
   return {
     name: `without ${guards}`,
+    model: 'move.pml',
     search,
     defines: { ...defines(bounds), ...dropped },
     expected,
