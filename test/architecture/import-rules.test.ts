@@ -11,8 +11,8 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
-    'api client config store rpc cluster peers replica load routing migration verify admin telemetry http node embedded cli',
-  'src/kv/store': 'engine format state commands migration verify',
+    'api client config store rpc cluster peers replica load routing txn migration verify admin telemetry http node embedded cli',
+  'src/kv/store': 'engine format state commands txn migration verify',
 };
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */

@@ -33,6 +33,8 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
         const { reason } = removal;
         return reason === null ? kv.batch(requests, context) : requests.map(() => failed(reason));
       },
+      transact: async (request, context) =>
+        removal.reason === null ? kv.transact(request, context) : failed(removal.reason),
       deleteRange: async (range, context) =>
         removal.reason === null ? kv.deleteRange(range, context) : failed(removal.reason),
       list: (request, context) =>

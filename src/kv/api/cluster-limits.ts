@@ -20,6 +20,14 @@ export const STALENESS_MS_MAX = 10_000;
 /** 100 years, which keeps expiry times far below 2^53. */
 export const DURATION_MS_MAX = 36_500 * 86_400_000;
 
+/** Distinct keys in a transaction. */
+export const TXN_KEYS_MAX = 100;
+/** Comparisons, or operations in one branch. Allows a get and a write of every key. */
+export const TXN_LIST_MAX = 2 * TXN_KEYS_MAX;
+/** Total size of the values that a transaction reads, without and with an idempotency key. */
+export const TXN_RESULT_BYTES_MAX = 4 * 1024 * 1024;
+export const TXN_RECORDED_BYTES_MAX = 64 * 1024;
+
 /** The quantities that a reshard can distribute evenly. */
 export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
 export const WEIGHT_MIN = 0.01;

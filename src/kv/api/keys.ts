@@ -156,6 +156,28 @@ export type ListOutcome =
 /** `more` is true if keys may remain in the range. */
 export type DeleteRangeOutcome = { readonly kind: 'deleted'; readonly count: number; readonly more: boolean } | Failed;
 
+/** A condition of a transaction. A missing key has revision 0 and equals no value. */
+export type Compare = { readonly key: Buffer } & (
+  | { readonly exists: boolean }
+  | { readonly revision: number }
+  | { readonly value: Buffer }
+);
+
+/** The condition and idempotency key of a write are ignored. */
+export type TxnOp = WriteCommand | { readonly kind: 'get'; readonly key: Uint8Array };
+
+/** Runs `success` if all comparisons hold and `failure` otherwise. A branch writes each key at most once. */
+export interface TxnRequest {
+  readonly compare: readonly Compare[];
+  readonly success: readonly TxnOp[];
+  readonly failure: readonly TxnOp[];
+  readonly idempotency: Idempotency | null;
+}
+
+export type TxnOutcome =
+  | { readonly kind: 'transacted'; readonly succeeded: boolean; readonly results: readonly KvOutcome[] }
+  | Failed;
+
 export interface KvService {
   /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
   epoch(): number;
@@ -167,6 +189,8 @@ export interface KvService {
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
   /** Resolves to one outcome per request. Requests are independent, except that those on one key run in order. */
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]>;
+  /** Runs a transaction atomically. Its gets see the state before its writes. */
+  transact(request: TxnRequest, context: RequestContext): Promise<TxnOutcome>;
   /** Deletes the first keys of a range, at most as many as fit in a batch. */
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;

@@ -2,6 +2,7 @@
  * The source leader's side of a move: runs the copies and cutovers that the controller's driver requests.
  * See docs/design/migration.md.
  */
+
 import type { Clock, NodeId, ReplicaHost } from '../../raft/index.js';
 import {
   type CopyResponse,
@@ -12,6 +13,7 @@ import {
 } from '../../shardctrl/index.js';
 import type { LeaderResponse } from '../cluster/leader-call.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { LockQueues } from '../replica/lock-queue.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import type { CopyRequest } from '../replica/shard-methods.js';
 import { readState } from '../replica/state-access.js';
@@ -36,6 +38,7 @@ interface MigrationSourceOptions {
   readonly shardClient: ShardClient;
   readonly throttle: MigrationThrottle;
   readonly hints: Pick<OwnershipHints, 'broadcast'>;
+  readonly lockQueues: LockQueues;
   readonly orphans: OrphanedMoves;
 }
 
@@ -67,7 +70,7 @@ export class MigrationSource {
   /** Freezes the slots, sends the last changes and installs them at the destination. Retries share one attempt. */
   cutOver(request: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
     return this.#cutovers.run(request.from, `${request.move}/${request.round}`, () =>
-      this.#options.orphans.watchCutover(request, () => this.#cutOver(request)),
+      this.#options.orphans.watchCutover(request, () => this.#cutOverWithoutLocks(request)),
     );
   }
 
@@ -117,6 +120,14 @@ export class MigrationSource {
       if (error instanceof ShardUnavailable) return shards.redirect(from);
       throw error;
     }
+  }
+
+  /** Locked slots do not freeze, so transactions on a hot key would otherwise postpone the move forever. */
+  async #cutOverWithoutLocks(request: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
+    const { shards, lockQueues } = this.#options;
+    const source = shards.leader(request.from);
+    if (source === null) return shards.redirect(request.from);
+    return lockQueues.of(source).withoutLocks(request.slots, () => this.#cutOver(request));
   }
 
   async #cutOver(request: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {

@@ -75,7 +75,12 @@ export class ClusterNode {
     serveController({ clock, host, rpc, proposalClock });
     this.#keys = new KeyServices(context, setup);
     const { meter, router } = this.#keys;
-    this.#shards = new ShardServices(context, { requests: () => this.#keys.requestCount, busyMs }, () => router.wake());
+    this.#shards = new ShardServices(
+      context,
+      { requests: () => this.#keys.requestCount, busyMs },
+      () => router.wake(),
+      this.#keys.transactions.recovery,
+    );
     const shards = this.#shards.port;
     this.#reconciler = new ReplicaReconciler({
       self,

@@ -10,6 +10,8 @@ import { ForwardService } from '../routing/forward-service.js';
 import { ListService } from '../routing/list-service.js';
 import { Router } from '../routing/router.js';
 import { openSession } from '../routing/session.js';
+import { transact } from '../routing/transact.js';
+import { Transactions } from '../txn/transactions.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 
@@ -18,6 +20,7 @@ const MIN_ATTEMPT_MS = 500;
 export class KeyServices {
   readonly meter: LoadMeter;
   readonly router: Router;
+  readonly transactions: Transactions;
   readonly kv: KvService;
   readonly #forwards: ForwardService;
 
@@ -25,7 +28,15 @@ export class KeyServices {
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
       context;
     this.meter = new LoadMeter(clock, random);
-    const executor = new LocalExecutor({ diskGuard, proposalClockOf, load: this.meter });
+    const executor = new LocalExecutor({
+      diskGuard,
+      proposalClockOf,
+      load: this.meter,
+      clock,
+      lockQueues: context.lockQueues,
+      coordinate: (home, txn, waiter) => this.transactions.coordinator.execute(home, txn, waiter),
+    });
+    this.transactions = new Transactions(context, executor);
     this.#forwards = new ForwardService({ host, rpc, maps, executor });
     this.router = new Router({
       self,
@@ -48,6 +59,7 @@ export class KeyServices {
       openSession: (token) => openSession(maps, token),
       execute: (request, context, done) => this.router.execute(request, context, done),
       batch: (requests, context) => runBatch({ clock, rpc, maps, router: this.router }, requests, context),
+      transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       list: (request, context) => lists.list(request, context),
     };

@@ -22,6 +22,7 @@ import { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { AddressBook } from '../peers/address-book.js';
 import { findControllerNodes } from '../peers/controller-nodes.js';
 import { NodeLiveness } from '../peers/node-liveness.js';
+import { LockQueues } from '../replica/lock-queue.js';
 import { ShardClient } from '../replica/shard-client.js';
 import { Rpc } from '../rpc/rpc.js';
 import { KvStateMachine } from '../store/index.js';
@@ -47,6 +48,7 @@ export interface NodeContext {
   readonly diskGuard: DiskSpaceGuard;
   readonly controller: ControllerClient;
   readonly shardClient: ShardClient;
+  readonly lockQueues: LockQueues;
   readonly isDown: (node: NodeId) => boolean;
   readonly controllerNodes: () => readonly NodeId[];
   readonly proposalClockOf: (group: GroupId) => ProposalClock;
@@ -137,6 +139,7 @@ export async function openNodeContext(
     diskGuard,
     controller: new ControllerClient({ clock, rpc, leaders, members: controllerNodes }),
     shardClient: new ShardClient({ clock, rpc, leaders, maps }),
+    lockQueues: new LockQueues(clock),
     isDown: (node) => liveness.isDown(node),
     controllerNodes,
     proposalClockOf,

@@ -14,7 +14,7 @@ import { expiryTask } from '../replica/expiry-task.js';
 import { initialSlotsTask } from '../replica/initial-slots-task.js';
 import { levelTask } from '../replica/level-task.js';
 import { serveMembers } from '../replica/members-service.js';
-import { ShardMaintenance } from '../replica/shard-maintenance.js';
+import { type MaintenanceTask, ShardMaintenance } from '../replica/shard-maintenance.js';
 import { shardMethods } from '../replica/shard-methods.js';
 import { ScanService } from '../verify/scan-service.js';
 import type { NodeContext } from './node-context.js';
@@ -25,19 +25,31 @@ export class ShardServices {
   readonly #maintenance: ShardMaintenance;
 
   /** @param onSlotsChanged wakes requests that are waiting for a slot */
-  constructor(context: NodeContext, activity: NodeActivity, onSlotsChanged: () => void) {
+  constructor(context: NodeContext, activity: NodeActivity, onSlotsChanged: () => void, txnRecovery: MaintenanceTask) {
     const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
     const throttle = new MigrationThrottle(clock, host, activity);
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
     const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
-    const source = new MigrationSource({ self, clock, host, maps, shards, shardClient, throttle, hints, orphans });
+    const source = new MigrationSource({
+      self,
+      clock,
+      host,
+      maps,
+      shards,
+      shardClient,
+      throttle,
+      hints,
+      orphans,
+      lockQueues: context.lockQueues,
+    });
     const tasks = [
       levelTask(maps),
       initialSlotsTask(maps, controller),
       purgeTask(clock, throttle),
       expiryTask,
       orphans.adoptionTask,
+      txnRecovery,
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
     this.#scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => throttle.yieldToCutovers() });

@@ -1,5 +1,7 @@
 /** Relates the state of a local replica to session tokens. See "Session reads" in docs/design/routing.md. */
+
 import type { Replica } from '../../raft/index.js';
+import type { LogPosition } from '../../shardctrl/index.js';
 import { STALENESS_MS_MAX } from '../api/cluster-limits.js';
 import { SessionVector } from '../api/session-token.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -27,6 +29,13 @@ export function encodePruned(vector: SessionVector, maps: ShardMapCache): string
   return vector.encode();
 }
 
+/** Returns the encoded vector that covers the given positions. */
+export function encodePositions(positions: readonly LogPosition[], maps: ShardMapCache): string {
+  const vector = new SessionVector();
+  for (const [shard, index] of positions) vector.raise(shard, index);
+  return encodePruned(vector, maps);
+}
+
 /** All responses between two apply rounds share one vector. */
 const latest = new WeakMap<Replica, { readonly applied: number; readonly epoch: number; readonly encoded: string }>();
 
@@ -37,10 +46,7 @@ export function positionOf(replica: Replica, maps: ShardMapCache): string {
   if (cached?.applied === applied && cached.epoch === maps.epoch) return cached.encoded;
   const machine = kvMachineOf(replica);
   if (machine.level < SESSION_LEVEL) return '';
-  const vector = new SessionVector();
-  vector.raise(replica.group, applied);
-  for (const [shard, index] of machine.handoffs) vector.raise(shard, index);
-  const encoded = encodePruned(vector, maps);
+  const encoded = encodePositions([[replica.group, applied], ...machine.handoffs], maps);
   latest.set(replica, { applied, epoch: maps.epoch, encoded });
   return encoded;
 }

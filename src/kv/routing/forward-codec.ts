@@ -24,6 +24,7 @@ export const REJECTIONS: readonly Rejection[] = [
   'too_stale',
   'disk_full',
   'clock_unsynced',
+  'locked',
 ];
 
 export type ForwardReply =

@@ -73,7 +73,7 @@ export class ForwardService {
     const { shard, maxStalenessMs, sessionIndex, key } = request;
     const replica = host.get(shard);
     if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
-    executor.read(replica, maxStalenessMs, sessionIndex, {
+    executor.read(replica, key, maxStalenessMs, sessionIndex, {
       ready: () => {
         if (isFull?.()) return reply(encodeRejection('overloaded', null));
         const result = executor.lookup(replica, slotOfKey(key), key);

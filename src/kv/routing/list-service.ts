@@ -10,10 +10,10 @@ import type { ApiError, ListOutcome, ListRangeRequest, RequestContext } from '..
 import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { awaitRangeUnlock } from '../replica/locked-reads.js';
 import { hasReached, positionOf } from '../replica/session-position.js';
 import { readState } from '../replica/state-access.js';
-import type { Rpc } from '../rpc/rpc.js';
-import { ERROR_BACKOFF_MS } from '../rpc/rpc.js';
+import { ERROR_BACKOFF_MS, type Rpc } from '../rpc/rpc.js';
 import { Semaphore } from '../rpc/semaphore.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay, readBarrier, timedOut } from '../rpc/waiting.js';
@@ -236,14 +236,17 @@ export class ListService {
       if (!(await readBarrier(replica, this.#options.clock, list.timeout_ms))) return null;
     }
     return readState(this.#options.host, replica, async (machine) => {
+      const locked = staleMs === null ? await awaitRangeUnlock(this.#options.clock, machine.txns, list.request) : null;
+      if (locked?.equals(list.request.start)) return null;
       await replica.settled();
       // Queue for at most half of the timeout, leaving the rest for the read.
       return this.#reads.run(list.timeout_ms / 2, async (waited) => {
         const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
         if (tooOld) return null;
-        const page = await machine.listPage(list.request);
+        // The page ends before a key that stays locked.
+        const page = await machine.listPage({ ...list.request, end: locked ?? list.request.end });
         const position = positionOf(replica, this.#options.maps);
-        return position === '' ? page : { ...page, position };
+        return { ...page, next: page.next ?? locked, ...(position === '' ? {} : { position }) };
       });
     });
   }

@@ -3,14 +3,41 @@
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
 import { STALENESS_MS_MAX } from '../api/cluster-limits.js';
-import type { ApiError, KvOutcome, KvRequest, ReadMode, RequestContext } from '../api/index.js';
+import type {
+  ApiError,
+  Idempotency,
+  KvOutcome,
+  KvRequest,
+  ReadMode,
+  RequestContext,
+  TxnOutcome,
+} from '../api/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import type { TxnPart } from '../store/index.js';
 import type { Bundler } from './bundle.js';
+
+/** A transaction, routed like a write to its anchor key. */
+export interface RoutedTxn {
+  readonly kind: 'txn';
+  readonly key: Buffer;
+  readonly idempotency: Idempotency | null;
+  readonly part: TxnPart;
+  readonly isReadOnly: boolean;
+}
+
+export type RoutedRequest = KvRequest | RoutedTxn;
+export type Outcome = KvOutcome | TxnOutcome;
 
 /** Why an operation is waiting. Determines its error if the deadline passes. */
 export type WaitReason =
   | { readonly kind: 'no_map' }
-  | { readonly kind: 'slot_moving'; readonly shard: GroupId; readonly phase: string; readonly move: number }
+  | {
+      readonly kind: 'slot_moving';
+      readonly shard: GroupId;
+      readonly phase: string;
+      readonly move: number;
+      readonly slot?: number;
+    }
   | {
       readonly kind:
         | 'no_leader'
@@ -18,6 +45,7 @@ export type WaitReason =
         | 'too_stale'
         | 'overloaded'
         | 'overdue'
+        | 'locked'
         | 'disk_full'
         | 'clock_unsynced';
       readonly shard: GroupId;
@@ -43,13 +71,13 @@ export interface SharedBatch {
 }
 
 export class Operation {
-  readonly request: KvRequest;
+  readonly request: RoutedRequest;
   readonly context: RequestContext;
   readonly slot: number;
   readonly deadlineMs: number;
   /** The encoded write; null for a read. */
   readonly command: Buffer | null;
-  readonly #done: (outcome: KvOutcome) => void;
+  readonly #done: (outcome: Outcome) => void;
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   /** Offset between the wall and monotonic clocks when the request arrived. */
   readonly #clockOffsetMs: number;
@@ -73,11 +101,11 @@ export class Operation {
   position = -1;
 
   constructor(
-    request: KvRequest,
+    request: RoutedRequest,
     context: RequestContext,
     command: Buffer | null,
     clock: Pick<Clock, 'monotonicMs' | 'wallMs'>,
-    done: (outcome: KvOutcome) => void,
+    done: (outcome: Outcome) => void,
   ) {
     this.request = request;
     this.context = context;
@@ -93,13 +121,27 @@ export class Operation {
     return this.command !== null;
   }
 
+  /** Differs from `shard` for a transaction that waits for another participant. */
+  get awaitedShard(): GroupId {
+    return this.inFlight || this.waitReason.kind === 'no_map' ? this.shard : this.waitReason.shard;
+  }
+
   get valueBytes(): number {
+    if (this.request.kind === 'txn') return this.command!.length;
     return 'value' in this.request ? this.request.value.length : 0;
   }
 
   /** True for a read, or a write with an idempotency key. */
   get isIdempotent(): boolean {
-    return this.request.kind === 'get' || this.request.idempotency !== null;
+    return this.request.kind === 'get' || this.request.idempotency !== null || this.#isReadOnlyTxn;
+  }
+
+  get #isReadOnlyTxn(): boolean {
+    return this.request.kind === 'txn' && this.request.isReadOnly;
+  }
+
+  get #mayHaveWritten(): boolean {
+    return this.maybeApplied > 0 && !this.#isReadOnlyTxn;
   }
 
   /** True if the host was suspended for long since the request arrived, or the wall clock was set ahead as much. */
@@ -107,7 +149,7 @@ export class Operation {
     return wallClockOffsetMs(this.#clock) - this.#clockOffsetMs > MAX_REQUEST_AGE_MS;
   }
 
-  finish(outcome: KvOutcome): void {
+  finish(outcome: Outcome): void {
     if (this.finished) return;
     this.finished = true;
     this.#done(outcome);
@@ -120,16 +162,17 @@ export class Operation {
   /** Fails the operation at its deadline. `unhealthy` describes the shard's unhealthy members. */
   expire(epoch: number, unhealthy: string): void {
     const { timeoutMs } = this.context;
-    if (this.isWrite && this.maybeApplied > 0)
-      return this.#outcomeUnknown(epoch, `no response arrived within ${timeoutMs} ms`);
-    const reason: WaitReason = this.inFlight ? { kind: 'unreachable', shard: this.shard } : this.waitReason;
+    if (this.#mayHaveWritten) return this.#outcomeUnknown(epoch, `no response arrived within ${timeoutMs} ms`);
+    // A read of a locked key is nearly always in flight, because it waits at the replica.
+    const isSilent = this.inFlight && this.waitReason.kind !== 'locked';
+    const reason: WaitReason = isSilent ? { kind: 'unreachable', shard: this.shard } : this.waitReason;
     this.fail({ slot: this.slot, epoch, ...timeoutError(reason, this.slot, timeoutMs, unhealthy) });
   }
 
   /** Fails a no-forward request that belongs on another node. `leader` is null if unknown. */
   wrongShard(epoch: number, leader: NodeId | null): void {
     // `wrong_shard` promises that the write was not applied.
-    if (this.isWrite && this.maybeApplied > 0) {
+    if (this.#mayHaveWritten) {
       return this.#outcomeUnknown(epoch, 'this node lost leadership');
     }
     const shard = shardName(this.shard);
@@ -146,7 +189,7 @@ export class Operation {
 
   /** Fails the operation before its deadline. */
   abandon(epoch: number, cause: string): void {
-    if (this.isWrite && this.maybeApplied > 0) return this.#outcomeUnknown(epoch, cause);
+    if (this.#mayHaveWritten) return this.#outcomeUnknown(epoch, cause);
     this.fail({ slot: this.slot, epoch, code: 'unavailable', detail: `${cause}; try another node` });
   }
 
@@ -174,9 +217,10 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
       };
     }
     case 'slot_moving': {
+      const moving = reason.slot ?? slot;
       const move = reason.move === 0 ? '' : `, move ${reason.move}`;
-      const detail = `slot ${slot} was still migrating after ${timeoutMs} ms (${reason.phase} on ${shard}${move})`;
-      return { code: 'slot_moving', detail, shard, phase: reason.phase };
+      const detail = `slot ${moving} was still migrating after ${timeoutMs} ms (${reason.phase} on ${shard}${move})`;
+      return { code: 'slot_moving', detail, shard, slot: moving, phase: reason.phase };
     }
     case 'unreachable':
       return { code: 'unavailable', detail: `shard ${shard} did not respond within ${timeoutMs} ms${members}`, shard };
@@ -194,6 +238,10 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
     }
     case 'overdue': {
       const detail = `key expired, but shard ${shard} could not commit the deletion; check its disk space${members}`;
+      return { code: 'unavailable', detail, shard };
+    }
+    case 'locked': {
+      const detail = `a key on shard ${shard} was still locked by a transaction after ${timeoutMs} ms`;
       return { code: 'unavailable', detail, shard };
     }
     case 'overloaded':

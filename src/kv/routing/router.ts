@@ -6,18 +6,18 @@
 
 import type { Clock, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import { SlotState, shardName } from '../../shardctrl/index.js';
-import type { GetRequest, KvOutcome, KvRequest, RequestContext } from '../api/index.js';
+import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../api/index.js';
 import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LocalExecutor, Rejection } from '../replica/local-executor.js';
-import { hasReached, positionOf } from '../replica/session-position.js';
+import { encodePositions, hasReached, positionOf } from '../replica/session-position.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
-import type { CallResult, Rpc } from '../rpc/rpc.js';
-import { ERROR_BACKOFF_MS } from '../rpc/rpc.js';
+import { type CallResult, ERROR_BACKOFF_MS, type Rpc } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
 import {
+  type Blocked,
   decodeLookup,
   decodeResult,
   encodeCommand,
@@ -33,8 +33,17 @@ import { Attempt, type AttemptOwner } from './attempt.js';
 import { decodeForwardReply, encodeGetRequest, encodeWriteRequest, type ForwardReply } from './forward-codec.js';
 import { InflightRequests } from './inflight-requests.js';
 import { LeaderSearch } from './leader-search.js';
-import { Operation, type SharedBatch, sessionIndexOf, stalenessBound, type WaitReason } from './operation.js';
-import { foundOutcome, writeOutcome } from './outcomes.js';
+import {
+  Operation,
+  type Outcome,
+  type RoutedRequest,
+  type RoutedTxn,
+  type SharedBatch,
+  sessionIndexOf,
+  stalenessBound,
+  type WaitReason,
+} from './operation.js';
+import { foundOutcome, txnOutcome, writeOutcome } from './outcomes.js';
 
 const SWEEP_MS = 20;
 const RETRY_MS = 20;
@@ -43,6 +52,8 @@ const FAST_ATTEMPTS = 10;
 const SLOW_RETRY_MS = 100;
 /** Multiplies the wait before resending a write to the same leader, for each attempt that may be in its log. */
 const RESEND_BACKOFF = 4;
+/** How long the retry of a blocked attempt may take, relative to that attempt. */
+const ATTEMPT_MARGIN = 1.25;
 /** Keeps a forwarded call open past the deadline, so that the operation expires first and reports the cause. */
 const CALL_GRACE_MS = 100;
 
@@ -99,8 +110,22 @@ export class Router implements AttemptOwner {
   }
 
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void, batch?: SharedBatch): void {
-    const command = request.kind === 'get' ? null : encodeCommand(request, 0);
-    const operation = new Operation(request, context, command, this.#options.clock, done);
+    this.#admit(request, request.kind === 'get' ? null : encodeCommand(request, 0), context, done, batch);
+  }
+
+  transact(request: RoutedTxn, context: RequestContext, done: (outcome: TxnOutcome) => void): void {
+    this.#admit(request, encodeCommand({ kind: 'txn', part: request.part, shard: 0 }, 0), context, done);
+  }
+
+  /** `done` receives the type of outcome that belongs to the request. */
+  #admit(
+    request: RoutedRequest,
+    command: Buffer | null,
+    context: RequestContext,
+    done: (outcome: never) => void,
+    batch?: SharedBatch,
+  ): void {
+    const operation = new Operation(request, context, command, this.#options.clock, done as (outcome: Outcome) => void);
     operation.batch = batch;
     if (this.#closed) return operation.fail({ code: 'unavailable', detail: 'this node is shutting down' });
     operation.admittedShard = this.#options.maps.ownerOf(operation.slot);
@@ -178,7 +203,13 @@ export class Router implements AttemptOwner {
     const sessionIndex = sessionIndexOf(request, operation.context, shard);
     const replica = leaders.localReplica(shard);
     if (replica !== undefined && this.#shouldReadLocally(operation, replica, maxStalenessMs, sessionIndex)) {
-      return executor.read(replica, maxStalenessMs, sessionIndex, this.#startAttempt(operation, self, replica));
+      return executor.read(
+        replica,
+        request.key,
+        maxStalenessMs,
+        sessionIndex,
+        this.#startAttempt(operation, self, replica),
+      );
     }
     if (operation.context.noForward) return this.#redirectOrWait(operation);
     const reason: WaitReason = maxStalenessMs === null ? { kind: 'no_leader', shard } : { kind: 'too_stale', shard };
@@ -307,6 +338,13 @@ export class Router implements AttemptOwner {
     if (operation.finished) return;
     if (isWriteResult(result)) return this.#finish(operation, writeOutcome(result, attempt.shard));
     switch (result.kind) {
+      case 'committed':
+        operation.context.session?.observe(encodePositions(result.positions, maps));
+        return this.#finish(operation, txnOutcome(result));
+      case 'txn_invalid':
+        return this.#finish(operation, { kind: 'failed', error: { code: result.code, detail: result.detail } });
+      case 'blocked':
+        return this.#onBlocked(attempt, result);
       case 'conflict':
         return this.#fail(operation, 'conflict', IDEMPOTENCY_CONFLICT);
       case 'not_serving':
@@ -318,6 +356,20 @@ export class Router implements AttemptOwner {
       default:
         return this.#fail(operation, 'internal', `unexpected result from the shard: ${result.kind}`);
     }
+  }
+
+  #onBlocked(attempt: Attempt, { cause, shard = attempt.shard, slot = attempt.operation.slot }: Blocked): void {
+    const { operation } = attempt;
+    operation.maybeApplied--;
+    const reason: WaitReason =
+      cause === 'slot_moving' ? { kind: cause, shard, slot, phase: 'not_served', move: 0 } : { kind: cause, shard };
+    this.#retryLater(attempt, reason);
+    // An attempt that is still waiting at the deadline would turn a definite failure into an unknown outcome.
+    const nowMs = this.#options.clock.monotonicMs();
+    const nextEndsMs = operation.retryAtMs + SWEEP_MS + ATTEMPT_MARGIN * (nowMs - attempt.sentMs);
+    if (!attempt.current || nextEndsMs < operation.deadlineMs) return;
+    this.#waiting.delete(operation);
+    operation.retryAtMs = operation.deadlineMs;
   }
 
   /** @param clockMs the replicated clock of the replica that was read */
@@ -408,7 +460,7 @@ export class Router implements AttemptOwner {
     operation.abandon(this.#options.maps.epoch, 'this node was suspended or paused');
   }
 
-  #finish(operation: Operation, outcome: KvOutcome): void {
+  #finish(operation: Operation, outcome: Outcome): void {
     this.#release(operation);
     operation.finish(outcome);
   }
@@ -452,7 +504,7 @@ export class Router implements AttemptOwner {
         this.#release(operation);
       } else if (operation.deadlineMs <= now) {
         this.#release(operation);
-        operation.expire(this.#options.maps.epoch, this.#options.describeUnhealthy(operation.shard));
+        operation.expire(this.#options.maps.epoch, this.#options.describeUnhealthy(operation.awaitedShard));
       } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {
         this.#attempt(operation);
       }
@@ -464,10 +516,10 @@ export class Router implements AttemptOwner {
 }
 
 /** Rejections that a timeout error reports. All others are reported as `no_leader`. */
-const WAIT_REASONS = ['overloaded', 'disk_full', 'clock_unsynced', 'too_stale'] as const;
+const WAIT_REASONS = ['overloaded', 'disk_full', 'clock_unsynced', 'too_stale', 'locked'] as const;
 
 /** Rejections that come from the leader. Dropping it from the cache would resend pending writes while it is busy. */
-const LEADER_REJECTIONS: readonly Rejection[] = ['overloaded', 'disk_full', 'clock_unsynced', 'transferring'];
+const LEADER_REJECTIONS: readonly Rejection[] = ['overloaded', 'disk_full', 'clock_unsynced', 'transferring', 'locked'];
 
 const PHASES: Readonly<Record<number, string>> = {
   [SlotState.None]: 'not_owned',

@@ -26,6 +26,7 @@ export const Method = {
   Pledge: 20,
   WriteBundle: 26,
   GetBundle: 27,
+  Txn: 28,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -1,7 +1,7 @@
 /** Encodes, decodes and inspects log commands through their definitions in the registry. */
 import type { Idempotency } from '../api/keys.js';
 import { asBuffer, DecodeError, wholeNumber } from './format/byte-reader.js';
-import { COMMAND_HEAD_BYTES, COMMAND_VERSION, malformed, STAMP_AT, TAG_AT } from './format/command-fields.js';
+import { COMMAND_HEAD_BYTES, COMMAND_VERSION, malformed, STAMP_AT, TAG_AT, Trait } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';
 import { writeHasToken, writeHasTtl } from './format/write-codec.js';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
@@ -55,14 +55,21 @@ const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionO
 /** The feature level that the command needs. */
 export const levelOf = (command: Uint8Array): number => traitsOf(command)?.level ?? 0;
 
+const hasTrait = (command: Uint8Array, trait: number): boolean =>
+  traitsOf(command)?.hasTraits === true && ((command[COMMAND_HEAD_BYTES] ?? 0) & trait) !== 0;
+
+export const isTxn = (command: Uint8Array): boolean => traitsOf(command)?.kind === 'txn';
+
 /** True if the command can grow the shard. */
-export const addsData = (command: Uint8Array): boolean => traitsOf(command)?.addsData === true;
+export const addsData = (command: Uint8Array): boolean =>
+  traitsOf(command)?.addsData === true || hasTrait(command, Trait.AddsData);
 
 /** True for a write with a TTL, whose effect depends on an accurate timestamp. */
-export const hasTtl = (command: Buffer): boolean => traitsOf(command)?.takesTtl === true && writeHasTtl(command);
+export const hasTtl = (command: Buffer): boolean =>
+  (traitsOf(command)?.takesTtl === true && writeHasTtl(command)) || hasTrait(command, Trait.HasTtl);
 
 export const hasIdempotencyKey = (command: Buffer): boolean =>
-  traitsOf(command)?.isWrite === true && writeHasToken(command);
+  (traitsOf(command)?.isWrite === true && writeHasToken(command)) || hasTrait(command, Trait.HasToken);
 
 /** Returns the key and idempotency key of an encoded write, or null for any other bytes. */
 export function writeTarget(data: Uint8Array): { readonly key: Buffer; readonly token: Idempotency | null } | null {

@@ -15,6 +15,7 @@ export {
   encodeCommand,
   hasIdempotencyKey,
   hasTtl,
+  isTxn,
   levelOf,
   stampCommand,
   writeTarget,
@@ -23,7 +24,10 @@ export type { ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { CorruptStateError } from './format/corrupt-state-error.js';
+export { keysOf, type LockKey, lockKey } from './format/txn-keys.js';
+export type { Committed, Decision, TxnId, TxnPart, Vote } from './format/txn-types.js';
 export type { ListPage, ListRequest, LookupResult, NotServing, PageRecord } from './format/types.js';
+export { type Blocked, LOCKED } from './format/types.js';
 export { KvStateMachine } from './kv-state-machine.js';
 export type { ExportCursor, ExportPage } from './migration/export-scan.js';
 export type { ForgetCommand } from './migration/forget-command.js';
@@ -35,6 +39,8 @@ export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result
 export { PURGE_RECORDS } from './state/export-cache.js';
 export type { KeyChange } from './state/store-state.js';
 export type { JournalSize } from './state/totals-table.js';
+export type { Prepared, TxnView } from './state/txn-table.js';
+export { commitRevision, conclude } from './txn/conclude.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
 export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';

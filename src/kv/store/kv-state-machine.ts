@@ -2,6 +2,7 @@
  * The replicated state machine of a shard. Applies the commands in registry.ts and serves queries on the result. It is
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
+
 import {
   type Entry,
   type StateEngine,
@@ -37,6 +38,7 @@ import { isDue } from './state/record-table.js';
 import { slotsWhere } from './state/slot-sets.js';
 import { type KeyChangeListener, StoreState } from './state/store-state.js';
 import type { JournalSize } from './state/totals-table.js';
+import type { TxnView } from './state/txn-table.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
 
@@ -141,7 +143,8 @@ export class KvStateMachine implements StateMachine {
     const row = state.rows.get(recordKey(key));
     if (row === undefined) return MISSING;
     const record = decodeCheckedRecord(key, row);
-    return isDue(state, row) ? MISSING : { kind: 'found', record };
+    // A locked key does not expire, because its transaction has seen it and may still renew it.
+    return isDue(state.clockMs, row) && !state.txns.isLocked(key) ? MISSING : { kind: 'found', record };
   }
 
   /** The replicated clock: the highest timestamp applied, in Unix time. */
@@ -154,7 +157,7 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.level;
   }
 
-  /** The revision of the latest change to any key. */
+  /** The highest revision of a change to any key. */
   get revision(): number {
     return this.#opened.revision;
   }
@@ -162,6 +165,11 @@ export class KvStateMachine implements StateMachine {
   /** The handoff vector, by shard (see state/handoffs.ts). The same object until the next install. */
   get handoffs(): ReadonlyMap<number, number> {
     return this.#opened.handoffs.vector;
+  }
+
+  /** The locks and records of unfinished transactions. */
+  get txns(): TxnView {
+    return this.#opened.txns;
   }
 
   servedSlots(): SlotRanges {
@@ -229,7 +237,10 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.slots.rangeTotals(ranges);
   }
 
-  /** True if the slots are unowned and have no records, dirty keys or tombstones. */
+  /**
+   * True if the slots are unowned and have no records, dirty keys, tombstones or transaction decisions. A move waits
+   * for this, so a shard never retires with a decision that a participant still needs.
+   */
   purged(ranges: SlotRanges): boolean {
     const state = this.#opened;
     const { slots } = state;
@@ -239,7 +250,7 @@ export class KvStateMachine implements StateMachine {
           return false;
       }
     }
-    return true;
+    return !state.txns.hasDecisionsIn(ranges);
   }
 
   servedTotals(): { readonly keys: number; readonly bytes: number } {

@@ -23,6 +23,9 @@ import {
   thaw,
   unfreeze,
 } from './migration/slot-commands.js';
+import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.js';
+import { txnFinish, txnPrepare } from './txn/participant-commands.js';
+import { txn } from './txn/txn-command.js';
 import { mark } from './verify/mark-command.js';
 
 /** In order of tag. Tag 5 is retired. */
@@ -46,6 +49,13 @@ const COMMANDS = [
   setLevel,
   incr,
   touch,
+  txn,
+  txnBegin,
+  txnPrepare,
+  txnDecide,
+  txnResolve,
+  txnFinish,
+  txnForget,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];
@@ -72,7 +82,10 @@ export const isWrite = (command: KvCommand): command is WriteCommand => 'key' in
 
 /** True for the result of a write that was evaluated against its key, as opposed to rejected beforehand. */
 export const isWriteResult = (result: KvResult): result is WriteResult =>
-  result.kind !== 'conflict' && result.kind !== 'not_serving' && WRITE_RESULT_KINDS.has(result.kind);
+  result.kind !== 'conflict' &&
+  result.kind !== 'not_serving' &&
+  result.kind !== 'blocked' &&
+  WRITE_RESULT_KINDS.has(result.kind);
 
 export const definitionOf = (command: KvCommand): AnyDefinition =>
   (isWrite(command) ? writes : internal).get(command.kind)!;

@@ -9,10 +9,12 @@ import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.js';
 import { recordFault } from './format/record-codec.js';
 import { changeRowFault } from './state/change-table.js';
 import { decodeHandoffs } from './state/handoffs.js';
+import { decodeRow } from './state/memory-table.js';
 import { decodeReceipt } from './state/receipts.js';
 import { servedInBlock } from './state/slot-control.js';
 import { decodeMeta } from './state/store-state.js';
 import { totalsFault } from './state/totals-table.js';
+import { PREPARED_ROW, RECORD_ROW } from './state/txn-table.js';
 
 /** Describes the corruption in a row, or returns null if it is intact. */
 export function rowFault(key: Buffer, value: Buffer): string | null {
@@ -28,6 +30,10 @@ export function rowFault(key: Buffer, value: Buffer): string | null {
       return faultThrownBy(() => decodeReceipt(key, value));
     case Table.Handoffs:
       return faultThrownBy(() => decodeHandoffs(value));
+    case Table.TxnPrepared:
+      return faultThrownBy(() => decodeRow(PREPARED_ROW, key, value));
+    case Table.TxnRecord:
+      return faultThrownBy(() => decodeRow(RECORD_ROW, key, value));
     case Table.Record:
       return recordFault(keyOfRecord(key), value);
     case Table.Idempotency:

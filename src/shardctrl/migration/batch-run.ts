@@ -41,6 +41,8 @@ type RoundOutcome =
   | { readonly kind: 'thawed'; readonly cursor: ChangeCursor | null }
   /** Not frozen, because a shard did not respond in time. */
   | { readonly kind: 'not_frozen'; readonly cursor: ChangeCursor }
+  /** Not frozen, because a transaction holds a lock in the slots. The round is used up. */
+  | { readonly kind: 'locked'; readonly cursor: ChangeCursor }
   /** Not frozen, because the cutover would probably exceed the pause limit. */
   | { readonly kind: 'deferred'; readonly cursor: ChangeCursor };
 
@@ -138,13 +140,16 @@ export class BatchRun implements StallListener {
     let cursor: ChangeCursor | null = null;
     const { freezesMax, notReadyMax } = this.#scope.settings;
     let notReady = 0;
+    // Locks end when their home shard is available, so these rounds have no limit.
+    let locked = 0;
     for (let round = 1; round <= freezesMax; ) {
-      const outcome = await this.#round(round, cursor);
-      if (outcome.kind !== 'thawed' && outcome.kind !== 'not_frozen' && outcome.kind !== 'deferred') return outcome;
+      const outcome = await this.#round(round + locked, cursor);
+      if (!('cursor' in outcome)) return outcome;
       cursor = outcome.cursor;
       if (outcome.kind === 'thawed') round++;
+      else if (outcome.kind === 'locked') locked++;
       else if (outcome.kind === 'not_frozen' && ++notReady >= notReadyMax) return this.#abortNotReady(notReady);
-      const tries = { thawed: round, not_frozen: notReady, deferred: this.#deferrals }[outcome.kind];
+      const tries = { thawed: round, locked, not_frozen: notReady, deferred: this.#deferrals }[outcome.kind];
       await this.#scope.sleep(this.#scope.backoffMs(tries));
     }
     const { max_pause_ms: maxPauseMs } = this.#scope.runningPlan(this.#batch.plan) ?? {};
@@ -311,6 +316,11 @@ export class BatchRun implements StallListener {
       case 'mismatch':
         return this.#handleMismatch(response.frozen, response.sums);
       case 'refused': {
+        if (response.shard === from && response.answer.kind === 'busy') {
+          this.#frozenSinceMs = null;
+          this.#event('info', 'cutover deferred: a transaction holds locks in the slots', { round });
+          return { kind: 'locked', cursor: since };
+        }
         const step = response.shard === from ? 'Freeze' : 'Install';
         return abort(`${shardName(response.shard)} rejected ${step}: ${response.answer.kind}`);
       }

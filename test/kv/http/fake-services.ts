@@ -14,6 +14,7 @@ import type {
   RequestContext,
   Result,
   Session,
+  TxnOutcome,
 } from '../../../src/kv/api/index.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { runBatch } from '../../../src/kv/routing/batch.js';
@@ -69,6 +70,10 @@ export class FakeKv implements KvService {
 
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]> {
     return runBatch({ clock, router: this, rpc: { call() {} }, maps }, requests, context);
+  }
+
+  async transact(): Promise<TxnOutcome> {
+    return { kind: 'transacted', succeeded: true, results: [] };
   }
 
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome> {

@@ -5,9 +5,11 @@ import { LocalShards } from '../../../src/kv/migration/local-shards.js';
 import { OrphanedMoves } from '../../../src/kv/migration/orphaned-moves.js';
 import { MigrationSource } from '../../../src/kv/migration/source.js';
 import { MigrationThrottle } from '../../../src/kv/migration/throttle.js';
+import { LockQueues } from '../../../src/kv/replica/lock-queue.js';
 import { ShardClient } from '../../../src/kv/replica/shard-client.js';
 import type { CallResult } from '../../../src/kv/rpc/rpc.js';
 import { pack } from '../../../src/kv/rpc/typed-rpc.js';
+import { TxnTable } from '../../../src/kv/store/state/txn-table.js';
 import type { ReplicaHost } from '../../../src/raft/index.js';
 import { ShardUnavailable, type SlotRanges, type SlotResponse, SlotState } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
@@ -21,7 +23,18 @@ function createSource(clock: SimClock, replica: object, shardClient: ShardClient
   const throttle = new MigrationThrottle(clock, host, { requests: () => 0, busyMs: () => 0 });
   const failed = (error: unknown) => expect.fail(String(error));
   const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
-  return new MigrationSource({ self: 'n1', clock, host, maps, shards, shardClient, throttle, hints, orphans });
+  return new MigrationSource({
+    self: 'n1',
+    clock,
+    host,
+    maps,
+    shards,
+    shardClient,
+    throttle,
+    hints,
+    orphans,
+    lockQueues: new LockQueues(clock),
+  });
 }
 
 describe('copy to a slow or unreachable destination', () => {
@@ -45,6 +58,7 @@ describe('copy to a slow or unreachable destination', () => {
       leaders: { candidate: () => 'n2', invalidate: () => undefined, hint: () => undefined } as unknown as LeaderCache,
     });
     const machine = {
+      txns: new TxnTable(),
       changeSequence: 0,
       changesAfter: () => 0,
       countIn: () => 0,
@@ -128,6 +142,8 @@ describe('cutover', () => {
       term: 1,
       damage: null,
       machine: {
+        handoffs: new Map(),
+        txns: new TxnTable(),
         clockMs: 5,
         changeSequence: 0,
         changesAfter: () => 0,

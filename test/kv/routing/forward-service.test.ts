@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { LocalExecutor } from '../../../src/kv/replica/local-executor.js';
+import { LockQueues } from '../../../src/kv/replica/lock-queue.js';
 import {
   decodeForwardReply,
   decodeGetRequest,
@@ -17,8 +18,10 @@ import { ForwardService } from '../../../src/kv/routing/forward-service.js';
 import type { Handler, Rpc } from '../../../src/kv/rpc/rpc.js';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, decodeLookup, encodeCommand, hasTtl } from '../../../src/kv/store/index.js';
+import { TxnTable } from '../../../src/kv/store/state/txn-table.js';
 import type { ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
 import { put } from '../../support/sim-cluster.js';
 import { CountedRequests } from '../load/counted-requests.js';
 
@@ -61,6 +64,7 @@ describe('the forwarding codec', () => {
 
 /** A service with one fake replica that records proposals and reads. */
 function setup(replica: Record<string, unknown> = {}, synced = true) {
+  const clock = new SimClock(new SimScheduler());
   const handlers = new Map<Method, Handler>();
   const proposed: { readonly data: Buffer; readonly waiter: ProposalWaiter }[] = [];
   const mustDefer = (write: Buffer): boolean => !synced && hasTtl(write);
@@ -73,7 +77,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     isReadyLeader: true,
     leaderNode: 'n1',
     stalenessMs: () => 0,
-    machine: { level: 0, clockMs: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
+    machine: { txns: new TxnTable(), level: 0, clockMs: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
     propose: (data: Buffer, waiter: ProposalWaiter) => proposed.push({ data, waiter }),
     read: (waiter: ReadWaiter) => reads.push(waiter),
     ...replica,
@@ -86,6 +90,9 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     rpc: { handle: (method: Method, handler: Handler) => handlers.set(method, handler) } as unknown as Rpc,
     maps: new ShardMapCache(),
     executor: new LocalExecutor({
+      clock,
+      lockQueues: new LockQueues(clock),
+      coordinate: (_home, _txn, waiter) => waiter.unknown(),
       proposalClockOf: () => ({ next: () => 123, mustDefer }) as unknown as ProposalClock,
       load,
       diskGuard: { acceptsWrites: () => true },

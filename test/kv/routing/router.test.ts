@@ -8,6 +8,7 @@ import { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import type { Rejection } from '../../../src/kv/replica/local-executor.js';
 import { LocalExecutor } from '../../../src/kv/replica/local-executor.js';
+import { LockQueues } from '../../../src/kv/replica/lock-queue.js';
 import { encodeRejection, encodeResultReply, UNKNOWN_REPLY } from '../../../src/kv/routing/forward-codec.js';
 import { Router } from '../../../src/kv/routing/router.js';
 import type { CallResult, Rpc } from '../../../src/kv/rpc/rpc.js';
@@ -19,6 +20,7 @@ import {
   type LookupResult,
   type NotServing,
 } from '../../../src/kv/store/index.js';
+import { TxnTable } from '../../../src/kv/store/state/txn-table.js';
 import type { ProposalRejection, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
 import { ALL_SLOTS, type ShardMap, SlotState, slotOfKey, withMapDefaults } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
@@ -44,6 +46,7 @@ class FakeReplica {
   readonly reads: ReadWaiter[] = [];
   readonly machine = {
     clockMs: 0,
+    txns: new TxnTable(),
     lookup: () => this.found,
     serves: () => this.notServing === null,
     stateOf: () => this.notServing!.state,
@@ -137,6 +140,9 @@ class Fixture {
       leaders: this.leaders,
       clusterClock: this.clusterClock,
       executor: new LocalExecutor({
+        clock: this.clock,
+        lockQueues: new LockQueues(this.clock),
+        coordinate: (_home, _txn, waiter) => waiter.unknown(),
         load: this.load,
         proposalClockOf: () => proposalClock,
         diskGuard: { acceptsWrites: () => true },

@@ -1,7 +1,9 @@
 /** The table of all data routes. Routing, the `Allow` header, metric labels and the OpenAPI document derive from it. */
+
 import { batchRoute } from '../keys/batch-route.js';
 import { keyRoutes } from '../keys/key-routes.js';
 import { rangeRoutes } from '../keys/range-routes.js';
+import { txnRoute } from '../keys/txn-route.js';
 import type { DataRoute } from './route.js';
 
-export const DATA_ROUTES: readonly DataRoute[] = [...keyRoutes, ...rangeRoutes, batchRoute];
+export const DATA_ROUTES: readonly DataRoute[] = [...keyRoutes, ...rangeRoutes, batchRoute, txnRoute];

@@ -6,7 +6,12 @@ import { put } from './put.js';
 import { touch } from './touch.js';
 import type { KeyAccess, WriteDefinition } from './write.js';
 
-const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>> = { put, delete: deleteKey, incr, touch };
+export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>> = {
+  put,
+  delete: deleteKey,
+  incr,
+  touch,
+};
 
 /** Ignores the command's condition and idempotency key. */
 export const applyWrite = (key: KeyAccess, command: WriteCommand): WriteResult =>

@@ -24,6 +24,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   readonly isWrite?: boolean;
   /** The write has a `ttlMs` field. The leader holds back a non-zero TTL until it can trust its clock. */
   readonly takesTtl?: boolean;
+  /** The body starts with a `traits` byte, which takes the place of `addsData` and `takesTtl`. */
+  readonly hasTraits?: boolean;
   /** Encodes the command, leaving the first `COMMAND_HEAD_BYTES` for the caller to fill. */
   encode(command: Command): Buffer;
   /** Decodes a command whose header has been checked. Throws `DecodeError`. */

@@ -1,6 +1,7 @@
 /**
  * The `expire` command, and the scan with which the leader builds it. A key is removed only if, at apply time, it has
- * the same revision and is due. Frozen and importing slots are skipped until a shard serves them again.
+ * the same revision and is due. Frozen and importing slots are skipped until a shard serves them again, and
+ * locked keys until their transaction ends.
  *
  *   body := list(key revision:f64) list(key token)
  */
@@ -49,6 +50,7 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
     let removed = 0;
     for (const { key, revision } of keys) {
       const slot = slotOfKey(key);
+      if (state.txns.isLocked(key)) continue;
       if (control.serves(slot) && new KeyHandle(state, slot, key).removeIfExpired(revision)) removed++;
     }
     for (const { key, idempotencyKey } of idempotency) {
@@ -79,7 +81,9 @@ export async function nextExpireCommand(
     const entry = decodeKeyExpiry(value);
     if (entry === null) throw new CorruptStateError('corrupt expiry index row');
     if (!state.slots.control.serves(entry.slot)) return 'skipped';
-    keys.push({ key: subjectOfExpiry(row), revision: entry.revision });
+    const key = subjectOfExpiry(row);
+    // A locked key counts as taken, so that the next scan returns to it.
+    if (!state.txns.isLocked(key)) keys.push({ key, revision: entry.revision });
     return hasCapacity() ? 'taken' : 'last';
   });
   if (hasCapacity()) {

@@ -3,7 +3,13 @@
  * so it survives leader changes and migrates with the slot.
  */
 import type { WriteResult } from '../../api/keys.js';
-import { encodeIdempotency, idempotencyExpires, recordedResult, sameFingerprint } from '../format/idempotency-codec.js';
+import {
+  encodeIdempotency,
+  idempotencyExpires,
+  type RecordedResult,
+  recordedResult,
+  sameFingerprint,
+} from '../format/idempotency-codec.js';
 import { idempotencyId } from '../format/key-layout.js';
 import { idempotencySubject } from '../state/change-table.js';
 import { putIdempotency, readIdempotency, removeIdempotency } from '../state/record-table.js';
@@ -18,7 +24,7 @@ export interface Conflict {
 }
 
 /** Access to the record of one idempotency key in a served slot. Valid for one change. */
-export class IdempotencyHandle {
+export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   readonly #state: StoreState;
   readonly #slot: number;
   readonly #key: Uint8Array;
@@ -36,13 +42,14 @@ export class IdempotencyHandle {
   }
 
   /** Returns the result for a retry, or null if the request is new. An expired record counts as absent. */
-  replay(fingerprint: Uint8Array): WriteResult | Conflict | null {
+  replay(fingerprint: Uint8Array): Result | Conflict | null {
     const row = this.#row;
     if (row === undefined || idempotencyExpires(row) <= this.#state.clockMs) return null;
-    return sameFingerprint(row, fingerprint) ? recordedResult(row) : { kind: 'conflict' };
+    // The fingerprint covers the kind of request, and with it the type of the result.
+    return sameFingerprint(row, fingerprint) ? (recordedResult(row) as Result) : { kind: 'conflict' };
   }
 
-  save(fingerprint: Uint8Array, result: WriteResult): void {
+  save(fingerprint: Uint8Array, result: Result): void {
     const expiresMs = this.#state.timeAfter(IDEMPOTENCY_TTL_MS);
     const row = encodeIdempotency(this.#id, this.#slot, fingerprint, expiresMs, result);
     putIdempotency(this.#state, this.#slot, this.#id, this.#row, row);

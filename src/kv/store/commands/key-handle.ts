@@ -14,19 +14,27 @@ export class KeyHandle {
   readonly #slot: number;
   readonly #key: Uint8Array;
   readonly #rowKey: Buffer;
+  readonly #clockMs: number;
+  readonly #fixedRevision: number | undefined;
   /** The stored row, which may have expired. */
   #stored: Buffer | undefined;
   /** The stored row unless it has expired. */
   #live: Buffer | undefined;
 
-  /** `slot` must be served by this shard. */
-  constructor(state: StoreState, slot: number, key: Uint8Array) {
+  /**
+   * `slot` must be served by this shard.
+   * @param clockMs the time against which the key expires and from which a TTL counts
+   * @param revision the revision of a transaction's write. Default: the shard's next
+   */
+  constructor(state: StoreState, slot: number, key: Uint8Array, clockMs = state.clockMs, revision?: number) {
     this.#state = state;
     this.#slot = slot;
     this.#key = key;
+    this.#clockMs = clockMs;
+    this.#fixedRevision = revision;
     this.#rowKey = recordKey(key);
     this.#stored = readRecord(state, key, this.#rowKey);
-    this.#live = this.#stored !== undefined && isDue(state, this.#stored) ? undefined : this.#stored;
+    this.#live = this.#stored !== undefined && isDue(clockMs, this.#stored) ? undefined : this.#stored;
   }
 
   /** Null if the key does not exist. */
@@ -46,12 +54,12 @@ export class KeyHandle {
 
   /** Converts a TTL to an expiry time for `put`. In both, 0 means no expiry. */
   expiryFor(ttlMs: number): number {
-    return ttlMs === 0 ? 0 : this.#state.timeAfter(ttlMs);
+    return ttlMs === 0 ? 0 : this.#state.timeAfter(ttlMs, this.#clockMs);
   }
 
   /** Stores a value and returns its revision. */
   put(value: Uint8Array, contentType: string, expiresMs: number): number {
-    const revision = this.#state.nextRevision();
+    const revision = this.#state.nextRevision(this.#fixedRevision);
     const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs };
     const row = encodeRecord(this.#key, fields, value);
     putRecord(this.#state, this.#slot, this.#key, this.#rowKey, this.#stored, row);
@@ -74,7 +82,7 @@ export class KeyHandle {
 
   /** A removal takes a revision too, so that revisions order all events of a key. */
   #remove(kind: 'delete' | 'expire', row: Buffer): number {
-    const revision = this.#state.nextRevision();
+    const revision = this.#state.nextRevision(this.#fixedRevision);
     removeRecord(this.#state, this.#slot, this.#key, this.#rowKey, row);
     this.#changed(kind, revision, undefined);
     return revision;

@@ -2,15 +2,18 @@
  * Reads one shard's page of a list. Records, slot states and the clock come from one engine snapshot, so the page
  * covers exactly the slots it reports even if they migrate during the read.
  */
+
 import type { EngineSnapshot } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 import type { ListItem } from '../../api/keys.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { keyAfter, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
-import { decodeCheckedRecord, decodeRecord, expiresOf, headFault, slotOf } from '../format/record-codec.js';
+import { decodeCheckedRecord, decodeRecord, headFault, slotOf } from '../format/record-codec.js';
 import type { ListPage, ListRequest } from '../format/types.js';
+import { isDue } from '../state/record-table.js';
 import { servedInBlock } from '../state/slot-control.js';
 import { decodeMeta, type StoreState } from '../state/store-state.js';
+import { TxnTable } from '../state/txn-table.js';
 
 const ROWS_PER_READ = 256;
 const BYTES_PER_READ = 1024 * 1024;
@@ -72,6 +75,8 @@ async function collect(
   // After a read in which every row was skipped, expect more of the same and read in large batches.
   let allSkipped = false;
   let skippedBytes = 0;
+  // A locked key does not expire. The locks are loaded only for a page that has a due key.
+  let txns: TxnTable | undefined;
   for (let gte = recordKey(request.start); Buffer.compare(gte, lt) < 0; ) {
     if (skippedBytes >= SKIPPED_BYTES_MAX) return { items, next: keyOfRecord(gte) };
     const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
@@ -79,7 +84,12 @@ async function collect(
     allSkipped = true;
     for (const row of rows) {
       const key = keyOfRecord(row.key);
-      if (!isVisible(view, key, row.value)) {
+      let visible = isServed(view, key, row.value);
+      if (visible && isDue(view.clockMs, row.value)) {
+        txns ??= await new TxnTable().open(snapshot);
+        visible = txns.isLocked(key);
+      }
+      if (!visible) {
         skippedBytes += SKIPPED_ROW_BYTES + row.value.length;
         continue;
       }
@@ -96,11 +106,10 @@ async function collect(
   return { items, next: null };
 }
 
-function isVisible(view: View, key: Buffer, row: Buffer): boolean {
+function isServed(view: View, key: Buffer, row: Buffer): boolean {
   const fault = headFault(key, row);
   if (fault !== null) throw new CorruptStateError(fault);
-  const expiresMs = expiresOf(row);
-  return view.serves[slotOf(row)] === 1 && (expiresMs === 0 || expiresMs > view.clockMs);
+  return view.serves[slotOf(row)] === 1;
 }
 
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {

@@ -1,10 +1,10 @@
 /**
- * The steps shared by all writes to a key: slot ownership, idempotent replay, the precondition, and lazy expiry.
+ * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, and lazy expiry.
  * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
  */
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { Condition, WriteResult } from '../../api/keys.js';
-import type { NotServing } from '../format/types.js';
+import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
 import { decodeWrite, encodeWrite, type WriteCodec, type WriteFields } from '../format/write-codec.js';
 import type { StoreState } from '../state/store-state.js';
 import type { CommandDefinition, Tagged } from './definition.js';
@@ -22,7 +22,7 @@ interface WriteSpec<Command extends Tagged>
 }
 
 export interface WriteDefinition<Command extends Tagged>
-  extends CommandDefinition<Command, WriteResult | Conflict | NotServing> {
+  extends CommandDefinition<Command, WriteResult | Conflict | NotServing | Blocked> {
   /** Performs the write without the shared steps. */
   applyTo(key: KeyAccess, command: Command): WriteResult;
 }
@@ -42,7 +42,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
   return {
     kind: spec.kind,
     tag: spec.tag,
-    results: [...spec.results, 'precondition_failed', 'conflict', 'not_serving'],
+    results: [...spec.results, 'precondition_failed', 'conflict', 'not_serving', 'blocked'],
     level: spec.level ?? 0,
     isWrite: true,
     addsData: spec.addsData ?? false,
@@ -54,6 +54,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
       const { key, idempotency } = command;
       const slot = slotOfKey(key);
       if (!state.slots.control.serves(slot)) return state.notServing(slot);
+      if (state.txns.isLocked(key)) return LOCKED;
       if (idempotency === null) return execute(state, slot, command);
       const record = new IdempotencyHandle(state, slot, key, idempotency.key);
       const replayed = record.replay(idempotency.fingerprint);

@@ -21,6 +21,9 @@ export const TAG_AT = 1;
 export const STAMP_AT = 2;
 export const COMMAND_HEAD_BYTES = 10;
 
+/** Bits of a `traits` byte, from which the leader decides whether to admit a command without decoding it. */
+export const Trait = { AddsData: 1, HasTtl: 2, HasToken: 4 } as const;
+
 /** Converts a `DecodeError` to a command result. Rethrows any other error. */
 export function malformed(error: unknown): Malformed {
   if (error instanceof DecodeError) return { kind: 'malformed', detail: `command ${error.message}` };

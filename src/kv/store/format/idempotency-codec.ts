@@ -10,6 +10,9 @@
 import type { WriteResult } from '../../api/keys.js';
 import { crc32cOf } from './checksum.js';
 import { hashPair } from './digest.js';
+import type { Committed } from './txn-types.js';
+
+export type RecordedResult = WriteResult | Committed;
 
 export const FINGERPRINT_BYTES = 16;
 const IDEMPOTENCY_ROW_BYTES = 48;
@@ -37,7 +40,7 @@ export function isIdempotencyKey(key: string): boolean {
   return true;
 }
 
-function outcomeOf(result: WriteResult): number {
+function outcomeOf(result: RecordedResult): number {
   switch (result.kind) {
     case 'stored':
       return result.created ? Outcome.Created : Outcome.Replaced;
@@ -57,7 +60,7 @@ export function encodeIdempotency(
   slot: number,
   fingerprint: Uint8Array,
   expiresMs: number,
-  result: WriteResult,
+  result: RecordedResult,
 ): Buffer {
   const outcome = outcomeOf(result);
   const json = outcome === JSON_OUTCOME ? Buffer.from(JSON.stringify(result)) : null;
@@ -98,7 +101,7 @@ export function sameFingerprint(row: Buffer, fingerprint: Uint8Array): boolean {
   return true;
 }
 
-export function recordedResult(row: Buffer): WriteResult {
+export function recordedResult(row: Buffer): RecordedResult {
   const revision = row.readDoubleLE(REVISION_AT);
   switch (row[1]) {
     case Outcome.Created:
@@ -107,7 +110,7 @@ export function recordedResult(row: Buffer): WriteResult {
     case Outcome.Deleted:
       return { kind: 'deleted', revision };
     case JSON_OUTCOME:
-      return JSON.parse(row.toString('utf8', IDEMPOTENCY_ROW_BYTES)) as WriteResult;
+      return JSON.parse(row.toString('utf8', IDEMPOTENCY_ROW_BYTES)) as RecordedResult;
     case Outcome.Missing:
       return { kind: 'missing' };
     default:

@@ -16,6 +16,8 @@
  *   0x14 time_ms:u64 id     idempotency expiry index; empty value
  *   0x15 subject            dirty key; value revision:f64 crc:u32 (change-table.ts)
  *   0x16 subject            tombstone; same value
+ *   0x17 home:u32 index:u64 prepared part of a transaction (txn-table.ts)
+ *   0x18 home:u32 index:u64 transaction record (txn-table.ts)
  *
  *   id      := slot:u16 key_length:u16 key token
  *   subject := slot:u16 kind:u8 key_length:u16 key token
@@ -38,6 +40,8 @@ export const Table = {
   IdempotencyExpiry: 0x14,
   DirtyKey: 0x15,
   Tombstone: 0x16,
+  TxnPrepared: 0x17,
+  TxnRecord: 0x18,
 } as const;
 export type Table = (typeof Table)[keyof typeof Table];
 
@@ -63,6 +67,14 @@ export function receiptKey(move: number): Buffer {
   const row = Buffer.allocUnsafe(9);
   row[0] = Table.Receipt;
   writeCount(row, 1, move);
+  return row;
+}
+
+export function txnKey(table: Table, { home, index }: { readonly home: number; readonly index: number }): Buffer {
+  const row = Buffer.allocUnsafe(13);
+  row[0] = table;
+  row.writeUInt32BE(home, 1);
+  writeCount(row, 5, index);
   return row;
 }
 

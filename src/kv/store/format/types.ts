@@ -16,6 +16,18 @@ export interface Malformed {
   readonly detail: string;
 }
 
+/** A write or transaction met a temporary obstacle. It had no effect and may be retried. */
+export interface Blocked {
+  readonly kind: 'blocked';
+  readonly cause: 'locked' | 'slot_moving' | 'unreachable' | 'overloaded' | 'disk_full' | 'clock_unsynced';
+  /** Where the obstacle is. Default: the shard that returned this result. */
+  readonly shard?: number;
+  /** The slot that the shard does not serve. */
+  readonly slot?: number;
+}
+
+export const LOCKED: Blocked = { kind: 'blocked', cause: 'locked' };
+
 export type LookupResult =
   | { readonly kind: 'found'; readonly record: KvRecord }
   | { readonly kind: 'missing' }

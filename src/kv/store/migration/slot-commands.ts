@@ -85,13 +85,18 @@ export const beginExport = defineStep<Step<'begin_export'>>({
   },
 });
 
-/** Source: stops serving the slots and returns a receipt with their digest. */
+/** Source: stops serving the slots and returns a receipt with their digest. Locked slots do not freeze. */
 export const freeze = defineStep<Step<'freeze'>>({
   kind: 'freeze',
   tag: 11,
   codec: ROUND_CODEC,
   guard: guards.checkFreeze,
   apply(state, { move, round, slots }, index) {
+    if (state.txns.hasLocksIn(slots)) {
+      // The round is used up: the driver concludes that it was never frozen, so a delayed repeat must not freeze it.
+      stepSlots(state, slots, { freezeRound: round });
+      return { kind: 'busy' };
+    }
     stepSlots(state, slots, { state: SlotState.Frozen, freezeRound: round });
     const { revision, clockMs } = state;
     const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };

@@ -42,10 +42,10 @@ function checked(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {
   return row;
 }
 
-/** True if the record has expired on the replicated clock. */
-export function isDue(state: StoreState, row: Buffer): boolean {
+/** True if the record has expired by `clockMs`. */
+export function isDue(clockMs: number, row: Buffer): boolean {
   const expiresMs = expiresOf(row);
-  return expiresMs !== 0 && expiresMs <= state.clockMs;
+  return expiresMs !== 0 && expiresMs <= clockMs;
 }
 
 export function putRecord(

@@ -23,6 +23,7 @@ import { ImportHighWaterMarks } from './import-high-water-marks.js';
 import { Receipts } from './receipts.js';
 import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
+import { TxnTable } from './txn-table.js';
 
 const FORMAT = 1;
 const LEVEL_AT = 23;
@@ -57,8 +58,9 @@ export class StoreState {
   readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
   readonly exported: ExportCache = new ExportCache();
   readonly receipts: Receipts;
+  readonly txns: TxnTable;
   readonly handoffs: Handoffs;
-  /** The revision of the latest change to any key. */
+  /** The highest revision of a change to any key. */
   revision = 0;
   /** The highest timestamp applied, in Unix time. */
   clockMs = 0;
@@ -76,6 +78,7 @@ export class StoreState {
     this.rows = rows;
     this.dirtyKeys = new ChangeTable(Table.DirtyKey, this.#migrationHash);
     this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
+    this.txns = new TxnTable(this.#migrationHash);
     this.receipts = new Receipts(this.#migrationHash);
     this.handoffs = new Handoffs(this.#migrationHash);
   }
@@ -93,6 +96,7 @@ export class StoreState {
     await state.slots.open(engine);
     await state.dirtyKeys.open(engine);
     await state.tombstones.open(engine);
+    await state.txns.open(engine);
     await state.receipts.open(engine);
     await state.handoffs.open(engine);
     return state;
@@ -115,15 +119,16 @@ export class StoreState {
     this.rows.put(META_KEY, meta);
   }
 
-  nextRevision(): number {
-    if (this.revision >= Number.MAX_SAFE_INTEGER) throw new Error('invariant: the revision counter is exhausted');
-    this.revision++;
-    return this.revision;
+  /** Returns `revision` after raising the counter to it. A transaction's revision may be below the counter. */
+  nextRevision(revision = this.revision + 1): number {
+    if (revision > Number.MAX_SAFE_INTEGER) throw new Error('invariant: the revision counter is exhausted');
+    if (revision > this.revision) this.revision = revision;
+    return revision;
   }
 
-  /** Returns the replicated clock plus `durationMs`, capped to the range that rows can store. */
-  timeAfter(durationMs: number): number {
-    return Math.min(this.clockMs + durationMs, Number.MAX_SAFE_INTEGER);
+  /** Returns `fromMs` plus `durationMs`, capped to the range that rows can store. */
+  timeAfter(durationMs: number, fromMs = this.clockMs): number {
+    return Math.min(fromMs + durationMs, Number.MAX_SAFE_INTEGER);
   }
 
   exporting(slot: number): boolean {
@@ -135,7 +140,7 @@ export class StoreState {
     return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
   }
 
-  /** Returns the hash of the dirty keys, tombstones, receipts and handoff vector. */
+  /** Returns the hash of the dirty keys, tombstones, receipts, transactions and handoff vector. */
   migrationHash(): string {
     return digestText(this.#migrationHash);
   }

@@ -8,6 +8,7 @@ import { Handoffs } from '../state/handoffs.js';
 import { Receipts } from '../state/receipts.js';
 import { type RowReader, SlotTable } from '../state/slot-table.js';
 import { decodeMeta, type Meta } from '../state/store-state.js';
+import { TxnTable } from '../state/txn-table.js';
 
 export interface StoredState {
   readonly slots: SlotTable;
@@ -28,6 +29,7 @@ export async function readStoredState(reader: RowReader): Promise<StoredState> {
   await slots.open(reader);
   await dirtyKeys.open(reader);
   await tombstones.open(reader);
+  await new TxnTable(migrationHash).open(reader);
   await new Receipts(migrationHash).open(reader);
   await new Handoffs(migrationHash).open(reader);
   return { slots, dirtyKeys, tombstones, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };

@@ -31,9 +31,12 @@ export interface Before {
 
 type MoveCommand = Extract<KvCommand, { readonly kind: GuardedKind; readonly slots: SlotRanges }>;
 
-type SlotlessCommand = Extract<KvCommand, { readonly kind: 'mark' | 'forget' | 'set_level' }>;
+type SlotlessCommand = Extract<KvCommand, { readonly kind: 'mark' | 'forget' | 'set_level' | `txn${string}` }>;
 const touchesNoSlot = (command: KvCommand): command is SlotlessCommand =>
-  command.kind === 'mark' || command.kind === 'forget' || command.kind === 'set_level';
+  command.kind === 'mark' ||
+  command.kind === 'forget' ||
+  command.kind === 'set_level' ||
+  command.kind.startsWith('txn');
 
 export const STATES: Readonly<Record<SlotStateName, SlotState>> = {
   none: SlotState.None,
@@ -121,6 +124,12 @@ export class SlotModel {
     }
     if (next !== null && command.kind === 'install' && command.digest !== before.digest) {
       return result.kind === 'mismatch' ? null : `returned ${result.kind}, but digests differ`;
+    }
+    // `AtomicCommit` checks that a freeze is busy exactly if its slots have locks.
+    if (next !== null && command.kind === 'freeze' && result.kind === 'busy') {
+      const deferred: SlotStatus = { ...next, state: 'exporting' };
+      for (const slot of each(command.slots)) this.#statuses[slot] = deferred;
+      return null;
     }
     if (expected !== result.kind) {
       const slot = cells[0]![0][0]!;

@@ -1,0 +1,178 @@
+/**
+ * Holds back a leader's proposals until the keys they need are unlocked, oldest request first. It only provides
+ * fairness and saves log entries: the state machine checks locks again when it applies an entry.
+ *
+ * The queue looks ahead to the end of the log. A key counts as locked once a prepare is proposed and as free once its
+ * release is proposed, so a release and the next request share an append.
+ */
+import type { Clock, Replica, Timer } from '../../raft/index.js';
+import { containsSlot, type SlotRanges } from '../../shardctrl/index.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import { withTimeout } from '../rpc/waiting.js';
+import type { LockKey, Prepared, TxnView } from '../store/index.js';
+import { kvMachineOf } from './state-access.js';
+
+/** How long one attempt of a request waits for locks. Its router then retries. */
+export const LOCK_WAIT_MS = 500;
+const MAX_WAITING = 2_048;
+/** Long enough for a holder that is itself waiting on another shard. */
+const DRAIN_MS = 2 * LOCK_WAIT_MS;
+
+interface LockRequest {
+  readonly keys: readonly LockKey[];
+  /** Orders the queue. */
+  readonly startedMs: number;
+  /** The proposal locks its keys. If it proceeds, call `settled` when it has been applied or has failed. */
+  readonly takesLocks: boolean;
+  /** Must propose synchronously. */
+  proceed(): void;
+  giveUp(): void;
+}
+
+interface Waiting {
+  readonly request: LockRequest;
+  readonly sinceWallMs: number;
+  timer: Timer | null;
+}
+
+interface Drain {
+  readonly slots: SlotRanges;
+  readonly drained: () => void;
+}
+
+export class LockQueue {
+  readonly #clock: Clock;
+  readonly #txns: TxnView;
+  #waiting: Waiting[] = [];
+  /** The slot of each key whose prepare is proposed but not applied. */
+  readonly #claimed = new Map<string, number>();
+  readonly #releasing = new Set<Prepared>();
+  readonly #drains = new Set<Drain>();
+
+  constructor(clock: Clock, txns: TxnView) {
+    this.#clock = clock;
+    this.#txns = txns;
+  }
+
+  /** True if no key is locked or about to be. */
+  get isIdle(): boolean {
+    return this.#claimed.size + this.#txns.locks.size === 0;
+  }
+
+  isLocked(name: string): boolean {
+    const holder = this.#txns.locks.get(name);
+    return this.#claimed.has(name) || (holder !== undefined && !this.#releasing.has(holder));
+  }
+
+  /** Calls either `proceed` or `giveUp` once, possibly synchronously. */
+  enter(request: LockRequest, mayWait: boolean): void {
+    const entry: Waiting = { request, sinceWallMs: this.#clock.wallMs(), timer: null };
+    const after = this.#waiting.findLastIndex((other) => other.request.startedMs <= request.startedMs);
+    this.#waiting.splice(after + 1, 0, entry);
+    this.#advance();
+    if (!this.#waiting.includes(entry)) return;
+    if (!mayWait) return this.#evict(entry);
+    entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#evict(entry));
+    if (this.#waiting.length > MAX_WAITING) this.#evict(this.#waiting.at(-1)!);
+  }
+
+  settled(keys: readonly LockKey[]): void {
+    for (const { name } of keys) this.#claimed.delete(name);
+    this.#advance();
+  }
+
+  /** Treats the keys of `prepared` as free while `proposal`, which unlocks them, is in flight. */
+  async release<T>(prepared: Prepared | undefined, proposal: Promise<T>): Promise<T> {
+    if (prepared !== undefined) this.#releasing.add(prepared);
+    this.#advance();
+    const result = await proposal;
+    if (prepared !== undefined) this.#releasing.delete(prepared);
+    this.#advance();
+    return result;
+  }
+
+  /** Grants no locks in `slots` until `work` has ended. Starts `work` once they have none, or after a timeout. */
+  async withoutLocks<T>(slots: SlotRanges, work: () => Promise<T>): Promise<T> {
+    const drain = { slots, drained: (): void => {} };
+    this.#drains.add(drain);
+    try {
+      if (this.#hasLocksIn(slots)) {
+        const drained = new Promise<void>((resolve) => {
+          drain.drained = resolve;
+        });
+        await withTimeout(this.#clock, drained, DRAIN_MS, undefined);
+      }
+      return await work();
+    } finally {
+      this.#drains.delete(drain);
+      this.#advance();
+    }
+  }
+
+  #hasLocksIn(slots: SlotRanges): boolean {
+    return this.#txns.hasLocksIn(slots) || [...this.#claimed.values()].some((slot) => containsSlot(slots, slot));
+  }
+
+  #evict(entry: Waiting): void {
+    entry.timer?.cancel();
+    this.#waiting = this.#waiting.filter((other) => other !== entry);
+    entry.request.giveUp();
+    this.#advance();
+  }
+
+  #advance(): void {
+    for (const { slots, drained } of this.#drains) if (!this.#hasLocksIn(slots)) drained();
+    for (const { request, timer, sinceWallMs } of this.#takeRunnable()) {
+      timer?.cancel();
+      // Timers stop during a host suspend.
+      if (this.#clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS) {
+        request.proceed();
+      } else {
+        request.giveUp();
+        if (request.takesLocks) this.settled(request.keys);
+      }
+    }
+  }
+
+  /** A request that stays reserves its keys, or one with many keys might never find them all free. */
+  #takeRunnable(): Waiting[] {
+    const runnable: Waiting[] = [];
+    const reserved = new Set<string>();
+    this.#waiting = this.#waiting.filter((entry) => {
+      const { keys, takesLocks } = entry.request;
+      const stays = keys.some(
+        ({ name, slot }) => reserved.has(name) || this.isLocked(name) || (takesLocks && this.#isDraining(slot)),
+      );
+      if (stays) for (const { name } of keys) reserved.add(name);
+      else if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
+      if (!stays) runnable.push(entry);
+      return stays;
+    });
+    return runnable;
+  }
+
+  #isDraining(slot: number): boolean {
+    for (const { slots } of this.#drains) if (containsSlot(slots, slot)) return true;
+    return false;
+  }
+}
+
+/** The lock queue of each local replica. Installing a snapshot starts a new one. */
+export class LockQueues {
+  readonly #clock: Clock;
+  readonly #queues = new WeakMap<TxnView, LockQueue>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  of(replica: Replica): LockQueue {
+    const { txns } = kvMachineOf(replica);
+    let queue = this.#queues.get(txns);
+    if (queue === undefined) {
+      queue = new LockQueue(this.#clock, txns);
+      this.#queues.set(txns, queue);
+    }
+    return queue;
+  }
+}

@@ -1,0 +1,75 @@
+/**
+ * The commands of two-phase commit that take and release locks. See docs/design/transactions.md.
+ *
+ *   txn_prepare := part id
+ *   txn_finish  := id [prepare_index:f64 succeeded:u8 revision:f64]
+ */
+import { defineCommand } from '../commands/definition.js';
+import { readId, writeId } from '../format/txn-codec.js';
+import { keysOf } from '../format/txn-keys.js';
+import type { TxnId, TxnPart, Vote } from '../format/txn-types.js';
+import type { StoreState } from '../state/store-state.js';
+import { admit, evaluate, type NotAdmitted, write } from './execute.js';
+import { decodePart, encodePart, readNonEmptyPart, writePart } from './part-codec.js';
+
+interface PrepareCommand {
+  readonly kind: 'txn_prepare';
+  readonly id: TxnId;
+  readonly part: TxnPart;
+}
+
+interface FinishCommand {
+  readonly kind: 'txn_finish';
+  readonly id: TxnId;
+  /** Null to abort. */
+  readonly commit: { readonly prepareIndex: number; readonly succeeded: boolean; readonly revision: number } | null;
+}
+
+/** Locks the part's keys and votes. While they stay locked, a repeat votes with the same index and results. */
+export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex: number): Vote | NotAdmitted {
+  if (state.txns.prepared(id) === undefined) {
+    const keys = keysOf(part);
+    const notAdmitted = admit(state, part, keys);
+    if (notAdmitted !== null) return notAdmitted;
+    state.txns.lock(state.rows, { id, index: entryIndex, clockMs: state.clockMs, keys, part: encodePart(part) });
+  }
+  const { index, clockMs } = state.txns.prepared(id)!;
+  return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, clockMs) };
+}
+
+export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({
+  kind: 'txn_prepare',
+  tag: 27,
+  level: 1,
+  results: ['voted', 'committed', 'blocked', 'conflict'],
+  hasTraits: true,
+  write: (writer, { id, part }) => writeId(writePart(writer, part), id),
+  read: (reader) => ({ part: readNonEmptyPart(reader), id: readId(reader) }),
+  apply: (state, { id, part }, index) => prepare(state, id, part, index),
+});
+
+/** Unlocks the keys, and writes them if the transaction committed. */
+export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
+  kind: 'txn_finish',
+  tag: 30,
+  level: 1,
+  results: ['ok'],
+  write(writer, { id, commit }) {
+    writeId(writer, id);
+    if (commit !== null) writer.f64(commit.prepareIndex).u8(Number(commit.succeeded)).f64(commit.revision);
+  },
+  read(reader) {
+    const id = readId(reader);
+    if (reader.remaining === 0) return { id, commit: null };
+    const prepareIndex = reader.count('index');
+    return { id, commit: { prepareIndex, succeeded: reader.u8('branch') === 1, revision: reader.count('revision') } };
+  },
+  apply(state, { id, commit }) {
+    const prepared = state.txns.prepared(id);
+    if (prepared === undefined) return { kind: 'ok' };
+    // With another index, the locks stem from a duplicate prepare that arrived after the first was finished.
+    if (commit?.prepareIndex === prepared.index) write(state, decodePart(prepared.part), prepared.clockMs, commit);
+    state.txns.unlock(state.rows, prepared);
+    return { kind: 'ok' };
+  },
+});

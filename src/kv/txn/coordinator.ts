@@ -1,0 +1,92 @@
+/**
+ * Runs a transaction on the leader of its anchor key: as one log entry if that shard serves all keys, and otherwise by
+ * two-phase commit. The router that sent it retries a result of `blocked`. See docs/design/transactions.md.
+ */
+import type { Clock, Replica } from '../../raft/index.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { KeyWriteWaiter } from '../replica/local-executor.js';
+import { kvMachineOf } from '../replica/state-access.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import type { TxnId, TxnPart } from '../store/index.js';
+import type { Proposed } from './participant.js';
+import { split } from './split.js';
+import { type CommitServices, isBlocked, type Locking, type Transaction, TwoPhaseCommit } from './two-phase-commit.js';
+
+/** Limit on the transactions across shards that this node coordinates at once. */
+const MAX_RUNNING = 4_096;
+
+interface CoordinatorOptions extends CommitServices {
+  readonly clock: Clock;
+  readonly maps: ShardMapCache;
+  /** Called once per attempt. `outcome` is one of a small set of words. */
+  readonly count: (mode: 'single' | Locking, outcome: string) => void;
+  readonly failed: (error: unknown) => void;
+}
+
+const nameOf = ({ home, index }: TxnId): string => `${home}/${index}`;
+const outcomeOf = (result: Proposed): string => (result.kind === 'blocked' ? result.cause : result.kind);
+
+export class Coordinator {
+  readonly #options: CoordinatorOptions;
+  readonly #running = new Set<string>();
+
+  constructor(options: CoordinatorOptions) {
+    this.#options = options;
+  }
+
+  isRunning(id: TxnId): boolean {
+    return this.#running.has(nameOf(id));
+  }
+
+  /** Completes the waiter exactly once. `home` must be a ready leader that serves the anchor. */
+  execute(home: Replica, txn: TxnPart, waiter: KeyWriteWaiter): void {
+    const { failed } = this.#options;
+    const respond = (result: Proposed): void => {
+      if (result.kind === 'unknown') waiter.unknown();
+      else if (result.kind === 'rejected') waiter.rejected(result.reason);
+      else waiter.applied(result);
+    };
+    const onError = (error: unknown): void => {
+      failed(error);
+      waiter.unknown();
+    };
+    this.#run(home, txn).then(respond, onError).catch(failed);
+  }
+
+  async #run(home: Replica, txn: TxnPart): Promise<Proposed> {
+    const { clock, maps, participant, count } = this.#options;
+    const machine = kvMachineOf(home);
+    const ownerOf = (slot: number) => (machine.serves(slot) ? home.group : maps.ownerOf(slot) || home.group);
+    const parts = split(txn, home.group, ownerOf);
+    const arrivedMs = clock.wallMs();
+    const isTooOld = (): boolean => clock.wallMs() - arrivedMs > MAX_REQUEST_AGE_MS;
+    const isLocal = parts.length === 1;
+    const result = await (isLocal
+      ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true)
+      : this.#runAcrossShards({ home, txn, parts, isTooOld }));
+    if (isLocal) count('single', outcomeOf(result));
+    if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
+    return result;
+  }
+
+  async #runAcrossShards(transaction: Transaction): Promise<Proposed> {
+    if (this.#running.size >= MAX_RUNNING) return { kind: 'rejected', reason: 'overloaded' };
+    // Without this check, retries would keep the keys of healthy shards locked throughout an outage.
+    const shard = await this.#options.remote.findUnreachable(transaction.parts.map((part) => part.shard));
+    if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
+    const result = await this.#attempt(transaction, 'parallel');
+    return isBlocked(result, 'locked') ? this.#attempt(transaction, 'ordered') : result;
+  }
+
+  async #attempt(transaction: Transaction, locking: Locking): Promise<Proposed> {
+    const commit = new TwoPhaseCommit(this.#options, transaction, locking);
+    let result = await commit.begin();
+    if (result.kind === 'begun') {
+      const name = nameOf(result.id);
+      this.#running.add(name);
+      result = await commit.complete(result.id).finally(() => this.#running.delete(name));
+    }
+    this.#options.count(locking, outcomeOf(result));
+    return result;
+  }
+}

@@ -1,0 +1,71 @@
+/** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
+import type { Replica } from '../../raft/index.js';
+import type { LocalExecutor, Rejection } from '../replica/local-executor.js';
+import type { LockQueues } from '../replica/lock-queue.js';
+import { kvMachineOf } from '../replica/state-access.js';
+import { encodeCommand, type KvCommand, type KvResult, keysOf, LOCKED } from '../store/index.js';
+
+/** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
+const UNFINISHED_BYTES_MAX = 32 * 1024 * 1024;
+
+export type Command<Kind extends KvCommand['kind']> = Extract<KvCommand, { kind: Kind }>;
+
+/** The result of a proposal. `rejected` is certainly not applied. */
+export type Proposed =
+  | KvResult
+  | { readonly kind: 'rejected'; readonly reason: Rejection }
+  | { readonly kind: 'unknown' };
+
+export class Participant {
+  readonly #executor: LocalExecutor;
+  readonly #queues: LockQueues;
+
+  constructor(executor: LocalExecutor, queues: LockQueues) {
+    this.#executor = executor;
+    this.#queues = queues;
+  }
+
+  /** Proposes a command that needs its keys to be unlocked. */
+  async acquire(
+    replica: Replica,
+    command: Command<'txn' | 'txn_begin' | 'txn_prepare'>,
+    mayWait: boolean,
+  ): Promise<Proposed> {
+    const { txns } = kvMachineOf(replica);
+    // A repeated prepare must not wait for its own locks.
+    if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command);
+    const takesLocks = command.kind !== 'txn';
+    if (takesLocks && txns.bytes > UNFINISHED_BYTES_MAX) return { kind: 'rejected', reason: 'overloaded' };
+    const queue = this.#queues.of(replica);
+    const keys = keysOf(command.part);
+    const propose = async (): Promise<Proposed> => {
+      const result = await this.#propose(replica, command);
+      if (takesLocks) queue.settled(keys);
+      if (result.kind !== 'blocked' && result.kind !== 'rejected') this.#executor.recordKeys(keys);
+      return result;
+    };
+    return new Promise((resolve) => {
+      const { startedMs } = command.part;
+      queue.enter(
+        { keys, startedMs, takesLocks, proceed: () => resolve(propose()), giveUp: () => resolve(LOCKED) },
+        mayWait,
+      );
+    });
+  }
+
+  /** Proposes a command that unlocks the keys of its transaction. */
+  release(replica: Replica, command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>): Promise<Proposed> {
+    const prepared = kvMachineOf(replica).txns.prepared(command.id);
+    return this.#queues.of(replica).release(prepared, this.#propose(replica, command));
+  }
+
+  #propose(replica: Replica, command: KvCommand): Promise<Proposed> {
+    return new Promise((resolve) => {
+      this.#executor.propose(replica, encodeCommand(command, 0), 'owned', {
+        applied: resolve,
+        rejected: (reason) => resolve({ kind: 'rejected', reason }),
+        unknown: () => resolve({ kind: 'unknown' }),
+      });
+    });
+  }
+}

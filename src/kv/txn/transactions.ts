@@ -1,0 +1,43 @@
+/** Assembles a node's roles in transactions: coordinator, participant and recovery. */
+import type { Clock, ReplicaHost } from '../../raft/index.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { LocalExecutor } from '../replica/local-executor.js';
+import type { LockQueues } from '../replica/lock-queue.js';
+import type { ShardClient } from '../replica/shard-client.js';
+import type { Rpc } from '../rpc/rpc.js';
+import type { TxnId } from '../store/index.js';
+import { Coordinator } from './coordinator.js';
+import { Finisher } from './finisher.js';
+import { Participant } from './participant.js';
+import { RecoveryTask } from './recovery-task.js';
+import { RemoteShards, serveTxnCommands } from './txn-rpc.js';
+
+interface TransactionsOptions {
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly shardClient: ShardClient;
+  readonly lockQueues: LockQueues;
+  readonly failed: (error: unknown) => void;
+}
+
+export class Transactions {
+  readonly coordinator: Coordinator;
+  readonly recovery: RecoveryTask;
+  /** Receives each attempt that this node has coordinated, for metrics. */
+  onAttempt: (mode: string, outcome: string) => void = () => {};
+
+  constructor(
+    { clock, host, rpc, maps, shardClient, lockQueues, failed }: TransactionsOptions,
+    executor: LocalExecutor,
+  ) {
+    const participant = new Participant(executor, lockQueues);
+    const remote = new RemoteShards(shardClient);
+    const services = { clock, maps, participant, remote, finisher: new Finisher({ remote, maps, failed }), failed };
+    const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
+    this.coordinator = new Coordinator({ ...services, count: (mode, outcome) => this.onAttempt(mode, outcome) });
+    this.recovery = new RecoveryTask({ ...services, isRunning });
+    serveTxnCommands({ rpc, host, participant, isRunning });
+  }
+}

@@ -1,0 +1,92 @@
+/** Sends transactions to a simulated cluster over HTTP, and observes the entries that they produce. */
+import { expect, onTestFinished } from 'vitest';
+import type { Op, OpResult } from '../../../src/kv/api/index.js';
+import { decodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/store/index.js';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { keysIn } from '../../kv/store/support/moves.js';
+import { spyOn } from '../../sim/common/spy.js';
+import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
+
+interface Reply {
+  readonly status: number;
+  readonly succeeded: boolean;
+  readonly results: readonly OpResult[];
+  readonly detail?: string;
+}
+
+interface Options {
+  readonly node?: string;
+  readonly token?: string;
+  readonly timeout?: string;
+}
+
+export async function send(
+  cluster: SimCluster,
+  body: object,
+  { node = 'n1', token, timeout = '8s' }: Options = {},
+): Promise<Reply> {
+  const response = await cluster.http.send({
+    method: 'POST',
+    url: `http://${node}:80/v1/txn?timeout=${timeout}`,
+    headers: token === undefined ? {} : { 'idempotency-key': token },
+    body: Buffer.from(JSON.stringify(body)),
+    timeoutMs: 60_000,
+  });
+  return { ...JSON.parse(Buffer.from(response.body).toString()), status: response.status };
+}
+
+export const run = (cluster: SimCluster, body: object, options?: Options): Promise<Reply> =>
+  cluster.settle(send(cluster, body, options));
+
+/** Returns a key of the shard. Among several, the one with the smallest prefix is the anchor. */
+export const keyOn = (cluster: SimCluster, shard: number, prefix: string): string =>
+  keysIn(cluster.nodes[0]!.maps.shard(shard)!.slots, 1, prefix)[0]!;
+
+export const transfer = (from: string, to: string): { success: Op[] } => ({
+  success: [
+    { op: 'incr', key: from, by: -1 },
+    { op: 'incr', key: to, by: 1 },
+  ],
+});
+
+export const readAll = (keys: readonly string[]): { success: Op[] } => ({
+  success: keys.map((key) => ({ op: 'get', key })),
+});
+
+export async function startMove(cluster: SimCluster, key: string, to: number): Promise<void> {
+  const request = { slots: String(slotOfKey(Buffer.from(key))), to: `s${to}`, dry_run: false };
+  unwrap(await cluster.settle(cluster.nodes[0]!.admin.move(request, 8_000)));
+}
+
+/** Calls `listener` whenever a replica has applied a command, until the test ends. */
+export function onApply(listener: (command: KvCommand, result: KvResult) => void): void {
+  const restore = spyOn(
+    KvStateMachine.prototype,
+    'apply',
+    (apply) =>
+      function (this: KvStateMachine, entry) {
+        const result = apply.call(this, entry);
+        const decoded = decodeCommand(entry.data);
+        if ('command' in decoded) listener(decoded.command, result);
+        return result;
+      },
+  );
+  onTestFinished(restore);
+}
+
+/** Runs `fault` once, right after the first replica has applied a command of this kind. */
+export function afterFirst(cluster: SimCluster, kind: KvCommand['kind'], fault: () => void): void {
+  let fired = false;
+  onApply((command) => {
+    if (fired || command.kind !== kind) return;
+    fired = true;
+    cluster.scheduler.after(0, fault);
+  });
+}
+
+/** Waits until no shard has a lock or a transaction record. */
+export async function expectNoLeftovers(cluster: SimCluster): Promise<void> {
+  const isClean = ({ id }: { id: number }) => cluster.leaderOf(id) !== null && cluster.shard(id).txns.bytes === 0;
+  await cluster.until(() => cluster.nodes[0]!.maps.map!.shards.every(isClean), 'transactions to finish', 10_000);
+  expect(cluster.errors).toEqual([]);
+}
