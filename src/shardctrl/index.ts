@@ -3,6 +3,7 @@
 export { type Assessment, assessBalance } from './balance/assessment.js';
 export * from './balance/balance-driver.js';
 export type { Resource } from './balance/overload.js';
+export * from './membership/demand.js';
 export { MemberDriver } from './membership/member-driver.js';
 export { lostReplicas, type RebuildStatus, rebuildView } from './membership/rebuild.js';
 export { PlanDriver } from './migration/plan-driver.js';

@@ -11,7 +11,7 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
-    'api client config store rpc cluster peers replica load routing txn migration verify admin telemetry http node embedded cli',
+    'api client config resources store rpc cluster peers replica load routing txn migration verify admin telemetry http node embedded cli',
   'src/kv/store': 'engine format state commands txn migration verify',
 };
 
@@ -21,7 +21,7 @@ const ADAPTERS = [
   /^src\/raft\/transport\//,
   /^src\/kv\/(store\/engine|http|embedded|cli)\//,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
-  /^src\/kv\/(config\/config-file|telemetry\/telemetry|node\/(identity|listeners|start-node|system-ports))\.ts$/,
+  /^src\/kv\/(config\/config-file|resources\/process-limits|telemetry\/telemetry|node\/(identity|listeners|start-node|system-ports))\.ts$/,
 ];
 const IO_MODULE =
   /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios)$|@opentelemetry\/(sdk|exporter))/;

@@ -38,7 +38,7 @@ function apiServer(): Server {
   return createHttpApi({
     kv: constantKv(),
     admin: new FakeAdmin().service,
-    config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, cors: null, hosts: [] },
+    config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, responseBytes: 2 ** 32, cors: null, hosts: [] },
     log: { isLevelEnabled: () => false, debug: quiet, info: quiet, error: quiet },
     metrics: createOtelApiMetrics(metrics.getMeter('bench')),
   }).server;

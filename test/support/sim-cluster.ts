@@ -4,6 +4,7 @@
  */
 import type { ApiError, KvOutcome, KvRequest, RequestContext, Result } from '../../src/kv/node/index.js';
 import { ClusterNode } from '../../src/kv/node/index.js';
+import type { Budget } from '../../src/kv/resources/budget.js';
 import type { KvStateMachine } from '../../src/kv/store/index.js';
 import type { Clock, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
 import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
@@ -46,6 +47,8 @@ export interface Machine {
   knownPeers: ReadonlyMap<string, PeerAddress>;
   /** Seed addresses to join through, or null for an initial member. */
   readonly joins: readonly string[] | null;
+  /** Used from the next start. Default: no limits. */
+  budget?: Budget;
   /** Wall clock error. */
   wallOffsetMs: number;
   clock: SimClock | null;
@@ -182,6 +185,7 @@ export class SimCluster {
         join: machine.joins ?? [],
         knownPeers: machine.knownPeers,
         raft: this.raft,
+        budget: machine.budget,
         maxOperations: 10_000,
         inflightBytes: 64 * MIB,
       },

@@ -21,6 +21,7 @@ import type { LoadService } from '../load/load-service.js';
 import type { AddressBook } from '../peers/address-book.js';
 import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { VerifyService } from '../verify/verify-service.js';
 
@@ -36,6 +37,7 @@ export interface AdminContext {
   readonly controller: ControllerClient;
   readonly liveness: NodeLiveness;
   readonly diskSpace: DiskSpaceGuard;
+  readonly capacity: ClusterCapacity;
   readonly rpc: Rpc;
   readonly transport: Transport;
   readonly shards: ShardPort;

@@ -145,7 +145,7 @@ export class ClusterReporter {
       controller: controllerView,
       balance,
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
-      missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, liveness, self) : [],
+      missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, this.#context) : [],
     };
   }
 

@@ -7,6 +7,8 @@ import {
   draftReshard,
   forecastOf,
   intersectSlots,
+  mapDuringReshard,
+  nextShardId,
   type PlanLimits,
   type ReshardSpec,
   type ShardMap,
@@ -42,8 +44,12 @@ export async function dryRunReshard(
   const { map, retired } = latest.value;
   const stats = await requiredStats(context, map, spec, deadline);
   if (!stats.ok) return stats;
-  const nextShard = Math.max(0, ...retired, ...map.shards.map((shard) => shard.id)) + 1;
+  const nextShard = nextShardId(map, retired);
   const draft = draftReshard(map, nextShard, { ...spec, downNodes: downNodes(context), figures: stats.value });
+  const shortage = draft.ok
+    ? context.capacity.checkChange(map, mapDuringReshard(map, draft.draft, spec.replicas))
+    : null;
+  if (shortage !== null) return fail('plan_impossible', shortage);
   return withForecast(context, draft, { map, stats: stats.value, limits }, deadline);
 }
 

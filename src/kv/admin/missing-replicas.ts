@@ -16,6 +16,7 @@ import { formatDuration } from '../api/duration.js';
 import type { MissingReplicaView } from '../api/index.js';
 import type { MembersResponse, PlanShards } from '../cluster/controller-methods.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { AdminContext } from './admin-context.js';
 
 /** True if any replica is on a node that this node considers down. */
 export function anyDown(map: ShardMap, liveness: Pick<NodeLiveness, 'state'>, self: NodeId): boolean {
@@ -28,8 +29,7 @@ export function missingReplicas(
   map: ShardMap,
   response: MembersResponse | null,
   plan: PlanShards | null,
-  liveness: NodeLiveness,
-  self: NodeId,
+  { liveness, self, capacity }: AdminContext,
 ): MissingReplicaView[] {
   const view = rebuildView({
     map: response?.map ?? map,
@@ -38,6 +38,7 @@ export function missingReplicas(
     settings: response?.settings ?? SETTINGS_DEFAULT,
     healthy: (node) => node === self || liveness.isReachable(node),
     downForMs: (node) => (node === self ? null : liveness.downForMs(node)),
+    backedOff: new Set(capacity.fullNodes(map)),
   });
   const lost = lostReplicas(view);
   // Computed once per node, because two computations may differ by a millisecond.
@@ -83,7 +84,7 @@ function explain(status: RebuildStatus): Explanation {
     case 'no_place':
       return {
         state: 'blocked',
-        reason: 'no node can take it: every healthy node has a replica, is draining or is excluded',
+        reason: 'no node can take it: every healthy node has a replica, is full, is draining or is excluded',
       };
     case 'no_majority': {
       const { healthy, needed } = status;

@@ -12,6 +12,7 @@ import {
   encodeControllerCommand,
   type ShardMap,
 } from '../../shardctrl/index.js';
+import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { pack } from '../rpc/typed-rpc.js';
 import { propose, readBarrier } from '../rpc/waiting.js';
@@ -31,6 +32,7 @@ const BARRIER_MS = 2_000;
 export interface ControllerServiceOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get'>;
+  readonly capacity: ClusterCapacity;
   readonly rpc: Rpc;
   readonly proposalClock: ProposalClock;
 }
@@ -39,7 +41,7 @@ export interface ControllerServiceOptions {
 export const controllerMachineOf = (replica: Replica): ControllerStateMachine =>
   replica.machine as ControllerStateMachine;
 
-export function serveController({ clock, host, rpc, proposalClock }: ControllerServiceOptions): void {
+export function serveController({ clock, host, rpc, proposalClock, capacity }: ControllerServiceOptions): void {
   function serveQuery<Request, T>(
     method: LeaderMethod<Request, T>,
     read: (machine: ControllerStateMachine, request: Request) => NoInfer<T>,
@@ -75,6 +77,8 @@ export function serveController({ clock, host, rpc, proposalClock }: ControllerS
     const replica = host.get(CONTROLLER_GROUP);
     if (replica?.damage !== null) return redirect(null);
     if (!replica.isReadyLeader) return redirect(replica);
+    const missing = capacity.checkCommand(controllerMachineOf(replica), command);
+    if (missing !== null) return { ok: true, value: { result: { kind: 'plan_impossible', missing }, report: null } };
     const outcome = await proposeToController(replica, proposalClock, command);
     if (outcome.kind !== 'applied') return redirect(replica, outcome.kind === 'unknown');
     const { result } = outcome;

@@ -9,13 +9,15 @@ import { createExpressApp } from './admin/express-app.js';
 import { resourceOf } from './data/dispatch.js';
 import { DataListener } from './data/listener.js';
 import { BrowserGuard } from './server/browser-guard.js';
-import { handleClientError, rejectConnect } from './server/client-error.js';
+import { handleClientError, rawResponse, rejectConnect } from './server/client-error.js';
+import { ConnectionLimit } from './server/connection-limit.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
 import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
 import { requestIdOf } from './server/request-headers.js';
 import { type Call, Responder } from './server/responder.js';
 import { problemResponse } from './server/response.js';
+import { UnreadResponses } from './server/unread-responses.js';
 
 export interface HttpApiOptions {
   readonly kv: KvService;
@@ -25,6 +27,8 @@ export interface HttpApiOptions {
     readonly valueBytes: number;
     /** Maximum total size of the bodies of writes in flight. */
     readonly inflightBytes: number;
+    /** Maximum total size of the responses that clients have not read. */
+    readonly responseBytes: number;
     readonly cors: { readonly origins: readonly string[] } | null;
     /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
     readonly hosts: readonly string[] | null;
@@ -37,6 +41,8 @@ export interface HttpApiOptions {
 
 export interface HttpApi {
   readonly server: Server;
+  /** Unlimited until `setLimit` is called. */
+  readonly connections: Pick<ConnectionLimit, 'open' | 'setLimit'>;
   /** Returns the total size of the bodies of writes in flight. */
   inflightBytes(): number;
   /**
@@ -57,6 +63,17 @@ const SOCKET_TIMEOUT_MS = 120_000;
 const HEADER_BYTES_MAX = 32_768;
 const GRACE_MS = 10_000;
 
+/** Served even by an overloaded node, which must not be restarted or lose its monitoring for that. */
+const PROBE = /^\/(?:livez|readyz|metrics)(?:\?|$)/;
+const TOO_MANY_CONNECTIONS: ApiError = {
+  code: 'overloaded',
+  detail: "too many client connections; use fewer, or raise the node's open file limit (ulimit -n) or memory",
+};
+const TOO_MANY_RESPONSES: ApiError = {
+  code: 'overloaded',
+  detail: 'responses that clients have not read yet exhaust the memory reserved for them; retry later',
+};
+
 /** A server property missing from `@types/node`. */
 interface HalfOpenServer {
   httpAllowHalfOpen: boolean;
@@ -66,7 +83,8 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const { kv, config } = options;
   const cors = config.cors && new CorsPolicy(config.cors.origins);
   const guard = new BrowserGuard(cors, config.hosts);
-  const responder = new Responder(options.log, options.metrics, cors);
+  const unread = new UnreadResponses(config.responseBytes);
+  const responder = new Responder(options.log, options.metrics, cors, unread);
   const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
   const server = createServer({
@@ -84,6 +102,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
   Object.assign(server, halfOpen);
   const connections = new Connections(server);
+  const limit = new ConnectionLimit((socket) =>
+    socket.write(rawResponse(problemResponse(TOO_MANY_CONNECTIONS, kv.epoch()))),
+  );
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
     if (!isFirstInPipeline(res)) {
@@ -108,6 +129,11 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       return;
     }
     if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
+    const overload = checkCapacity(req, res);
+    if (overload !== null && !PROBE.test(target)) {
+      rejectUnread(req, res, overload);
+      return;
+    }
     const resource = resourceOf(target);
     if (resource !== undefined) {
       listener.serve(req, res, resource, target);
@@ -116,6 +142,11 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       app(req, res);
     }
   };
+  const checkCapacity = (req: IncomingMessage, res: ServerResponse): ApiError | null => {
+    if (limit.admit(req.socket)) return unread.isFull() ? TOO_MANY_RESPONSES : null;
+    res.shouldKeepAlive = false;
+    return TOO_MANY_CONNECTIONS;
+  };
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
   };
@@ -123,6 +154,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), 0);
   };
 
+  server.on('connection', (socket) => limit.add(socket));
   server.on('request', route);
   // The code that reads the body decides whether to send `100 Continue`.
   server.on('checkContinue', route);
@@ -132,6 +164,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
 
   return {
     server,
+    connections: limit,
     inflightBytes: () => listener.inflightBytes,
     close: (graceMs = GRACE_MS) => {
       responder.beginClosing();

@@ -65,14 +65,14 @@ export class ClusterNode {
     this.#context = context;
     this.#setup = setup;
     const { self, clock, random, transport, event, failed, rpc, host, maps, leaders, controller } = context;
-    const { clusterClock, addressBook, liveness, diskGuard, shardClient, isDown, controllerNodes } = context;
+    const { clusterClock, addressBook, liveness, capacity, diskGuard, shardClient, isDown, controllerNodes } = context;
     const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
     // The log takes precedence, because the configuration may have changed since the replica was created.
     const initialVoters = () =>
       (host.get(CONTROLLER_GROUP)?.conf.voters ?? bootstrapVoters(setup)).map(({ node }) => node);
 
     installRpcRelay({ host, rpc, liveness });
-    serveController({ clock, host, rpc, proposalClock });
+    serveController({ clock, host, rpc, proposalClock, capacity });
     this.#keys = new KeyServices(context, setup);
     const { meter, router } = this.#keys;
     this.#shards = new ShardServices(
@@ -88,6 +88,7 @@ export class ClusterNode {
       host,
       maps,
       failed,
+      canCreate: () => setup.budget === undefined || host.size < setup.budget.openReplicas,
       newestMap: async (timeoutMs) => {
         const response = await controller.map(null, timeoutMs);
         return response === 'missing' ? null : response;
@@ -106,6 +107,7 @@ export class ClusterNode {
       maps,
       mapWatcher: this.#mapWatcher,
       leaders,
+      capacity,
       diskGuard,
       controller,
       addressBook,
@@ -131,6 +133,7 @@ export class ClusterNode {
       shards,
       loads,
       liveness,
+      capacity,
       duplicates,
       event,
       failed,
@@ -167,6 +170,7 @@ export class ClusterNode {
       controller,
       liveness,
       pledge: context.pledge,
+      capacity,
       diskSpace: diskGuard,
       shards,
       addressBook,

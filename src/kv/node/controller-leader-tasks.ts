@@ -25,6 +25,7 @@ import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { describeBalance } from '../load/balance-view.js';
 import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import { readBarrier } from '../rpc/waiting.js';
 import type { BootstrapSpec } from './node-options.js';
 
@@ -45,6 +46,7 @@ interface ControllerLeaderTasksOptions {
   readonly shards: ShardPort;
   readonly loads: LoadPort;
   readonly liveness: NodeLiveness;
+  readonly capacity: ClusterCapacity;
   readonly bootstrap: BootstrapSpec | null;
   readonly supportedLevel: number;
   /** The voters that the local controller replica was created with. */
@@ -218,7 +220,17 @@ export class ControllerLeaderTasks {
     const confirm = (): Promise<boolean> => readBarrier(replica, clock, READ_BARRIER_TIMEOUT_MS);
     const downForMs = (node: NodeId): number | null => (node === self.id ? null : liveness.downForMs(node));
     const steady = (node: NodeId): boolean => this.#isStable(node);
-    this.#members = new MemberDriver({ clock, shards, controller, event, healthy, downForMs, steady, confirm });
+    this.#members = new MemberDriver({
+      clock,
+      shards,
+      controller,
+      event,
+      healthy,
+      downForMs,
+      steady,
+      confirm,
+      fullNodes: (map) => this.#options.capacity.fullNodes(map),
+    });
     this.#members.start();
     this.#balance = new BalanceDriver({
       clock,

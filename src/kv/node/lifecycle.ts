@@ -1,4 +1,5 @@
 /** Releases a node's resources exactly once: on request, after a fatal error, or when startup fails. */
+import { isOutOfDescriptors } from '../resources/process-limits.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 
 /** `graceful` is false after a fatal error. */
@@ -47,7 +48,8 @@ export class Lifecycle {
   fail(error: Error): void {
     if (this.#failure !== null) return;
     this.#failure = error;
-    this.#log.fatal({ err: error }, 'fatal error; stopping the node');
+    if (isOutOfDescriptors(error)) this.#log.error({ err: error }, 'out of file descriptors; reopening the node');
+    else this.#log.fatal({ err: error }, 'fatal error; stopping the node');
     this.#rejectClosed(error);
     // Deferred, because the caller is one of the components that the hooks close.
     if (this.#started) queueMicrotask(() => void this.stop().catch(() => undefined));

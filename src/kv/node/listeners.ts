@@ -1,11 +1,11 @@
 /** Opens a node's two network listeners: the peer transport and the HTTP API. */
 import { lookup } from 'node:dns/promises';
-import { readFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
 import { parseAddress } from '../../raft/transport/address.js';
 import type { NodeConfig } from '../config/config.js';
-import { createHttpApi } from '../http/http-api.js';
+import { createHttpApi, type HttpApi } from '../http/http-api.js';
+import type { Budget } from '../resources/budget.js';
 import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 import type { Telemetry } from '../telemetry/telemetry.js';
@@ -14,6 +14,7 @@ import { systemClock, systemRandom } from './system-ports.js';
 
 export function listenPeers(
   config: NodeConfig,
+  { handshakes, unknownPeers }: Budget,
   log: NodeLogger,
   identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit'>,
 ): ReturnType<typeof openTcpTransport> {
@@ -22,6 +23,7 @@ export function listenPeers(
     ...identity,
     self: config.id,
     listen: addressOf(config.listen.peer),
+    limits: { handshakes, unknownPeers },
     clock: systemClock,
     random: systemRandom,
     onEvent: (event) => {
@@ -34,10 +36,11 @@ export function listenPeers(
 
 export async function listenHttp(
   config: NodeConfig,
+  budget: Budget,
   node: ClusterNode,
   telemetry: Telemetry,
   log: NodeLogger,
-): Promise<{ url: string; close: (graceMs: number) => Promise<void> }> {
+): Promise<HttpApi & { url: string }> {
   const { host, port } = addressOf(config.listen.http);
   const { address } = await lookup(host);
   const api = createHttpApi({
@@ -46,6 +49,7 @@ export async function listenHttp(
     config: {
       valueBytes: config.limits.valueBytes,
       inflightBytes: config.limits.inflightBytes,
+      responseBytes: budget.responseBytes,
       cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
       hosts: allowedHosts(config, address),
     },
@@ -53,17 +57,18 @@ export async function listenHttp(
     metrics: telemetry.requests,
     prometheus: telemetry.prometheus,
   });
-  api.server.maxConnections = maxConnections();
   await new Promise<void>((resolve, reject) => {
     api.server.once('error', reject);
     api.server.listen(port, address, () => {
       api.server.off('error', reject);
+      // An accept error, such as running out of file descriptors, must not crash the node.
+      api.server.on('error', (error) => log.warn({ err: error }, 'cannot accept a client connection'));
       resolve();
     });
   });
   const bound = api.server.address() as AddressInfo;
   const name = bound.family === 'IPv6' ? `[${bound.address}]` : bound.address;
-  return { url: `http://${name}:${bound.port}`, close: (graceMs) => api.close(graceMs) };
+  return { ...api, url: `http://${name}:${bound.port}` };
 }
 
 const LOOPBACK = /^(?:localhost|[0:]+:0*1|(?:::ffff:)?127(?:\.\d+){3})$/i;
@@ -79,16 +84,6 @@ export function allowedHosts(
   const isLocal = LOOPBACK.test(boundAddress) || LOOPBACK.test(addressOf(advertise.http).host);
   if (http.allowedHosts.includes('*') || (!isLocal && http.allowedHosts.length === 0)) return null;
   return [...http.allowedHosts, ...[listen.http, advertise.http, advertise.peer].map((own) => addressOf(own).host)];
-}
-
-/** Half of the descriptor limit. The rest is reserved for storage, where a failure to open a file is fatal. */
-function maxConnections(): number {
-  try {
-    const limit = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1];
-    return limit === undefined ? Number.POSITIVE_INFINITY : Number(limit) >> 1;
-  } catch {
-    return Number.POSITIVE_INFINITY;
-  }
 }
 
 /** Parses an address from the validated configuration. */

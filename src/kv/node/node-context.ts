@@ -24,6 +24,7 @@ import { findControllerNodes } from '../peers/controller-nodes.js';
 import { NodeLiveness } from '../peers/node-liveness.js';
 import { LockQueues } from '../replica/lock-queue.js';
 import { ShardClient } from '../replica/shard-client.js';
+import { ClusterCapacity } from '../resources/cluster-capacity.js';
 import { Rpc } from '../rpc/rpc.js';
 import { KvStateMachine } from '../store/index.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
@@ -45,6 +46,7 @@ export interface NodeContext {
   readonly addressBook: AddressBook;
   readonly liveness: NodeLiveness;
   readonly leaders: LeaderCache;
+  readonly capacity: ClusterCapacity;
   readonly diskGuard: DiskSpaceGuard;
   readonly controller: ControllerClient;
   readonly shardClient: ShardClient;
@@ -61,7 +63,7 @@ export interface NodeContext {
 export async function openNodeContext(
   setup: NodeSetup,
   { clock, random, log, transport, engines, nearlyFull }: NodePorts,
-  { event, fatal, savePledge }: NodeHooks,
+  { event, fatal, savePledge, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
   const self = setup.self.id;
@@ -84,6 +86,7 @@ export async function openNodeContext(
     settings: setup.raft,
     newMachine: (group) =>
       group === CONTROLLER_GROUP ? new ControllerStateMachine() : new KvStateMachine(setup.journal),
+    beforeResume,
     changed: onReplicaChange,
     fatal,
     event,
@@ -111,6 +114,11 @@ export async function openNodeContext(
     nearlyFull,
     peerNearlyFull: (node) => liveness.lastHeartbeat(node)?.nearlyFull === true,
   });
+  const capacity = new ClusterCapacity((node) => {
+    if (node !== self) return liveness.lastHeartbeat(node)?.capacity;
+    const retired = maps.retired.filter((group) => host.has(group)).length;
+    return setup.budget && { resources: setup.budget.resources, retired };
+  });
   const proposalClocks = new Map<GroupId, ProposalClock>();
   const proposalClockOf = (group: GroupId): ProposalClock => {
     let proposalClock = proposalClocks.get(group);
@@ -136,6 +144,7 @@ export async function openNodeContext(
     addressBook,
     liveness,
     leaders,
+    capacity,
     diskGuard,
     controller: new ControllerClient({ clock, rpc, leaders, members: controllerNodes }),
     shardClient: new ShardClient({ clock, rpc, leaders, maps }),

@@ -12,6 +12,7 @@ import type {
 } from '../../raft/index.js';
 import type { NodeEntry } from '../../shardctrl/index.js';
 import type { MembershipStore } from '../peers/peer-manager.js';
+import type { Budget } from '../resources/budget.js';
 import type { JournalSize } from '../store/index.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
@@ -50,6 +51,8 @@ export interface NodeSetup {
   /** The peers last passed to `NodeHooks.savePeers`. */
   readonly knownPeers?: ReadonlyMap<NodeId, PeerAddress>;
   readonly raft: RaftSettings;
+  /** Limits the number of replicas. Default: no limit. */
+  readonly budget?: Budget | undefined;
   /** Limit on key requests in flight. */
   readonly maxOperations: number;
   /** Limit on the total value size of writes in flight. */
@@ -62,6 +65,8 @@ export interface NodeHooks extends MembershipStore {
   readonly event: EventSink;
   /** Durably records that builds without this feature level must not start on this node's data. */
   readonly savePledge: (level: number) => void;
+  /** Called with the number of replicas on disk before any is opened. May throw to prevent the start. */
+  readonly beforeResume?: (replicas: number) => void;
   /** Reports an error after which the node must stop, such as a failed fsync. */
   readonly fatal: (error: Error) => void;
 }

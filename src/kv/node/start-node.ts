@@ -1,12 +1,15 @@
 /** Runs a node on real disks and sockets: opens its resources in order and releases them in reverse. */
 import { statfsSync } from 'node:fs';
-import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
 import { type EventSink, isNearlyFull, openLogStorage, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { NodeConfig } from '../config/config.js';
 import { LogMemory } from '../replica/log-memory.js';
+import { Budget } from '../resources/budget.js';
+import { readResources } from '../resources/process-limits.js';
+import { checkNewNodeFits, checkReplicasCanOpen } from '../resources/startup-checks.js';
+import { Usage } from '../resources/usage.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
 import { createStdoutLogger, type NodeLogger } from '../telemetry/logger.js';
 import { ReadinessLogger } from '../telemetry/readiness-logger.js';
@@ -16,7 +19,8 @@ import { hasLog, type Identity, openIdentity, saveIdentity, savePeersUnlessDiskF
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
 import type { NodeSetup } from './node-options.js';
-import { createNodeClock, systemBusyMs, systemRandom } from './system-ports.js';
+import { Supervisor } from './supervisor.js';
+import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */
@@ -29,11 +33,14 @@ export interface StartNodeOptions {
   readonly logger?: NodeLogger;
   /** Set to false to open no HTTP listener and use the node only through `kv` and `admin`. */
   readonly http?: boolean;
+  /** How many nodes share the descriptors and memory of this process. Default: 1. */
+  readonly nodesInProcess?: number;
 }
 
 export interface RunningNode {
   /** The URL of the HTTP listener, or null if it is disabled. */
   readonly http: string | null;
+  /** Do not keep `kv` or `admin`: both are replaced if the node reopens after running out of descriptors. */
   readonly kv: KvService;
   readonly admin: AdminService;
   /** Resolves after a graceful shutdown. Rejects as soon as a fatal error occurs; the node then shuts itself down. */
@@ -45,32 +52,48 @@ export interface RunningNode {
 /** Resolves when the node is listening, which may be before it is ready. Releases everything if startup fails. */
 export async function startNode(config: NodeConfig, options: StartNodeOptions = {}): Promise<RunningNode> {
   const log = options.logger ?? createStdoutLogger(config.id, config.log.level);
-  const lifecycle = new Lifecycle(log);
-  const node = await lifecycle.start(() => openNode(config, options.http ?? true, log, lifecycle));
-  log.info({ http: node.http, peer: config.listen.peer }, 'node started');
-  return { ...node, closed: lifecycle.closed, close: () => lifecycle.stop() };
+  const open = async (): Promise<RunningNode> => {
+    const lifecycle = new Lifecycle(log);
+    const node = await lifecycle.start(() => openNode(config, options, log, lifecycle));
+    log.info({ http: node.http, peer: config.listen.peer }, 'node started');
+    return { ...node, closed: lifecycle.closed, close: () => lifecycle.stop() };
+  };
+  const supervisor = new Supervisor(await open(), open, systemClock, log);
+  return {
+    http: supervisor.current.http,
+    get kv() {
+      return supervisor.current.kv;
+    },
+    get admin() {
+      return supervisor.current.admin;
+    },
+    closed: supervisor.closed,
+    close: () => supervisor.close(),
+  };
 }
 
-async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, lifecycle: Lifecycle) {
+async function openNode(config: NodeConfig, options: StartNodeOptions, log: NodeLogger, lifecycle: Lifecycle) {
   const event: EventSink = (level, text, fields) => log[level](fields, text);
   const fatal = (error: Error): void => lifecycle.fail(error);
   const logDirectory = join(config.dataDir, 'log');
   let identity = openIdentity(config.dataDir, config.id);
   checkDataDir(config, identity, logDirectory);
+  const budget = new Budget(readResources(options.nodesInProcess ?? 1));
+  if (identity.clusterId === null) checkNewNodeFits(config, budget);
 
   const clock = createNodeClock();
   lifecycle.onStop(clock.close);
   const wal = await openLogStorage({ directory: logDirectory });
   lifecycle.onStop(() => wal.close());
   wal.onFailure(fatal);
-  const engines = await openEngines(config);
+  const engines = await openEngines(config, budget);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
   const telemetry = startTelemetry(config.id);
   lifecycle.onStop(() => telemetry.close());
 
   // Until the node exists there is no map by which to reject a peer.
   let admitter: ClusterNode | null = null;
-  const transport = await listenPeers(config, log, {
+  const transport = await listenPeers(config, budget, log, {
     incarnation: identity.incarnation,
     clusterId: () => identity.clusterId,
     admit: (peer) => admitter?.admit(peer.node) ?? null,
@@ -78,11 +101,11 @@ async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, 
   lifecycle.onStop(() => transport.close());
 
   const logMemory = new LogMemory(config.raft.snapshotLogBytes, {
-    heapBytes: getHeapStatistics().heap_size_limit,
-    memoryBytes: memoryBytes(),
+    heapBytes: getHeapStatistics().heap_size_limit / budget.resources.nodes,
+    memoryBytes: budget.resources.memoryBytes,
   });
   const node = await ClusterNode.start(
-    setupOf(config, identity, logMemory),
+    setupOf(config, identity, logMemory, budget),
     {
       clock,
       random: systemRandom,
@@ -95,6 +118,7 @@ async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, 
     {
       event,
       fatal,
+      beforeResume: (replicas) => checkReplicasCanOpen(config.id, replicas, budget),
       saveClusterId: (clusterId) => {
         identity = { ...identity, clusterId };
         saveIdentity(config.dataDir, identity);
@@ -114,13 +138,19 @@ async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, 
   lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
   telemetry.observe(node, wal);
 
-  const http = withHttp ? await listenHttp(config, node, telemetry, log) : null;
+  const http = options.http === false ? null : await listenHttp(config, budget, node, telemetry, log);
   lifecycle.onStop((graceful) => http?.close(graceful ? SHUTDOWN_GRACE_MS : 0));
 
+  const { host, maps } = node;
+  const usage = new Usage({ self: config.id, budget, host, maps, connections: http?.connections ?? null, event });
+  maps.onChange(() => usage.update());
+  telemetry.observeUsage(usage);
   const readiness = new ReadinessLogger(event);
   const monitor = setInterval(() => {
     readiness.observe(node.admin.readiness());
-    logMemory.update(node.host, process.memoryUsage().arrayBuffers);
+    usage.update();
+    // Not `process.memoryUsage`, which opens a file and throws if no descriptor is free.
+    logMemory.update(host, getHeapStatistics().external_memory);
   }, MONITOR_INTERVAL_MS);
   lifecycle.onStop(() => clearInterval(monitor));
   // This runs first. After a fatal error, the node must not acknowledge anything more to its peers.
@@ -141,16 +171,17 @@ function checkDataDir(config: NodeConfig, { clusterId, peers }: Identity, logDir
   }
 }
 
-/** The memory of the machine or container. `constrainedMemory` returns 0 if there is no known limit. */
-const memoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
-
-function openEngines({ dataDir }: NodeConfig): ReturnType<typeof openLevelEngines> {
+function openEngines({ dataDir }: NodeConfig, budget: Budget): ReturnType<typeof openLevelEngines> {
   const { blocks, bsize } = statfsSync(dataDir);
-  const largeWriteBuffers = largeWriteBuffersFor(memoryBytes(), blocks * bsize);
-  return openLevelEngines({ directory: join(dataDir, 'state'), largeWriteBuffers });
+  const largeWriteBuffers = largeWriteBuffersFor(budget.memoryBytes, blocks * bsize);
+  return openLevelEngines({
+    directory: join(dataDir, 'state'),
+    largeWriteBuffers,
+    largeCachesBytes: budget.cacheBytes,
+  });
 }
 
-function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory): NodeSetup {
+function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory, budget: Budget): NodeSetup {
   const raft: RaftSettings = {
     heartbeatMs: config.raft.heartbeatMs,
     electionTimeoutMs: config.raft.electionTimeoutMs,
@@ -185,6 +216,7 @@ function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory): 
     join: config.join,
     knownPeers: identity.peers,
     raft,
+    budget,
     maxOperations: MAX_OPERATIONS,
     inflightBytes: config.limits.inflightBytes,
   };

@@ -7,6 +7,7 @@ import * as z from 'zod';
 import type { Clock, NodeId, Timer } from '../../raft/index.js';
 import type { NodeEntry } from '../../shardctrl/index.js';
 import type { ClusterClock } from '../cluster/cluster-clock.js';
+import { type CapacityReport, capacityReportSchema } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import type { NodeAddress } from './address-book.js';
@@ -39,6 +40,8 @@ export interface Heartbeat {
   readonly reaches: readonly NodeId[];
   /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
   readonly nearlyFull: boolean;
+  /** Older versions neither send nor read this. */
+  readonly capacity?: CapacityReport | undefined;
 }
 
 export type LocalStatus = Omit<Heartbeat, 'reaches'>;
@@ -65,6 +68,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   supportedLevel: z.int().min(0).default(0),
   pledgedLevel: z.int().min(0).default(0),
   reaches: z.array(z.string()).default([]),
+  capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean().default(false),
 });
 

@@ -11,6 +11,7 @@ import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { LevelPledge } from '../cluster/level-pledge.js';
 import type { MapWatcher } from '../cluster/map-watcher.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { AddressBook, NodeAddress } from './address-book.js';
 import { findControllerNodes } from './controller-nodes.js';
 import { Decommission } from './decommission.js';
@@ -40,6 +41,7 @@ interface PeerManagerOptions {
   readonly maps: ShardMapCache;
   readonly mapWatcher: MapWatcher;
   readonly leaders: LeaderCache;
+  readonly capacity: ClusterCapacity;
   readonly diskGuard: DiskSpaceGuard;
   readonly controller: ControllerClient;
   readonly addressBook: AddressBook;
@@ -165,6 +167,7 @@ export class PeerManager {
       began_ms: this.#startedMs,
       supportedLevel: this.#options.pledge.supported,
       pledgedLevel: this.#options.pledge.level,
+      capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
     };
   }

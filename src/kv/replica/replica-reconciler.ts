@@ -21,6 +21,8 @@ export interface ReplicaReconcilerOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'has' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
   readonly maps: ShardMapCache;
+  /** False while another replica would exhaust the node's descriptors and keep it from restarting. */
+  readonly canCreate: () => boolean;
   /** Reads the latest map from the controller. Resolves to null on timeout. */
   readonly newestMap: (timeoutMs: number) => Promise<MapResponse | null>;
   readonly failed: (error: unknown) => void;
@@ -119,7 +121,8 @@ export class ReplicaReconciler {
       if (this.#closed || maps.retired.includes(group)) continue;
       const action = this.#actionFor(group, members);
       if (action === 'remove') this.#remove(group);
-      if (action === 'create') this.#inBackground(this.#create(group, members).then(() => this.#onCreated(group)));
+      if (action !== 'create' || !this.#options.canCreate()) continue;
+      this.#inBackground(this.#create(group, members).then(() => this.#onCreated(group)));
     }
     if (this.#needsChanges()) this.#scheduleRetry();
   }

@@ -9,6 +9,7 @@ import { CONTROLLER_GROUP, NEWEST_LEVEL } from '../../shardctrl/index.js';
 import type { ApiMetrics } from '../api/request-observers.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LoadMeter } from '../load/load-meter.js';
+import type { Usage } from '../resources/usage.js';
 import { createOtelApiMetrics } from './otel-api-metrics.js';
 
 interface MetricSources {
@@ -23,6 +24,7 @@ export interface Telemetry {
   readonly prometheus: (req: IncomingMessage, res: ServerResponse) => void;
   /** Registers the node's gauges and counters. */
   observe(node: MetricSources, log: LogStorage): void;
+  observeUsage(usage: Usage): void;
   close(): Promise<void>;
 }
 
@@ -48,8 +50,18 @@ export function startTelemetry(nodeId: string): Telemetry {
     requests: createOtelApiMetrics(meter),
     prometheus: (req, res) => exporter.getMetricsRequestHandler(req, res),
     observe: (node, log) => observeNode(meter, nodeId, node, log),
+    observeUsage: (usage) => observeUsage(meter, nodeId, usage),
     close: () => provider.shutdown(),
   };
+}
+
+function observeUsage(meter: Meter, node: string, usage: Usage): void {
+  for (const field of ['used', 'limit'] as const) {
+    const description = `Replicas and client connections of this node: ${field}`;
+    meter.createObservableGauge(`quorate_budget_${field}`, { description }).addCallback((result) => {
+      for (const row of usage.read()) result.observe(row[field], { node, resource: row.resource });
+    });
+  }
 }
 
 function observeNode(meter: Meter, node: string, sources: MetricSources, log: LogStorage): void {

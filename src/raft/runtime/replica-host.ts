@@ -49,6 +49,8 @@ interface ReplicaHostOptions {
   readonly engines: StateEngines;
   readonly settings: RaftSettings;
   readonly newMachine: (group: GroupId) => StateMachine;
+  /** Called with the number of groups in the log before any is opened. If it throws, `open` rejects. */
+  readonly beforeResume?: ((groups: number) => void) | undefined;
   /** Called when a replica is created or removed, or its role, leader or health changes. */
   readonly changed: (group: GroupId) => void;
   readonly fatal: (error: Error) => void;
@@ -127,6 +129,7 @@ export class ReplicaHost {
   static async open(options: ReplicaHostOptions): Promise<ReplicaHost> {
     const names = await options.engines.list();
     const recovered = options.log.recovered();
+    options.beforeResume?.(recovered.size);
     // After a crash, the log can name an engine that was not created yet.
     const used = [...names, ...[...recovered.values()].map(({ snapshot }) => snapshot.engine)];
     const serial = used.reduce((max, name) => Math.max(max, Number(ENGINE_NAME.exec(name)?.[2] ?? 0)), 0);
@@ -217,6 +220,11 @@ export class ReplicaHost {
   /** True if the group is running, damaged, or being created or removed. */
   has(group: GroupId): boolean {
     return this.#replicas.has(group) || this.#damaged.has(group) || this.#busy.has(group);
+  }
+
+  /** The number of groups for which `has` is true. */
+  get size(): number {
+    return this.#replicas.size + this.#damaged.size + this.#busy.size;
   }
 
   /** Returns false only if the group's local replica is known to have a different id. */

@@ -44,7 +44,7 @@ export class InboundConnection {
   readonly #context: LinkContext;
   readonly #owner: InboundOwner;
   readonly #socket: Socket;
-  readonly #remote: string;
+  readonly remote: string;
   readonly #reader = new HandshakeReader();
   readonly #parser: FrameParser;
   #own: Identity;
@@ -59,7 +59,7 @@ export class InboundConnection {
     this.#context = context;
     this.#owner = owner;
     this.#socket = socket;
-    this.#remote = remoteName(socket);
+    this.remote = remoteName(socket);
     this.#own = context.identity();
     this.#parser = new FrameParser(context.limits.frameBytes, (channel, frame) => {
       context.counters.framesReceived++;
@@ -194,6 +194,6 @@ export class InboundConnection {
   }
 
   #report(name: TransportEvent['name'], reason: string, node: NodeId | null = this.#peer?.node ?? null): void {
-    this.#context.report({ name, node, remote: this.#remote, reason });
+    this.#context.report({ name, node, remote: this.remote, reason });
   }
 }

@@ -18,6 +18,10 @@ export interface TransportLimits {
   readonly snapshotWindowBytes: number;
   /** Timeout for connecting and completing the handshake. */
   readonly handshakeMs: number;
+  /** Limit on inbound connections without a completed handshake. The oldest is closed for a new one. */
+  readonly handshakes: number;
+  /** Limit on inbound connections from nodes that are not peers. The oldest is closed for a new one. */
+  readonly unknownPeers: number;
   /** A connection is closed after this long without acknowledgement of sent data. Rounded up to seconds. */
   readonly stallMs: number;
   readonly backoffMinMs: number;
@@ -32,6 +36,8 @@ export const DEFAULT_LIMITS: TransportLimits = {
   socketBytes: 256 * 1024,
   snapshotWindowBytes: 512 * 1024,
   handshakeMs: 3000,
+  handshakes: 1024,
+  unknownPeers: 256,
   stallMs: 10_000,
   backoffMinMs: 50,
   backoffMaxMs: 1000,

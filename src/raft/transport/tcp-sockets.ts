@@ -89,6 +89,8 @@ export function dial(to: HostPort, tls: TransportTls | undefined, except: Readon
 
 export interface Listener {
   readonly address: HostPort;
+  /** Exempts the connection with this `remoteName` from the limit on handshakes. */
+  keep(remote: string): void;
   close(): Promise<void>;
 }
 
@@ -96,24 +98,39 @@ export interface Listener {
 export function listen(
   at: HostPort,
   tls: TransportTls | undefined,
-  handshakeMs: number,
+  { handshakeMs, handshakes }: { readonly handshakeMs: number; readonly handshakes: number },
   accepted: (socket: Socket) => void,
   failed: (remote: string, error: Error) => void,
 ): Promise<Listener> {
   const server =
     tls === undefined ? createServer({ noDelay: true }, accepted) : tlsServer(tls, handshakeMs, accepted, failed);
   const sockets = new Set<Socket>();
+  // Oldest first. Under TLS, `accepted` gets a different socket object with the same remote name.
+  const pending = new Map<Socket, string>();
   server.on('connection', (socket: Socket) => {
     sockets.add(socket);
-    socket.once('close', () => sockets.delete(socket));
+    pending.set(socket, remoteName(socket));
+    socket.once('close', () => {
+      sockets.delete(socket);
+      pending.delete(socket);
+    });
+    if (pending.size <= handshakes) return;
+    // Rejecting the newest instead would let silent connections lock out real peers, which send their hello at once.
+    const [oldest, remote] = pending.entries().next().value!;
+    pending.delete(oldest);
+    oldest.destroy();
+    failed(remote, new Error(`more than ${handshakes} connections without a handshake; closed the oldest`));
   });
+  const keep = (remote: string): void => {
+    for (const [socket, name] of pending) if (name === remote) pending.delete(socket);
+  };
   return new Promise((resolve, reject) => {
     server.once('error', reject);
     server.listen(at.port, at.host, () => {
       server.off('error', reject);
       // An accept error, such as running out of file descriptors, must not crash the node.
       server.on('error', (error) => failed('', error));
-      resolve({ address: { host: at.host, port: boundPort(server) }, close: () => closeServer(server, sockets) });
+      resolve({ address: { host: at.host, port: boundPort(server) }, keep, close: () => closeServer(server, sockets) });
     });
   });
 }

@@ -99,7 +99,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
     this.#listener = await listen(
       this.#options.listen,
       tls,
-      limits.handshakeMs,
+      limits,
       (socket) => {
         this.#accepted.add(new InboundConnection(this.#context, this, socket));
       },
@@ -215,6 +215,10 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
     this.#inbound.set(node, connection);
     before?.close('peer reconnected');
     this.#links.get(node)?.peerDialled();
+    this.#listener!.keep(connection.remote);
+    const unknown = [...this.#inbound].filter(([id]) => !this.#peers.has(id));
+    // Not reported: the sender chooses the node name, which would defeat the log's rate limit.
+    if (unknown.length > this.#context.limits.unknownPeers) unknown[0]![1].close(null);
   }
 
   closed(connection: InboundConnection): void {

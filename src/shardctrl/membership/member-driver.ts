@@ -136,7 +136,7 @@ class MemberReconciler {
     const { healthy, downForMs } = this.#options;
     const [changes, plan, settings] = [state.changes(), state.runningPlan(), state.settings()];
     const lagging = [...this.#runs.values()].flatMap((run) => run.laggingNodes);
-    const backedOff = new Set([...this.#unexpired(this.#nodeBackoffs), ...lagging]);
+    const backedOff = new Set([...this.#unexpired(this.#nodeBackoffs), ...lagging, ...this.#options.fullNodes(map)]);
     return rebuildView({ map, changes, plan, settings, healthy, downForMs, backedOff });
   }
 }

@@ -26,7 +26,7 @@ export interface RepairView {
   /** Groups that have a membership change in flight or are about to be retired. */
   readonly busy: ReadonlySet<GroupId>;
   readonly healthy: (node: NodeId) => boolean;
-  /** Healthy nodes to avoid because a learner recently failed or is lagging there. */
+  /** Healthy nodes to avoid because they are full, or a learner recently failed or is lagging there. */
   readonly backedOff?: ReadonlySet<NodeId>;
   readonly noPlanRunning: boolean;
 }
@@ -55,7 +55,8 @@ export function memoizeByNode<T>(lookup: (node: NodeId) => T): (node: NodeId) =>
 export const drainedNodes = (map: ShardMap): readonly NodeId[] =>
   map.draining.filter((node) => !groupsOf(map).some(([, group]) => hasReplicaOn(group, node)));
 
-const desiredSize = (group: GroupId, { replicas }: GroupMembers, nodes: number): number =>
+/** The number of members that a group should have if `nodes` nodes can host it. */
+export const desiredSize = (group: GroupId, { replicas }: GroupMembers, nodes: number): number =>
   group === CONTROLLER_GROUP ? controllerSize(nodes) : Math.min(replicas, nodes);
 
 /** The best node for a new replica that replaces the one on `without`, if given. Null if no node is available. */

@@ -85,6 +85,10 @@ export const groupsOf = (map: ShardMap): readonly (readonly [group: GroupId, mem
   ...map.shards.map((shard) => [shard.id, shard] as const),
 ];
 
+/** The lowest shard id that was never used. */
+export const nextShardId = (map: ShardMap, retired: readonly GroupId[]): GroupId =>
+  Math.max(0, ...retired, ...map.shards.map(({ id }) => id)) + 1;
+
 export const shardName = (id: GroupId): string => `s${id}`;
 
 export const groupName = (group: GroupId): string => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group));

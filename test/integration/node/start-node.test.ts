@@ -8,6 +8,7 @@ import { pino } from 'pino';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
 import { type KvRequest, loadNodeConfig, type RunningNode, startNode } from '../../../src/kv/node/index.js';
+import * as limits from '../../../src/kv/resources/process-limits.js';
 import * as raft from '../../../src/raft/index.js';
 import { freePorts } from '../../e2e/support/ports.js';
 import { workerUrl } from '../../raft/log/bundled-worker.js';
@@ -100,4 +101,16 @@ it('does not start, or create a log, if a member has lost its log', async () => 
   saveIdentity(dataDir(1), { ...openIdentity(dataDir(1), 'n1'), clusterId: 'c0ffee' });
   await expect(start(1)).rejects.toThrow(/belongs to cluster c0ffee, but its log is lost: .*n1/);
   expect(hasLog(join(dataDir(1), 'log'))).toBe(false);
+});
+
+it('does not bootstrap more shards than fit, and starts with fewer', async () => {
+  vi.spyOn(limits, 'readResources').mockReturnValue({ openFiles: 1_024, memoryBytes: 2 ** 36, nodes: 1 });
+  const starting = start(1, { ...bootstrap(), 'bootstrap.shards': '350' });
+  await expect(starting).rejects.toThrow(/351 replicas.*ulimit -n\) from 1024 to 4096, or lower bootstrap.shards/);
+  await start(1);
+});
+
+it('does not begin recovery while other code holds nearly all descriptors', async () => {
+  vi.spyOn(limits, 'countOpenFiles').mockReturnValue(limits.readResources(1).openFiles - 1);
+  await expect(start(1)).rejects.toThrow(/too many open files.*ulimit -n/);
 });

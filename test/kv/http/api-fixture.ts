@@ -43,7 +43,14 @@ export class ApiFixture {
     this.api = createHttpApi({
       kv: this.kv,
       admin: this.admin.service,
-      config: { valueBytes: VALUE_BYTES, inflightBytes: 64 * VALUE_BYTES, cors: null, hosts: null, ...config },
+      config: {
+        valueBytes: VALUE_BYTES,
+        inflightBytes: 64 * VALUE_BYTES,
+        responseBytes: 2 ** 32,
+        cors: null,
+        hosts: null,
+        ...config,
+      },
       log: { isLevelEnabled: () => this.debug, debug: line('debug'), info: line('info'), error: line('error') },
       metrics: {
         recordRequest: (operation, status, durationMs) => this.recorded.push({ operation, status, durationMs }),

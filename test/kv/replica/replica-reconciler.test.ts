@@ -31,6 +31,7 @@ function setup() {
   /** Creation and removal wait for this promise, as they do on a full disk. */
   const disk = { hasSpace: Promise.resolve() };
   new ReplicaReconciler({
+    canCreate: () => true,
     self: 'n1',
     clock: new SimClock(scheduler),
     maps,

@@ -311,6 +311,7 @@ export class MemberWorld {
     if (this.leader !== null) this.crash();
     const handle = { cutOff: null } as MemberDriverHandle & { driver: MemberDriver };
     handle.driver = new MemberDriver({
+      fullNodes: () => [],
       clock: this.clock,
       shards: this.#shardPort(handle),
       controller: this.#controllerPort(handle),

@@ -88,6 +88,7 @@ const oneLine = (text: string): string => text.replaceAll(/\s*[\n\r]\s*/g, ' ').
 const SYSTEM_HINTS: Readonly<Record<string, string>> = {
   EADDRINUSE: 'stop the process using that port, or change listen.http and listen.peer',
   EADDRNOTAVAIL: 'set listen.http and listen.peer to addresses of this host',
+  EMFILE: 'raise the open file limit (ulimit -n)',
   EACCES: 'check permissions, or use a different path or port',
 };
 

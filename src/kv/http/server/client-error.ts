@@ -121,10 +121,12 @@ const REASONS: Readonly<Record<number, string>> = {
   408: 'Request Timeout',
   413: 'Content Too Large',
   414: 'URI Too Long',
+  429: 'Too Many Requests',
   431: 'Request Header Fields Too Large',
 };
 
-function rawResponse(response: HttpResponse): string {
+/** Serializes a final response for a socket that has no `ServerResponse`. */
+export function rawResponse(response: HttpResponse): string {
   const { status, headers, body } = response;
   let text = `HTTP/1.1 ${status} ${REASONS[status] ?? ''}\r\nConnection: close\r\n`;
   text += `Date: ${new Date().toUTCString()}\r\n`;

@@ -11,7 +11,7 @@ import type { CorsPolicy } from './cors.js';
 import { requestIdOf } from './request-headers.js';
 import type { HttpResponse, ResponseStream } from './response.js';
 import { writeStream } from './response-stream.js';
-import { LARGE_BYTES, UnreadResponses } from './unread-responses.js';
+import { LARGE_BYTES, type UnreadResponses } from './unread-responses.js';
 
 const SLOW_MS = 1_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
@@ -34,14 +34,15 @@ export class Responder {
   readonly #log: RequestLog;
   readonly #metrics: ApiMetrics;
   readonly #cors: CorsPolicy | null;
-  readonly #unread = new UnreadResponses();
+  readonly #unread: UnreadResponses;
   readonly #streams = new Set<ResponseStream>();
   #closing = false;
 
-  constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null) {
+  constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null, unread: UnreadResponses) {
     this.#log = log;
     this.#metrics = metrics;
     this.#cors = cors;
+    this.#unread = unread;
   }
 
   /** Ends all streams and makes every further response close its connection. */

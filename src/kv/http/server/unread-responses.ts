@@ -1,6 +1,7 @@
 /**
- * Limits the memory held by large responses that clients have not read. Above the limit, connections of stalled readers
- * are destroyed; otherwise a few hundred of them could exhaust memory before the socket timeout.
+ * Limits the memory held by large responses that clients have not read. As it grows, connections of stalled readers
+ * are destroyed; otherwise a few hundred of them could exhaust memory before the socket timeout. At the limit, new
+ * requests are rejected.
  */
 import type { ServerResponse } from 'node:http';
 import { PROGRESS_BYTES, STALLED_MS } from './body-reader.js';
@@ -8,7 +9,7 @@ import type { ServerSocket } from './connections.js';
 
 /** Smaller responses are not tracked. */
 export const LARGE_BYTES = 65_536;
-const UNREAD_BYTES_MAX = 256 * 1_048_576;
+const STALLED_BYTES_MAX = 256 * 1_048_576;
 
 interface Unread {
   readonly socket: ServerSocket;
@@ -20,7 +21,20 @@ interface Unread {
 
 export class UnreadResponses {
   readonly #unread = new Set<Unread>();
+  readonly #limitBytes: number;
+  readonly #evictAboveBytes: number;
   #bytes = 0;
+
+  constructor(limitBytes: number) {
+    this.#limitBytes = limitBytes;
+    this.#evictAboveBytes = Math.min(STALLED_BYTES_MAX, limitBytes / 2);
+  }
+
+  /** True if the limit is exceeded even after disconnecting stalled readers. */
+  isFull(): boolean {
+    if (this.#bytes > this.#limitBytes) this.#evictStalled();
+    return this.#bytes > this.#limitBytes;
+  }
 
   /** Tracks a response that has just been ended with a body of `bytes`. */
   add(res: ServerResponse, bytes: number): void {
@@ -30,7 +44,7 @@ export class UnreadResponses {
     this.#unread.add(response);
     this.#bytes += bytes;
     res.once('close', () => this.#drop(response));
-    if (this.#bytes > UNREAD_BYTES_MAX) this.#evictStalled();
+    if (this.#bytes > this.#evictAboveBytes) this.#evictStalled();
   }
 
   #drop(response: Unread): void {
@@ -47,7 +61,7 @@ export class UnreadResponses {
       } else if (nowMs - response.lastProgressMs >= STALLED_MS) {
         this.#drop(response);
         response.socket.destroy();
-        if (this.#bytes <= UNREAD_BYTES_MAX) return;
+        if (this.#bytes <= this.#evictAboveBytes) return;
       }
     }
   }

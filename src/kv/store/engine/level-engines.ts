@@ -25,13 +25,16 @@ const NAME = /^[a-z0-9-]+$/;
  */
 const CONCURRENT_FLUSHES = 8;
 const TRASH = '.trash';
-const CACHE_BYTES = 8 * 1024 * 1024;
+const LARGE_CACHE_BYTES = 8 * 1024 * 1024;
+const SMALL_CACHE_BYTES = 1024 * 1024;
 
 export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   /** Created if missing. The caller must hold the lock on the node's data directory. */
   readonly directory: string;
   /** How many engines get a large memtable; 0 by default. Ignored if `writeBufferBytes` is set. */
   readonly largeWriteBuffers?: number;
+  /** Total size of the large block caches; further engines get a small one. Unlimited by default. */
+  readonly largeCachesBytes?: number;
   /** Whether to verify all tables when an engine is opened. True by default. */
   readonly checkTables?: boolean;
   /** Called when recovery truncates or removes a log. */
@@ -57,13 +60,14 @@ class LevelEngines implements StateEngines {
     const directory = this.#path(name);
     if (this.#open.has(name)) throw new Error(`engine ${name} is already open`);
     this.#open.add(name);
+    const largeCache = this.#open.size * LARGE_CACHE_BYTES <= (this.#options.largeCachesBytes ?? Infinity);
     try {
       await mkdir(directory, { recursive: true });
       await this.#recover(name, directory);
       await disableInfoLog(directory);
       const queues = { flushes: this.#flushes[this.#opened++ % CONCURRENT_FLUSHES]!, reclaims: this.#reclaims };
       const sizes: LevelEngineOptions = {
-        cacheBytes: this.#options.cacheBytes ?? CACHE_BYTES,
+        cacheBytes: this.#options.cacheBytes ?? (largeCache ? LARGE_CACHE_BYTES : SMALL_CACHE_BYTES),
         writeBufferBytes: this.#options.writeBufferBytes ?? this.#writeBuffers.acquire(name),
       };
       const engine = await LevelEngine.open(name, directory, sizes, queues, () => this.#closed(name));

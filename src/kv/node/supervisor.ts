@@ -1,0 +1,73 @@
+/**
+ * Reopens a node whose storage ran out of file descriptors, which other code in the process or on the host can cause
+ * despite the budget. LevelDB rejects all writes after such an error until it is reopened, and the state machine may
+ * have stopped in the middle of an entry, so the node recovers from its disk as it does after a crash.
+ */
+import type { Clock } from '../../raft/index.js';
+import { isOutOfDescriptors } from '../resources/process-limits.js';
+import { delay } from '../rpc/waiting.js';
+import type { NodeLogger } from '../telemetry/logger.js';
+
+const RETRY_MS = 1_000;
+
+interface Supervised {
+  /** Rejects when the node fails. */
+  readonly closed: Promise<void>;
+  close(): Promise<void>;
+}
+
+export class Supervisor<Node extends Supervised> {
+  /** The running node or, while it is being reopened, the stopped one. */
+  current: Node;
+  /** Resolves after `close`. Rejects if the node fails for another reason than a lack of descriptors. */
+  readonly closed: Promise<void>;
+  readonly #open: () => Promise<Node>;
+  readonly #clock: Clock;
+  readonly #log: NodeLogger;
+  #reopening: Promise<boolean> | null = null;
+  #closing = false;
+
+  constructor(first: Node, open: () => Promise<Node>, clock: Clock, log: NodeLogger) {
+    this.current = first;
+    this.#open = open;
+    this.#clock = clock;
+    this.#log = log;
+    this.closed = this.#supervise();
+    // Observing `closed` is optional.
+    this.closed.catch(() => undefined);
+  }
+
+  async close(): Promise<void> {
+    this.#closing = true;
+    await this.#reopening?.catch(() => undefined);
+    await this.current.close();
+  }
+
+  async #supervise(): Promise<void> {
+    do {
+      try {
+        return await this.current.closed;
+      } catch (error) {
+        if (!isOutOfDescriptors(error)) throw error;
+        this.#reopening = this.#reopen();
+      }
+    } while (await this.#reopening);
+  }
+
+  /** Resolves to false if `close` is called first. */
+  async #reopen(): Promise<boolean> {
+    await this.current.close();
+    for (let logged = ''; ; ) {
+      await delay(this.#clock, RETRY_MS);
+      if (this.#closing) return false;
+      try {
+        this.current = await this.#open();
+        return true;
+      } catch (error) {
+        if (!isOutOfDescriptors(error)) throw error;
+        if (error.message !== logged) this.#log.warn({ err: error }, 'waiting for file descriptors; raise ulimit -n');
+        logged = error.message;
+      }
+    }
+  }
+}

@@ -1,0 +1,88 @@
+/** Tests which connections and requests an overloaded server gives up. */
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { ApiFixture, parseRaw, type RawSocket } from '../api-fixture.js';
+
+const GET = 'GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n';
+const MIB = 1_048_576;
+let api: ApiFixture;
+
+beforeEach(async () => {
+  vi.useFakeTimers({ toFake: ['performance'] });
+  api = await new ApiFixture({ valueBytes: 16 * MIB, responseBytes: 8 * MIB }).start();
+  // Admits seven connections.
+  api.api.connections.setLimit(8);
+});
+afterEach(async () => {
+  vi.useRealTimers();
+  await api.stop();
+});
+
+/** Opens connections one by one, and waits until the server has read `text` from each. */
+async function connect(count: number, text: string): Promise<RawSocket[]> {
+  const sockets: RawSocket[] = [];
+  while (sockets.length < count) {
+    const at = api.connections.length;
+    sockets.push(await api.socket());
+    sockets.at(-1)!.write(text);
+    while (api.connections[at]?.bytesRead !== text.length) await new Promise(setImmediate);
+  }
+  return sockets;
+}
+
+const status = async (path = '/v1/kv/a') => (await api.raw('GET', path)).status;
+const destroyed = () => api.connections.map((socket) => socket.destroyed);
+
+it.each(['', 'GET /v1/kv/a HT'])('displaces connections that sent only %j, and no others', async (text) => {
+  await connect(1, GET);
+  const [oldest] = await connect(20, text);
+  expect(destroyed()).toEqual([false, ...Array(13).fill(true), ...Array(7).fill(false)]);
+  expect(parseRaw(await oldest!.untilClosed()).status).toBe(429);
+  expect(await status()).toBe(404);
+});
+
+it.each([
+  ['an idle connection', GET, 1_000],
+  ['a stalled upload', 'PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1', 5_000],
+])('replaces %s once it is old enough', async (_name, text, ageMs) => {
+  await connect(7, text);
+  vi.advanceTimersByTime(ageMs - 1);
+  expect(await status()).toBe(429);
+  vi.advanceTimersByTime(2);
+  expect(await status()).toBe(404);
+});
+
+it('keeps busy connections, rejects further requests unexecuted, and still serves probes', async () => {
+  api.kv.held = [];
+  await connect(7, GET);
+  vi.advanceTimersByTime(60_000);
+  const [extra] = await connect(1, GET + GET);
+  expect(await extra!.untilClosed()).toMatch(/^HTTP\/1.1 429 .*Retry-After: 1.*ulimit -n/s);
+  expect(await status('/livez')).toBe(200);
+  expect(api.kv.requests).toHaveLength(7);
+  expect(destroyed().slice(0, 7)).not.toContain(true);
+});
+
+it('closes idle connections before busy ones when the limit is lowered', async () => {
+  api.kv.held = [];
+  await connect(2, GET);
+  api.kv.held = null;
+  await connect(2, GET);
+  vi.advanceTimersByTime(2_000);
+  api.api.connections.setLimit(3);
+  expect(destroyed()).toEqual([false, false, true, true]);
+  api.api.connections.setLimit(2);
+  expect(api.api.connections.open).toBe(1);
+});
+
+it('rejects requests while unread responses exceed their memory, until the reader counts as stalled', async () => {
+  await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(16 * MIB) });
+  const reader = await api.socket();
+  reader.socket.pause().write(GET);
+  await vi.waitFor(() => expect(api.kv.requests).toHaveLength(2));
+  expect(await status('/v1/kv/b')).toBe(429);
+  await vi.waitFor(async () => {
+    vi.advanceTimersByTime(5_000);
+    expect(await status('/v1/kv/b')).toBe(404);
+  });
+  reader.socket.destroy();
+});
