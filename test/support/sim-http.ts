@@ -163,7 +163,7 @@ function lowerCase(name: string): string {
 }
 
 async function handle(node: ClusterNode, request: HttpRequest, { hostname, path }: ParsedUrl): Promise<HttpResponse> {
-  if (path === '/v1/cluster') return json(node, await node.admin.cluster({}, 1_000));
+  if (/^\/v1\/cluster(\?|$)/.test(path)) return json(node, await node.admin.cluster({}, 1_000));
   if (/^\/v1\/cluster\/map(\?|$)/.test(path)) return json(node, await node.admin.map({}, 1_000));
   const response = await handleApi(node.kv, {
     method: request.method,

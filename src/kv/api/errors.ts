@@ -17,6 +17,7 @@ export const ERRORS = {
   invalid_key: { status: 400, title: 'Invalid key', retryable: false },
   invalid_argument: { status: 400, title: 'Invalid argument', retryable: false },
   invalid_body: { status: 400, title: 'Invalid body', retryable: false },
+  cursor_expired: { status: 410, title: 'Cursor expired', retryable: false },
   precondition_failed: { status: 412, title: 'Precondition failed', retryable: false },
   value_too_large: { status: 413, title: 'Value too large', retryable: false },
   key_too_large: { status: 414, title: 'Key too large', retryable: false },

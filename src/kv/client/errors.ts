@@ -49,6 +49,27 @@ export class OutcomeUnknown extends QuorateError {
   }
 }
 
+/** The lock could not be renewed, so another process may hold it. */
+export class LockLost extends Error {
+  override readonly name = 'LockLost';
+}
+
+/** The lock was still taken after `waitMs`. */
+export class LockTimeout extends Error {
+  override readonly name = 'LockTimeout';
+}
+
+/** The error that a node would return, for a request that is not sent. */
+export const clientError = (code: ErrorCode, detail: string): QuorateError =>
+  new QuorateError({ code, status: ERRORS[code].status, detail });
+
+export const hasCode = (error: unknown, code: ErrorCode): boolean =>
+  error instanceof QuorateError && error.code === code;
+
+/** True if the cluster or the way to it failed, as opposed to the request being wrong. */
+export const isTransient = (error: unknown): boolean =>
+  error instanceof QuorateError && (ERRORS[error.code].retryable || (error.status >= 500 && error.status !== 501));
+
 const isCode = (code: unknown): code is ErrorCode => typeof code === 'string' && Object.hasOwn(ERRORS, code);
 const isFields = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null;
 

@@ -1,4 +1,6 @@
 /** Package entry point: the TypeScript client. See docs/client.md. */
+/// <reference types="node" preserve="true" />
+
 export type {
   BalanceLine,
   BalanceSettingsView,
@@ -29,10 +31,20 @@ export type {
 export type { PlanHistory } from './admin/admin-client.js';
 export type { AdminOperation, AdminRequest, AdminResponse } from './admin/admin-request.js';
 export type * from './admin/types.js';
-export { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
-export { encodeBytes, encodeKeyPath, type KeyInput, keyBytes } from './key-path.js';
+export { type Duration, type KeyInput, keyBytes, type ValueInput } from './arguments.js';
+export type { Election } from './coordination/election.js';
+export type { Lock } from './coordination/lock.js';
+export type { LockOptions } from './coordination/lock-request.js';
+export type { Transaction, TxnJson, TxnResult, TxnResultJson } from './coordination/transaction.js';
+export type { WatchOptions } from './coordination/watch.js';
+export type { WatchEvent } from './coordination/watch-events.js';
+export { LockLost, LockTimeout, OutcomeUnknown, type Problem, QuorateError } from './errors.js';
+export { encodeBytes, encodeKeyPath } from './key-path.js';
+export type { BatchOperation, BatchResults } from './keys/batch.js';
+export type { Updater } from './keys/update.js';
+export { KeyvQuorate } from './keyv.js';
 export { QuorateClient } from './quorate-client.js';
-export type { ClientClock, ClientRandom } from './system-ports.js';
+export type { ClientClock, ClientRandom, ClientTimer } from './system-ports.js';
 export { type AxiosSend, createAxiosSend } from './transport/axios-send.js';
 export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './transport/http-send.js';
 export type * from './types.js';

@@ -3,10 +3,6 @@
  * `.` or `..` segment use base64url instead, because URL parsers collapse those segments even when percent-encoded
  * (WHATWG URL, "double-dot path segment").
  */
-import { QuorateError } from './errors.js';
-
-/** A string is encoded as UTF-8. */
-export type KeyInput = string | Uint8Array;
 
 const SLASH = 0x2f;
 const DOT = 0x2e;
@@ -15,15 +11,6 @@ const ESCAPED: readonly string[] = Array.from({ length: 256 }, (_, byte) => {
   const character = String.fromCharCode(byte);
   return /[A-Za-z0-9\-._~]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`;
 });
-
-/** @throws QuorateError `invalid_key` for a lone surrogate, which has no UTF-8 encoding */
-export function keyBytes(key: KeyInput): Uint8Array {
-  if (typeof key !== 'string') return key;
-  if (/\p{Surrogate}/u.test(key)) {
-    throw new QuorateError({ code: 'invalid_key', status: 400, detail: 'key contains a lone surrogate' });
-  }
-  return Buffer.from(key, 'utf8');
-}
 
 /** Percent-encodes bytes for a query string. */
 export function encodeBytes(bytes: Uint8Array): string {
@@ -47,9 +34,13 @@ function collapses(bytes: Uint8Array): boolean {
   return false;
 }
 
+/** The `Buffer` of the browser build lacks this encoding. */
+const base64url = (bytes: Uint8Array): string =>
+  Buffer.from(bytes).toString('base64').replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+
 /** Returns the path after `/v1/kv/`, and whether it needs `enc=b64url`. */
 export function encodeKeyPath(key: Uint8Array): { readonly path: string; readonly base64url: boolean } {
-  if (collapses(key)) return { path: Buffer.from(key).toString('base64url'), base64url: true };
+  if (collapses(key)) return { path: base64url(key), base64url: true };
   let path = '';
   for (const byte of key) path += byte === SLASH ? '/' : ESCAPED[byte];
   return { path, base64url: false };

@@ -1,51 +1,32 @@
-/** The public client. Builds requests and decodes responses; `RetryingCaller` sends them. */
-
-import { AdminClient } from './admin/admin-client.js';
-import { LeaderDirectory } from './calls/leader-directory.js';
-import { type Call, RetryingCaller, type RetrySafety } from './calls/retrying-caller.js';
-import { QuorateError } from './errors.js';
-import { checkHeaderValues } from './header-values.js';
-import { encodeBytes, encodeKeyPath, type KeyInput, keyBytes } from './key-path.js';
-import { readDeleted, readFound, readPage, readStored } from './responses.js';
-import { newIdempotencyKey, systemClock, systemRandom } from './system-ports.js';
-import { type AxiosSend, createAxiosSend } from './transport/axios-send.js';
+/** The public client. Adds updates, transactions, watches and locks to the methods for keys and administration. */
+import { checkOptions, checkType, FUNCTION, type KeyInput, type ValueInput } from './arguments.js';
+import { type ClientContext, createContext } from './context.js';
+import { Election } from './coordination/election.js';
+import type { Lock } from './coordination/lock.js';
+import { type LockOptions, LockRequest } from './coordination/lock-request.js';
+import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
+import { Watch, type WatchOptions } from './coordination/watch.js';
+import type { WatchEvent } from './coordination/watch-events.js';
+import { LockLost } from './errors.js';
+import { asJson, decodeJson, encodeJson } from './keys/json.js';
+import { KeyClient } from './keys/key-client.js';
+import { UPDATE_OPTIONS, type Updater, update } from './keys/update.js';
 import type {
   CallOptions,
   GetResult,
-  ListedKey,
-  ListedPage,
-  ListOptions,
-  PutOptions,
-  PutResult,
+  IdempotentOptions,
+  ParseOptions,
   QuorateClientOptions,
-  ReadOptions,
-  WriteOptions,
+  UpdateOptions,
+  UpdateResult,
 } from './types.js';
-
-const TIMEOUT_MS_DEFAULT = 10_000;
-
-function checkEndpoint(endpoint: string): string {
-  if (!/^https?:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint)) {
-    throw new RangeError(`invalid endpoint ${JSON.stringify(endpoint)} (example: http://127.0.0.1:7001)`);
-  }
-  return endpoint.replace(/\/+$/, '');
-}
-
-function readQuery({ consistency, maxStalenessMs }: ReadOptions): string[] {
-  return [
-    ...(consistency === undefined ? [] : [`consistency=${consistency}`]),
-    ...(maxStalenessMs === undefined ? [] : [`max_staleness=${maxStalenessMs}ms`]),
-  ];
-}
 
 /**
  * A client for a Quorate cluster. Routes requests to shard leaders and retries them when that is safe.
  * Any call can throw `QuorateError`, and any call that changes something can throw `OutcomeUnknown`.
  */
-export class QuorateClient extends AdminClient {
-  readonly #options: QuorateClientOptions;
-  readonly #caller: RetryingCaller;
-  readonly #ownSend: AxiosSend | null;
+export class QuorateClient extends KeyClient {
+  readonly #context: ClientContext;
 
   /**
    * Creates a client. Connections are opened on first use.
@@ -54,188 +35,153 @@ export class QuorateClient extends AdminClient {
    * @example const client = new QuorateClient({ endpoints: ['http://127.0.0.1:7001'] });
    */
   constructor(options: QuorateClientOptions) {
-    if (options.endpoints.length === 0) throw new RangeError('endpoints: must not be empty');
-    const clock = options.clock ?? systemClock;
-    const random = options.random ?? systemRandom;
-    const directory = new LeaderDirectory({
-      endpoints: [...new Set(options.endpoints.map(checkEndpoint))],
-      nowMs: () => clock.monotonicMs(),
-      random: () => random.next(),
-      direct: options.direct ?? true,
-    });
-    const ownSend = options.send === undefined ? createAxiosSend() : null;
-    const send = options.send ?? ownSend?.send;
-    if (send === undefined) throw new Error('invariant: send is set');
-    const caller = new RetryingCaller({
-      send,
-      clock,
-      random,
-      directory,
-      timeoutMs: options.timeoutMs ?? TIMEOUT_MS_DEFAULT,
-      failFast: options.failFast ?? false,
-    });
-    super(caller);
-    this.#options = options;
-    this.#caller = caller;
-    this.#ownSend = ownSend;
+    const context = createContext(options);
+    super(context);
+    this.#context = context;
   }
 
   /**
-   * Writes a key, replacing its value and expiry. Resolves once a majority of replicas has synced the write.
-   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
-   * @param value bytes, or a string to store as UTF-8
-   * @param options TTL, content type, conditions and idempotency key
-   * @throws QuorateError `precondition_failed` if a condition does not hold
-   * @throws OutcomeUnknown if the write may have been applied
-   * @example const { revision } = await client.put('users/42', 'Ada', { ttl: '30d' });
+   * Atomically replaces a value with a function of it. Keeps the key's remaining TTL and content type by default.
+   * @param updater runs again if another writer changes the key first; throw from it to write nothing
+   * @throws QuorateError `precondition_failed` if conflicts continue until the timeout
+   * @example await client.update('log', (text) => `${text ?? ''}started\n`);
    */
-  async put(key: KeyInput, value: string | Uint8Array, options: PutOptions = {}): Promise<PutResult> {
-    const { ttl, contentType } = options;
-    const query = ttl === undefined ? [] : [`ttl=${typeof ttl === 'number' ? `${ttl}ms` : encodeURIComponent(ttl)}`];
-    const headers = { 'Content-Type': contentType ?? 'application/octet-stream' };
-    const body = typeof value === 'string' ? Buffer.from(value, 'utf8') : value;
-    return readStored(await this.#write('PUT', key, options, { query, headers, body }));
+  async update(
+    key: KeyInput,
+    updater: Updater<Buffer, ValueInput>,
+    options: UpdateOptions = {},
+  ): Promise<UpdateResult<Buffer>> {
+    checkType('updater', updater, FUNCTION);
+    checkOptions(options, UPDATE_OPTIONS);
+    return update(this.#context, this, key, updater, options);
   }
 
   /**
-   * Reads a key. Returns null if it does not exist.
-   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
-   * @param options read consistency; linearizable by default
-   * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const name = (await client.get('users/42'))?.value.toString();
+   * Like `update()`, for a JSON value.
+   * @example const { value } = await client.updateJson<string[]>('tags', (tags = []) => [...tags, 'new']);
    */
-  async get(key: KeyInput, options: ReadOptions = {}): Promise<GetResult | null> {
-    const { path, query, slot } = this.#locateKey(key);
+  async updateJson<T>(
+    key: KeyInput,
+    updater: Updater<T>,
+    options: UpdateOptions & ParseOptions<T> = {},
+  ): Promise<UpdateResult<T>> {
+    checkType('updater', updater, FUNCTION);
+    checkOptions(options, { parse: FUNCTION, ...UPDATE_OPTIONS });
+    const { parse, ...updateOptions } = options;
+    let value!: T;
+    const updateBytes = async (current: Buffer | undefined) => {
+      value = await updater(current && decodeJson(key, current, parse));
+      return encodeJson(value);
+    };
+    const stored = await this.update(key, updateBytes, asJson(updateOptions));
+    return { ...stored, value };
+  }
+
+  /**
+   * Starts building a transaction. Nothing is sent until `commit()`.
+   * @example const { succeeded } = await client.txn().ifRevision('a', revision).incr('a', -5).incr('b', 5).commit();
+   */
+  txn(...none: []): Transaction {
+    if (none.length > 0) throw new TypeError('txn() takes no arguments; use rawTxn() to send a JSON document');
+    return new Transaction(this.#context);
+  }
+
+  /**
+   * Commits a transaction given as the body of `POST /v1/txn`, and returns the response body.
+   * @example await client.rawTxn({ success: [{ op: 'put', key: 'a', value: '1' }] });
+   */
+  rawTxn(txn: TxnJson, options: IdempotentOptions = {}): Promise<TxnResultJson> {
+    return sendTxn(this.#context, txn, options);
+  }
+
+  /**
+   * Reads up to 100 keys at one instant, in a read-only transaction. A missing key gives null.
+   * @example const [from, to] = await client.snapshot(['accounts/ada', 'accounts/bob']);
+   */
+  async snapshot<const Keys extends readonly KeyInput[]>(
+    keys: Keys,
+    options: CallOptions = {},
+  ): Promise<{ -readonly [Index in keyof Keys]: GetResult | null }> {
+    checkType('keys', keys, ['Array']);
+    const txn = this.txn();
+    for (const key of keys) txn.get(key);
+    return (await txn.commit(options)).results as never;
+  }
+
+  /**
+   * Yields every change of a key or prefix, once and in order per key, and reconnects as needed. Connects when
+   * iteration starts; the `synced` event marks the point from which no change is missed.
+   * @throws QuorateError if the first connection fails, or `cursor_expired` if changes were missed without `initial`
+   * @example for await (const event of client.watch({ prefix: 'config/', initial: true })) console.log(event.type);
+   */
+  watch(options: WatchOptions): AsyncGenerator<WatchEvent, void, void> {
+    return new Watch(this.#context, this, options).events();
+  }
+
+  /**
+   * Waits for a lock, and renews it until it is released or lost. Locks are neither reentrant nor fair.
+   * @param name the key that stores the lock
+   * @throws LockTimeout if it is still taken after `waitMs`
+   * @example await using lock = await client.lock('locks/report');
+   */
+  async lock(name: KeyInput, options: LockOptions = {}): Promise<Lock> {
+    return new LockRequest(this.#context, this, name, options).acquire();
+  }
+
+  /**
+   * Like `lock()`, but returns null instead of waiting.
+   * @example const lock = await client.tryLock('locks/report');
+   */
+  async tryLock(name: KeyInput, options: Omit<LockOptions, 'waitMs'> = {}): Promise<Lock | null> {
+    return new LockRequest(this.#context, this, name, options).tryOnce();
+  }
+
+  /**
+   * Runs `work` while holding a lock, then releases it.
+   * @throws LockLost if the lock was lost before `work` finished
+   * @example await client.withLock('locks/report', ({ signal, token }) => writeReport(token, signal));
+   */
+  async withLock<T>(name: KeyInput, work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
+    checkType('work', work, FUNCTION);
+    const lock = await this.lock(name, options);
     try {
-      return readFound(await this.#read(path, [...query, ...readQuery(options)], options, slot));
-    } catch (error) {
-      if (error instanceof QuorateError && error.code === 'key_not_found') return null;
-      throw error;
+      const result = await work(lock);
+      if (!lock.held && lock.signal.reason instanceof LockLost) throw lock.signal.reason;
+      return result;
+    } finally {
+      await lock.release();
     }
   }
 
   /**
-   * Deletes a key. Returns the revision of the deletion, or null if the key did not exist.
-   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
-   * @param options conditions and idempotency key
-   * @throws QuorateError `precondition_failed` if a condition does not hold
-   * @throws OutcomeUnknown if the deletion may have been applied
-   * @example await client.delete('users/42', { ifMatch: revision });
+   * Returns the leader election that is stored in the key `name`.
+   * @example const leadership = await client.election('leaders/scheduler').campaign(hostname());
    */
-  async delete(key: KeyInput, options: WriteOptions = {}): Promise<{ readonly revision: string } | null> {
-    try {
-      return readDeleted(await this.#write('DELETE', key, options, { query: [], headers: {} }));
-    } catch (error) {
-      if (error instanceof QuorateError && error.code === 'key_not_found') return null;
-      throw error;
-    }
+  election(name: KeyInput): Election {
+    return new Election(this.#context, this, name);
+  }
+
+  /** Covers everything that this client has written or read. Null before the first response. */
+  get sessionToken(): string | null {
+    return this.#context.session.token;
   }
 
   /**
-   * Returns one page of keys in byte order. A page may be short or empty; only a null cursor marks the end.
-   * @param options key range, page size and the cursor of the previous page
-   * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { items, cursor } = await client.listPage({ prefix: 'users/', limit: 50 });
+   * Makes this client's reads with `consistency: 'session'` also see what another client has seen.
+   * @param token the other client's `sessionToken`
+   * @throws QuorateError `invalid_argument` if the token is malformed
+   * @example reader.joinSession(writer.sessionToken);
    */
-  async listPage(options: ListOptions & { readonly cursor?: string } = {}): Promise<ListedPage> {
-    const { prefix, start, end, limit, keysOnly, cursor } = options;
-    const query = readQuery(options);
-    for (const [name, bound] of Object.entries({ prefix, start, end })) {
-      if (bound !== undefined) query.push(`${name}=${encodeBytes(keyBytes(bound))}`);
-    }
-    if (limit !== undefined) query.push(`limit=${limit}`);
-    if (keysOnly === true) query.push('keys_only=true');
-    if (cursor !== undefined) query.push(`cursor=${encodeURIComponent(cursor)}`);
-    return readPage(await this.#read('/v1/kv', query, options, null));
+  joinSession(token: string | null): void {
+    checkType('token', token, ['string', 'null']);
+    if (token !== null) this.#context.session.join(token);
   }
 
   /**
-   * Like `list()`, but yields one page at a time.
-   * @param options key range, page size and consistency
-   * @throws QuorateError if a page cannot be fetched
-   * @example for await (const items of client.listPages({ limit: 1000 })) console.log(items.length);
-   */
-  async *listPages(options: ListOptions = {}): AsyncGenerator<readonly ListedKey[], void, void> {
-    let cursor: string | null = null;
-    do {
-      const page: ListedPage = await this.listPage(cursor === null ? options : { ...options, cursor });
-      yield page.items;
-      cursor = page.cursor;
-    } while (cursor !== null);
-  }
-
-  /**
-   * Iterates over keys in byte order. Not a snapshot, but a key that exists throughout appears exactly once.
-   * @param options key range, page size and consistency; the timeout applies per page
-   * @throws QuorateError if a page cannot be fetched
-   * @example for await (const { key } of client.list({ prefix: 'users/' })) console.log(key.toString());
-   */
-  async *list(options: ListOptions = {}): AsyncGenerator<ListedKey, void, void> {
-    for await (const items of this.listPages(options)) yield* items;
-  }
-
-  /**
-   * Closes the client's connections. Await pending calls first.
+   * Ends watches, stops renewing locks and closes connections. Await pending calls and release locks first.
    * @example client.close();
    */
   close(): void {
-    this.#ownSend?.close();
-  }
-
-  #locateKey(key: KeyInput): { path: string; query: string[]; slot: number | null } {
-    const bytes = keyBytes(key);
-    const { path, base64url } = encodeKeyPath(bytes);
-    return {
-      path: `/v1/kv/${path}`,
-      query: base64url ? ['enc=b64url'] : [],
-      slot: this.#caller.directory.slotOf(bytes),
-    };
-  }
-
-  #read(path: string, query: readonly string[], options: CallOptions, slot: number | null) {
-    const timeoutMs = this.#caller.timeoutOf(options);
-    return this.#caller.call({
-      method: 'GET',
-      path,
-      query,
-      headers: {},
-      slot,
-      safety: 'read',
-      idempotencyKey: null,
-      timeoutMs,
-      sendTimeout: true,
-    });
-  }
-
-  #write(
-    method: 'PUT' | 'DELETE',
-    key: KeyInput,
-    options: PutOptions,
-    parts: { readonly query: readonly string[]; readonly headers: Record<string, string>; readonly body?: Uint8Array },
-  ) {
-    checkHeaderValues(options);
-    const { path, query, slot } = this.#locateKey(key);
-    const { ifMatch, ifNoneMatch, idempotencyKey: given } = options;
-    const idempotencyKey = given === false ? null : (given ?? newIdempotencyKey(this.#options.random));
-    const headers = { ...parts.headers };
-    if (ifMatch !== undefined) headers['If-Match'] = ifMatch === '*' ? '*' : `"${ifMatch}"`;
-    if (ifNoneMatch !== undefined) headers['If-None-Match'] = ifNoneMatch;
-    if (idempotencyKey !== null) headers['Idempotency-Key'] = idempotencyKey;
-    // Only a revision makes a retry safe: "exists" and "does not exist" can become true again.
-    const guarded = ifMatch !== undefined && ifMatch !== '*';
-    const safety: RetrySafety = idempotencyKey !== null ? 'keyed' : guarded ? 'guarded' : 'once';
-    const call: Call = {
-      method,
-      path,
-      query: [...query, ...parts.query],
-      headers,
-      ...(parts.body === undefined ? {} : { body: parts.body }),
-      slot,
-      safety,
-      idempotencyKey,
-      timeoutMs: this.#caller.timeoutOf(options),
-      sendTimeout: true,
-    };
-    return this.#caller.call(call);
+    this.#context.close();
   }
 }

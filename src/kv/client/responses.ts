@@ -1,21 +1,26 @@
 /** Decodes successful responses. A malformed one throws `QuorateError` with code `internal`. */
+
+import type { OpResult } from '../api/index.js';
+import type { CallResponse } from './calls/call.js';
 import { QuorateError, revisionOf } from './errors.js';
 import type { HttpResponse } from './transport/http-send.js';
-import type { GetResult, ListedKey, ListedPage, PutResult } from './types.js';
+import type { GetResult, ListedKey, ListedPage, OperationResults } from './types.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 
-function malformed(what: string): QuorateError {
+export function malformed(what: string): QuorateError {
   return new QuorateError({ code: 'internal', status: 200, detail: `malformed response: ${what}` });
 }
 
 const isFields = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-function readJson(response: HttpResponse): Fields {
+const readJson = (response: HttpResponse): Fields => parseFields(response.body.toString());
+
+export function parseFields(json: string): Fields {
   let body: unknown;
   try {
-    body = JSON.parse(response.body.toString('utf8'));
+    body = JSON.parse(json);
   } catch {
     throw malformed('not JSON');
   }
@@ -41,21 +46,47 @@ function bytes(fields: Fields, name: string, encodingName: string): Buffer {
   return Buffer.from(text(fields, name), encoding);
 }
 
-export function readStored(response: HttpResponse): PutResult {
-  const body = readJson(response);
-  return {
-    created: response.status === 201,
-    revision: text(body, 'revision'),
-    version: number(body, 'version'),
-    shard: text(body, 'shard'),
-  };
+const written = (fields: Fields) => ({ revision: text(fields, 'revision'), version: number(fields, 'version') });
+
+/** A single write's response has the same fields as its result in a batch or a transaction. */
+const DECODERS: { [Op in keyof OperationResults]: (fields: Fields, status: unknown) => OperationResults[Op] } = {
+  get: (fields) => ({
+    value: bytes(fields, 'value', 'encoding'),
+    contentType: text(fields, 'content_type'),
+    ...written(fields),
+    shard: text(fields, 'shard'),
+    expiresInMs: fields['expires_in'] === undefined ? null : number(fields, 'expires_in'),
+  }),
+  put: (fields, status) => ({ created: status === 201, ...written(fields), shard: text(fields, 'shard') }),
+  delete: (fields) => ({ revision: text(fields, 'revision') }),
+  incr: (fields) => ({ value: BigInt(text(fields, 'value')), ...written(fields) }),
+  touch: written,
+};
+
+export function readOperation<Op extends keyof OperationResults>(op: Op, response: CallResponse): OperationResults[Op] {
+  if (op === 'get' && response.result === undefined) return readFound(response) as OperationResults[Op];
+  return DECODERS[op](response.result ?? readJson(response), response.status);
 }
 
-export function readDeleted(response: HttpResponse): { readonly revision: string } {
-  return { revision: text(readJson(response), 'revision') };
+/** Decodes one result of a transaction. */
+export function readResult(op: keyof OperationResults, result: unknown): OperationResults[typeof op] {
+  if (!isFields(result)) throw malformed('missing result');
+  return result['status'] === 404 ? null : DECODERS[op](result, result['status']);
 }
 
-export function readFound(response: HttpResponse): GetResult {
+/** Returns the results of a batch of `count` operations. */
+export function readResults(response: HttpResponse, count: number): readonly OpResult[] {
+  const { results } = readJson(response);
+  if (!Array.isArray(results) || results.length !== count) throw malformed(`expected ${count} results`);
+  return results;
+}
+
+export const readRemoval = (item: Fields) => ({
+  key: bytes(item, 'key', 'key_encoding'),
+  revision: text(item, 'revision'),
+});
+
+function readFound(response: HttpResponse): GetResult {
   const { headers, body } = response;
   const revision = revisionOf(response);
   if (revision === null) throw malformed('missing ETag');
@@ -70,7 +101,7 @@ export function readFound(response: HttpResponse): GetResult {
   };
 }
 
-function readItem(item: unknown): ListedKey {
+export function readItem(item: unknown): ListedKey {
   if (!isFields(item)) throw malformed('item is not an object');
   const contentType = item['content_type'];
   const expires = item['expires_in'];
@@ -92,7 +123,7 @@ export function readPage(response: HttpResponse): ListedPage {
   return { items: items.map(readItem), cursor: cursor ?? null };
 }
 
-/** Decodes an admin response, checking only that `field` is present. */
+/** Decodes a JSON response, checking only that `field` is present. */
 export function readView<T>(response: HttpResponse, field?: keyof T & string): T {
   const body = readJson(response);
   if (field !== undefined && body[field] === undefined) throw malformed(`missing ${field}`);

@@ -1,6 +1,6 @@
 /** Options and results of `QuorateClient`. */
 import type { Consistency } from '../api/index.js';
-import type { KeyInput } from './key-path.js';
+import type { Duration, KeyInput } from './arguments.js';
 import type { ClientClock, ClientRandom } from './system-ports.js';
 import type { HttpSend } from './transport/http-send.js';
 
@@ -15,14 +15,19 @@ export interface QuorateClientOptions {
   readonly send?: HttpSend;
   /** Default: the system clock. */
   readonly clock?: ClientClock;
-  /** Source of jitter and idempotency keys. Default: `Math.random` and `node:crypto` respectively. */
+  /** Source of jitter and idempotency keys. Default: `Math.random` and Web Crypto respectively. */
   readonly random?: ClientRandom;
   /** Cache the shard map and send requests directly to leaders. Default true. */
   readonly direct?: boolean;
+  /** Send concurrent calls as batches. Default true. */
+  readonly coalesce?: boolean;
 }
 
 export interface CallOptions {
+  /** Deadline of this call, including retries. Default: the client's. */
   readonly timeoutMs?: number | undefined;
+  /** Makes the call reject with the signal's reason. A write that was already sent may still be applied. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface ReadOptions extends CallOptions {
@@ -32,32 +37,78 @@ export interface ReadOptions extends CallOptions {
   readonly maxStalenessMs?: number | undefined;
 }
 
-export interface WriteOptions extends CallOptions {
-  /** Write only if the key has this revision, or with `*` if it exists. */
-  readonly ifMatch?: string | undefined;
-  /** Write only if the key does not exist. */
-  readonly ifNoneMatch?: '*' | undefined;
+export interface IdempotentOptions extends CallOptions {
   /** Deduplicates retries. 1 to 128 visible ASCII characters, or false to disable. Default: random. */
   readonly idempotencyKey?: string | false | undefined;
 }
 
-export interface PutOptions extends WriteOptions {
+export interface TouchOptions extends IdempotentOptions {
+  /** Write only if the key has this revision, or with `*` if it exists. */
+  readonly ifMatch?: string | undefined;
+}
+
+export interface WriteOptions extends TouchOptions {
+  /** Write only if the key does not exist. */
+  readonly ifNoneMatch?: '*' | undefined;
+}
+
+export interface IncrOptions extends IdempotentOptions {
+  /** Applies only if the increment creates the key. */
+  readonly ttl?: Duration | undefined;
+}
+
+export interface ValueOptions {
   /** Milliseconds, or a duration such as `90s`. Default: no expiry. */
-  readonly ttl?: number | string | undefined;
+  readonly ttl?: Duration | undefined;
   /** Default `application/octet-stream`. */
   readonly contentType?: string | undefined;
 }
 
-export interface PutResult {
-  readonly created: boolean;
+export interface PutOptions extends ValueOptions, WriteOptions {}
+
+/** By default, an update keeps the key's remaining TTL and its content type. */
+export interface UpdateOptions extends ValueOptions, CallOptions {}
+
+export interface ParseOptions<T> {
+  /** Validates the stored JSON and determines its type, like the `parse` of a Zod schema. */
+  readonly parse?: ((json: unknown) => T) | undefined;
+}
+
+export interface DeleteResult {
   /** Decimal digits; larger than every earlier revision of the key. */
   readonly revision: string;
+}
+
+export interface WriteResult extends DeleteResult {
+  /** The number of writes since the key was created. */
   readonly version: number;
+}
+
+export interface PutResult extends WriteResult {
+  readonly created: boolean;
   readonly shard: string;
 }
 
-export interface GetResult {
-  readonly value: Buffer;
+export interface IncrResult extends WriteResult {
+  readonly value: bigint;
+}
+
+export interface UpdateResult<T> extends PutResult {
+  /** The value that was stored. */
+  readonly value: T;
+}
+
+/** The result of each operation on one key. Null means that the key does not exist. */
+export interface OperationResults {
+  readonly get: GetResult | null;
+  readonly put: PutResult;
+  readonly delete: DeleteResult | null;
+  readonly incr: IncrResult;
+  readonly touch: WriteResult | null;
+}
+
+export interface GetResult<T = Buffer> {
+  readonly value: T;
   readonly contentType: string;
   readonly revision: string;
   readonly version: number;
@@ -75,6 +126,8 @@ export interface ListOptions extends ReadOptions {
   /** Page size: 1 to 1,000, default 100. */
   readonly limit?: number | undefined;
   readonly keysOnly?: boolean | undefined;
+  /** Continue after the page that returned this cursor. */
+  readonly cursor?: string | undefined;
 }
 
 export interface ListedKey {

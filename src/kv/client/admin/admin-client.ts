@@ -17,9 +17,10 @@ import type {
   VerifyRunsView,
   VerifyView,
 } from '../../api/index.js';
-import type { Call, RetryingCaller } from '../calls/retrying-caller.js';
-import { QuorateError } from '../errors.js';
-import { type KeyInput, keyBytes } from '../key-path.js';
+import { CALL_OPTIONS, checkOptions, type KeyInput, keyBytes } from '../arguments.js';
+import type { Call } from '../calls/call.js';
+import type { ClientContext } from '../context.js';
+import { hasCode } from '../errors.js';
 import { readView } from '../responses.js';
 import type { CallOptions } from '../types.js';
 import { type AdminOperation, type AdminRequest, type AdminResponse, encodeAdminRequest } from './admin-request.js';
@@ -40,16 +41,16 @@ export type PlanHistory = NonNullable<PlanView['history']>;
 const IDEMPOTENT = { safety: 'repeatable' } as const;
 
 function nullIfNotFound(error: unknown): null {
-  if (error instanceof QuorateError && error.code === 'not_found') return null;
+  if (hasCode(error, 'not_found')) return null;
   throw error;
 }
 
 /** The administrative methods of `QuorateClient`. */
 export class AdminClient {
-  readonly #caller: RetryingCaller;
+  readonly #context: ClientContext;
 
-  constructor(caller: RetryingCaller) {
-    this.#caller = caller;
+  constructor(context: ClientContext) {
+    this.#context = context;
   }
 
   /**
@@ -60,7 +61,7 @@ export class AdminClient {
    */
   async cluster(options: CallOptions = {}): Promise<ClusterView> {
     const view = await this.#admin('GET /v1/cluster', {}, options, 'shards');
-    this.#caller.directory.update(view);
+    this.#context.directory.update(view);
     return view;
   }
 
@@ -71,13 +72,12 @@ export class AdminClient {
    * @throws QuorateError `not_found` for an unknown epoch
    * @example const next = await client.map({ waitEpoch: current.epoch + 1 });
    */
-  async map(options: CallOptions & { readonly epoch?: number; readonly waitEpoch?: number } = {}): Promise<MapView> {
-    return this.#admin(
-      'GET /v1/cluster/map',
-      { epoch: options.epoch, wait_epoch: options.waitEpoch },
-      options,
-      'shards',
-    );
+  async map({
+    epoch,
+    waitEpoch,
+    ...options
+  }: CallOptions & { readonly epoch?: number; readonly waitEpoch?: number } = {}): Promise<MapView> {
+    return this.#admin('GET /v1/cluster/map', { epoch, wait_epoch: waitEpoch }, options, 'shards');
   }
 
   /**
@@ -87,7 +87,7 @@ export class AdminClient {
    * @example const { shard, leader } = await client.locate('users/42');
    */
   async locate(key: KeyInput, options: CallOptions = {}): Promise<LocateView> {
-    return this.#admin('GET /v1/cluster/locate', { key: Buffer.from(keyBytes(key)) }, options, 'slot', {
+    return this.#admin('GET /v1/cluster/locate', { key: keyBytes(key) }, options, 'slot', {
       sendTimeout: false,
     });
   }
@@ -365,14 +365,9 @@ export class AdminClient {
     requiredField?: keyof AdminResponse<Op> & string,
     overrides: Partial<Call> = {},
   ): Promise<AdminResponse<Op>> {
-    const response = await this.#caller.call({
-      ...encodeAdminRequest(operation, input),
-      slot: null,
-      idempotencyKey: null,
-      timeoutMs: this.#caller.timeoutOf(options),
-      sendTimeout: true,
-      ...overrides,
-    });
+    checkOptions(options, CALL_OPTIONS);
+    const call = { ...encodeAdminRequest(operation, input), ...overrides };
+    const response = await this.#context.caller.call(call, options);
     return readView<AdminResponse<Op>>(response, requiredField);
   }
 }

@@ -3,7 +3,8 @@
  * route table. Only the table's types are imported, so the client does not load the schemas.
  */
 import type { AdminOperations, RequestOf, ResponseOf } from '../../api/index.js';
-import type { Call } from '../calls/retrying-caller.js';
+import { checkType } from '../arguments.js';
+import { type Call, jsonBody } from '../calls/call.js';
 import { encodeBytes } from '../key-path.js';
 
 /** The method and path of an admin route, such as `GET /v1/admin/reshard/{id}`. */
@@ -11,17 +12,16 @@ export type AdminOperation = keyof AdminOperations;
 export type AdminRequest<Op extends AdminOperation> = RequestOf<AdminOperations[Op]>;
 export type AdminResponse<Op extends AdminOperation> = ResponseOf<AdminOperations[Op]>;
 
-type EncodedRequest = Pick<Call, 'method' | 'path' | 'query' | 'headers' | 'body' | 'safety' | 'longRunning'>;
-
 const encode = (value: unknown): string =>
   value instanceof Uint8Array ? encodeBytes(value) : encodeURIComponent(String(value));
 
 /** Fields named in the path go there. The others form the query of a GET, or else the JSON body. */
-export function encodeAdminRequest(operation: AdminOperation, input: object): EncodedRequest {
+export function encodeAdminRequest(operation: AdminOperation, input: object): Call {
   const [method, template] = operation.split(' ') as [Call['method'], string];
   const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
   const path = template.replace(/\{(\w+)\}/g, (_, name: string) => {
     const value = fields.get(name);
+    checkType(name, value, ['string', 'number']);
     fields.delete(name);
     return encode(value);
   });
@@ -36,8 +36,7 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): En
     method,
     path,
     query: [],
-    headers: { 'Content-Type': 'application/json' },
-    body: Buffer.from(JSON.stringify(Object.fromEntries(fields))),
+    ...jsonBody(Object.fromEntries(fields)),
     safety: dryRun ? 'read' : method === 'POST' ? 'once' : 'repeatable',
     longRunning: dryRun,
   };

@@ -1,12 +1,9 @@
 /** Classifies one attempt by whether the request may have been applied, which decides whether a retry is safe. */
 import { type Problem, readProblem, unexpectedResponse } from '../errors.js';
 import { type HttpResponse, NotSent } from '../transport/http-send.js';
+import type { Attempt } from './call.js';
 
-export type Attempt =
-  | { readonly kind: 'response'; readonly base: string; readonly response: HttpResponse }
-  | { readonly kind: 'failure'; readonly base: string; readonly error: unknown };
-
-type AttemptOutcome =
+export type AttemptOutcome =
   | { readonly kind: 'done'; readonly response: HttpResponse }
   /** Permanent failure; a retry would not help. */
   | { readonly kind: 'rejected'; readonly problem: Problem }
@@ -58,6 +55,10 @@ export function classifyAttempt(attempt: Attempt): AttemptOutcome {
   if ((response.status >= 200 && response.status < 300) || response.status === 304) return { kind: 'done', response };
   const problem = readProblem(response);
   if (problem !== null) return classifyProblem(problem, response);
+  if (response.status === 501) {
+    const detail = `${base} runs an older version that does not support this request`;
+    return { kind: 'rejected', problem: { code: 'upgrade_required', status: 501, detail } };
+  }
   // Probably a proxy. After a 5xx the request may still have reached a node.
   return response.status >= 500
     ? { kind: 'uncertain', problem: unexpectedResponse(base, response), internalError: false }

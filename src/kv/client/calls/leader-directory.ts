@@ -3,7 +3,6 @@
  * nodes forward requests, so a stale entry costs one extra hop.
  */
 import { parseSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import type { ClusterView } from '../../api/index.js';
 
 /** How long to avoid an unreachable node. Doubles with each consecutive failure. */
@@ -34,7 +33,7 @@ export interface DirectoryOptions {
   readonly nowMs: () => number;
   /** Uniform in [0, 1). */
   readonly random: () => number;
-  /** If false, ignore the shard map and use the endpoints round-robin. */
+  /** If false, use only the endpoints round-robin. */
   readonly direct: boolean;
 }
 
@@ -53,6 +52,7 @@ export class LeaderDirectory {
   #newestEpoch = -1;
   #refreshedMs = Number.NEGATIVE_INFINITY;
   #leaderLost = false;
+  #mapRequired = false;
 
   constructor(options: DirectoryOptions) {
     this.#options = options;
@@ -66,9 +66,13 @@ export class LeaderDirectory {
     return this.#candidates.length;
   }
 
-  /** Returns null if direct routing is off. */
-  slotOf(key: Uint8Array): number | null {
-    return this.#options.direct ? slotOfKey(key) : null;
+  shardOf(slot: number): string | undefined {
+    return this.#map?.shards[this.#map.owners[slot] ?? UNOWNED];
+  }
+
+  /** Makes the first refresh due now, and keeps the map current even without direct routing. */
+  requireMap(): void {
+    this.#mapRequired = true;
   }
 
   /** Returns the slot's leader if known and reachable, otherwise the next node. Skips `avoid` if possible. */
@@ -93,8 +97,8 @@ export class LeaderDirectory {
 
   #leaderOf(slot: number): string | null {
     const map = this.#map;
-    if (map === null) return null;
-    const shard = map.shards[map.owners[slot] ?? UNOWNED];
+    if (map === null || !this.#options.direct) return null;
+    const shard = this.shardOf(slot);
     const node = shard === undefined ? undefined : this.#leaders.get(shard);
     return node === undefined ? null : (map.nodes.get(node) ?? null);
   }
@@ -118,8 +122,7 @@ export class LeaderDirectory {
       this.#penalties.set(base, { failures: penalty.failures + 1, untilMs: this.#options.nowMs() + waitMs });
     }
     if (slot === null || this.#leaderOf(slot) !== base) return;
-    const map = this.#map;
-    const shard = map?.shards[map.owners[slot] ?? UNOWNED];
+    const shard = this.shardOf(slot);
     if (shard !== undefined) this.#leaders.delete(shard);
     this.#leaderLost = true;
   }
@@ -127,7 +130,7 @@ export class LeaderDirectory {
   /** Applies an ownership hint. An unknown shard is ignored: it comes with a new epoch, which triggers a refresh. */
   setOwner(slot: number, shard: string): void {
     const map = this.#map;
-    if (map === null || map.shards[map.owners[slot] ?? UNOWNED] === shard) return;
+    if (map === null || this.shardOf(slot) === shard) return;
     const index = map.shards.indexOf(shard);
     if (index >= 0) map.owners[slot] = index;
   }
@@ -138,13 +141,13 @@ export class LeaderDirectory {
 
   /** Returns true if the caller should fetch the cluster view now. Limited to twice a second. */
   takeRefresh(): boolean {
-    if (!this.#options.direct) return false;
+    if (!this.#options.direct && !this.#mapRequired) return false;
     const nowMs = this.#options.nowMs();
     if (nowMs - this.#refreshedMs < REFRESH_GAP_MS) return false;
     const map = this.#map;
     const due =
       map === null
-        ? this.#newestEpoch >= 0
+        ? this.#newestEpoch >= 0 || this.#mapRequired
         : map.epoch < this.#newestEpoch || this.#leaderLost || nowMs - map.atMs > REFRESH_AFTER_MS;
     if (due) this.#refreshedMs = nowMs;
     return due;
@@ -152,7 +155,7 @@ export class LeaderDirectory {
 
   /** Caches a cluster view unless it is older than the current one. A different cluster ID resets the epoch. */
   update(view: ClusterView): void {
-    if (!this.#options.direct) return;
+    if (!this.#options.direct && !this.#mapRequired) return;
     if (this.#map !== null && view.cluster_id !== this.#map.cluster) this.#newestEpoch = view.epoch;
     else if (this.#map !== null && view.epoch < this.#map.epoch) return;
     const owners = new Uint16Array(SLOT_COUNT).fill(UNOWNED);
@@ -172,7 +175,7 @@ export class LeaderDirectory {
       atMs: this.#options.nowMs(),
     };
     this.#leaderLost = false;
-    this.#candidates = [...new Set([...this.#options.endpoints, ...nodes.values()])];
+    if (this.#options.direct) this.#candidates = [...new Set([...this.#options.endpoints, ...nodes.values()])];
     for (const base of this.#penalties.keys()) {
       if (!this.#candidates.includes(base)) this.#penalties.delete(base);
     }

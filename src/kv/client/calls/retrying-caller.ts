@@ -4,54 +4,29 @@
  * This does not use a retry library: time and jitter must be injectable for the simulator, and the result depends on
  * all earlier attempts. Once one attempt may have been applied, a later failure is `OutcomeUnknown`.
  */
-import type { ClusterView, ErrorCode } from '../../api/index.js';
+import type { ErrorCode } from '../../api/index.js';
+import { abortable, sleep } from '../abort.js';
 import { OutcomeUnknown, type Problem, QuorateError } from '../errors.js';
 import type { ClientClock, ClientRandom } from '../system-ports.js';
-import type { HttpRequest, HttpResponse, HttpSend } from '../transport/http-send.js';
 import type { CallOptions } from '../types.js';
-import { type Attempt, classifyAttempt } from './attempt-outcome.js';
+import { classifyAttempt } from './attempt-outcome.js';
+import { backoffMs } from './backoff.js';
+import type { Attempt, Call, CallResponse } from './call.js';
+import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
 
-/**
- * Why a call can be retried after an attempt that may have been applied.
- *   - `read`: it changes nothing.
- *   - `keyed`: it has an idempotency key.
- *   - `guarded`: it has `If-Match` with a revision, and revisions are never reused.
- *   - `repeatable`: it is naturally idempotent.
- *   - `once`: it cannot be retried.
- */
-export type RetrySafety = 'read' | 'keyed' | 'guarded' | 'repeatable' | 'once';
-
-export interface Call {
-  readonly method: HttpRequest['method'];
-  readonly path: string;
-  /** Encoded `name=value` pairs, without `timeout`. */
-  readonly query: readonly string[];
-  readonly headers: Readonly<Record<string, string>>;
-  readonly body?: Uint8Array;
-  /** Null for a request that any node can serve. */
-  readonly slot: number | null;
-  readonly safety: RetrySafety;
-  readonly idempotencyKey: string | null;
-  readonly timeoutMs: number;
-  /** Whether to send `?timeout=`. False for routes that never wait. */
-  readonly sendTimeout: boolean;
-  /** After a timeout or error response, give the next attempt all the remaining time. */
-  readonly longRunning?: boolean;
-}
-
 export interface CallerPorts {
-  readonly send: HttpSend;
+  readonly sender: Pick<Dispatcher, 'attempt'>;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
   readonly directory: LeaderDirectory;
   /** See `QuorateClientOptions.failFast`. */
   readonly failFast: boolean;
+  /** The default timeout of a call. */
   readonly timeoutMs: number;
 }
 
 const TIMEOUT_MS_MAX = 300_000;
-const BACKOFF_MS = { first: 20, max: 1_000 } as const;
 /**
  * Bounds one attempt, so that a hung node leaves time to try others. The limit doubles after every node has timed out,
  * because the cause may be a large response on a slow link.
@@ -60,11 +35,7 @@ const ATTEMPT_MS = { min: 2_500, max: 10_000 } as const;
 const ATTEMPTS_PER_CALL = 3;
 /** A failure after this fraction of the limit counts as a timeout, since timers can fire slightly early. */
 const TIMED_OUT_FRACTION = 0.9;
-/** The server times out this much earlier than the client, so that its more informative error arrives. */
-const RESPONSE_MARGIN_MS = 250;
-const SERVER_TIMEOUT_MS_MAX = 60_000;
 const INTERNAL_ERRORS_MAX = 3;
-const REFRESH_TIMEOUT_MS = 3_000;
 /**
  * A longer suspend may have outlived the server's idempotency record. A host suspend stops the monotonic clock and
  * shows as a wall clock jump. A process pause shows as monotonic time far past the deadline.
@@ -93,47 +64,44 @@ interface CallState {
   slowestMs: number;
 }
 
-type AttemptTimeouts = Pick<HttpRequest, 'timeoutMs' | 'connectMs'>;
-
 /**
  * Errors that an idempotency record replays, so they also settle earlier uncertain attempts. Matched by code, because a
  * proxy can produce a 404 of its own.
  */
-const REPLAYED_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['key_not_found', 'precondition_failed']);
+const REPLAYED_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'key_not_found',
+  'precondition_failed',
+  'not_a_number',
+]);
 
 /** Wall time minus monotonic time. Grows when the host is suspended. */
 const wallOffsetMs = (clock: ClientClock): number => clock.wallMs() - clock.monotonicMs();
 
+export function checkTimeout(timeoutMs: number): number {
+  if (timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX) return timeoutMs;
+  throw new RangeError(`timeoutMs: must be above 0 and at most ${TIMEOUT_MS_MAX}`);
+}
+
 export class RetryingCaller {
   readonly #ports: CallerPorts;
-  #refreshing = false;
 
   constructor(ports: CallerPorts) {
     this.#ports = ports;
-  }
-
-  get directory(): LeaderDirectory {
-    return this.#ports.directory;
-  }
-
-  timeoutOf(options: CallOptions): number {
-    const timeoutMs = options.timeoutMs ?? this.#ports.timeoutMs;
-    if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {
-      throw new RangeError(`timeoutMs: must be above 0 and at most ${TIMEOUT_MS_MAX}`);
-    }
-    return timeoutMs;
   }
 
   /**
    * Resolves with a 2xx or 304 response.
    * @throws QuorateError if the call was not applied
    * @throws OutcomeUnknown if a write may have been applied
+   * @throws the signal's reason, after which a write may still be applied
    */
-  async call(call: Call): Promise<HttpResponse> {
-    const { clock, directory } = this.#ports;
-    const deadlineMs = clock.monotonicMs() + call.timeoutMs;
-    const shareMs = Math.max(ATTEMPT_MS.min, Math.min(ATTEMPT_MS.max, call.timeoutMs / ATTEMPTS_PER_CALL));
-    const attemptMs = call.safety === 'once' ? call.timeoutMs : shareMs;
+  async call(call: Call, { timeoutMs = this.#ports.timeoutMs, signal }: CallOptions): Promise<CallResponse> {
+    const { clock, directory, sender } = this.#ports;
+    checkTimeout(timeoutMs);
+    signal?.throwIfAborted();
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    const shareMs = Math.max(ATTEMPT_MS.min, Math.min(ATTEMPT_MS.max, timeoutMs / ATTEMPTS_PER_CALL));
+    const attemptMs = call.safety === 'once' ? timeoutMs : shareMs;
     const state: CallState = {
       deadlineMs,
       wallOffsetMs: wallOffsetMs(clock),
@@ -148,19 +116,20 @@ export class RetryingCaller {
       connectFailures: 0,
       slowestMs: 0,
     };
-    const sameTarget = this.#target(call, Math.min(attemptMs, call.timeoutMs));
     for (;;) {
       const remainingMs = state.deadlineMs - clock.monotonicMs();
       const scale = 2 ** Math.floor(state.timeouts / directory.size);
       // An attempt may get all the remaining time, but connecting stays limited so that other nodes can be tried.
       const useAllTime =
         call.safety === 'once' || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
-      const times = {
+      const plan = {
+        avoid: state.avoid,
+        signal,
+        nominalMs: useAllTime ? remainingMs : Math.min(attemptMs, timeoutMs),
         timeoutMs: useAllTime ? remainingMs : Math.min(remainingMs, attemptMs * scale),
         connectMs: Math.min(remainingMs, shareMs * scale),
       };
-      const target = useAllTime ? this.#target(call, remainingMs) : sameTarget;
-      const attempt = await this.#attempt(call, target, state.avoid, times);
+      const attempt = await abortable(sender.attempt(call, plan), signal);
       const tookMs = clock.monotonicMs() - (state.deadlineMs - remainingMs);
       if (attempt.kind === 'response') state.slowestMs = Math.max(state.slowestMs, tookMs);
       else if (tookMs >= TIMED_OUT_FRACTION * shareMs * scale) state.timeouts++;
@@ -169,7 +138,7 @@ export class RetryingCaller {
         if (attempt.kind !== 'response') throw new Error('invariant: a successful attempt has a response');
         return attempt.response;
       }
-      await new Promise<void>((resolve) => clock.after(delayMs, resolve));
+      await sleep(clock, delayMs, signal);
       this.#checkDeadline(call, state);
     }
   }
@@ -191,36 +160,9 @@ export class RetryingCaller {
     return Math.max(sleptMs, clock.monotonicMs() - deadlineMs) > SUSPEND_MS_MAX;
   }
 
-  /** Builds path and query. They must be identical for all attempts with one idempotency key. */
-  #target(call: Call, attemptMs: number): string {
-    const serverMs = Math.min(SERVER_TIMEOUT_MS_MAX, Math.max(attemptMs - RESPONSE_MARGIN_MS, attemptMs / 2));
-    const timeout = call.sendTimeout ? [`timeout=${Math.max(1, Math.round(serverMs))}ms`] : [];
-    const query = [...call.query, ...timeout];
-    return `${call.path}?${query.join('&')}`;
-  }
-
-  async #attempt(call: Call, target: string, avoid: string | null, times: AttemptTimeouts): Promise<Attempt> {
-    const { directory, send } = this.#ports;
-    const base = directory.pick(call.slot, avoid);
-    const { method, headers, body } = call;
-    try {
-      const response = await send({
-        method,
-        url: base + target,
-        headers,
-        ...times,
-        ...(body === undefined ? {} : { body }),
-      });
-      return { kind: 'response', base, response };
-    } catch (error) {
-      return { kind: 'failure', base, error };
-    }
-  }
-
   /** Returns the delay in ms before the next attempt, or null on success. Throws if the call has failed. */
   #retryDelay(call: Call, state: CallState, attempt: Attempt): number | null {
     const outcome = classifyAttempt(attempt);
-    this.#updateDirectory(call, attempt);
     state.attempts++;
     if (outcome.kind !== 'done') {
       state.lastError = outcome.problem;
@@ -238,7 +180,7 @@ export class RetryingCaller {
         state.avoid = attempt.base;
         const { shard, leader } = outcome.problem;
         if (shard !== undefined && leader !== undefined) this.#ports.directory.setLeader(shard, leader);
-        if (shard !== undefined && call.slot !== null) this.#ports.directory.setOwner(call.slot, shard);
+        if (shard !== undefined && call.slot !== undefined) this.#ports.directory.setOwner(call.slot, shard);
         if (this.#allUnreachable(state, attempt)) throw this.#finalError(call, state, outcome.problem);
         return this.#backoff(call, state, outcome.problem, outcome.retryAfterMs);
       }
@@ -261,8 +203,7 @@ export class RetryingCaller {
   /** Exponential backoff with jitter, at least `retryAfterMs`. Throws if the deadline comes first. */
   #backoff(call: Call, state: CallState, problem: Problem, retryAfterMs: number | null): number {
     const { clock, random } = this.#ports;
-    const ceilingMs = Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** Math.min(state.attempts, 16));
-    const delayMs = Math.max(retryAfterMs ?? 0, ceilingMs * (0.5 + 0.5 * random.next()));
+    const delayMs = Math.max(retryAfterMs ?? 0, backoffMs(state.attempts, random));
     // Do not start a write that is likely to time out: a definite failure would become an unknown outcome.
     const neededMs = call.safety === 'read' ? 0 : Math.min(2 * state.slowestMs, state.attemptMs);
     if (clock.monotonicMs() + delayMs + neededMs >= state.deadlineMs) {
@@ -284,37 +225,6 @@ export class RetryingCaller {
     const detail = `outcome unknown: ${first.detail}${suffix}`;
     return this.#wasSuspended(state)
       ? new OutcomeUnknown(`${detail}; the client was suspended for too long to retry safely`, null)
-      : new OutcomeUnknown(detail, call.idempotencyKey);
-  }
-
-  #updateDirectory(call: Call, attempt: Attempt): void {
-    const { directory } = this.#ports;
-    const { base } = attempt;
-    if (attempt.kind === 'failure') directory.recordFailure(base, call.slot, true);
-    else {
-      const { status, headers } = attempt.response;
-      const epoch = /^\d{1,15}$/.exec(headers['x-quorate-epoch'] ?? '');
-      directory.recordResponse(base, epoch === null ? null : Number(epoch[0]));
-      const shard = headers['x-quorate-shard'];
-      if (shard !== undefined && call.slot !== null) directory.setOwner(call.slot, shard);
-      if (status === 421 || status >= 503) directory.recordFailure(base, call.slot, false);
-    }
-    if (!this.#refreshing && directory.takeRefresh()) void this.#refresh();
-  }
-
-  /** Fetches the cluster view in the background. A failure only costs extra hops, so it is not reported. */
-  async #refresh(): Promise<void> {
-    this.#refreshing = true;
-    const { directory, send } = this.#ports;
-    const base = directory.pick(null, null);
-    try {
-      const url = `${base}/v1/cluster`;
-      const response = await send({ method: 'GET', url, headers: {}, timeoutMs: REFRESH_TIMEOUT_MS });
-      if (response.status === 200) directory.update(JSON.parse(response.body.toString('utf8')) as ClusterView);
-    } catch {
-      directory.recordFailure(base, null, true);
-    } finally {
-      this.#refreshing = false;
-    }
+      : new OutcomeUnknown(detail, call.headers?.['Idempotency-Key'] ?? null);
   }
 }

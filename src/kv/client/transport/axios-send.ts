@@ -1,16 +1,10 @@
-/** Implements `HttpSend` with axios and keep-alive connections. */
-import {
-  type ClientRequest,
-  Agent as HttpAgent,
-  type IncomingMessage,
-  type RequestOptions,
-  request as requestHttp,
-} from 'node:http';
-import { Agent as HttpsAgent, request as requestHttps } from 'node:https';
-import type { Socket } from 'node:net';
-import { TLSSocket } from 'node:tls';
+/** Implements `HttpSend` with axios. */
+
 import axios, { type AxiosResponse } from 'axios';
+import { onAbort } from '../abort.js';
+import { toBuffer } from '../arguments.js';
 import { type HttpResponse, type HttpSend, NotSent } from './http-send.js';
+import { createPlatform } from './node.js';
 
 export interface AxiosSend {
   readonly send: HttpSend;
@@ -18,42 +12,18 @@ export interface AxiosSend {
   close(): void;
 }
 
-function toResponse(response: AxiosResponse): HttpResponse {
+function headersOf(response: AxiosResponse): HttpResponse['headers'] {
   const headers: Record<string, string | undefined> = {};
   for (const [name, value] of Object.entries(response.headers)) {
     headers[name.toLowerCase()] = Array.isArray(value) ? value.join(', ') : String(value);
   }
-  const data: unknown = response.data;
-  if (!Buffer.isBuffer(data)) throw new Error('invariant: the response body is a Buffer');
-  return { status: response.status, headers, body: data };
+  return headers;
 }
 
-/**
- * Tracks whether a request ever had a connection; if not, it was definitely not sent. The error code cannot tell: Linux
- * also reports EHOSTUNREACH for an established connection once retransmissions time out (tcp(7)).
- */
-class ConnectionTracker {
-  connected = false;
-
-  /** Called by axios instead of `http.request` or `https.request`. */
-  readonly request = (options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest => {
-    const request = (options.protocol === 'https:' ? requestHttps : requestHttp)(options, onResponse);
-    return request.once('socket', (socket) => this.#watch(socket));
-  };
-
-  #watch(socket: Socket): void {
-    // Without a route, the connect has already failed by the time the socket event fires.
-    if (socket.destroyed) return;
-    if (!socket.connecting) {
-      this.connected = true;
-      return;
-    }
-    // With TLS, nothing is sent until the handshake completes.
-    socket.once(socket instanceof TLSSocket ? 'secure' : 'connect', () => {
-      // Node has already destroyed the socket if the certificate is untrusted.
-      this.connected = !socket.destroyed;
-    });
-  }
+async function concat(stream: AsyncIterable<Uint8Array>): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of stream) chunks.push(chunk);
+  return Buffer.concat(chunks);
 }
 
 /** `waitedMs` is used only in timeout messages. */
@@ -67,55 +37,50 @@ function toError(error: unknown, waitedMs: number, maybeSent: boolean): Error {
 }
 
 export function createAxiosSend(): AxiosSend {
-  const httpAgent = new HttpAgent({ keepAlive: true, maxSockets: 256 });
-  const httpsAgent = new HttpsAgent({ keepAlive: true, maxSockets: 256 });
+  const platform = createPlatform();
   const instance = axios.create({
-    adapter: 'http',
-    httpAgent,
-    httpsAgent,
-    responseType: 'arraybuffer',
+    ...platform.defaults,
     // The retry loop interprets status codes.
     validateStatus: () => true,
-    decompress: false,
-    maxRedirects: 0,
-    maxContentLength: Number.POSITIVE_INFINITY,
-    maxBodyLength: Number.POSITIVE_INFINITY,
-    // Ignore HTTP_PROXY.
-    proxy: false,
     // Bodies are raw bytes.
     transformRequest: [(data: unknown) => data],
     transformResponse: [(data: unknown) => data],
   });
-  const send: HttpSend = async ({ method, url, headers, body, timeoutMs, connectMs = timeoutMs }) => {
-    const tracker = new ConnectionTracker();
+  const send: HttpSend = async (request) => {
+    const { method, url, body, timeoutMs, connectMs = timeoutMs, signal, stream = false } = request;
+    let connected = false;
+    let streaming = false;
     const abort = new AbortController();
+    const unsubscribe = onAbort(signal, () => abort.abort());
     // Unlike axios's timeout, these also cover the connection queue, DNS lookup and connect.
     const requestTimer = setTimeout(() => abort.abort(), timeoutMs);
-    const connectTimer = setTimeout(() => {
-      if (!tracker.connected) abort.abort();
-    }, connectMs);
+    const connectTimer = setTimeout(() => connected || abort.abort(), connectMs);
     try {
       const response = await instance.request({
         method,
         url,
-        headers: { Accept: '*/*', 'Accept-Encoding': 'identity', 'User-Agent': 'quorate-client', ...headers },
-        data: body === undefined ? undefined : Buffer.from(body.buffer, body.byteOffset, body.byteLength),
-        transport: tracker,
+        // axios would label a POST without a body as a form.
+        headers: { 'Content-Type': false, ...request.headers },
+        data: body && toBuffer(body),
+        responseType: stream ? 'stream' : 'arraybuffer',
         signal: abort.signal,
+        ...platform.configure(stream, () => {
+          connected = true;
+        }),
       });
-      return toResponse(response);
+      const { status, data } = response;
+      const headers = headersOf(response);
+      if (!stream) return { status, headers, body: Buffer.isBuffer(data) ? data : Buffer.from(data) };
+      if (status !== 200) return { status, headers, body: await concat(platform.chunksOf(data)) };
+      streaming = true;
+      return { status, headers, body: Buffer.alloc(0), stream: platform.chunksOf(data) };
     } catch (error) {
-      throw toError(error, tracker.connected ? timeoutMs : connectMs, tracker.connected);
+      throw toError(error, connected ? timeoutMs : connectMs, connected);
     } finally {
       clearTimeout(requestTimer);
       clearTimeout(connectTimer);
+      if (!streaming) unsubscribe();
     }
   };
-  return {
-    send,
-    close() {
-      httpAgent.destroy();
-      httpsAgent.destroy();
-    },
-  };
+  return { send, close: platform.close };
 }

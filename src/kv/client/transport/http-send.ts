@@ -5,11 +5,15 @@ export interface HttpRequest {
   /** Absolute and already encoded. */
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
-  readonly body?: Uint8Array;
-  /** Deadline for the whole request. */
+  readonly body?: Uint8Array | undefined;
+  /** Deadline for the whole request, or with `stream` for the response headers. */
   readonly timeoutMs: number;
   /** Reject with `NotSent` if there is no connection after this long. Default: `timeoutMs`. */
   readonly connectMs?: number;
+  /** Cancels the request, and closes its stream. */
+  readonly signal?: AbortSignal | undefined;
+  /** Deliver the body of a 200 response as `stream`. The caller aborts `signal` when it is done. */
+  readonly stream?: boolean | undefined;
 }
 
 export interface HttpResponse {
@@ -17,6 +21,8 @@ export interface HttpResponse {
   /** Names are lower case. */
   readonly headers: Readonly<Record<string, string | undefined>>;
   readonly body: Buffer;
+  /** Replaces `body` if a stream was requested and the status is 200. */
+  readonly stream?: AsyncIterable<Uint8Array>;
 }
 
 /**

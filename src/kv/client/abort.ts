@@ -1,0 +1,63 @@
+/** Helpers for waiting with an `AbortSignal`. */
+import type { ClientClock } from './system-ports.js';
+
+const listenersBySignal = new WeakMap<AbortSignal, Set<() => void>>();
+export const ignore = (): void => {};
+
+/**
+ * Calls `run` when the signal aborts, or now if it has. Returns a function that unsubscribes. All subscribers of a
+ * signal share one listener, because Node warns of a leak above ten.
+ */
+export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
+  if (signal?.aborted) run();
+  if (signal === undefined || signal.aborted) return ignore;
+  const listeners = listenersBySignal.get(signal) ?? listenTo(signal);
+  listeners.add(run);
+  return () => listeners.delete(run);
+}
+
+function listenTo(signal: AbortSignal): Set<() => void> {
+  const listeners = new Set<() => void>();
+  listenersBySignal.set(signal, listeners);
+  const notify = (): void => {
+    for (const run of listeners) run();
+  };
+  signal.addEventListener('abort', notify, { once: true });
+  return listeners;
+}
+
+/**
+ * Returns a controller that also aborts with any of `parents`. Abort it when done, to unsubscribe. `AbortSignal.any`
+ * cannot unsubscribe, and leaks with a long-lived parent on Node 20.
+ */
+export function childController(...parents: (AbortSignal | undefined)[]): AbortController {
+  const child = new AbortController();
+  for (const parent of parents) {
+    const unsubscribe = onAbort(parent, () => child.abort(parent?.reason));
+    onAbort(child.signal, unsubscribe);
+  }
+  return child;
+}
+
+/** Settles like `work`, or rejects with the signal's reason. Does not stop the work. */
+export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (signal === undefined) return work;
+  return new Promise((resolve, reject) => {
+    const unsubscribe = onAbort(signal, () => reject(signal.reason));
+    work.then(resolve, reject).finally(unsubscribe);
+  });
+}
+
+/** Resolves after the delay, or rejects with the signal's reason. */
+export function sleep(clock: ClientClock, delayMs: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const timer = clock.after(delayMs, () => {
+      unsubscribe();
+      resolve();
+    });
+    const unsubscribe = onAbort(signal, () => {
+      timer.cancel();
+      reject(signal?.reason);
+    });
+  });
+}

@@ -1,0 +1,87 @@
+/**
+ * Checks arguments before anything is sent. A wrong type or an unknown option is a `TypeError`. A value that the server
+ * would reject is the `QuorateError` that it would return.
+ */
+import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../api/cluster-limits.js';
+import { parseDuration } from '../api/duration.js';
+import { clientError } from './errors.js';
+
+/** A string is encoded as UTF-8. */
+export type KeyInput = string | Uint8Array;
+export type ValueInput = string | Uint8Array;
+/** Milliseconds, or an integer with `ms`, `s`, `m`, `h` or `d`, such as `90s`. */
+export type Duration = number | string;
+
+/** The accepted types of each option, as `typeOf` names them. */
+export type OptionTypes<T> = { readonly [Name in keyof T]-?: readonly string[] };
+
+export const STRING = ['string'];
+export const NUMBER = ['number'];
+export const BOOLEAN = ['boolean'];
+export const FUNCTION = ['function'];
+export const BYTES = ['string', 'Uint8Array'];
+export const DURATION = ['number', 'string'];
+export const CALL_OPTIONS = { timeoutMs: NUMBER, signal: ['AbortSignal'] };
+
+/** Names objects by their tag, which unlike `instanceof` works across realms, such as Jest's. */
+function typeOf(value: unknown): string {
+  if (typeof value !== 'object') return typeof value;
+  return value === null ? 'null' : Object.prototype.toString.call(value).slice(8, -1);
+}
+
+export function checkType(name: string, value: unknown, types: readonly string[], hint = ''): void {
+  const type = typeOf(value);
+  if (!types.includes(type)) throw new TypeError(`${name}: expected ${types.join(' or ')}, got ${type}${hint}`);
+}
+
+/** Rejects unknown options too: ignoring a misspelled `ifMatch` or `prefix` would affect the wrong data. */
+export function checkOptions(options: object, types: Readonly<Record<string, readonly string[]>>): void {
+  if (typeOf(options) !== 'Object') {
+    throw new TypeError(`options: expected { ${Object.keys(types).join(', ')} }, got ${typeOf(options)}`);
+  }
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(types, name)) {
+      throw new TypeError(`unknown option ${name}; expected one of ${Object.keys(types).join(', ')}`);
+    }
+    if (value !== undefined) checkType(name, value, types[name]!);
+  }
+}
+
+/** Does not copy bytes. */
+export const toBuffer = (data: string | Uint8Array): Buffer =>
+  typeof data === 'string' ? Buffer.from(data) : Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+
+/** Returns the bytes of a key, prefix or range bound. Rejects a lone surrogate, which has no UTF-8 encoding. */
+export function keyBytes(key: KeyInput, name = 'key'): Buffer {
+  checkType(name, key, BYTES);
+  if (typeof key === 'string' && /\p{Surrogate}/u.test(key)) {
+    throw clientError('invalid_key', `${name} contains a lone surrogate`);
+  }
+  return toBuffer(key);
+}
+
+/** Like `keyBytes`, and also checks the length. */
+export function checkedKey(key: KeyInput, name = 'key'): Buffer {
+  const bytes = keyBytes(key, name);
+  if (bytes.length > 0 && bytes.length <= KEY_BYTES_MAX) return bytes;
+  const detail = `the ${name} must be 1 to ${KEY_BYTES_MAX} bytes, not ${bytes.length}`;
+  throw clientError(bytes.length === 0 ? 'invalid_key' : 'key_too_large', detail);
+}
+
+export function valueBytes(value: ValueInput): Buffer {
+  checkType('value', value, BYTES, '; use putJson() or updateJson() to store JSON');
+  return toBuffer(value);
+}
+
+/** Converts a TTL to whole milliseconds, rounding up. */
+export function ttlMsOf(ttl: Duration): number {
+  checkType('ttl', ttl, DURATION);
+  const ttlMs = typeof ttl === 'number' ? Math.ceil(ttl) : (parseDuration(ttl) ?? 0);
+  if (ttlMs > 0 && ttlMs <= DURATION_MS_MAX) return ttlMs;
+  throw clientError('invalid_argument', `the ttl must be a duration from 1ms to 36500d, not ${ttl}`);
+}
+
+export function checkText(name: string, value: string | undefined, allowed: RegExp, rule: string): void {
+  if (value === undefined || allowed.test(value)) return;
+  throw clientError('invalid_argument', `the ${name} must be ${rule}, not ${JSON.stringify(value)}`);
+}

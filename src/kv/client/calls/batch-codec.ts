@@ -1,0 +1,33 @@
+/** Joins calls into a `POST /v1/batch`, and splits its outcome into the attempts that the calls would have had alone. */
+import type { OpResult } from '../../api/index.js';
+import { readResults } from '../responses.js';
+import { type Attempt, type Call, type CallResponse, jsonBody } from './call.js';
+
+const NO_BODY = Buffer.alloc(0);
+
+/** All calls must have `toOp`, and the same shard and retry safety. */
+export function batchCall(calls: readonly Call[]): Call {
+  const { slot, safety } = calls[0]!;
+  return { method: 'POST', path: '/v1/batch', ...jsonBody({ ops: calls.map((call) => call.toOp!()) }), slot, safety };
+}
+
+function responseOf(result: OpResult): CallResponse {
+  const { status, error, revision } = result;
+  if (error === undefined) return { status, headers: {}, body: NO_BODY, result };
+  return { status, headers: { etag: revision && `"${revision}"` }, body: Buffer.from(JSON.stringify(error)) };
+}
+
+/** Returns one attempt per call. If the batch failed as a whole, so did each call. */
+export function splitBatch(attempt: Attempt, count: number): Attempt[] {
+  const { base } = attempt;
+  if (attempt.kind === 'failure' || attempt.response.status !== 200) return Array(count).fill(attempt);
+  try {
+    return readResults(attempt.response, count).map((result) => ({
+      kind: 'response',
+      base,
+      response: responseOf(result),
+    }));
+  } catch (error) {
+    return Array(count).fill({ kind: 'failure', base, error });
+  }
+}

@@ -1,0 +1,50 @@
+/** A call to the cluster, and the attempts that are made for it. */
+import type { BatchOp, OpResult } from '../../api/index.js';
+import type { HttpRequest, HttpResponse } from '../transport/http-send.js';
+
+/**
+ * Why a call can be retried after an attempt that may have been applied.
+ *   - `read`: it changes nothing.
+ *   - `keyed`: it has an idempotency key.
+ *   - `guarded`: it has `If-Match` with a revision, and revisions are never reused.
+ *   - `repeatable`: it is naturally idempotent.
+ *   - `once`: it cannot be retried.
+ */
+type RetrySafety = 'read' | 'keyed' | 'guarded' | 'repeatable' | 'once';
+
+export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
+  readonly path: string;
+  /** Encoded `name=value` pairs, without `timeout`. */
+  readonly query?: readonly string[];
+  readonly headers?: HttpRequest['headers'];
+  /** Omitted for a request that any node can serve. */
+  readonly slot?: number | undefined;
+  readonly safety: RetrySafety;
+  /** False for routes that never wait, and so take no `?timeout=`. */
+  readonly sendTimeout?: boolean;
+  /** After a timeout or error response, give the next attempt all the remaining time. */
+  readonly longRunning?: boolean;
+  /** Returns the call as an operation of a batch, if it may be coalesced. Requires `slot`. */
+  readonly toOp?: (() => BatchOp) | undefined;
+}
+
+export interface CallResponse extends HttpResponse {
+  /** Replaces headers and body if the call succeeded within a batch. */
+  readonly result?: OpResult;
+}
+
+export interface AttemptPlan extends Pick<HttpRequest, 'timeoutMs' | 'signal'> {
+  /** The node of the previous attempt, or null for the first. */
+  readonly avoid: string | null;
+  readonly connectMs: number;
+  /** Determines `?timeout=`, which must be identical for all attempts with one idempotency key. */
+  readonly nominalMs: number;
+}
+
+export type Attempt =
+  | { readonly kind: 'response'; readonly base: string; readonly response: CallResponse }
+  | { readonly kind: 'failure'; readonly base: string; readonly error: unknown };
+
+export function jsonBody(value: unknown): { readonly headers: Record<string, string>; readonly body: Buffer } {
+  return { headers: { 'Content-Type': 'application/json' }, body: Buffer.from(JSON.stringify(value)) };
+}

@@ -1,0 +1,183 @@
+/**
+ * Sends the first attempts of concurrent calls as batches, because an HTTP request costs far more than an operation.
+ *
+ * It sits below the retry loop, so each call keeps its own deadline, signal, idempotency key and errors. As in Nagle's
+ * algorithm, a call waits only while earlier requests are in flight. A batch returns with its slowest operation, so
+ * each shard has its own queues.
+ */
+import type { ClientClock, ClientTimer } from '../system-ports.js';
+import { NotSent } from '../transport/http-send.js';
+import { classifyAttempt } from './attempt-outcome.js';
+import { batchCall, splitBatch } from './batch-codec.js';
+import type { Attempt, AttemptPlan, Call } from './call.js';
+import type { Dispatcher } from './dispatcher.js';
+import type { LeaderDirectory } from './leader-directory.js';
+
+/** Requests in flight from one queue before further calls wait. */
+const IN_FLIGHT_MAX = 2;
+/** The longest wait, so that a slow request does not hold up later calls. */
+const LINGER_MS = 10;
+/** Together these keep a batch under the limit of 4 MiB, also in base64. */
+const BATCH_CALLS_MAX = 250;
+const VALUE_BYTES_MAX = 8 * 1024;
+/** With this many calls in flight and no shard map, further calls wait for the map. */
+const UNMAPPED_MAX = 8;
+const MAP_WAIT_MS = 250;
+/** A call with a shorter timeout cannot afford to wait. */
+const TIMEOUT_MS_MIN = 500;
+/** How long to send single requests after a node has rejected a batch, as it does during an upgrade. */
+const SUSPEND_MS = 10_000;
+
+interface Waiting {
+  readonly call: Call;
+  readonly plan: AttemptPlan;
+  readonly sinceMs: number;
+  readonly resolve: (attempt: Attempt) => void;
+}
+
+interface Queue {
+  readonly name: string;
+  waiting: Waiting[];
+  inFlight: number;
+  linger: ClientTimer | null;
+}
+
+/** The calls that each operation of a request serves, by key. */
+type Request = Map<string, Waiting[]>;
+
+/**
+ * A batch runs the operations on one key one after another, so writes of the same key go in separate requests. Reads
+ * share one operation, which is linearizable because they all began before it is sent.
+ */
+function requestsFor(batch: readonly Waiting[]): Request[] {
+  const requests: Request[] = [];
+  for (const waiting of batch) {
+    const { path, query, safety } = waiting.call;
+    // The query of a read holds the encoding of its key.
+    const key = safety === 'read' ? `${path}?${query}` : path;
+    let request = requests.find((each) => safety === 'read' || !each.has(key));
+    if (request === undefined) {
+      request = new Map();
+      requests.push(request);
+    }
+    request.set(key, [...(request.get(key) ?? []), waiting]);
+  }
+  return requests;
+}
+
+export class Coalescer {
+  readonly #dispatcher: Dispatcher;
+  readonly #directory: LeaderDirectory;
+  readonly #clock: ClientClock;
+  /** Holds only queues that are in use. */
+  readonly #queues = new Map<string, Queue>();
+  #unmapped = 0;
+  #suspendedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(dispatcher: Dispatcher, directory: LeaderDirectory, clock: ClientClock) {
+    this.#dispatcher = dispatcher;
+    this.#directory = directory;
+    this.#clock = clock;
+  }
+
+  /** Never rejects. */
+  attempt(call: Call, plan: AttemptPlan): Promise<Attempt> {
+    const sinceMs = this.#clock.monotonicMs();
+    const eligible =
+      call.toOp !== undefined &&
+      plan.avoid === null &&
+      plan.nominalMs >= TIMEOUT_MS_MIN &&
+      (call.body?.length ?? 0) <= VALUE_BYTES_MAX;
+    if (!eligible || sinceMs < this.#suspendedUntilMs) return this.#dispatcher.attempt(call, plan);
+    return new Promise((resolve) => {
+      const waiting = { call, plan, sinceMs, resolve };
+      if (!this.#enqueue(waiting)) void this.#sendUnmapped(waiting);
+    });
+  }
+
+  /** Returns false if the call's shard is unknown. */
+  #enqueue(waiting: Waiting): boolean {
+    const shard = this.#directory.shardOf(waiting.call.slot!);
+    if (shard === undefined) return false;
+    // Reads do not wait for the disk, and one request has one timeout.
+    const name = `${shard} ${waiting.call.safety} ${waiting.plan.nominalMs}`;
+    const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, linger: null };
+    this.#queues.set(name, queue);
+    const length = queue.waiting.push(waiting);
+    if (length === BATCH_CALLS_MAX) void this.#flush(queue);
+    else if (queue.inFlight >= IN_FLIGHT_MAX) queue.linger ??= this.#clock.after(LINGER_MS, () => this.#flush(queue));
+    else if (length === 1) void Promise.resolve().then(() => this.#flush(queue));
+    return true;
+  }
+
+  async #sendUnmapped(waiting: Waiting): Promise<void> {
+    if (this.#unmapped >= UNMAPPED_MAX) {
+      await this.#awaitMap();
+      if (this.#enqueue(waiting)) return;
+    }
+    this.#unmapped++;
+    await this.#sendAlone(waiting);
+    this.#unmapped--;
+  }
+
+  #awaitMap(): Promise<void> {
+    this.#directory.requireMap();
+    return new Promise((resolve) => {
+      const timer = this.#clock.after(MAP_WAIT_MS, resolve);
+      void Promise.resolve(this.#dispatcher.refresh()).then(() => {
+        timer.cancel();
+        resolve();
+      });
+    });
+  }
+
+  async #flush(queue: Queue): Promise<void> {
+    queue.linger?.cancel();
+    queue.linger = null;
+    const batch = queue.waiting.filter((waiting) => this.#isWanted(waiting));
+    queue.waiting = [];
+    if (batch.length > 0) {
+      queue.inFlight++;
+      await Promise.all(requestsFor(batch).map((request) => this.#send(request)));
+      queue.inFlight--;
+    }
+    if (queue.inFlight >= IN_FLIGHT_MAX) return;
+    if (queue.waiting.length > 0) void this.#flush(queue);
+    else if (queue.inFlight === 0 && this.#queues.get(queue.name) === queue) this.#queues.delete(queue.name);
+  }
+
+  /** Ends an attempt that was aborted or timed out while it waited, for example during a process pause. */
+  #isWanted(waiting: Waiting): boolean {
+    if (!waiting.plan.signal?.aborted && this.#remainingMs(waiting) > 0) return true;
+    waiting.resolve({ kind: 'failure', base: 'the cluster', error: new NotSent('timed out before it was sent') });
+    return false;
+  }
+
+  #remainingMs({ plan, sinceMs }: Waiting): number {
+    return plan.timeoutMs - (this.#clock.monotonicMs() - sinceMs);
+  }
+
+  async #sendAlone(waiting: Waiting): Promise<void> {
+    if (!this.#isWanted(waiting)) return;
+    const plan = { ...waiting.plan, timeoutMs: this.#remainingMs(waiting) };
+    waiting.resolve(await this.#dispatcher.attempt(waiting.call, plan));
+  }
+
+  async #send(request: Request): Promise<void> {
+    const operations = [...request.values()];
+    const all = operations.flat();
+    if (all.length === 1) return this.#sendAlone(all[0]!);
+    const timeoutMs = Math.min(...all.map((waiting) => this.#remainingMs(waiting)));
+    const plan = { avoid: null, timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs };
+    const attempt = await this.#dispatcher.attempt(batchCall(operations.map(([first]) => first!.call)), plan);
+    if (classifyAttempt(attempt).kind === 'rejected') {
+      // Nothing was applied, and the cause may lie with the node or with just one of the calls.
+      this.#suspendedUntilMs = this.#clock.monotonicMs() + SUSPEND_MS;
+      for (const waiting of all) void this.#sendAlone(waiting);
+      return;
+    }
+    splitBatch(attempt, operations.length).forEach((part, index) => {
+      for (const { resolve } of operations[index]!) resolve(part);
+    });
+  }
+}

@@ -1,0 +1,60 @@
+/** Leader election: the leader is the holder of a lock. */
+import { CALL_OPTIONS, checkedKey, checkOptions, checkType, type KeyInput, STRING } from '../arguments.js';
+import type { ClientContext } from '../context.js';
+import { decodeJson } from '../keys/json.js';
+import type { KeyClient } from '../keys/key-client.js';
+import type { CallOptions } from '../types.js';
+import type { Lock } from './lock.js';
+import { LOCK_OPTIONS, type LockOptions, LockRequest, type LockValue } from './lock-request.js';
+import { Watch } from './watch.js';
+
+export class Election {
+  readonly #context: ClientContext;
+  readonly #client: KeyClient;
+  readonly #key: Buffer;
+
+  constructor(context: ClientContext, client: KeyClient, name: KeyInput) {
+    this.#context = context;
+    this.#client = client;
+    this.#key = checkedKey(name, 'name');
+  }
+
+  /**
+   * Waits until this candidate is the leader. Release the returned lock to resign.
+   * @param candidate what `leader()` and `observe()` report, such as an address
+   * @example const { signal } = await election.campaign('10.0.0.7:8080');
+   */
+  async campaign(candidate: string, options: Omit<LockOptions, 'holder'> = {}): Promise<Lock> {
+    checkType('candidate', candidate, STRING);
+    checkOptions(options, LOCK_OPTIONS);
+    return new LockRequest(this.#context, this.#client, this.#key, { ...options, holder: candidate }).acquire();
+  }
+
+  /** Returns the current leader, or null if there is none. */
+  async leader(options: CallOptions = {}): Promise<string | null> {
+    const found = await this.#client.get(this.#key, options);
+    return found && this.#holderOf(found.value);
+  }
+
+  /**
+   * Yields the current leader and then every change. Null means that there is none.
+   * @example for await (const leader of election.observe()) console.log(leader);
+   */
+  async *observe(options: CallOptions = {}): AsyncGenerator<string | null, void, void> {
+    checkOptions(options, CALL_OPTIONS);
+    const watch = new Watch(this.#context, this.#client, { ...options, key: this.#key, initial: true });
+    let leader: string | null = null;
+    let reported: string | null | undefined;
+    for await (const event of watch.events()) {
+      if (event.type === 'put') leader = event.value === null ? leader : this.#holderOf(event.value);
+      else if (event.type !== 'synced') leader = null;
+      if (event.type === 'reset' || leader === reported) continue;
+      reported = leader;
+      yield leader;
+    }
+  }
+
+  #holderOf(value: Buffer): string {
+    return decodeJson<LockValue>(this.#key, value, undefined).holder;
+  }
+}

@@ -1,0 +1,192 @@
+/** Builds and commits transactions. */
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import type { Op, OpResult } from '../../api/index.js';
+import {
+  checkedKey,
+  checkOptions,
+  checkText,
+  checkType,
+  DURATION,
+  type Duration,
+  type KeyInput,
+  type ValueInput,
+  valueBytes,
+} from '../arguments.js';
+import { type Call, jsonBody } from '../calls/call.js';
+import type { ClientContext } from '../context.js';
+import { asJson, encodeJson } from '../keys/json.js';
+import { IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
+import { idempotencyKeyOf, keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
+import { readResult, readView } from '../responses.js';
+import type { IdempotentOptions, OperationResults, ValueOptions } from '../types.js';
+
+type Test = { revision: string } | { exists: boolean } | { value: string; encoding?: Op['key_encoding'] };
+
+/** The request body of `POST /v1/txn`. */
+export interface TxnJson {
+  readonly compare?: readonly (Pick<Op, 'key' | 'key_encoding'> & Test)[];
+  readonly success?: readonly Op[];
+  readonly failure?: readonly Op[];
+}
+
+/** The response body of `POST /v1/txn`. */
+export interface TxnResultJson {
+  readonly succeeded: boolean;
+  readonly results: readonly OpResult[];
+}
+
+type Results = readonly unknown[];
+/** Operations added in a loop are not part of the builder's type, so more results may follow. */
+type AndMore<Known extends Results> = [...Known, ...OperationResults[keyof OperationResults][]];
+type With<Then extends Results, Else extends Results, Name extends keyof OperationResults> = Transaction<
+  [...Then, OperationResults[Name]],
+  Else
+>;
+
+/** `results` belongs to the branch that ran, and holds what the client's methods of the same names return. */
+export type TxnResult<Then extends Results = [], Else extends Results = []> =
+  | { readonly succeeded: true; readonly results: AndMore<Then> }
+  | { readonly succeeded: false; readonly results: AndMore<Else> };
+
+/** Sends a transaction, to the leader of `slot` if one is given. The server validates the document. */
+export async function sendTxn(
+  context: ClientContext,
+  txn: TxnJson,
+  options: IdempotentOptions,
+  slot?: number,
+): Promise<TxnResultJson> {
+  checkType('transaction', txn, ['Object']);
+  checkOptions(options, IDEMPOTENT_OPTIONS);
+  // Reads need no idempotency key, which would limit the size of the response.
+  const writes = [txn.success ?? [], txn.failure ?? []].flat().some((operation) => operation?.op !== 'get');
+  const idempotencyKey = writes || options.idempotencyKey ? idempotencyKeyOf(context, options) : undefined;
+  const { headers, body } = jsonBody(txn);
+  if (idempotencyKey !== undefined) headers['Idempotency-Key'] = idempotencyKey;
+  const safety = !writes ? 'read' : idempotencyKey === undefined ? 'once' : 'keyed';
+  const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot, safety };
+  return readView<TxnResultJson>(await context.caller.call(call, options), 'results');
+}
+
+/**
+ * An atomic, strictly serializable transaction over up to 100 keys on any shards. If all conditions hold, its
+ * operations run; otherwise those given to `else()`. Every method adds to this builder and returns it.
+ */
+export class Transaction<Then extends Results = [], Else extends Results = []> {
+  readonly #context: ClientContext;
+  readonly #conditions: { readonly key: Buffer; readonly test: Test }[] = [];
+  readonly #success: Operation[] = [];
+  readonly #failure: Operation[] = [];
+
+  constructor(context: ClientContext) {
+    this.#context = context;
+  }
+
+  /**
+   * Requires that the key has this revision, or with null that it does not exist.
+   * @example txn.ifRevision('users/42', user?.revision ?? null)
+   */
+  ifRevision(key: KeyInput, revision: string | null): this {
+    checkType('revision', revision, ['string', 'null']);
+    if (revision === null) return this.ifAbsent(key);
+    checkText('revision', revision, /^[0-9]+$/, 'digits');
+    return this.#require(key, { revision });
+  }
+
+  /** Requires that the key has exactly this value. */
+  ifValue(key: KeyInput, value: ValueInput): this {
+    return this.#require(key, { value: valueBytes(value).toString('base64'), encoding: 'base64' });
+  }
+
+  /** Requires that the key exists. */
+  ifExists(key: KeyInput): this {
+    return this.#require(key, { exists: true });
+  }
+
+  /** Requires that the key does not exist. */
+  ifAbsent(key: KeyInput): this {
+    return this.#require(key, { exists: false });
+  }
+
+  /** Requires that the lock is still held at commit. This is safe even if the holder was paused. */
+  ifHeld(lock: { readonly key: KeyInput; readonly value: string }): this {
+    return this.ifValue(lock.key, lock.value);
+  }
+
+  /** Reads a key as it was before the transaction. */
+  get(key: KeyInput): With<Then, Else, 'get'> {
+    return this.#add(operations.get(key));
+  }
+
+  /** Writes a key, replacing its value and expiry. A branch can write each key once. */
+  put(key: KeyInput, value: ValueInput, options: ValueOptions = {}): With<Then, Else, 'put'> {
+    checkOptions(options, VALUE_OPTIONS);
+    return this.#add(operations.put(key, value, options));
+  }
+
+  /** Writes a value as JSON. */
+  putJson<T>(key: KeyInput, value: T, options: ValueOptions = {}): With<Then, Else, 'put'> {
+    checkOptions(options, VALUE_OPTIONS);
+    return this.put(key, encodeJson(value), asJson(options));
+  }
+
+  /** Deletes a key if it exists. */
+  delete(key: KeyInput): With<Then, Else, 'delete'> {
+    return this.#add(operations.delete(key));
+  }
+
+  /** Adds to a counter. If the value is not a number, the commit throws and applies nothing. */
+  incr(key: KeyInput, by: number | bigint = 1, options: Pick<ValueOptions, 'ttl'> = {}): With<Then, Else, 'incr'> {
+    checkOptions(options, { ttl: DURATION });
+    return this.#add(operations.incr(key, by, options.ttl));
+  }
+
+  /** Sets a new expiry if the key exists. */
+  touch(key: KeyInput, ttl: Duration): With<Then, Else, 'touch'> {
+    return this.#add(operations.touch(key, ttl));
+  }
+
+  /**
+   * Adds operations that run instead if a condition does not hold.
+   * @example client.txn().ifAbsent('owner').put('owner', 'ada').else((txn) => txn.get('owner'))
+   */
+  else<More extends Results>(build: (txn: Transaction) => Transaction<More>): Transaction<Then, [...Else, ...More]> {
+    const branch = new Transaction(this.#context);
+    build(branch);
+    if (branch.#conditions.length + branch.#failure.length > 0) throw new TypeError('else: expected only operations');
+    this.#failure.push(...branch.#success);
+    return this as never;
+  }
+
+  /**
+   * Runs the transaction. Retries apply it at most once. A condition that does not hold is not an error.
+   * @throws QuorateError if nothing was applied
+   * @throws OutcomeUnknown if it may have been applied, as a whole
+   */
+  async commit(options: IdempotentOptions = {}): Promise<TxnResult<Then, Else>> {
+    const txn = {
+      compare: this.#conditions.map(({ key, test }) => ({ ...keyJson(key), ...test })),
+      success: this.#success.map(operationJson),
+      failure: this.#failure.map(operationJson),
+    };
+    // The shard of the smallest key coordinates the transaction.
+    const [anchor] = [...this.#conditions, ...this.#success, ...this.#failure]
+      .map(({ key }) => key)
+      .sort(Buffer.compare);
+    const { succeeded, results } = await sendTxn(this.#context, txn, options, anchor && slotOfKey(anchor));
+    const branch = succeeded ? txn.success : txn.failure;
+    return { succeeded, results: branch.map(({ op }, index) => readResult(op, results[index])) } as TxnResult<
+      Then,
+      Else
+    >;
+  }
+
+  #require(key: KeyInput, test: Test): this {
+    this.#conditions.push({ key: checkedKey(key), test });
+    return this;
+  }
+
+  #add<Next>(operation: Operation): Next {
+    this.#success.push(operation);
+    return this as never;
+  }
+}

@@ -1,0 +1,54 @@
+/** Decodes the server-sent events of a watch. */
+import { createParser, type EventSourceMessage } from 'eventsource-parser';
+import { QuorateError, readProblem } from '../errors.js';
+import { malformed, parseFields, readItem, readRemoval } from '../responses.js';
+import type { ListedKey } from '../types.js';
+
+/** `cursor` resumes the watch after this event. */
+export type WatchEvent = {
+  readonly cursor: string;
+} /** `value` is null only if it is above 4 KiB and has changed again, so that a later event follows. */ & (
+  | ({ readonly type: 'put' } & ListedKey)
+  | { readonly type: 'delete' | 'expire'; readonly key: Buffer; readonly revision: string }
+  /** The watch is established, and any initial keys have been sent. */
+  | { readonly type: 'synced' }
+  /** Discard the state built from earlier events: the initial keys follow again. */
+  | { readonly type: 'reset' }
+  /** Only the cursor has advanced. */
+  | { readonly type: 'progress' }
+);
+
+function decode({ event: type, id: cursor = '', data }: EventSourceMessage): WatchEvent[] {
+  switch (type) {
+    case 'put':
+      return [{ type, ...readItem(parseFields(data)), cursor }];
+    case 'delete':
+    case 'expire':
+      return [{ type, ...readRemoval(parseFields(data)), cursor }];
+    case 'synced':
+    case 'reset':
+    case 'progress':
+      return [{ type, cursor }];
+    case 'error': {
+      const problem = readProblem({
+        status: Number(parseFields(data)['status']),
+        headers: {},
+        body: Buffer.from(data),
+      });
+      throw problem === null ? malformed(data) : new QuorateError(problem);
+    }
+    default:
+      return [];
+  }
+}
+
+/** Returns a function that takes the next chunk of one stream and returns the events that it completes. */
+export function createEventDecoder(): (chunk: Uint8Array) => Iterable<WatchEvent> {
+  const text = new TextDecoder();
+  const messages: EventSourceMessage[] = [];
+  const parser = createParser({ onEvent: (message) => messages.push(message) });
+  return function* (chunk) {
+    parser.feed(text.decode(chunk, { stream: true }));
+    for (const message of messages.splice(0)) yield* decode(message);
+  };
+}

@@ -1,0 +1,152 @@
+/** Follows a watch across connections, resuming each time after the last event that the consumer received. */
+import { abortable, childController, sleep } from '../abort.js';
+import {
+  BOOLEAN,
+  BYTES,
+  CALL_OPTIONS,
+  checkedKey,
+  checkOptions,
+  type KeyInput,
+  keyBytes,
+  type OptionTypes,
+  STRING,
+} from '../arguments.js';
+import { backoffMs } from '../calls/backoff.js';
+import type { ClientContext } from '../context.js';
+import { hasCode, isTransient } from '../errors.js';
+import { encodeBytes } from '../key-path.js';
+import type { KeyClient } from '../keys/key-client.js';
+import { malformed } from '../responses.js';
+import type { CallOptions } from '../types.js';
+import { createEventDecoder, type WatchEvent } from './watch-events.js';
+
+export interface WatchOptions extends CallOptions {
+  /** Watch this key. Give either `key` or `prefix`. */
+  readonly key?: KeyInput | undefined;
+  /** Watch all keys with this prefix, which may be empty. */
+  readonly prefix?: KeyInput | undefined;
+  /** Start with the current keys, unless there is a cursor. Start over with `reset` if the cursor expires. */
+  readonly initial?: boolean | undefined;
+  /** Resume after the event that had this cursor. */
+  readonly cursor?: string | undefined;
+  /** Also yield `progress` events, which keep a saved cursor from expiring. */
+  readonly progress?: boolean | undefined;
+}
+
+const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
+  key: BYTES,
+  prefix: BYTES,
+  initial: BOOLEAN,
+  cursor: STRING,
+  progress: BOOLEAN,
+  ...CALL_OPTIONS,
+};
+/** A node sends progress several times within this period. */
+const SILENCE_MS_MAX = 15_000;
+
+function filterOf({ key, prefix }: WatchOptions): string {
+  if (key !== undefined && prefix === undefined) return `key=${encodeBytes(checkedKey(key))}`;
+  if (key === undefined && prefix !== undefined) return `prefix=${encodeBytes(keyBytes(prefix, 'prefix'))}`;
+  throw new TypeError("watch: expected either key or prefix; use prefix: '' for all keys");
+}
+
+export class Watch {
+  readonly #context: ClientContext;
+  readonly #client: KeyClient;
+  readonly #options: WatchOptions;
+  readonly #filter: string;
+  /** Empty before the first event, and after the cursor has expired. */
+  #cursor: string;
+  #everConnected = false;
+  /** What the consumer has received since the start or the last reset. */
+  #phase: 'nothing' | 'partial' | 'synced';
+
+  constructor(context: ClientContext, client: KeyClient, options: WatchOptions) {
+    checkOptions(options, WATCH_OPTIONS);
+    this.#context = context;
+    this.#client = client;
+    this.#options = options;
+    this.#filter = filterOf(options);
+    this.#cursor = options.cursor ?? '';
+    this.#phase = this.#cursor === '' ? 'nothing' : 'partial';
+  }
+
+  /** Ends when the client is closed. Throws the signal's reason when it aborts. */
+  async *events(): AsyncGenerator<WatchEvent, void, void> {
+    const { clock, random, closed } = this.#context;
+    const stop = childController(this.#options.signal, closed);
+    try {
+      for (let failures = 0; ; failures++) {
+        for await (const event of this.#connection(stop.signal)) {
+          stop.signal.throwIfAborted();
+          if (event.type !== 'synced' && event.type !== 'reset') failures = 0;
+          if (this.#advance(event)) yield event;
+        }
+        await sleep(clock, backoffMs(failures, random), stop.signal);
+      }
+    } catch (error) {
+      if (!closed.aborted) throw error;
+    } finally {
+      stop.abort();
+    }
+  }
+
+  /** Records an event. Returns false if it is of no interest to the consumer. */
+  #advance({ type, cursor }: WatchEvent): boolean {
+    const phase = this.#phase;
+    this.#cursor = cursor;
+    if (type === 'progress') return this.#options.progress === true;
+    if (type === 'reset' || type === 'synced') {
+      this.#phase = type === 'reset' ? 'nothing' : 'synced';
+      return this.#phase !== phase;
+    }
+    if (phase === 'nothing') this.#phase = 'partial';
+    return true;
+  }
+
+  /** Yields the events of one connection. Returns if the watch should reconnect. */
+  async *#connection(signal: AbortSignal): AsyncGenerator<WatchEvent> {
+    const connection = childController(signal);
+    try {
+      const chunks = await this.#open(connection.signal);
+      if (this.#cursor === '') yield { type: 'reset', cursor: '' };
+      const decode = createEventDecoder();
+      for (let chunk = await this.#read(chunks, connection); chunk; chunk = await this.#read(chunks, connection)) {
+        for (const event of decode(chunk)) yield await this.#withValue(event, signal);
+      }
+    } catch (error) {
+      if (this.#options.initial && hasCode(error, 'cursor_expired')) this.#cursor = '';
+      // A wrong endpoint must not look like a watch without changes.
+      else if (!this.#everConnected || !isTransient(error)) throw error;
+    } finally {
+      connection.abort();
+    }
+  }
+
+  async #open(signal: AbortSignal): Promise<AsyncIterator<Uint8Array>> {
+    const { initial, timeoutMs } = this.#options;
+    const query = [this.#filter];
+    if (this.#cursor !== '') query.push(`cursor=${encodeURIComponent(this.#cursor)}`);
+    else if (initial) query.push('initial=true');
+    const call = { method: 'GET', path: '/v1/watch', query, safety: 'read', stream: true } as const;
+    const { stream, headers } = await this.#context.caller.call(call, { timeoutMs, signal });
+    if (!stream || !headers['content-type']?.startsWith('text/event-stream')) throw malformed('not an event stream');
+    this.#everConnected = true;
+    return stream[Symbol.asyncIterator]();
+  }
+
+  /** Returns the next chunk, or undefined if the connection ends, fails or stays silent. */
+  async #read(chunks: AsyncIterator<Uint8Array>, connection: AbortController): Promise<Uint8Array | undefined> {
+    const silence = this.#context.clock.after(SILENCE_MS_MAX, () => connection.abort());
+    const read = await abortable(chunks.next(), connection.signal).catch(() => null);
+    silence.cancel();
+    return read?.value;
+  }
+
+  /** Fetches a value that was too large for its event. */
+  async #withValue(event: WatchEvent, signal: AbortSignal): Promise<WatchEvent> {
+    if (event.type !== 'put' || event.value !== null) return event;
+    const current = await this.#client.get(event.key, { timeoutMs: this.#options.timeoutMs, signal });
+    return current?.revision === event.revision ? { ...event, value: current.value } : event;
+  }
+}

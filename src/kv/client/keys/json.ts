@@ -1,0 +1,27 @@
+/** Stores values as JSON. */
+import { type KeyInput, keyBytes } from '../arguments.js';
+import type { ParseOptions, ValueOptions } from '../types.js';
+
+/** Makes JSON the default content type. */
+export const asJson = <O extends ValueOptions>(options: O): O => ({
+  ...options,
+  contentType: options.contentType ?? 'application/json',
+});
+
+export function encodeJson(value: unknown): string {
+  // A forgotten await would otherwise store `{}`.
+  if (value instanceof Promise) throw new TypeError('value: a promise cannot be stored as JSON');
+  const text: string | undefined = JSON.stringify(value);
+  if (text === undefined) throw new TypeError(`value: ${typeof value} cannot be stored as JSON`);
+  return text;
+}
+
+export function decodeJson<T>(key: KeyInput, value: Buffer, parse: ParseOptions<T>['parse']): T {
+  let json: unknown;
+  try {
+    json = JSON.parse(value.toString());
+  } catch (cause) {
+    throw new SyntaxError(`the value of ${keyBytes(key)} is not JSON`, { cause });
+  }
+  return parse === undefined ? (json as T) : parse(json);
+}

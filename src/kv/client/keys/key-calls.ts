@@ -1,0 +1,84 @@
+/** Prepares calls on one key. Checking is separate from sending, so that a batch with a wrong argument sends nothing. */
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  DURATION,
+  type Duration,
+  type KeyInput,
+  NUMBER,
+  type OptionTypes,
+  STRING,
+  type ValueInput,
+} from '../arguments.js';
+import type { Call } from '../calls/call.js';
+import type { ClientContext } from '../context.js';
+import { hasCode } from '../errors.js';
+import { readOperation } from '../responses.js';
+import type {
+  CallOptions,
+  IdempotentOptions,
+  IncrOptions,
+  OperationResults,
+  PutOptions,
+  ReadOptions,
+  TouchOptions,
+  ValueOptions,
+  WriteOptions,
+} from '../types.js';
+import { operations, readCall, writeCall } from './operations.js';
+
+export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
+export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ttl: DURATION, contentType: STRING };
+export const IDEMPOTENT_OPTIONS: OptionTypes<IdempotentOptions> = {
+  idempotencyKey: ['string', 'boolean'],
+  ...CALL_OPTIONS,
+};
+const INCR_OPTIONS: OptionTypes<IncrOptions> = { ttl: DURATION, ...IDEMPOTENT_OPTIONS };
+const TOUCH_OPTIONS: OptionTypes<TouchOptions> = { ifMatch: STRING, ...IDEMPOTENT_OPTIONS };
+const WRITE_OPTIONS: OptionTypes<WriteOptions> = { ifNoneMatch: STRING, ...TOUCH_OPTIONS };
+export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE_OPTIONS };
+
+/** Each method checks its arguments and returns a function that makes the call. */
+export class KeyCalls {
+  readonly #context: ClientContext;
+
+  constructor(context: ClientContext) {
+    this.#context = context;
+  }
+
+  get(key: KeyInput, options: ReadOptions) {
+    checkOptions(options, READ_OPTIONS);
+    return this.#sender('get', readCall(this.#context, operations.get(key), options), options);
+  }
+
+  put(key: KeyInput, value: ValueInput, options: PutOptions) {
+    checkOptions(options, PUT_OPTIONS);
+    return this.#sender('put', writeCall(this.#context, operations.put(key, value, options), options), options);
+  }
+
+  delete(key: KeyInput, options: WriteOptions) {
+    checkOptions(options, WRITE_OPTIONS);
+    return this.#sender('delete', writeCall(this.#context, operations.delete(key), options), options);
+  }
+
+  incr(key: KeyInput, by: number | bigint, options: IncrOptions) {
+    checkOptions(options, INCR_OPTIONS);
+    return this.#sender('incr', writeCall(this.#context, operations.incr(key, by, options.ttl), options), options);
+  }
+
+  touch(key: KeyInput, ttl: Duration, options: TouchOptions) {
+    checkOptions(options, TOUCH_OPTIONS);
+    return this.#sender('touch', writeCall(this.#context, operations.touch(key, ttl), options), options);
+  }
+
+  #sender<Op extends keyof OperationResults>(op: Op, call: Call, options: CallOptions) {
+    return async (): Promise<OperationResults[Op]> => {
+      try {
+        return readOperation(op, await this.#context.caller.call(call, options));
+      } catch (error) {
+        if (op === 'put' || op === 'incr' || !hasCode(error, 'key_not_found')) throw error;
+        return null as OperationResults[Op];
+      }
+    };
+  }
+}

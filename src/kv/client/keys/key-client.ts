@@ -1,0 +1,168 @@
+/** The client's methods for reading, writing and listing keys. */
+import { AdminClient } from '../admin/admin-client.js';
+import { checkOptions, type Duration, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
+import type { ClientContext } from '../context.js';
+import type {
+  CallOptions,
+  DeleteResult,
+  GetResult,
+  IncrOptions,
+  IncrResult,
+  ListedKey,
+  ListedPage,
+  ListOptions,
+  ParseOptions,
+  PutOptions,
+  PutResult,
+  ReadOptions,
+  TouchOptions,
+  WriteOptions,
+  WriteResult,
+} from '../types.js';
+import { type BatchOperation, type BatchResults, runBatch } from './batch.js';
+import { asJson, decodeJson, encodeJson } from './json.js';
+import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
+import { deletePrefix, fetchPage, fetchPages, flatten, LIST_OPTIONS } from './ranges.js';
+
+/** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
+export class KeyClient extends AdminClient {
+  readonly #context: ClientContext;
+  readonly #calls: KeyCalls;
+
+  constructor(context: ClientContext) {
+    super(context);
+    this.#context = context;
+    this.#calls = new KeyCalls(context);
+  }
+
+  /**
+   * Writes a key, replacing its value and expiry. Resolves once a majority of replicas has synced the write.
+   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
+   * @param value bytes, or a string to store as UTF-8
+   * @param options TTL, content type, conditions and idempotency key
+   * @throws QuorateError `precondition_failed` if a condition does not hold
+   * @throws OutcomeUnknown if the write may have been applied
+   * @example const { revision } = await client.put('users/42', 'Ada', { ttl: '30d' });
+   */
+  async put(key: KeyInput, value: ValueInput, options: PutOptions = {}): Promise<PutResult> {
+    return this.#calls.put(key, value, options)();
+  }
+
+  /**
+   * Like `put()`, but stores the value as JSON.
+   * @throws TypeError if the value has no JSON form, like `undefined`
+   * @example await client.putJson('users/42', { name: 'Ada' });
+   */
+  async putJson<T>(key: KeyInput, value: T, options: PutOptions = {}): Promise<PutResult> {
+    checkOptions(options, PUT_OPTIONS);
+    return this.put(key, encodeJson(value), asJson(options));
+  }
+
+  /**
+   * Reads a key. Returns null if it does not exist.
+   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
+   * @param options read consistency; linearizable by default
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const name = (await client.get('users/42'))?.value.toString();
+   */
+  async get(key: KeyInput, options: ReadOptions = {}): Promise<GetResult | null> {
+    return this.#calls.get(key, options)();
+  }
+
+  /**
+   * Like `get()`, but parses the value as JSON.
+   * @throws SyntaxError if the value is not JSON
+   * @example const name = (await client.getJson<User>('users/42'))?.value.name;
+   */
+  async getJson<T = unknown>(key: KeyInput, options: ReadOptions & ParseOptions<T> = {}): Promise<GetResult<T> | null> {
+    checkOptions(options, { parse: FUNCTION, ...READ_OPTIONS });
+    const { parse, ...readOptions } = options;
+    const found = await this.get(key, readOptions);
+    return found && { ...found, value: decodeJson(key, found.value, parse) };
+  }
+
+  /**
+   * Deletes a key. Returns the revision of the deletion, or null if the key did not exist.
+   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
+   * @param options conditions and idempotency key
+   * @throws QuorateError `precondition_failed` if a condition does not hold
+   * @throws OutcomeUnknown if the deletion may have been applied
+   * @example await client.delete('users/42', { ifMatch: revision });
+   */
+  async delete(key: KeyInput, options: WriteOptions = {}): Promise<DeleteResult | null> {
+    return this.#calls.delete(key, options)();
+  }
+
+  /**
+   * Atomically adds to a counter, which is stored as a decimal 64-bit integer. A missing key counts as 0.
+   * @param by may be negative
+   * @throws QuorateError `not_a_number` if the value is not such an integer, or would overflow
+   * @example const { value } = await client.incr(`requests/${address}`, 1, { ttl: '1m' });
+   */
+  async incr(key: KeyInput, by: number | bigint = 1, options: IncrOptions = {}): Promise<IncrResult> {
+    return this.#calls.incr(key, by, options)();
+  }
+
+  /**
+   * Sets a new expiry and keeps the value. Returns null if the key does not exist.
+   * @param ttl milliseconds, or a duration such as `90s`
+   * @throws QuorateError `precondition_failed` if `ifMatch` does not hold
+   * @example await client.touch(`logins/${id}`, '30m');
+   */
+  async touch(key: KeyInput, ttl: Duration, options: TouchOptions = {}): Promise<WriteResult | null> {
+    return this.#calls.touch(key, ttl, options)();
+  }
+
+  /**
+   * Runs any number of independent operations; those on one key run in order. Not atomic: each succeeds or fails on
+   * its own, and is reported as by `Promise.allSettled`.
+   * @param options the timeout applies per operation
+   * @example const [user, visits] = await client.batch([{ op: 'get', key: 'users/42' }, { op: 'incr', key: 'visits' }]);
+   */
+  batch<const Ops extends readonly BatchOperation[]>(ops: Ops, options: CallOptions = {}): Promise<BatchResults<Ops>> {
+    return runBatch(this.#calls, ops, options) as Promise<BatchResults<Ops>>;
+  }
+
+  /**
+   * Deletes all keys with a prefix and returns their number, which can be too low after a retry. Not atomic: after an
+   * error, some keys may be gone.
+   * @param prefix must not be empty
+   * @param options the timeout applies per request
+   * @example await client.deletePrefix('cache/');
+   */
+  deletePrefix(prefix: KeyInput, options: CallOptions = {}): Promise<number> {
+    return deletePrefix(this.#context, prefix, options);
+  }
+
+  /**
+   * Returns one page of keys in byte order. A page may be short or empty; only a null cursor marks the end.
+   * @param options key range, page size and the cursor of the previous page
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { items, cursor } = await client.listPage({ prefix: 'users/', limit: 50 });
+   */
+  async listPage(options: ListOptions = {}): Promise<ListedPage> {
+    checkOptions(options, LIST_OPTIONS);
+    return fetchPage(this.#context, options);
+  }
+
+  /**
+   * Like `list()`, but yields one page at a time.
+   * @param options key range, page size and consistency
+   * @throws QuorateError if a page cannot be fetched
+   * @example for await (const items of client.listPages({ limit: 1000 })) console.log(items.length);
+   */
+  listPages(options: ListOptions = {}): AsyncGenerator<readonly ListedKey[], void, void> {
+    checkOptions(options, LIST_OPTIONS);
+    return fetchPages(this.#context, options);
+  }
+
+  /**
+   * Iterates over keys in byte order. Not a snapshot, but a key that exists throughout appears exactly once.
+   * @param options key range, page size and consistency; the timeout applies per page
+   * @throws QuorateError if a page cannot be fetched
+   * @example for await (const { key } of client.list({ prefix: 'users/' })) console.log(key.toString());
+   */
+  list(options: ListOptions = {}): AsyncGenerator<ListedKey, void, void> {
+    return flatten(this.listPages(options));
+  }
+}

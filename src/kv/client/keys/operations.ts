@@ -1,0 +1,129 @@
+/** Validates operations on one key, and encodes them as single requests or as JSON for batches and transactions. */
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { IDEMPOTENCY_KEY } from '../../api/cluster-limits.js';
+import { formatDuration } from '../../api/duration.js';
+import type { Op } from '../../api/index.js';
+import {
+  checkedKey,
+  checkText,
+  checkType,
+  type Duration,
+  type KeyInput,
+  ttlMsOf,
+  type ValueInput,
+  valueBytes,
+} from '../arguments.js';
+import type { Call } from '../calls/call.js';
+import type { ClientContext } from '../context.js';
+import { clientError } from '../errors.js';
+import { encodeKeyPath } from '../key-path.js';
+import type { IdempotentOptions, ReadOptions, ValueOptions, WriteOptions } from '../types.js';
+
+export interface Operation {
+  readonly op: 'get' | 'put' | 'delete' | 'incr' | 'touch';
+  readonly key: Buffer;
+  readonly value?: Buffer;
+  readonly contentType?: string;
+  readonly ttl?: string | undefined;
+  readonly by?: string;
+}
+
+const METHODS = { get: 'GET', put: 'PUT', delete: 'DELETE', incr: 'POST', touch: 'POST' } as const;
+/** HTTP trims leading and trailing spaces. */
+const VISIBLE_AND_SPACE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
+
+const ttlText = (ttl: Duration | undefined) => (ttl === undefined ? undefined : formatDuration(ttlMsOf(ttl)));
+
+/** Each checks its arguments. */
+export const operations = {
+  get: (key: KeyInput): Operation => ({ op: 'get', key: checkedKey(key) }),
+  delete: (key: KeyInput): Operation => ({ op: 'delete', key: checkedKey(key) }),
+  touch: (key: KeyInput, ttl: Duration): Operation => ({
+    op: 'touch',
+    key: checkedKey(key),
+    ttl: ttlText(ttlMsOf(ttl)),
+  }),
+  put(key: KeyInput, value: ValueInput, options: ValueOptions): Operation {
+    const contentType = options.contentType || 'application/octet-stream';
+    checkText('content type', contentType, VISIBLE_AND_SPACE, 'visible ASCII characters');
+    return { op: 'put', key: checkedKey(key), value: valueBytes(value), contentType, ttl: ttlText(options.ttl) };
+  },
+  incr(key: KeyInput, by: number | bigint, ttl: Duration | undefined): Operation {
+    checkType('by', by, ['number', 'bigint']);
+    if (!(typeof by === 'number' ? Number.isSafeInteger(by) : BigInt.asIntN(64, by) === by)) {
+      throw clientError('invalid_argument', `by must be a safe integer or a 64-bit bigint, not ${by}`);
+    }
+    return { op: 'incr', key: checkedKey(key), by: String(by), ttl: ttlText(ttl) };
+  },
+};
+
+export const keyJson = (key: Buffer) => ({ key: key.toString('base64'), key_encoding: 'base64' }) as const;
+
+export function operationJson({ op, key, value, contentType, ttl, by }: Operation): Op {
+  const encoding = value && 'base64';
+  return { op, ...keyJson(key), value: value?.toString('base64'), encoding, content_type: contentType, ttl, by } as Op;
+}
+
+/** Returns the given idempotency key, a new one, or undefined if it is disabled. */
+export function idempotencyKeyOf(context: ClientContext, { idempotencyKey }: IdempotentOptions): string | undefined {
+  if (typeof idempotencyKey !== 'string') return idempotencyKey === false ? undefined : context.newId();
+  // axios silently strips invalid characters, which could make two keys equal and suppress the second write.
+  checkText('idempotency key', idempotencyKey, IDEMPOTENCY_KEY, '1 to 128 visible ASCII characters');
+  return idempotencyKey;
+}
+
+/** Returns the query parameters and headers that select the consistency of a read. */
+export function readMode(context: ClientContext, { consistency, maxStalenessMs }: ReadOptions) {
+  checkText('consistency', consistency, /^(linearizable|session|stale)$/, 'linearizable, session or stale');
+  const query: string[] = [];
+  if (consistency !== undefined && consistency !== 'linearizable') query.push(`consistency=${consistency}`);
+  if (maxStalenessMs !== undefined) query.push(`max_staleness=${maxStalenessMs}ms`);
+  const token = consistency === 'session' ? context.session.token : null;
+  return { query, headers: token === null ? {} : { 'X-Quorate-Session': token } };
+}
+
+/** Returns the path of a key, and adds its encoding to `query` if necessary. */
+function pathOf(key: Buffer, query: string[]): string {
+  const { path, base64url } = encodeKeyPath(key);
+  if (base64url) query.unshift('enc=b64url');
+  return `/v1/kv/${path}`;
+}
+
+export function readCall(context: ClientContext, operation: Operation, options: ReadOptions): Call {
+  const { query, headers } = readMode(context, options);
+  const toOp = query.length === 0 ? () => operationJson(operation) : undefined;
+  const slot = slotOfKey(operation.key);
+  return { method: 'GET', path: pathOf(operation.key, query), query, headers, slot, safety: 'read', toOp };
+}
+
+function conditionHeaders({ ifMatch, ifNoneMatch }: WriteOptions): Record<string, string> {
+  checkText('revision in ifMatch', ifMatch, /^(?:[0-9]+|\*)$/, 'digits or *');
+  checkText('value of ifNoneMatch', ifNoneMatch, /^\*$/, '*');
+  if (ifMatch === undefined) return ifNoneMatch === undefined ? {} : { 'If-None-Match': ifNoneMatch };
+  if (ifNoneMatch !== undefined)
+    throw clientError('invalid_argument', 'ifMatch and ifNoneMatch are mutually exclusive');
+  return { 'If-Match': ifMatch === '*' ? '*' : `"${ifMatch}"` };
+}
+
+export function writeCall(context: ClientContext, operation: Operation, options: WriteOptions): Call {
+  const { op, key, value, contentType, ttl, by } = operation;
+  const { ifMatch, ifNoneMatch } = options;
+  const method = METHODS[op];
+  const query = method === 'POST' ? [`op=${op}`] : [];
+  if (by !== undefined) query.push(`by=${by}`);
+  if (ttl !== undefined) query.push(`ttl=${ttl}`);
+  const headers = conditionHeaders(options);
+  if (contentType !== undefined) headers['Content-Type'] = contentType;
+  const idempotencyKey = idempotencyKeyOf(context, options);
+  const path = pathOf(key, query);
+  const slot = slotOfKey(key);
+  if (idempotencyKey === undefined) {
+    // Only a revision makes a retry safe: "exists" and "does not exist" can become true again.
+    const safety = ifMatch === undefined || ifMatch === '*' ? 'once' : 'guarded';
+    return { method, path, query, headers, body: value, slot, safety };
+  }
+  headers['Idempotency-Key'] = idempotencyKey;
+  const guards = { if_match: ifMatch, if_none_match: ifNoneMatch, idempotency_key: idempotencyKey };
+  const toOp = () => Object.assign(operationJson(operation), guards);
+  return { method, path, query, headers, body: value, slot, safety: 'keyed', toOp };
+}

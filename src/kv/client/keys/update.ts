@@ -1,0 +1,45 @@
+/** Read-modify-write with optimistic concurrency. */
+import { abortable, sleep } from '../abort.js';
+import { CALL_OPTIONS, type KeyInput, type OptionTypes, toBuffer, type ValueInput } from '../arguments.js';
+import { backoffMs } from '../calls/backoff.js';
+import type { ClientContext } from '../context.js';
+import { hasCode } from '../errors.js';
+import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.js';
+import { VALUE_OPTIONS } from './key-calls.js';
+import type { KeyClient } from './key-client.js';
+
+/** Computes a new value from the current one, which is undefined if the key does not exist. */
+export type Updater<From, To = From> = (current: From | undefined) => To | Promise<To>;
+
+export const UPDATE_OPTIONS: OptionTypes<UpdateOptions> = { ...VALUE_OPTIONS, ...CALL_OPTIONS };
+
+/** Returns the options of a put that replaces exactly `current`, and by default keeps its TTL and content type. */
+function replacing(current: GetResult | null, options: UpdateOptions): PutOptions {
+  if (current === null) return { ...options, ifNoneMatch: '*' };
+  const ttl = options.ttl ?? (current.expiresInMs === null ? undefined : Math.max(1, current.expiresInMs));
+  return { ...options, ttl, contentType: options.contentType ?? current.contentType, ifMatch: current.revision };
+}
+
+export async function update(
+  context: ClientContext,
+  client: KeyClient,
+  key: KeyInput,
+  updater: Updater<Buffer, ValueInput>,
+  options: UpdateOptions,
+): Promise<UpdateResult<Buffer>> {
+  const { clock, random } = context;
+  const { timeoutMs = context.timeoutMs, signal } = options;
+  const deadlineMs = clock.monotonicMs() + timeoutMs;
+  for (let conflicts = 0; ; conflicts++) {
+    const current = await client.get(key, { timeoutMs, signal });
+    const value = await abortable(Promise.resolve(updater(current?.value)), signal);
+    try {
+      // The write gets the full timeout: cutting it short would turn a conflict into an unknown outcome.
+      return { ...(await client.put(key, value, replacing(current, options))), value: toBuffer(value) };
+    } catch (error) {
+      const delayMs = backoffMs(conflicts, random);
+      if (!hasCode(error, 'precondition_failed') || clock.monotonicMs() + delayMs >= deadlineMs) throw error;
+      await sleep(clock, delayMs, signal);
+    }
+  }
+}

@@ -1,0 +1,58 @@
+/** Configures axios for Node.js, with keep-alive connections. The browser build replaces this module. */
+import {
+  type ClientRequest,
+  Agent as HttpAgent,
+  type IncomingMessage,
+  type RequestOptions,
+  request as requestHttp,
+} from 'node:http';
+import { Agent as HttpsAgent, request as requestHttps } from 'node:https';
+import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
+import type { Platform } from './platform.js';
+
+/**
+ * Reports when a request has a connection. An error code cannot tell whether it had one: Linux also reports
+ * EHOSTUNREACH for an established connection once retransmissions time out (tcp(7)).
+ */
+function watchSocket(socket: Socket, onConnect: () => void): void {
+  // Without a route, the connect has already failed by the time the socket event fires.
+  if (socket.destroyed) return;
+  if (!socket.connecting) return onConnect();
+  // With TLS, nothing is sent until the handshake completes.
+  socket.once(socket instanceof TLSSocket ? 'secure' : 'connect', () => {
+    // Node has already destroyed the socket if the certificate is untrusted.
+    if (!socket.destroyed) onConnect();
+  });
+}
+
+export function createPlatform(): Platform {
+  const pool = { keepAlive: true, maxSockets: 256 };
+  const pooled = { httpAgent: new HttpAgent(pool), httpsAgent: new HttpsAgent(pool) };
+  // Streams stay open, so they would exhaust the pool.
+  const unpooled = { httpAgent: new HttpAgent(), httpsAgent: new HttpsAgent() };
+  return {
+    defaults: {
+      adapter: 'http',
+      headers: { Accept: '*/*', 'Accept-Encoding': 'identity', 'User-Agent': 'quorate-client' },
+      decompress: false,
+      maxRedirects: 0,
+      // Ignore HTTP_PROXY.
+      proxy: false,
+    },
+    configure: (stream, onConnect) => ({
+      ...(stream ? unpooled : pooled),
+      transport: {
+        request(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
+          const request = (options.protocol === 'https:' ? requestHttps : requestHttp)(options, onResponse);
+          return request.once('socket', (socket) => watchSocket(socket, onConnect));
+        },
+      },
+    }),
+    // A stream that is aborted before it is read must not raise an unhandled error.
+    chunksOf: (body) => (body as IncomingMessage).on('error', () => {}),
+    close() {
+      for (const agent of [...Object.values(pooled), ...Object.values(unpooled)]) agent.destroy();
+    },
+  };
+}

@@ -1,0 +1,11 @@
+/** The part of the axios transport that differs between Node.js and browsers. */
+import type { AxiosRequestConfig, CreateAxiosDefaults } from 'axios';
+
+export interface Platform {
+  readonly defaults: CreateAxiosDefaults;
+  /** Returns the settings of one request. Calls `onConnect` as soon as the request may have been sent. */
+  configure(stream: boolean, onConnect: () => void): AxiosRequestConfig;
+  /** Reads the `data` of a streamed response. */
+  chunksOf(body: unknown): AsyncIterable<Uint8Array>;
+  close(): void;
+}

@@ -1,0 +1,130 @@
+/** Coalesced calls behave like single ones. */
+import { expect, test } from 'vitest';
+import type { QuorateClient } from '../../../src/kv/client/index.js';
+import { problem } from '../../kv/client/fake-cluster.js';
+import { keysNamed, mapOf, ownerOf } from '../scenarios/helpers.js';
+import { loseResponse, simulate, TappedClient } from './tapped-client.js';
+
+const KEYS = keysNamed('k', 100);
+const pathsOf = (tap: TappedClient) => tap.sent.splice(0).map(({ url }) => new URL(url).pathname);
+const putAll = (client: QuorateClient, keys = KEYS) => Promise.all(keys.map((key) => client.put(key, key)));
+
+test('sends a lone call at once, and a burst as one batch per shard', () =>
+  simulate(async ({ client, tap }) => {
+    const lone = client.put('k', 'v');
+    await Promise.resolve();
+    expect(pathsOf(tap)).toEqual(['/v1/kv/k']);
+    await lone;
+    await putAll(client);
+    const found = await Promise.all([...KEYS, ...KEYS].map((key) => client.get(key)));
+    expect(found.map((entry) => `${entry?.value}`)).toEqual([...KEYS, ...KEYS]);
+    expect(pathsOf(tap)).toEqual(Array(4).fill('/v1/batch'));
+  }));
+
+test.each([true, false])('coalesces the first burst of a new client with direct: %s', (direct) =>
+  simulate(async ({ cluster }) => {
+    const tap = new TappedClient(cluster, { direct, endpoints: ['http://n2'] });
+    await putAll(tap.client);
+    expect(tap.sent.length).toBeLessThan(15);
+    if (!direct) expect(tap.sent.filter(({ url }) => !url.startsWith('http://n2/'))).toEqual([]);
+  }),
+);
+
+test('returns the results and errors of single calls, and shares their idempotency records', () =>
+  simulate(async ({ cluster, client, tap }) => {
+    await putAll(client, keysNamed('{t}', 5));
+    const once = { idempotencyKey: 'once' };
+    const run = (each: QuorateClient) =>
+      Promise.all(
+        [
+          each.get('{t}0'),
+          each.get('{t}none'),
+          each.put('{t}1', 'v', { ifNoneMatch: '*', ...once }),
+          each.put(Buffer.from('{t}\xff', 'latin1'), Buffer.of(0xfe), { ttl: '1h', contentType: 'a/b', ...once }),
+          each.put('{t}empty', '', once),
+          each.delete('{t}2', once),
+          each.delete('{t}none', once),
+          each.incr('{t}3', 1, once),
+          each.incr('{t}n', -(2n ** 60n), once),
+          each.touch('{t}4', '1h', once),
+        ].map((call) => call.catch((error) => error.problem)),
+      );
+    const coalesced = await run(client);
+    expect(pathsOf(tap)).toEqual(Array(3).fill('/v1/batch'));
+    expect(coalesced[2]).toMatchObject({ code: 'precondition_failed', revision: expect.any(String) });
+    expect(coalesced).toEqual(await run(new TappedClient(cluster, { coalesce: false }).client));
+  }));
+
+test('applies each write once if the response to a batch is lost', () =>
+  simulate(async ({ client, tap }) => {
+    tap.interceptOnce(loseResponse);
+    const counters = await Promise.all(KEYS.map((key) => client.incr(key)));
+    expect(counters.map(({ value }) => value)).toEqual(KEYS.map(() => 1n));
+  }));
+
+test('does not merge writes of one key, or reads of keys with the same path', () =>
+  simulate(async ({ client }) => {
+    const counters = await Promise.all(['{t}a', '{t}b', '{t}a', '{t}b'].map((key) => client.incr(key)));
+    expect(counters.map(({ value }) => value).sort()).toEqual([1n, 1n, 2n, 2n]);
+    const keys = keysNamed('/', 20).flatMap((key) => [key, Buffer.from(key).toString('base64url')]);
+    await putAll(client, keys);
+    expect(await Promise.all(keys.map(async (key) => `${(await client.get(key))?.value}`))).toEqual(keys);
+  }));
+
+test.each([problem(501, 'not_implemented'), problem(409, 'upgrade_required')])(
+  'sends single requests for a while after $status',
+  (rejection) =>
+    simulate(async ({ client, tap, sleep }) => {
+      tap.intercept = async ({ url }, forward) => (url.includes('/v1/batch') ? rejection : forward());
+      await putAll(client);
+      await putAll(client);
+      expect(pathsOf(tap)).toHaveLength(2 + 2 * KEYS.length);
+      tap.intercept = null;
+      await sleep(10_000);
+      await putAll(client);
+      expect(pathsOf(tap)).toHaveLength(2);
+    }),
+);
+
+test('aborts one call without affecting the rest of its batch', () =>
+  simulate(async ({ client, tap }) => {
+    const [early, late] = [new AbortController(), new AbortController()];
+    tap.interceptOnce((request, forward) => {
+      late.abort('late');
+      expect(request.signal).toBeUndefined();
+      return forward();
+    });
+    const calls = [early, late, undefined].map((each, i) => client.put(`{t}${i}`, 'v', { signal: each?.signal }));
+    early.abort('early');
+    expect(await Promise.all(calls.map((call) => call.catch(String)))).toMatchObject(['early', 'late', { version: 1 }]);
+    expect(pathsOf(tap)).toEqual(['/v1/batch']);
+    expect(await client.get('{t}0')).toBeNull();
+  }));
+
+test('keeps the deadline of each call', () =>
+  simulate(async ({ cluster, client, tap }) => {
+    cluster.http.faults.loss = 1;
+    await Promise.all(
+      [600, 2_000, 600, 2_000].map(async (timeoutMs, i) => {
+        const startMs = tap.clock.monotonicMs();
+        await expect(client.put(`{t}${i}`, 'v', { timeoutMs })).rejects.toMatchObject({ code: 'outcome_unknown' });
+        expect(tap.clock.monotonicMs() - startMs).toBeCloseTo(timeoutMs);
+      }),
+    );
+  }));
+
+test('hanging requests hold up neither another shard nor later calls', () =>
+  simulate(async ({ cluster, client, tap, sleep }) => {
+    const [stuck, healthy] = [1, 2].map((shard) => KEYS.filter((key) => ownerOf(mapOf(cluster), key) === shard));
+    const marker = `"${Buffer.from(stuck![0]!).toString('base64')}"`;
+    tap.intercept = ({ body }, forward) => (`${body}`.includes(marker) ? new Promise(() => {}) : forward());
+    const run = async () => {
+      for (let round = 0; round < 3; round++) {
+        void putAll(client, stuck);
+        await putAll(client, healthy);
+      }
+      await sleep(10);
+      return putAll(client, stuck!.slice(1));
+    };
+    expect(await Promise.race([run(), sleep(500)])).toHaveLength(stuck!.length - 1);
+  }));

@@ -1,0 +1,75 @@
+/** How a watch decodes scripted streams and reconnects. */
+import { expect, test } from 'vitest';
+import { NotSent, type WatchOptions } from '../../../src/kv/client/index.js';
+import { fixture, problem, type Reply, raw } from './fake-cluster.js';
+
+const frame = (event: string, id: string, data = {}) => `event: ${event}\nid: ${id}\ndata: ${JSON.stringify(data)}\n\n`;
+const put = (id: string, fields: object = { value: 'é', encoding: 'utf8' }) =>
+  frame('put', id, { key: 'k', key_encoding: 'utf8', revision: id, version: 1, ...fields });
+
+/** Delivers the text byte by byte. */
+function stream(text: string, then: 'end' | 'fail' | 'hang' = 'end'): Reply {
+  async function* bytes() {
+    for (const byte of Buffer.from(text)) yield Uint8Array.of(byte);
+    if (then === 'fail') throw new Error('connection reset');
+    if (then === 'hang') await new Promise(() => {});
+  }
+  return { status: 200, headers: { 'content-type': 'text/event-stream' }, body: Buffer.alloc(0), stream: bytes() };
+}
+
+/** Watches until an error, at the latest the one that follows the last reply. */
+async function follow(replies: Reply[], options: WatchOptions = {}) {
+  const { client, sent } = fixture((_, index) => replies[index] ?? problem(403, 'permission_denied'));
+  const events: string[] = [];
+  const read = async () => {
+    for await (const event of client.watch({ key: 'k', ...options })) {
+      events.push(event.type === 'put' ? `${event.revision}=${event.value}` : event.type);
+    }
+  };
+  const code = await read().catch((error) => error.code);
+  return { events, code, cursors: sent.map(({ url }) => new URL(url).searchParams.get('cursor')) };
+}
+
+test.each(['end', 'fail', 'hang'] as const)('resumes after the last complete event: %s', async (then) => {
+  const first = stream(frame('synced', '0') + put('1') + frame('progress', '2') + put('3').slice(0, -1), then);
+  expect(await follow([first, stream(frame('synced', '2') + put('3'))])).toMatchObject({
+    events: ['synced', '1=é', '3=é'],
+    cursors: [null, '2', '3'],
+  });
+});
+
+test('reports an outage only before the first connection', async () => {
+  const outage = Array(100).fill(new NotSent('refused'));
+  expect(await follow(outage)).toMatchObject({ code: 'unavailable' });
+  expect((await follow([stream(frame('synced', '0')), ...outage, stream(put('1'))])).events).toEqual(['synced', '1=é']);
+});
+
+test.each([
+  () => problem(410, 'cursor_expired'),
+  () => stream('event: error\ndata: {"status":410,"code":"cursor_expired"}\n\n'),
+])('starts over after an expired cursor only with initial, case %#', async (expired) => {
+  const replies = () => [stream(frame('synced', '0')), expired(), stream(put('5') + frame('synced', '6'))];
+  expect(await follow(replies())).toMatchObject({ events: ['synced'], code: 'cursor_expired' });
+  expect(await follow(replies(), { initial: true })).toMatchObject({
+    events: ['synced', 'reset', '5=é', 'synced'],
+    cursors: [null, '0', null, '6'],
+  });
+});
+
+test('fetches an omitted value, but never attributes it to another revision', async () => {
+  const omitted = { value_omitted: true };
+  const { events } = await follow([stream(put('6', omitted) + put('7', omitted)), raw('large'), raw('large')]);
+  expect(events).toEqual(['6=null', '7=large']);
+});
+
+test.each(['return', 'abort', 'close'])('closes the connection on %s', async (how) => {
+  const { client, sent } = fixture(() => stream(frame('synced', '0'), 'hang'));
+  const controller = new AbortController();
+  const watch = client.watch({ prefix: '', signal: controller.signal });
+  await watch.next();
+  const next = how === 'return' ? watch.return() : watch.next();
+  if (how === 'abort') controller.abort('why');
+  if (how === 'close') client.close();
+  expect(await next.catch(String)).toEqual(how === 'abort' ? 'why' : { done: true });
+  expect(sent.map(({ signal }) => signal?.aborted)).toEqual([true]);
+});
