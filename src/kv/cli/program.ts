@@ -21,10 +21,14 @@ import { verifyCommand } from './commands/cluster/verify.js';
 import { devCommand } from './commands/dev.js';
 import { delCommand } from './commands/keys/del.js';
 import { getCommand } from './commands/keys/get.js';
+import { incrCommand } from './commands/keys/incr.js';
 import { listCommand } from './commands/keys/list.js';
 import { locateCommand } from './commands/keys/locate.js';
-import { txnCommand, watchCommand } from './commands/keys/not-implemented.js';
+import { lockCommand } from './commands/keys/lock.js';
 import { putCommand } from './commands/keys/put.js';
+import { touchCommand } from './commands/keys/touch.js';
+import { txnCommand } from './commands/keys/txn.js';
+import { watchCommand } from './commands/keys/watch.js';
 import { configCommand, nodeCommand } from './commands/node.js';
 import { balanceCommand } from './commands/reshard/balance.js';
 import { moveCommand } from './commands/reshard/move.js';
@@ -39,9 +43,12 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   putCommand,
   getCommand,
   delCommand,
+  incrCommand,
+  touchCommand,
   listCommand,
   watchCommand,
   txnCommand,
+  lockCommand,
   statusCommand,
   mapCommand,
   locateCommand,

@@ -53,7 +53,14 @@ export const environmentName = (path: string): string => `QUORATE_${path.replace
 export const flagName = (path: string): string => path.replaceAll(/[._]/g, '-');
 
 /** `QUORATE_*` variables that are not node settings. */
-const OTHER_VARIABLES = new Set(['QUORATE_ENDPOINTS', 'QUORATE_CONFIG', 'QUORATE_OUTPUT', 'QUORATE_DEV_CHILD']);
+const OTHER_VARIABLES = new Set([
+  'QUORATE_ENDPOINTS',
+  'QUORATE_CONFIG',
+  'QUORATE_OUTPUT',
+  'QUORATE_DEV_CHILD',
+  'QUORATE_FENCING_TOKEN',
+  'QUORATE_LOCK_VALUE',
+]);
 
 /** Kubernetes and Docker links inject these for services named `quorate*`. */
 const SERVICE_LINK = /^QUORATE_(?:[A-Z0-9_]+_)?(?:SERVICE_HOST|SERVICE_PORT(?:_.*)?|PORT(?:_.*)?)$/;

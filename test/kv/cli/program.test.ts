@@ -90,26 +90,13 @@ describe('usage errors exit with 2 and one line', () => {
 });
 
 test.each<[string, string, string[]]>([
-  ['invalid_key', 'the key is empty; a key is 1 to 1,024 bytes', ['put', '', 'x']],
-  ['key_too_large', 'the key is longer than 1024 bytes', ['get', 'k'.repeat(1_025)]],
+  ['invalid_key', 'the key is empty; a key is 1 to 1,024 bytes', ['put', 'k', 'x']],
+  ['key_too_large', 'the key is longer than 1024 bytes', ['get', 'k']],
   ['invalid_argument', 'max_staleness goes with consistency=stale only', ['get', 'k', '--max-staleness', '1s']],
   ['invalid_body', 'slots: slots look like "0-99,200"', ['move', '--slots', 'abc', '--to', 's2']],
 ])('treats %s from the server as a usage error', async (code, detail, args) => {
   const { exit, out, err } = await runAgainst(() => problem(400, code, detail), args);
   expect({ exit, out, err }).toEqual({ exit: 2, out: '', err: `quorate: ${detail}${HELP}` });
-});
-
-describe('unimplemented commands exit with 1', () => {
-  test.each<[string[], string]>([
-    [['watch', 'prefix', '--from', '3'], 'watch'],
-    [['txn', 'file.json'], 'txn'],
-  ])('%j', async (args, what) => {
-    expect(await runInProcess(args)).toMatchObject({
-      exit: 1,
-      out: '',
-      err: `quorate: ${what} is not implemented in this version\n`,
-    });
-  });
 });
 
 test('exits with 1 and a hint when no node is reachable', async () => {

@@ -11,7 +11,17 @@ const MARK = '\0';
 /** Passed by the shell completion script. */
 const COMPLETIONS = '--get-yargs-completions';
 /** Commands whose positionals are keys and values. */
-const KEY_COMMANDS: ReadonlySet<string> = new Set(['put', 'get', 'del', 'list', 'locate']);
+const KEY_COMMANDS: ReadonlySet<string> = new Set([
+  'put',
+  'get',
+  'del',
+  'list',
+  'locate',
+  'incr',
+  'touch',
+  'watch',
+  'lock',
+]);
 
 const beforeSeparator = (args: readonly string[]) => (args.includes('--') ? args.slice(0, args.indexOf('--')) : args);
 

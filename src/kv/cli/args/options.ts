@@ -9,6 +9,7 @@ export interface GlobalOptions {
   endpoints: string;
   output: OutputFormat;
   timeout: string;
+  session: string | undefined;
 }
 
 const DEFAULT_ENDPOINTS = 'http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003';
@@ -37,7 +38,8 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
       describe: 'Timeout per request, including retries',
       default: '10s',
     })
-    .group(['endpoints', 'output', 'timeout', 'help', 'version'], 'Global options:');
+    .option('session', valueOption('File that carries a session token between commands'))
+    .group(['endpoints', 'output', 'timeout', 'session', 'help', 'version'], 'Global options:');
 }
 
 /** Hides options from subcommands. Otherwise `reshard cancel --dry-run` would be accepted and really cancel. */

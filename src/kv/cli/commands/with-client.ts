@@ -1,9 +1,27 @@
 /** Provides a client for the duration of a command. Imports it lazily, to keep `--help` and usage errors fast. */
+import { readFileSync, writeFileSync } from 'node:fs';
 import type { QuorateClient } from '../../client/index.js';
 import type { GlobalOptions } from '../args/options.js';
 import { parseDuration, parseEndpoints } from '../args/values.js';
 
 const TIMEOUT_MS_MAX = 300_000;
+
+/** Creates the file if necessary. Saves the token after a failure too, since a failed condition also reveals state. */
+async function inSession<T>(
+  client: QuorateClient,
+  file: string,
+  use: (client: QuorateClient) => Promise<T>,
+): Promise<T> {
+  const load = () => client.joinSession(readFileSync(file, { encoding: 'utf8', flag: 'a+' }).trim() || null);
+  load();
+  try {
+    return await use(client);
+  } finally {
+    // The command that `lock` runs may have advanced the file.
+    load();
+    writeFileSync(file, client.sessionToken ?? '');
+  }
+}
 
 export async function withClient<T>(globals: GlobalOptions, use: (client: QuorateClient) => Promise<T>): Promise<T> {
   const endpoints = parseEndpoints(globals.endpoints);
@@ -12,7 +30,7 @@ export async function withClient<T>(globals: GlobalOptions, use: (client: Quorat
   // Fetching the shard map does not pay off for a few requests: any node forwards them.
   const client = new QuorateClient({ endpoints, timeoutMs, failFast: true, direct: false });
   try {
-    return await use(client);
+    return await (globals.session === undefined ? use(client) : inSession(client, globals.session, use));
   } finally {
     client.close();
   }

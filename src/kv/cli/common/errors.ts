@@ -6,9 +6,9 @@ export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
 
 export class CliError extends Error {
   override readonly name: string = 'CliError';
-  readonly exitCode: ExitCode;
+  readonly exitCode: number;
 
-  constructor(line: string, exitCode: ExitCode = ExitCode.Failed) {
+  constructor(line: string, exitCode: number = ExitCode.Failed) {
     super(line);
     this.exitCode = exitCode;
   }
@@ -35,6 +35,8 @@ function hintOf(error: QuorateError): string {
       return 'nothing was changed; retry later';
     case 'outcome_unknown':
       return 'check the result before retrying';
+    case 'cursor_expired':
+      return 'start again with --initial';
     case 'conflict':
       return "see 'quorate reshard status'";
     default:
@@ -97,7 +99,7 @@ function systemHint(error: Error): string {
   return hint === undefined ? '' : `; ${hint}`;
 }
 
-export function describeError(error: unknown): { readonly exitCode: ExitCode; readonly line: string } {
+export function describeError(error: unknown): { readonly exitCode: number; readonly line: string } {
   if (!(error instanceof Error)) return { exitCode: ExitCode.Failed, line: oneLine(String(error)) };
   if (error instanceof CliError) return { exitCode: error.exitCode, line: oneLine(error.message) };
   if (!isQuorateError(error))

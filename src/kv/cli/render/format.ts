@@ -2,6 +2,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { parseSlots, type SlotRanges } from '../../../shardctrl/model/slot-ranges.js';
+import type { ListedKey } from '../../client/index.js';
 
 /** Encodes bytes for JSON: as text if they are valid UTF-8, otherwise as base64. */
 export function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {
@@ -83,4 +84,17 @@ export function slotRanges(text: string): SlotRanges {
 export function keyFields(key: Uint8Array) {
   const { text, encoding } = encodedBytes(key);
   return { key: text, key_encoding: encoding };
+}
+
+/** A list item with the field names of the HTTP API. */
+export function itemFields(item: ListedKey) {
+  const value = item.value === null ? null : encodedBytes(item.value);
+  return {
+    ...keyFields(item.key),
+    ...(value === null ? {} : { value: value.text, encoding: value.encoding }),
+    revision: item.revision,
+    version: item.version,
+    content_type: item.contentType,
+    ...(item.expiresInMs === null ? {} : { expires_in: item.expiresInMs }),
+  };
 }

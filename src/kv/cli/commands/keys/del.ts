@@ -1,23 +1,35 @@
-/** `quorate del`: deletes a key. */
+/** `quorate del`: deletes a key, or all keys with a prefix. */
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
 import { parseKey, parseRevision } from '../../args/values.js';
-import { CliError, WRITE_HINTS, withHints } from '../../common/errors.js';
+import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
-import { keyFields, printable } from '../../render/format.js';
+import { keyFields, plural, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
+
+const PARTIAL = 'some keys may be gone; run the command again';
+const PREFIX_HINTS = { no_leader: PARTIAL, slot_moving: PARTIAL, overloaded: PARTIAL, outcome_unknown: PARTIAL };
+
+async function deletePrefix(args: GlobalOptions, prefix: Uint8Array): Promise<void> {
+  const deleted = await withClient(args, (client) => withHints(PREFIX_HINTS, () => client.deletePrefix(prefix)));
+  await print(args.output, { deleted }, (colors) => `${colors.green('deleted')} ${plural(deleted, 'key')}`);
+}
 
 export const delCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
-    'del <key>',
-    'Delete a key',
+    'del [key]',
+    'Delete a key, or all keys with a prefix',
     (command) =>
       command
-        .positional('key', { type: 'string', demandOption: true, describe: 'Key to delete' })
+        .positional('key', { type: 'string', describe: 'Key to delete' })
+        .option('prefix', valueOption('Delete all keys with this prefix (not atomic)'))
+        .conflicts('prefix', ['key', 'if-match', 'idempotency-key'])
         .option('enc', ENC_OPTION)
         .option('if-match', valueOption('Delete only if the key has this revision'))
         .option('idempotency-key', IDEMPOTENCY_KEY_OPTION),
     async (args) => {
+      if (args.prefix !== undefined) return deletePrefix(args, parseKey(args.prefix, args.enc));
+      if (args.key === undefined) throw new UsageError('missing key or --prefix');
       const key = parseKey(args.key, args.enc);
       const { ifMatch, idempotencyKey } = args;
       const deleted = await withClient(args, (client) =>

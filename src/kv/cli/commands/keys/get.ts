@@ -4,7 +4,7 @@ import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.
 import { parseDuration, parseKey } from '../../args/values.js';
 import { CliError } from '../../common/errors.js';
 import { print, write } from '../../common/output.js';
-import { encodedBytes, keyFields, printable } from '../../render/format.js';
+import { itemFields, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
 const NEWLINE = 0x0a;
@@ -18,7 +18,7 @@ export const getCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('key', { type: 'string', demandOption: true, describe: 'Key to read' })
         .option('enc', ENC_OPTION)
         .option('consistency', {
-          choices: ['linearizable', 'stale'] as const,
+          choices: ['linearizable', 'session', 'stale'] as const,
           requiresArg: true,
           describe: 'Read consistency (default: linearizable)',
         })
@@ -39,17 +39,7 @@ export const getCommand = (yargs: Argv<GlobalOptions>) =>
         if (process.stdout.isTTY && found.value.at(-1) !== NEWLINE) await write('\n');
         return;
       }
-      const value = encodedBytes(found.value);
-      const result = {
-        ...keyFields(key),
-        value: value.text,
-        encoding: value.encoding,
-        revision: found.revision,
-        version: found.version,
-        content_type: found.contentType,
-        shard: found.shard,
-        ...(found.expiresInMs === null ? {} : { expires_in: found.expiresInMs }),
-      };
+      const result = { ...itemFields({ key: Buffer.from(key), ...found }), shard: found.shard };
       await print(args.output, result, () => '');
     },
   );

@@ -4,7 +4,7 @@ import type { ListedKey, ListOptions, QuorateClient } from '../../../client/inde
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger, parseKey } from '../../args/values.js';
 import { colorsFor, print, write } from '../../common/output.js';
-import { byteText, durationText, encodedBytes, keyFields, printable, shorten } from '../../render/format.js';
+import { byteText, durationText, itemFields, printable, shorten } from '../../render/format.js';
 import { type Column, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
@@ -39,18 +39,6 @@ function row(item: ListedKey): string[] {
     byteText(value.length),
     shorten(printable(previewOf(value)), VALUE_WIDTH),
   ];
-}
-
-function asJson(item: ListedKey) {
-  const value = item.value === null ? null : encodedBytes(item.value);
-  return {
-    ...keyFields(item.key),
-    ...(value === null ? {} : { value: value.text, encoding: value.encoding }),
-    revision: item.revision,
-    version: item.version,
-    content_type: item.contentType,
-    ...(item.expiresInMs === null ? {} : { expires_in: item.expiresInMs }),
-  };
 }
 
 async function* pages(
@@ -97,7 +85,7 @@ export const listCommand = (yargs: Argv<GlobalOptions>) =>
         if (args.output === 'table') {
           return write(`${await renderTable(colorsFor(process.stdout), COLUMNS, all.map(row))}\n`);
         }
-        return print(args.output, { items: all.map(asJson) }, () => '');
+        return print(args.output, { items: all.map(itemFields) }, () => '');
       });
     },
   );

@@ -1,0 +1,32 @@
+/** `quorate incr`: adds to a counter and prints its new value. */
+import type { Argv } from 'yargs';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
+import { parseDuration, parseKey } from '../../args/values.js';
+import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { keyFields } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+
+export const incrCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'incr <key> [by]',
+    'Add to a counter',
+    (command) =>
+      command
+        .positional('key', { type: 'string', demandOption: true, describe: 'Key of the counter' })
+        .positional('by', { type: 'string', default: '1', describe: 'Amount to add; may be negative' })
+        .option('enc', ENC_OPTION)
+        .option('ttl', valueOption('Time to live if this creates the key, e.g. 90s'))
+        .option('idempotency-key', IDEMPOTENCY_KEY_OPTION),
+    async (args) => {
+      const { by, idempotencyKey } = args;
+      const key = parseKey(args.key, args.enc);
+      if (!/^-?[0-9]+$/.test(by)) throw new UsageError(`by: must be an integer, not ${JSON.stringify(by)}`);
+      const ttl = args.ttl === undefined ? undefined : parseDuration('--ttl', args.ttl);
+      const counter = await withClient(args, (client) =>
+        withHints(WRITE_HINTS, () => client.incr(key, BigInt(by), { ttl, idempotencyKey })),
+      );
+      const value = String(counter.value);
+      await print(args.output, { ...keyFields(key), ...counter, value }, () => value);
+    },
+  );

@@ -1,0 +1,81 @@
+/** `quorate lock`: runs a command while holding a lock, and stops the command if the lock is lost. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { constants, hostname } from 'node:os';
+import { isatty } from 'node:tty';
+import type { Argv } from 'yargs';
+import type { Lock } from '../../../client/index.js';
+import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseDuration, parseKey } from '../../args/values.js';
+import { CliError, UsageError } from '../../common/errors.js';
+import { withClient } from '../with-client.js';
+
+const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const KILL_AFTER_MS = 1_000;
+
+function signalCommand(child: ChildProcess, ownGroup: boolean, signal: NodeJS.Signals): void {
+  try {
+    process.kill(ownGroup ? -child.pid! : child.pid!, signal);
+  } catch {
+    // It has already exited.
+  }
+}
+
+/** Returns the command's exit code, or as a shell does 128 plus the signal that ended it. */
+async function runHolding(lock: Lock, program: string, args: readonly string[]): Promise<number> {
+  // A process group lets signals reach the command's children too, but would detach it from the terminal.
+  const ownGroup = !isatty(0) && process.platform !== 'win32';
+  const forward = (signal: NodeJS.Signals): void => {
+    // A terminal sends Ctrl-C to the command itself.
+    if (ownGroup || signal !== 'SIGINT') signalCommand(child, ownGroup, signal);
+  };
+  const stop = (): void => {
+    forward('SIGTERM');
+    setTimeout(forward, KILL_AFTER_MS, 'SIGKILL');
+  };
+  for (const signal of FORWARDED_SIGNALS) process.on(signal, forward);
+  const env = { ...process.env, QUORATE_FENCING_TOKEN: `${lock.token}`, QUORATE_LOCK_VALUE: lock.value };
+  const child = spawn(program, args, { stdio: 'inherit', env, detached: ownGroup });
+  lock.signal.addEventListener('abort', stop);
+  try {
+    const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
+    return code ?? 128 + constants.signals[signal];
+  } catch (error) {
+    throw new CliError(`cannot run ${program}: ${(error as NodeJS.ErrnoException).code}`);
+  } finally {
+    lock.signal.removeEventListener('abort', stop);
+    for (const signal of FORWARDED_SIGNALS) process.off(signal, forward);
+  }
+}
+
+export const lockCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'lock <name>',
+    'Run a command while holding a lock',
+    (command) =>
+      command
+        .usage('Usage: $0 lock <name> [options] -- <command> [args..]')
+        .strict(false)
+        .strictOptions()
+        .positional('name', { type: 'string', demandOption: true, describe: 'Key that stores the lock' })
+        .option('enc', ENC_OPTION)
+        .option('ttl', { ...valueOption('How long the lock outlives a crash'), default: '15s' })
+        .option('wait', booleanOption('Wait for the lock (--no-wait fails if it is taken)', true))
+        .option('max-wait', valueOption('Fail if the lock is still taken after this long'))
+        .example('$0 lock locks/backup -- ./backup.sh', 'Run one backup at a time'),
+    async (args) => {
+      const name = parseKey(args.name, args.enc);
+      const [, program, ...programArgs] = args._.map(String);
+      if (!program) throw new UsageError('missing command: quorate lock NAME -- COMMAND');
+      const maxWaitMs = args.maxWait === undefined ? undefined : parseDuration('--max-wait', args.maxWait);
+      const options = {
+        ttl: parseDuration('--ttl', args.ttl),
+        waitMs: args.wait ? maxWaitMs : 0,
+        holder: `${hostname()}:${process.pid}`,
+      };
+      const exitCode = await withClient(args, (client) =>
+        client.withLock(name, (lock) => runHolding(lock, program, programArgs), options),
+      );
+      if (exitCode !== 0) throw new CliError(`${program} exited with ${exitCode}`, exitCode);
+    },
+  );

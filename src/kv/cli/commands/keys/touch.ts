@@ -1,0 +1,35 @@
+/** `quorate touch`: sets a new expiry and keeps the value. */
+import type { Argv } from 'yargs';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
+import { parseDuration, parseKey, parseRevision } from '../../args/values.js';
+import { CliError, WRITE_HINTS, withHints } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { keyFields, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+
+export const touchCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'touch <key>',
+    'Set a new time to live',
+    (command) =>
+      command
+        .positional('key', { type: 'string', demandOption: true, describe: 'Key to touch' })
+        .option('enc', ENC_OPTION)
+        .option('ttl', { ...valueOption('Time to live, e.g. 90s or 30d'), demandOption: true })
+        .option('if-match', valueOption('Touch only if the key has this revision'))
+        .option('idempotency-key', IDEMPOTENCY_KEY_OPTION),
+    async (args) => {
+      const key = parseKey(args.key, args.enc);
+      const ttlMs = parseDuration('--ttl', args.ttl);
+      const options = { ifMatch: parseRevision(args.ifMatch), idempotencyKey: args.idempotencyKey };
+      const touched = await withClient(args, (client) =>
+        withHints(WRITE_HINTS, () => client.touch(key, ttlMs, options)),
+      );
+      if (touched === null) throw new CliError(`key not found: ${printable(key)}`);
+      await print(
+        args.output,
+        { ...keyFields(key), ...touched },
+        (colors) => `${colors.green('touched')} ${printable(key)}  revision ${touched.revision}`,
+      );
+    },
+  );

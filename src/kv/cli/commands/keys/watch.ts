@@ -1,0 +1,53 @@
+/** `quorate watch`: prints changes until it is interrupted. */
+import type { Argv } from 'yargs';
+import type { WatchEvent } from '../../../client/index.js';
+import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseInteger, parseKey } from '../../args/values.js';
+import { type Colors, info, type OutputFormat, print, write } from '../../common/output.js';
+import { itemFields, keyFields, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+
+function fieldsOf(event: WatchEvent): object {
+  if (event.type === 'put') return { ...itemFields(event), ...(event.value === null && { value_omitted: true }) };
+  return 'key' in event ? { ...keyFields(event.key), revision: event.revision } : {};
+}
+
+function lineOf(event: WatchEvent, colors: Colors): string {
+  if (!('key' in event)) return colors.yellow(event.type);
+  const change = `${printable(event.key)}  revision ${event.revision}`;
+  if (event.type !== 'put') return `${colors.red(event.type)} ${change}`;
+  return `${colors.green('put')} ${change}  ${event.value === null ? '(value omitted)' : printable(event.value)}`;
+}
+
+async function printEvent(format: OutputFormat, event: WatchEvent): Promise<void> {
+  const document = { event: event.type, ...fieldsOf(event), cursor: event.cursor };
+  if (format === 'json') return write(`${JSON.stringify(document)}\n`);
+  if (format === 'table' && event.type === 'synced') return info('synced; watching for changes');
+  if (format === 'yaml') await write('---\n');
+  await print(format, document, (colors) => lineOf(event, colors));
+}
+
+export const watchCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'watch [prefix]',
+    'Print changes as they happen',
+    (command) =>
+      command
+        .positional('prefix', { type: 'string', describe: 'Watch keys with this prefix (default: all keys)' })
+        .option('key', { ...valueOption('Watch only this key'), conflicts: 'prefix' })
+        .option('enc', ENC_OPTION)
+        .option('initial', booleanOption('Print the current keys first'))
+        .option('cursor', valueOption('Resume after the event with this cursor (see -o json)'))
+        .option('limit', valueOption('Exit after this many changes')),
+    async (args) => {
+      const { key, prefix = '', enc, initial, cursor, limit } = args;
+      const filter = key === undefined ? { prefix: parseKey(prefix, enc) } : { key: parseKey(key, enc) };
+      let remaining = limit === undefined ? Number.POSITIVE_INFINITY : parseInteger('--limit', limit, 1, 1e9);
+      await withClient(args, async (client) => {
+        for await (const event of client.watch({ ...filter, initial, cursor })) {
+          await printEvent(args.output, event);
+          if ('key' in event && --remaining === 0) return;
+        }
+      });
+    },
+  );
