@@ -3,7 +3,7 @@ FROM node:20-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc tsconfig.json tsconfig.build.json ./
 RUN npm ci --ignore-scripts
-COPY deploy/bundle.ts deploy/
+COPY deploy deploy
 COPY src src
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 
