@@ -18,7 +18,8 @@ const keys = keysNamed(PREFIX, KEYS).sort();
 const history = newHistory();
 
 beforeAll(async () => {
-  cluster = await LocalCluster.start({ nodes: 3, shards: 1 });
+  const launch = () => ({ environment: { QUORATE_WATCH_RETENTION_MS: '2000' } });
+  cluster = await LocalCluster.start({ nodes: 3, shards: 1, launch });
   await fill(cluster.endpoints, keys, history);
   load = Load.start({ endpoints: cluster.endpoints, safe: 8, plain: 8, keys, deletes: 0, puts: 0.5, history });
 }, 120_000);

@@ -68,6 +68,8 @@ export class SimCluster {
   readonly bootstrap: { nodes: ReadonlyMap<string, string>; shards: number; replicas: number | null };
   readonly raft: RaftSettings;
   readonly http: SimHttp;
+  /** Read by running nodes, so a test can change it at any time. */
+  readonly watch = { retentionMs: 600_000, historyBytes: 256 * MIB };
   /** Error and fatal log events of all nodes. */
   readonly errors: string[] = [];
   /** Warning log events of all nodes. */
@@ -187,6 +189,8 @@ export class SimCluster {
         raft: this.raft,
         budget: machine.budget,
         maxOperations: 10_000,
+        maxWatchers: 1_000,
+        watch: this.watch,
         inflightBytes: 64 * MIB,
       },
       {

@@ -10,6 +10,7 @@ import {
   QuorateClient,
 } from '../../src/kv/client/index.js';
 import { handleApi } from '../../src/kv/http/data/exchange.js';
+import type { ResponseStream } from '../../src/kv/http/server/response.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
 import type { SimClock, SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';
@@ -111,10 +112,11 @@ export class SimHttp {
         });
         sim.clock?.run(() => {
           handle(node, request, url).then(
-            (response) => {
+            ({ source, ...head }) => {
               // A response computed during the event that killed the process is never sent.
               if (gone) return;
               offCrash();
+              const response = source === undefined ? head : { ...head, stream: this.#stream(sim, source, request) };
               if (this.#scheduler.nowMs < this.#brokenUntilMs) settle(() => reject(new Error('connection reset')));
               else if (!this.#lost()) settle(() => resolve(response));
             },
@@ -125,6 +127,36 @@ export class SimHttp {
         });
       });
     });
+  }
+
+  /** Carries a streamed body chunk by chunk, at the pace of the reader. A lost chunk resets the connection. */
+  #stream(host: HttpHost, source: ResponseStream, { signal }: HttpRequest): AsyncIterable<Uint8Array> {
+    const { clock } = host;
+    let open = true;
+    let interrupt = (): void => {};
+    const disconnect = (): void => {
+      open = false;
+      offCrash();
+      this.#scheduler.after(this.#delay(), () => {
+        clock?.run(() => source.close());
+        interrupt();
+      });
+    };
+    const offCrash = host.onCrash(disconnect);
+    if (signal?.aborted) disconnect();
+    signal?.addEventListener('abort', disconnect, { once: true });
+    const next = () =>
+      new Promise<IteratorResult<Uint8Array>>((resolve, reject) => {
+        interrupt = () => reject(new Error('connection reset'));
+        const deliver = (chunk: string | null): void => {
+          if (!open || this.#lost()) return disconnect();
+          const result = chunk === null ? ({ done: true, value: undefined } as const) : { value: Buffer.from(chunk) };
+          this.#scheduler.after(this.#delay(), () => resolve(result));
+        };
+        if (open) clock?.run(() => void source.next().then(deliver));
+        else interrupt();
+      });
+    return { [Symbol.asyncIterator]: () => ({ next }) };
   }
 
   /** For `forMs`, resets connections instead of delivering responses. */
@@ -162,7 +194,11 @@ function lowerCase(name: string): string {
   return LOWER_CASE.get(name)!;
 }
 
-async function handle(node: ClusterNode, request: HttpRequest, { hostname, path }: ParsedUrl): Promise<HttpResponse> {
+async function handle(
+  node: ClusterNode,
+  request: HttpRequest,
+  { hostname, path }: ParsedUrl,
+): Promise<HttpResponse & { readonly source?: ResponseStream | undefined }> {
   if (/^\/v1\/cluster(\?|$)/.test(path)) return json(node, await node.admin.cluster({}, 1_000));
   if (/^\/v1\/cluster\/map(\?|$)/.test(path)) return json(node, await node.admin.map({}, 1_000));
   const response = await handleApi(node.kv, {
@@ -173,7 +209,7 @@ async function handle(node: ClusterNode, request: HttpRequest, { hostname, path 
   });
   const headers: Record<string, string> = {};
   for (const name in response.headers) headers[lowerCase(name)] = String(response.headers[name]);
-  return { status: response.status, headers, body: response.body };
+  return { status: response.status, headers, body: response.body, source: response.stream };
 }
 
 function json(

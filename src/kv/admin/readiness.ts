@@ -13,7 +13,7 @@ export function readiness({ self, maps, host }: AdminContext): ReadinessView {
   ];
   for (const group of host.groups()) {
     const replica = host.get(group);
-    if (replica === undefined) continue;
+    if (replica === undefined || maps.retired.includes(group)) continue;
     const leader = replica.damage === null ? replica.leaderNode : null;
     const name = group === CONTROLLER_GROUP ? 'controller' : shardName(group);
     const detail = replica.damage ?? (leader === null ? 'no leader known' : `led by ${leader}`);

@@ -37,6 +37,8 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
         removal.reason === null ? kv.transact(request, context) : failed(removal.reason),
       deleteRange: async (range, context) =>
         removal.reason === null ? kv.deleteRange(range, context) : failed(removal.reason),
+      watch: async (request, context) =>
+        removal.reason === null ? kv.watch(request, context) : fail('unavailable', removal.reason),
       list: (request, context) =>
         removal.reason === null ? kv.list(request, context) : Promise.resolve(failed(removal.reason)),
     },

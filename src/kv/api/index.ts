@@ -10,5 +10,7 @@ export type * from './admin/upgrade.js';
 export type * from './admin/verification.js';
 export type * from './errors.js';
 export type * from './keys.js';
+export type * from './kv-service.js';
 export type * from './ops.js';
 export type * from './result.js';
+export type * from './watch.js';

@@ -1,5 +1,5 @@
-/** The key-value service: requests that read, write and list keys, and their outcomes. */
-import type { ApiError, Result } from './result.js';
+/** Requests that read, write and list keys, and their outcomes. */
+import type { ApiError } from './result.js';
 
 /** The precondition of a write, from `If-Match` or `If-None-Match` (RFC 9110 section 13). */
 export type Condition =
@@ -177,21 +177,3 @@ export interface TxnRequest {
 export type TxnOutcome =
   | { readonly kind: 'transacted'; readonly succeeded: boolean; readonly results: readonly KvOutcome[] }
   | Failed;
-
-export interface KvService {
-  /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
-  epoch(): number;
-  /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
-  shardOf(key: Buffer): number | null;
-  /** Begins a request with its `X-Quorate-Session` header, if any. */
-  openSession(token: string | undefined): Result<Session>;
-  /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */
-  execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
-  /** Resolves to one outcome per request. Requests are independent, except that those on one key run in order. */
-  batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]>;
-  /** Runs a transaction atomically. Its gets see the state before its writes. */
-  transact(request: TxnRequest, context: RequestContext): Promise<TxnOutcome>;
-  /** Deletes the first keys of a range, at most as many as fit in a batch. */
-  deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
-  list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;
-}

@@ -18,6 +18,7 @@ import {
   type ShardMember,
   type SlotRanges,
   type StoredReceipt,
+  type Tombstone,
   WEIGHT_DEFAULT,
 } from '../../shardctrl/index.js';
 import { Method } from '../rpc/typed-rpc.js';
@@ -27,6 +28,8 @@ export interface MapResponse {
   readonly map: ShardMap;
   /** Ids of shards that were permanently removed. */
   readonly retired: readonly number[];
+  /** The tombstones of those that had a change history. Absent at feature level 0. */
+  readonly histories?: readonly Tombstone[] | undefined;
 }
 
 export interface MembersResponse {
@@ -65,6 +68,7 @@ export interface PlanAudit {
   /** Null until the cluster is bootstrapped. */
   readonly map: ShardMap | null;
   /** Removed shards and their last members. */
+  /** The retired shards whose replicas must be gone. Those kept for their history were purged before they retired. */
   readonly retired: readonly { readonly shard: number; readonly members: readonly ShardMember[] }[];
 }
 
@@ -110,6 +114,9 @@ const mapResponse: z.ZodType<MapResponse> = z.object({
     ),
   }),
   retired: z.array(count),
+  histories: z
+    .array(z.object({ shard: count, members, epoch: count, retired_ms: z.number(), historyEnd: count }))
+    .optional(),
 });
 
 function method<Op extends string, Shape extends z.ZodRawShape, T>(op: Op, request: Shape, value: z.ZodType<T>) {

@@ -110,7 +110,9 @@ function affectedPlan(command: ControllerCommand, result: ControllerResult): str
 
 function mapOf(machine: ControllerStateMachine, epoch: number | null): MapResponse | null {
   const map = epoch === null ? machine.map() : machine.mapAt(epoch);
-  return map === null ? null : { map, retired: machine.retired() };
+  if (map === null) return null;
+  const histories = machine.retiredHistories();
+  return { map, retired: machine.retired(), ...(histories.length > 0 && { histories }) };
 }
 
 function reportOf(machine: ControllerStateMachine, id: string | null): PlanReport {
@@ -130,7 +132,9 @@ function auditOf(machine: ControllerStateMachine, id: string): PlanAudit {
     latest: machine.latestPlan()?.id ?? null,
     later: machine.laterPlans(id),
     map: machine.map(),
-    retired: [...machine.tombstones().values()].map(({ shard, members }) => ({ shard, members })),
+    retired: [...machine.tombstones().values()]
+      .filter(({ historyEnd }) => historyEnd === undefined)
+      .map(({ shard, members }) => ({ shard, members })),
   };
 }
 

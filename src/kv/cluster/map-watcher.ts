@@ -71,7 +71,8 @@ export class MapWatcher {
   #publish(machine: ControllerStateMachine): void {
     if (this.#closed || machine !== this.#machine) return;
     const map = machine.map();
-    if (map !== null && map.epoch > this.#options.maps.epoch) this.#options.maps.offer(map, machine.retired());
+    if (map !== null && map.epoch > this.#options.maps.epoch)
+      this.#options.maps.offer(map, machine.retired(), machine.retiredHistories());
   }
 
   observeEpoch(epoch: number): void {
@@ -101,7 +102,7 @@ export class MapWatcher {
         this.#lastFetchMs = clock.monotonicMs();
         const response = await controller.map(null, POLL_MS);
         if (response === null || response === 'missing' || this.#closed) return;
-        maps.offer(response.map, response.retired);
+        maps.offer(response.map, response.retired, response.histories);
         if (this.#observedEpoch <= maps.epoch) return;
       }
     } catch (error) {

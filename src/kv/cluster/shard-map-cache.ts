@@ -15,6 +15,7 @@ import {
   type ShardMap,
   SLOT_COUNT,
   type SlotRanges,
+  type Tombstone,
 } from '../../shardctrl/index.js';
 import { type ApiError, upgradeRequired } from '../api/result.js';
 
@@ -29,6 +30,7 @@ export class ShardMapCache {
   #members = new Map<GroupId, readonly NodeId[]>();
   #replicas = new Map<GroupId, readonly NodeId[]>();
   #retired: readonly GroupId[] = [];
+  #histories = new Map<GroupId, Tombstone>();
   readonly #listeners = new Set<() => void>();
   readonly #pledge: { readonly level: number };
 
@@ -43,6 +45,11 @@ export class ShardMapCache {
   /** Ids of shards that were permanently removed. */
   get retired(): readonly GroupId[] {
     return this.#retired;
+  }
+
+  /** Returns the tombstone of a shard that retired with a change history, which may have expired since. */
+  retiredHistory(id: GroupId): Tombstone | undefined {
+    return this.#histories.get(id);
   }
 
   /** 0 before the first map. */
@@ -119,7 +126,7 @@ export class ShardMapCache {
   }
 
   /** Installs `map` if it is newer than the current one. */
-  offer(map: ShardMap, retired: readonly GroupId[]): void {
+  offer(map: ShardMap, retired: readonly GroupId[], histories: readonly Tombstone[] = []): void {
     if (this.#map !== null && map.epoch <= this.#map.epoch) return;
     const owner = new Int32Array(SLOT_COUNT);
     for (const shard of map.shards) for (const [first, last] of shard.slots) owner.fill(shard.id, first, last + 1);
@@ -131,6 +138,7 @@ export class ShardMapCache {
     }
     this.#map = map;
     this.#retired = retired;
+    this.#histories = new Map(histories.map((tombstone) => [tombstone.shard, tombstone]));
     this.#owner = owner;
     this.#shards = new Map(map.shards.map((shard) => [shard.id, shard]));
     const groups = groupsOf(map);

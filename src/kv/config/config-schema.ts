@@ -66,9 +66,16 @@ export const configSchema = z.strictObject({
     .strictObject({
       value_bytes: integer(1, MAX_VALUE_BYTES).default(1_048_576),
       inflight_bytes: integer(65_536, 2 ** 36).default(67_108_864),
+      watchers: integer(0, 1_000_000).default(4_096),
     })
     .prefault({}),
   http: z.strictObject({ allowed_hosts: z.array(hostName).prefault([]) }).prefault({}),
+  watch: z
+    .strictObject({
+      retention_ms: integer(1_000, 604_800_000).default(600_000),
+      history_bytes: integer(65_536, 2 ** 40).default(268_435_456),
+    })
+    .prefault({}),
   cors: z.strictObject({ origins: z.array(origin).prefault([]) }).prefault({}),
   log: z.strictObject({ level: z.enum(LOG_LEVELS).default('info') }).prefault({}),
 });

@@ -46,8 +46,9 @@ export interface NodeConfig {
     readonly electionTimeoutMs: number;
     readonly snapshotLogBytes: number;
   };
-  readonly limits: { readonly valueBytes: number; readonly inflightBytes: number };
+  readonly limits: { readonly valueBytes: number; readonly inflightBytes: number; readonly watchers: number };
   readonly http: { readonly allowedHosts: readonly string[] };
+  readonly watch: { readonly retentionMs: number; readonly historyBytes: number };
   readonly cors: { readonly origins: readonly string[] };
   readonly log: { readonly level: LogLevel };
 }
@@ -149,8 +150,9 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
       electionTimeoutMs: raft.election_timeout_ms,
       snapshotLogBytes: raft.snapshot_log_bytes,
     },
-    limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes },
+    limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes, watchers: limits.watchers },
     http: { allowedHosts: checked.http.allowed_hosts },
+    watch: { retentionMs: checked.watch.retention_ms, historyBytes: checked.watch.history_bytes },
     cors: checked.cors,
     log: checked.log,
   };

@@ -21,11 +21,13 @@ import type { Router } from '../routing/router.js';
 import { delay } from '../rpc/waiting.js';
 import { warnOnTwoReplicas } from '../telemetry/two-replica-warning.js';
 import { VerifyService } from '../verify/verify-service.js';
+import type { WatchService } from '../watch/watch-service.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
 import { KeyServices } from './key-services.js';
 import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 import { ShardServices } from './shard-services.js';
+import { WatchServices } from './watch-services.js';
 
 /** A transfer takes a round trip or two. If it takes longer, no successor is available. */
 const TRANSFER_TIMEOUT_MS = 1_000;
@@ -35,6 +37,7 @@ export class ClusterNode {
   readonly admin: AdminService;
   readonly #context: NodeContext;
   readonly #setup: NodeSetup;
+  readonly #watches: WatchServices;
   readonly #keys: KeyServices;
   readonly #shards: ShardServices;
   readonly #reconciler: ReplicaReconciler;
@@ -73,10 +76,12 @@ export class ClusterNode {
 
     installRpcRelay({ host, rpc, liveness });
     serveController({ clock, host, rpc, proposalClock, capacity });
-    this.#keys = new KeyServices(context, setup);
+    this.#watches = new WatchServices(context, setup);
+    this.#keys = new KeyServices(context, setup, this.#watches.service);
     const { meter, router } = this.#keys;
     this.#shards = new ShardServices(
       context,
+      this.#watches,
       { requests: () => this.#keys.requestCount, busyMs },
       () => router.wake(),
       this.#keys.transactions.recovery,
@@ -89,6 +94,7 @@ export class ClusterNode {
       maps,
       failed,
       canCreate: () => setup.budget === undefined || host.size < setup.budget.openReplicas,
+      keepsRetired: (shard) => this.#watches.retention.keepsRetired(shard),
       newestMap: async (timeoutMs) => {
         const response = await controller.map(null, timeoutMs);
         return response === 'missing' ? null : response;
@@ -196,6 +202,10 @@ export class ClusterNode {
     return this.#keys.router;
   }
 
+  get watches(): WatchService {
+    return this.#watches.service;
+  }
+
   get load(): LoadMeter {
     return this.#keys.meter;
   }
@@ -264,6 +274,7 @@ export class ClusterNode {
   }
 
   #stopServices(): void {
+    this.#watches.close();
     this.#verifier.close();
     this.#shards.close();
     this.#controllerTasks.close();

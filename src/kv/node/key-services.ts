@@ -12,6 +12,7 @@ import { Router } from '../routing/router.js';
 import { openSession } from '../routing/session.js';
 import { transact } from '../routing/transact.js';
 import { Transactions } from '../txn/transactions.js';
+import type { WatchService } from '../watch/watch-service.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 
@@ -24,7 +25,7 @@ export class KeyServices {
   readonly kv: KvService;
   readonly #forwards: ForwardService;
 
-  constructor(context: NodeContext, { raft, maxOperations, inflightBytes }: NodeSetup) {
+  constructor(context: NodeContext, { raft, maxOperations, inflightBytes }: NodeSetup, watches: WatchService) {
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
       context;
     this.meter = new LoadMeter(clock, random);
@@ -61,6 +62,7 @@ export class KeyServices {
       batch: (requests, context) => runBatch({ clock, rpc, maps, router: this.router }, requests, context),
       transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
+      watch: (request, context) => watches.watch(request, context),
       list: (request, context) => lists.list(request, context),
     };
   }

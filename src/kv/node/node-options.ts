@@ -1,4 +1,5 @@
 /** The inputs of a `ClusterNode`. `startNode` supplies real implementations; the simulator supplies fakes. */
+
 import type {
   Clock,
   EventSink,
@@ -14,6 +15,7 @@ import type { NodeEntry } from '../../shardctrl/index.js';
 import type { MembershipStore } from '../peers/peer-manager.js';
 import type { Budget } from '../resources/budget.js';
 import type { JournalSize } from '../store/index.js';
+import type { RetentionSettings } from '../watch/retention.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {
@@ -57,6 +59,9 @@ export interface NodeSetup {
   readonly maxOperations: number;
   /** Limit on the total value size of writes in flight. */
   readonly inflightBytes: number;
+  /** Limit on open watches. */
+  readonly maxWatchers: number;
+  readonly watch: RetentionSettings;
   /** Overrides the default of `KvStateMachine`. */
   readonly journal?: JournalSize;
 }

@@ -18,6 +18,7 @@ import { type MaintenanceTask, ShardMaintenance } from '../replica/shard-mainten
 import { shardMethods } from '../replica/shard-methods.js';
 import { ScanService } from '../verify/scan-service.js';
 import type { NodeContext } from './node-context.js';
+import type { WatchServices } from './watch-services.js';
 
 export class ShardServices {
   readonly port: ShardPortAdapter;
@@ -25,7 +26,13 @@ export class ShardServices {
   readonly #maintenance: ShardMaintenance;
 
   /** @param onSlotsChanged wakes requests that are waiting for a slot */
-  constructor(context: NodeContext, activity: NodeActivity, onSlotsChanged: () => void, txnRecovery: MaintenanceTask) {
+  constructor(
+    context: NodeContext,
+    watches: WatchServices,
+    activity: NodeActivity,
+    onSlotsChanged: () => void,
+    txnRecovery: MaintenanceTask,
+  ) {
     const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
     const throttle = new MigrationThrottle(clock, host, activity);
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
@@ -48,6 +55,7 @@ export class ShardServices {
       initialSlotsTask(maps, controller),
       purgeTask(clock, throttle),
       expiryTask,
+      watches.retention.trimTask,
       orphans.adoptionTask,
       txnRecovery,
     ];
@@ -59,7 +67,15 @@ export class ShardServices {
     rpc.serve(shardMethods.copy, (request) => source.copy(request));
     rpc.serve(shardMethods.cutOver, (request) => source.cutOver(request));
     rpc.serve(shardMethods.page, (request) => importPage({ shards, diskGuard, onSlotsChanged }, request));
-    serveShardQueries({ rpc, host, shards, beforeReclaim: (shard) => this.#scans.abortForReclaim(shard) });
+    serveShardQueries({
+      rpc,
+      host,
+      shards,
+      beforeReclaim: (shard) => {
+        this.#scans.abortForReclaim(shard);
+        watches.views.releaseAll(shard);
+      },
+    });
     serveMembers({ host, clock, rpc });
   }
 

@@ -219,5 +219,7 @@ function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory, b
     budget,
     maxOperations: MAX_OPERATIONS,
     inflightBytes: config.limits.inflightBytes,
+    maxWatchers: config.limits.watchers,
+    watch: config.watch,
   };
 }

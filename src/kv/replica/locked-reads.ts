@@ -21,7 +21,7 @@ export async function awaitUnlock(clock: Clock, txns: TxnView, holder: Prepared)
 export async function awaitRangeUnlock(
   clock: Clock,
   txns: TxnView,
-  { start, end }: ListRequest,
+  { start, end }: Pick<ListRequest, 'start' | 'end'>,
 ): Promise<Buffer | null> {
   const stuck = await Promise.all(
     txns.allPrepared().map(async (holder) => {

@@ -3,7 +3,7 @@
  *
  * Changes are based on a map freshly read from the controller. The cached map may be old after a restart or suspend and
  * still list a retired shard, and creating that replica would bootstrap its group a second time. Retired shards are
- * removed without this check, because shard ids are never reused.
+ * removed without this check once their change history has expired, because shard ids are never reused.
  *
  * A group that still has its initial members is bootstrapped identically by each of them. In any other group a new
  * replica starts empty and waits for a snapshot. A decommissioned node keeps its data for the operator to inspect.
@@ -25,6 +25,8 @@ export interface ReplicaReconcilerOptions {
   readonly canCreate: () => boolean;
   /** Reads the latest map from the controller. Resolves to null on timeout. */
   readonly newestMap: (timeoutMs: number) => Promise<MapResponse | null>;
+  /** True while watchers may still read the retired shard. */
+  readonly keepsRetired: (shard: GroupId) => boolean;
   readonly failed: (error: unknown) => void;
 }
 
@@ -74,8 +76,12 @@ export class ReplicaReconciler {
   }
 
   #removeRetired(): void {
-    const { host, maps } = this.#options;
-    for (const group of maps.retired) if (group !== CONTROLLER_GROUP && host.has(group)) this.#remove(group);
+    const { host, maps, keepsRetired } = this.#options;
+    for (const group of maps.retired) {
+      if (group === CONTROLLER_GROUP || !host.has(group)) continue;
+      if (keepsRetired(group)) this.#scheduleRetry();
+      else this.#remove(group);
+    }
   }
 
   /** Checks again afterwards, because the map may call for a replacement. */
@@ -115,7 +121,7 @@ export class ReplicaReconciler {
     const { maps, newestMap } = this.#options;
     const latest = await newestMap(FETCH_TIMEOUT_MS);
     if (latest === null) return this.#scheduleRetry();
-    maps.offer(latest.map, latest.retired);
+    maps.offer(latest.map, latest.retired, latest.histories);
     if (this.#isDecommissioned()) return;
     for (const [group, members] of groupsOf(latest.map)) {
       if (this.#closed || maps.retired.includes(group)) continue;

@@ -34,7 +34,7 @@ const slotCommand: z.ZodType<SlotCommand> = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('thaw'), ...round }),
   z.object({ kind: z.literal('abort_import'), ...move }),
   z.object({ kind: z.literal('unfreeze'), ...move }),
-  z.object({ kind: z.literal('delete'), ...move }),
+  z.object({ kind: z.literal('delete'), ...move, install: z.tuple([count, count]).optional() }),
 ]);
 
 const frozen = sums.extend({ revision: count, clock_ms: z.number(), index: count });

@@ -66,7 +66,9 @@ interface PageResponse extends ListPage {
   readonly position?: string | undefined;
 }
 
-const bytes = z.instanceof(Uint8Array).transform((b) => Buffer.from(b.buffer, b.byteOffset, b.byteLength));
+export const bytes = z
+  .instanceof(Uint8Array)
+  .transform((b): Buffer => Buffer.from(b.buffer, b.byteOffset, b.byteLength));
 
 const requestSchema: z.ZodType<PageRequest> = z.object({
   shard: z.number(),
@@ -82,19 +84,19 @@ const requestSchema: z.ZodType<PageRequest> = z.object({
   timeout_ms: z.number(),
 });
 
+export const listItemSchema = z.object({
+  key: bytes,
+  value: bytes,
+  contentType: z.string(),
+  revision: z.number(),
+  version: z.number(),
+  expires_ms: z.number(),
+});
+
 /** Null if the replica cannot serve the request now. */
 const pageSchema: z.ZodType<PageResponse | null> = z
   .object({
-    items: z.array(
-      z.object({
-        key: bytes,
-        value: bytes,
-        contentType: z.string(),
-        revision: z.number(),
-        version: z.number(),
-        expires_ms: z.number(),
-      }),
-    ),
+    items: z.array(listItemSchema),
     served: z.array(z.tuple([z.number(), z.number()])),
     next: bytes.nullable(),
     position: z.string().optional(),

@@ -27,6 +27,7 @@ export const Method = {
   WriteBundle: 26,
   GetBundle: 27,
   Txn: 28,
+  Watch: 30,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

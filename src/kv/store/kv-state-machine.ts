@@ -23,7 +23,7 @@ import {
 } from '../../shardctrl/index.js';
 import { decodeCommand, decodeHeader, stampOf } from './command-codec.js';
 import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
-import { listPage } from './commands/list.js';
+import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
 import { asBuffer } from './format/byte-reader.js';
 import { malformed } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
@@ -34,9 +34,10 @@ import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migr
 import { PurgeScan } from './migration/purge-scan.js';
 import type { AnyDefinition, KvCommand, KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
+import type { History } from './state/history.js';
 import { isDue } from './state/record-table.js';
 import { slotsWhere } from './state/slot-sets.js';
-import { type KeyChangeListener, StoreState } from './state/store-state.js';
+import { StoreState } from './state/store-state.js';
 import type { JournalSize } from './state/totals-table.js';
 import type { TxnView } from './state/txn-table.js';
 import { Checkpoint } from './verify/checkpoint.js';
@@ -54,18 +55,15 @@ export class KvStateMachine implements StateMachine {
   /** By checkpoint token. Local to this process. */
   readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
   readonly #journal: JournalSize | undefined;
-  readonly #onKeyChange: KeyChangeListener | undefined;
 
   /** A longer totals `journal` rewrites the totals blocks less often but takes longer to read at open. */
-  constructor(journal?: JournalSize, onKeyChange?: KeyChangeListener) {
-    this.#onKeyChange = onKeyChange;
+  constructor(journal?: JournalSize) {
     this.#journal = journal;
   }
 
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     this.#state = await StoreState.open(engine, rows, this.#journal);
-    this.#state.onKeyChange = this.#onKeyChange;
     this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
   }
 
@@ -94,6 +92,7 @@ export class KvStateMachine implements StateMachine {
     if ((definition.level ?? 0) > state.level) {
       return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
     }
+    state.history.beginEntry(entry.index, state.clockMs);
     if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(bytes));
     return definition.apply(state, command, entry.index);
   }
@@ -170,6 +169,10 @@ export class KvStateMachine implements StateMachine {
   /** The locks and records of unfinished transactions. */
   get txns(): TxnView {
     return this.#opened.txns;
+  }
+
+  get history(): Omit<History, 'open' | 'beginEntry' | 'append' | 'endRound' | 'trim'> {
+    return this.#opened.history;
   }
 
   servedSlots(): SlotRanges {
@@ -271,6 +274,10 @@ export class KvStateMachine implements StateMachine {
 
   listPage(request: ListRequest): Promise<ListPage> {
     return listPage(this.#opened, request);
+  }
+
+  pinRecords(): Promise<PinnedRecords> {
+    return pinRecords(this.#opened);
   }
 
   exportRecords(

@@ -8,6 +8,7 @@ import { incr } from './commands/incr.js';
 import { put } from './commands/put.js';
 import { setLevel } from './commands/set-level.js';
 import { touch } from './commands/touch.js';
+import { trim } from './commands/trim.js';
 import type { Malformed } from './format/types.js';
 import { forget } from './migration/forget-command.js';
 import { page } from './migration/page-command.js';
@@ -56,6 +57,7 @@ const COMMANDS = [
   txnResolve,
   txnFinish,
   txnForget,
+  trim,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

@@ -9,6 +9,7 @@ import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.js';
 import { recordFault } from './format/record-codec.js';
 import { changeRowFault } from './state/change-table.js';
 import { decodeHandoffs } from './state/handoffs.js';
+import { readHistoryRow } from './state/history.js';
 import { decodeRow } from './state/memory-table.js';
 import { decodeReceipt } from './state/receipts.js';
 import { servedInBlock } from './state/slot-control.js';
@@ -41,6 +42,8 @@ export function rowFault(key: Buffer, value: Buffer): string | null {
     case Table.DirtyKey:
     case Table.Tombstone:
       return changeRowFault(key, value);
+    case Table.History:
+      return faultThrownBy(() => readHistoryRow(key, value));
     default:
       return null;
   }

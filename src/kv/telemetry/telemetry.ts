@@ -1,4 +1,5 @@
 /** Sets up the OpenTelemetry SDK and the Prometheus exporter, and defines the node metrics read on each scrape. */
+
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Meter } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
@@ -11,8 +12,9 @@ import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LoadMeter } from '../load/load-meter.js';
 import type { Usage } from '../resources/usage.js';
 import { createOtelApiMetrics } from './otel-api-metrics.js';
+import { observeWatches, type WatchSources } from './watch-metrics.js';
 
-interface MetricSources {
+interface MetricSources extends WatchSources {
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly load: LoadMeter;
@@ -65,6 +67,7 @@ function observeUsage(meter: Meter, node: string, usage: Usage): void {
 }
 
 function observeNode(meter: Meter, node: string, sources: MetricSources, log: LogStorage): void {
+  observeWatches(meter, node, sources);
   const gauge = (name: string, description: string) => meter.createObservableGauge(`quorate_${name}`, { description });
   const epoch = gauge('map_epoch', 'Epoch of the newest shard map known to this node');
   gauge('feature_level', 'Active feature level of the cluster').addCallback((result) => {

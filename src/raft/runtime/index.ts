@@ -1,4 +1,5 @@
 /** The runtime: drives Raft cores with a log, a transport and state engines. */
+export { appliedIndexOf } from './apply/applied-state.js';
 export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
 export { isUnreadable, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
 export type { EventSink, RaftSettings } from './context/environment.js';

@@ -429,9 +429,17 @@ export class BatchRun implements StallListener {
   async #cleanUp(): Promise<void> {
     const { from, move } = this.#batch;
     const pauseMs = this.#pauseMs();
-    await this.#sendUntil(this.#command('delete'), from, ['ok', 'ended']);
+    await this.#sendUntil(this.#deleteCommand(), from, ['ok', 'ended']);
     await this.#waitForPurge();
     await this.#scope.propose({ kind: 'batch_done', move, pause_ms: pauseMs });
+  }
+
+  /** Names the Install entry, so that the watchers of a key can follow it to the destination. */
+  #deleteCommand(): SlotCommand {
+    const { move, to } = this.#batch;
+    const batches = this.#scope.controller.state().batches();
+    const index = batches.find((batch) => batch.move === move)?.installIndex;
+    return index === undefined ? this.#command('delete') : { ...this.#command('delete'), install: [to, index] };
   }
 
   /** Polls at growing intervals: a purge is slow when the source is busy, and each poll costs a quorum round trip. */

@@ -4,6 +4,7 @@
  */
 
 import { IGNORE_STALLS, type LeaderScope } from '../leader-scope.js';
+import { activeLevel } from '../model/feature-level.js';
 import { type PlanState, type Tombstone, WARNINGS_MAX } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { LeftoverReplicas } from '../model/shard-port.js';
@@ -22,14 +23,14 @@ export async function finalizePlan(scope: LeaderScope, plan: PlanState): Promise
 }
 
 /**
- * Compacts one source at a time to limit disk load. Retiring shards are skipped, since their files are deleted. The
- * plan id names the run, so a retry by any leader joins the same work.
+ * Compacts one source at a time to limit disk load. Retiring shards are skipped at feature level 0, where their files
+ * are deleted at once. The plan id names the run, so a retry by any leader joins the same work.
  */
 async function reclaim(scope: LeaderScope, plan: PlanState): Promise<void> {
   const sources = new Set(plan.moves.filter((move) => move.moved.length > 0).map((move) => move.from));
   const limit = scope.untilPlanEnds(plan.id);
   for (const shard of sources) {
-    if (plan.retiring.includes(shard)) continue;
+    if (plan.retiring.includes(shard) && activeLevel(scope.controller.state().map()) === 0) continue;
     const call = (timeoutMs: number) => scope.shards.reclaim(shard, plan.id, timeoutMs);
     await scope.retry(IGNORE_STALLS, call, limit, scope.settings.reclaimTimeoutMs);
   }
@@ -48,7 +49,10 @@ async function retire(scope: LeaderScope, plan: PlanState): Promise<boolean> {
   return true;
 }
 
-/** Waits until the replicas of retired shards are deleted. Returns warnings for those that time out. */
+/**
+ * Waits until the replicas of retired shards are deleted, except those kept for their change history. Returns warnings
+ * for those that time out.
+ */
 async function waitForRemoval(scope: LeaderScope, plan: PlanState): Promise<readonly string[]> {
   const { removalTimeoutMs, unreachableRemovalTimeoutMs, purgePollMinMs } = scope.settings;
   const startedMs = scope.clock.monotonicMs();
@@ -70,7 +74,9 @@ interface RetiredShard extends Tombstone, LeftoverReplicas {}
 function retiredOf(scope: LeaderScope, plan: PlanState): readonly RetiredShard[] {
   return plan.retiring.flatMap((shard) => {
     const tombstone = scope.controller.state().tombstones().get(shard);
-    return tombstone === undefined ? [] : [{ ...tombstone, hosting: [], silent: [] }];
+    return tombstone === undefined || tombstone.historyEnd !== undefined
+      ? []
+      : [{ ...tombstone, hosting: [], silent: [] }];
   });
 }
 

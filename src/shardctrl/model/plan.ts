@@ -134,6 +134,8 @@ export interface Batch {
   /** Receipt number and epoch of the publication; both 0 until published. */
   readonly receipt: number;
   readonly epoch: number;
+  /** Set at publication, from feature level 1. */
+  readonly installIndex?: number;
 }
 
 /** Abort reason after a leader change, which does not count as a failure. The state machine matches on this text. */
@@ -177,6 +179,11 @@ export interface Tombstone {
   readonly members: readonly ShardMember[];
   readonly epoch: number;
   readonly retired_ms: number;
+  /**
+   * The log index after which no key changed. Absent if the shard has no change history; otherwise nodes keep its
+   * replicas until that has expired.
+   */
+  readonly historyEnd?: number | undefined;
 }
 
 export const isFinished = ({ status }: Pick<PlanState, 'status'>): boolean =>

@@ -62,7 +62,13 @@ export type SlotCommand =
   | { readonly kind: 'thaw'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | { readonly kind: 'abort_import'; readonly move: MoveId; readonly slots: SlotRanges }
   | { readonly kind: 'unfreeze'; readonly move: MoveId; readonly slots: SlotRanges }
-  | { readonly kind: 'delete'; readonly move: MoveId; readonly slots: SlotRanges };
+  /** `install` is the destination's Install entry. Present from feature level 1. */
+  | {
+      readonly kind: 'delete';
+      readonly move: MoveId;
+      readonly slots: SlotRanges;
+      readonly install?: LogPosition | undefined;
+    };
 
 /** Rejections are final unless noted. */
 export type SlotResponse =

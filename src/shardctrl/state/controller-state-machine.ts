@@ -176,6 +176,11 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     }));
   }
 
+  /** The tombstones of the shards that retired with a change history. */
+  retiredHistories(): Tombstone[] {
+    return [...this.tombstones().values()].filter(({ historyEnd }) => historyEnd !== undefined);
+  }
+
   /** Ids of retired shards, ascending. */
   retired(): number[] {
     return [...this.#opened.tombstones.keys()].sort((a, b) => a - b);

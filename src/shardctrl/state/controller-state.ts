@@ -55,6 +55,8 @@ interface Meta {
   readonly nextPlan: number;
   /** The highest proposal timestamp applied (Unix time). */
   readonly clock_ms: number;
+  /** By shard, the index of the last Freeze that gave slots away. From feature level 1. */
+  readonly lastFreezes?: Readonly<Record<GroupId, number>>;
   /** The feature level needed to read the other rows. Absent at level 0. */
   readonly level?: number;
 }
@@ -238,6 +240,19 @@ export class ControllerState {
 
   get tombstones(): ReadonlyMap<GroupId, Tombstone> {
     return this.#tombstones;
+  }
+
+  /** Batches can be published out of order, so the highest index counts. */
+  recordFreeze(shard: GroupId, index: number): void {
+    const { lastFreezes = {} } = this.#requireMeta();
+    this.#putMeta({ lastFreezes: { ...lastFreezes, [shard]: Math.max(index, lastFreezes[shard] ?? 0) } });
+  }
+
+  /** Removes and returns what `recordFreeze` stored for the shard. */
+  takeLastFreeze(shard: GroupId): number | undefined {
+    const { [shard]: index, ...lastFreezes } = this.#requireMeta().lastFreezes ?? {};
+    if (index !== undefined) this.#putMeta({ lastFreezes });
+    return index;
   }
 
   putTombstone(tombstone: Tombstone): void {

@@ -5,6 +5,7 @@ import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 describe('a retired shard', () => {
   it('is removed from every node, including a paused one, and is never recreated', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
+    cluster.watch.retentionMs = 5_000;
     for (let i = 0; i < 20; i++) await cluster.put('n1', `k${i}`, 'v');
     unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 5_000)));
     const retiring = (): number[] => cluster.controller().retired();

@@ -66,6 +66,7 @@ describe('lagging replicas', () => {
       // Immediately, while its state is still stale.
       expect(await wrongKeys(cluster, KEYS, value, sleeper)).toEqual([]);
       await cluster.untilHealthy();
+      cluster.watch.retentionMs = 1_000;
       const known = mapOf(cluster).shards.map(({ id }) => id);
       const gone = (id: string): boolean =>
         cluster

@@ -114,6 +114,8 @@ export class FakeKv implements KvService {
     };
   }
 
+  watch: KvService['watch'] = async () => ({ ok: false, error: { code: 'unavailable', detail: 'no watches' } });
+
   async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
     this.lists.push({ request, context });
     if (this.throws !== null) throw this.throws;

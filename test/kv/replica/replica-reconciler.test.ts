@@ -32,6 +32,7 @@ function setup() {
   const disk = { hasSpace: Promise.resolve() };
   new ReplicaReconciler({
     canCreate: () => true,
+    keepsRetired: () => false,
     self: 'n1',
     clock: new SimClock(scheduler),
     maps,

@@ -107,6 +107,8 @@ export interface NodeCopy {
 
 export class SimNode {
   readonly id: string;
+  /** Short enough that every run trims its history and some cursors expire. The running node sees changes. */
+  readonly watch = { retentionMs: 20_000, historyBytes: 2 ** 28 };
   readonly #options: SimNodeOptions;
   #disk: SimDisk;
   /** One record per disk, current last. Wiped disks are kept because earlier commits relied on them. */
@@ -313,6 +315,8 @@ export class SimNode {
       knownPeers: this.#knownPeers,
       raft: { ...raft, ...settings },
       maxOperations: 10_000,
+      maxWatchers: 100,
+      watch: this.watch,
       inflightBytes: 64 * 1024 * 1024,
       journal,
     };

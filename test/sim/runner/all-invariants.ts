@@ -66,6 +66,7 @@ import { LogMatching } from '../invariants/replication/log-matching.js';
 import { LogReserveLimit } from '../invariants/replication/log-reserve-limit.js';
 import { MatchIndexHeld } from '../invariants/replication/match-index-held.js';
 import { OwnTermCommits } from '../invariants/replication/own-term-commits.js';
+import { CommittedChanges } from '../invariants/watch/committed-changes.js';
 
 /** Interval of the more expensive invariants. */
 const SLOW_CHECK_MS = 100;
@@ -95,6 +96,7 @@ export class Invariants {
   readonly #options: InvariantsOptions;
   readonly cluster: ClusterView;
   readonly committed = new CommittedLog();
+  readonly changes = new CommittedChanges();
   readonly queues = new BoundedQueues(() => this.#options.limits);
   readonly immutableMaps = new ImmutableMaps();
   readonly #fullDisk = new FullDiskStepDown({
@@ -231,6 +233,7 @@ export class Invariants {
       this.rejections,
       this.#heartbeatStaleness,
       this.#accounting,
+      this.changes,
       this.commandChecker,
     ];
     const observed = listeners.reduce<() => Promise<void>>(

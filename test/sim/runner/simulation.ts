@@ -30,6 +30,7 @@ import { checkLongOutage } from '../final-checks/long-outage.js';
 import { type AuditContext, auditQuiescent } from '../final-checks/quiescent-audit.js';
 import { NoUnsafeRetry } from '../invariants/idempotency/no-unsafe-retry.js';
 import { runScenarios } from '../scenarios/all.js';
+import { type SimWatcher, startWatchers } from '../workload/watchers.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
 import { Invariants } from './all-invariants.js';
 import { type ClusterShape, drawShape } from './cluster-shape.js';
@@ -213,6 +214,18 @@ export class Simulation {
     );
     if (!(await this.#until(() => written, START_LIMIT_MS))) return this.#fail('initial writes timed out');
     workload.start();
+    const watchers = startWatchers(
+      {
+        scheduler: this.#scheduler,
+        http,
+        nodes: this.#nodes,
+        random: this.#random.fork('watchers'),
+        committed: this.#invariants.changes,
+        trace: this.#trace,
+        failed: (what) => this.#fail(what),
+      },
+      workload.contended,
+    );
     const nemesis = new Nemesis({
       scheduler: this.#scheduler,
       network: this.#network,
@@ -242,10 +255,12 @@ export class Simulation {
     await this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1);
     if (this.#violation !== null) return;
     nemesis.recover();
+    for (const watcher of watchers) watcher.catchUp();
     const healed = (): boolean =>
       nemesis.isQuiescent && isFinalized(this.#nodes) && this.#cluster.healthy() && this.#cluster.isControllerIdle();
     await this.#until(healed, RECOVERY_TIMEOUT_MS);
     workload.stop();
+    await this.#checkWatchers(watchers);
     const settled = await this.#until(
       () => workload.open === 0 && healed() && this.#cluster.replicasAgree() && this.#cluster.leftovers().length === 0,
       RECOVERY_TIMEOUT_MS,
@@ -256,6 +271,16 @@ export class Simulation {
           `${workload.open} operations pending; ${this.#cluster.describe()}`,
       );
     await this.#finalChecks(http);
+  }
+
+  async #checkWatchers(watchers: readonly SimWatcher[]): Promise<void> {
+    const missing = (): string[] => watchers.flatMap((watcher) => watcher.missing());
+    if (!(await this.#until(() => missing().length === 0, RECOVERY_TIMEOUT_MS))) {
+      this.#fail(`watch: ${missing().join('; ')}; ${this.#cluster.describe()}`);
+    }
+    for (const watcher of watchers) watcher.stop();
+    // The remaining checks wait for trimming to end and for retired shards to be deleted.
+    for (const node of this.#nodes) node.watch.retentionMs = 1_000;
   }
 
   async #finalChecks(http: SimHttp): Promise<void> {

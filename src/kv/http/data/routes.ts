@@ -4,6 +4,7 @@ import { batchRoute } from '../keys/batch-route.js';
 import { keyRoutes } from '../keys/key-routes.js';
 import { rangeRoutes } from '../keys/range-routes.js';
 import { txnRoute } from '../keys/txn-route.js';
+import { watchRoute } from '../keys/watch-route.js';
 import type { DataRoute } from './route.js';
 
-export const DATA_ROUTES: readonly DataRoute[] = [...keyRoutes, ...rangeRoutes, batchRoute, txnRoute];
+export const DATA_ROUTES: readonly DataRoute[] = [...keyRoutes, ...rangeRoutes, batchRoute, txnRoute, watchRoute];

@@ -1,5 +1,7 @@
 /** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
+
 import type { KeyRange, ListRangeRequest } from '../../api/index.js';
+import { prefixSuccessor } from '../../api/key-range.js';
 import { fail } from '../../api/result.js';
 import type { RequestHead } from '../data/route.js';
 import {
@@ -86,14 +88,4 @@ function larger(a: Buffer, b: Buffer): Buffer {
 
 function smaller(a: Buffer, b: Buffer): Buffer {
   return a.compare(b) <= 0 ? a : b;
-}
-
-/** Returns the smallest byte string above all that start with `prefix`, or null if it is all 0xff. */
-function prefixSuccessor(prefix: Buffer): Buffer | null {
-  let length = prefix.length;
-  while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
-  if (length === 0) return null;
-  const end = Buffer.from(prefix.subarray(0, length));
-  end[length - 1]! += 1;
-  return end;
 }

@@ -1,13 +1,13 @@
 /**
  * Reads and changes one key while a command is applied. Every put, delete and expiry goes through this class, which
- * assigns the revision, tracks the change for a running migration and notifies the change listener.
+ * assigns the revision, tracks the change for a running migration and appends it to the history.
  */
 import type { KvRecord } from '../../api/keys.js';
 import { recordKey } from '../format/key-layout.js';
-import { decodeCheckedRecord, decodeRecord, encodeRecord, revisionOf, versionOf } from '../format/record-codec.js';
+import { decodeCheckedRecord, encodeRecord, revisionOf, versionOf } from '../format/record-codec.js';
 import { keySubject } from '../state/change-table.js';
 import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
-import type { KeyChange, StoreState } from '../state/store-state.js';
+import type { StoreState } from '../state/store-state.js';
 
 export class KeyHandle {
   readonly #state: StoreState;
@@ -88,13 +88,13 @@ export class KeyHandle {
     return revision;
   }
 
-  #changed(kind: KeyChange['kind'], revision: number, row: Buffer | undefined): void {
+  #changed(kind: 'put' | 'delete' | 'expire', revision: number, row: Buffer | undefined): void {
     const state = this.#state;
     const slot = this.#slot;
     const key = this.#key;
     this.#stored = row;
     this.#live = row;
     if (state.exporting(slot)) state.dirtyKeys.record(state.rows, slot, keySubject(key), revision);
-    state.onKeyChange?.({ kind, slot, key, revision, record: row === undefined ? null : decodeRecord(row) });
+    if (state.level > 0) state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
   }
 }

@@ -3,7 +3,7 @@
  * covers exactly the slots it reports even if they migrate during the read.
  */
 
-import type { EngineSnapshot } from '../../../raft/index.js';
+import { appliedIndexOf, type EngineSnapshot } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 import type { ListItem } from '../../api/keys.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
@@ -44,6 +44,32 @@ export async function listPage(state: StoreState, request: ListRequest): Promise
     return { items, served: view.served, next };
   } finally {
     await snapshot.close();
+  }
+}
+
+/** The records of the served slots as of one log index. Includes due keys, whose expiry is a later change. */
+export interface PinnedRecords {
+  readonly index: number;
+  readonly served: SlotRanges;
+  page(request: ListRequest): Promise<Omit<ListPage, 'served'>>;
+  close(): Promise<void>;
+}
+
+/** Takes an engine snapshot, which the caller must close. */
+export async function pinRecords(state: StoreState): Promise<PinnedRecords> {
+  const snapshot = state.engine.snapshot();
+  try {
+    const index = await appliedIndexOf(snapshot);
+    const view = { ...(await readView(snapshot)), clockMs: 0 };
+    return {
+      index,
+      served: view.served,
+      page: (request) => collect(snapshot, view, request),
+      close: () => snapshot.close(),
+    };
+  } catch (error) {
+    await snapshot.close();
+    throw error;
   }
 }
 

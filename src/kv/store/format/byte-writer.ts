@@ -1,7 +1,11 @@
-/** A little-endian writer on a growing buffer, for encodings outside the hot path. */
+/** A little-endian writer on a growing buffer. */
 export class ByteWriter {
   #buffer = Buffer.allocUnsafe(256);
   #length = 0;
+
+  get length(): number {
+    return this.#length;
+  }
 
   #reserve(bytes: number): number {
     const at = this.#length;

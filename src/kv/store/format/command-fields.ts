@@ -20,6 +20,7 @@ export const COMMAND_VERSION = 1;
 export const TAG_AT = 1;
 export const STAMP_AT = 2;
 export const COMMAND_HEAD_BYTES = 10;
+export const POSITION_BYTES = 16;
 
 /** Bits of a `traits` byte, from which the leader decides whether to admit a command without decoding it. */
 export const Trait = { AddsData: 1, HasTtl: 2, HasToken: 4 } as const;

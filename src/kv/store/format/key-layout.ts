@@ -18,6 +18,7 @@
  *   0x16 subject            tombstone; same value
  *   0x17 home:u32 index:u64 prepared part of a transaction (txn-table.ts)
  *   0x18 home:u32 index:u64 transaction record (txn-table.ts)
+ *   0x1b [number:u64]       change history (history.ts)
  *
  *   id      := slot:u16 key_length:u16 key token
  *   subject := slot:u16 kind:u8 key_length:u16 key token
@@ -42,6 +43,7 @@ export const Table = {
   Tombstone: 0x16,
   TxnPrepared: 0x17,
   TxnRecord: 0x18,
+  History: 0x1b,
 } as const;
 export type Table = (typeof Table)[keyof typeof Table];
 
@@ -54,21 +56,20 @@ export const controlKey = (block: number): Buffer => Buffer.from([Table.Control,
 
 export const totalsKey = (block: number): Buffer => Buffer.from([Table.Totals, block]);
 
-export function journalKey(number: number): Buffer {
+function numberedKey(table: Table, number: number): Buffer {
   const row = Buffer.allocUnsafe(9);
-  row[0] = Table.TotalsJournal;
+  row[0] = table;
   writeCount(row, 1, number);
   return row;
 }
 
+export const journalKey = (number: number): Buffer => numberedKey(Table.TotalsJournal, number);
+
 export const numberOfJournal = (row: Buffer): number => readCount(row, 1);
 
-export function receiptKey(move: number): Buffer {
-  const row = Buffer.allocUnsafe(9);
-  row[0] = Table.Receipt;
-  writeCount(row, 1, move);
-  return row;
-}
+export const receiptKey = (move: number): Buffer => numberedKey(Table.Receipt, move);
+
+export const historyKey = (number: number): Buffer => numberedKey(Table.History, number);
 
 export function txnKey(table: Table, { home, index }: { readonly home: number; readonly index: number }): Buffer {
   const row = Buffer.allocUnsafe(13);

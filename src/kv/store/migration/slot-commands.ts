@@ -2,7 +2,8 @@
  * The commands that change slot ownership (see docs/design/migration.md). Each checks its guard on all of its slots
  * first, then applies to all of them or to none.
  *
- *   begin_export, abort_import, unfreeze, delete := move:f64 slots
+ *   begin_export, abort_import, unfreeze := move:f64 slots
+ *   delete            := move:f64 slots [install:position]
  *   freeze, bar, thaw := move:f64 round:f64 slots
  *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 [freeze:position list(position)]
  *   init              := slots
@@ -18,7 +19,15 @@ import {
 } from '../../../shardctrl/index.js';
 import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.js';
 import { DecodeError } from '../format/byte-reader.js';
-import { readList, readPosition, readSlots, writeList, writePosition, writeSlots } from '../format/command-fields.js';
+import {
+  POSITION_BYTES,
+  readList,
+  readPosition,
+  readSlots,
+  writeList,
+  writePosition,
+  writeSlots,
+} from '../format/command-fields.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotControl } from '../state/slot-control.js';
 import type { StoreState } from '../state/store-state.js';
@@ -125,7 +134,7 @@ export const install = defineStep<Step<'install'>>({
       const revision = reader.count('revision');
       if (revision > REVISION_MAX) throw new DecodeError('has a revision out of range');
       const fields = { ...common, digest, revision, clock_ms: reader.count('clock') };
-      if (reader.remaining === 0) return fields;
+      if (reader.remaining < POSITION_BYTES) return fields;
       const freeze = readPosition(reader);
       return { ...fields, handoff: { freeze, inherited: readList(reader, () => readPosition(reader)) } };
     },
@@ -142,6 +151,7 @@ export const install = defineStep<Step<'install'>>({
     state.clockMs = Math.max(state.clockMs, command.clock_ms);
     if (handoff !== undefined) {
       state.handoffs.merge(state.rows, [handoff.freeze, ...handoff.inherited]);
+      state.history.append({ kind: 'arrived', freeze: handoff.freeze });
     }
     const { revision, clockMs } = state;
     state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
@@ -203,9 +213,19 @@ export const unfreeze = defineStep<Step<'unfreeze'>>({
 export const deleteSlots = defineStep<Step<'delete'>>({
   kind: 'delete',
   tag: 17,
-  codec: MOVE_CODEC,
+  codec: {
+    write(writer, command) {
+      MOVE_CODEC.write(writer, command);
+      if (command.install !== undefined) writePosition(writer, command.install);
+    },
+    read(reader) {
+      const common = MOVE_CODEC.read(reader);
+      return reader.remaining < POSITION_BYTES ? common : { ...common, install: readPosition(reader) };
+    },
+  },
   guard: guards.checkDelete,
-  apply(state, { move, slots }) {
+  apply(state, { move, slots, install }) {
+    if (install !== undefined) state.history.append({ kind: 'departed', slots, install });
     clearChanges(state, state.dirtyKeys, slots);
     stepSlots(state, slots, { state: SlotState.Purging, outcome: MoveOutcome.Given });
     endPurge(state, move, slots);

@@ -9,7 +9,6 @@
 
 import { type StateEngine, type StateRows, UnsupportedFormatError } from '../../../raft/index.js';
 import { NEWEST_LEVEL, SlotState } from '../../../shardctrl/index.js';
-import type { KvRecord } from '../../api/keys.js';
 import { crc32cOf } from '../format/checksum.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { digestText } from '../format/digest.js';
@@ -19,6 +18,7 @@ import { ChangeTable } from './change-table.js';
 import { DueHint } from './due-hint.js';
 import { ExportCache } from './export-cache.js';
 import { Handoffs } from './handoffs.js';
+import { History } from './history.js';
 import { ImportHighWaterMarks } from './import-high-water-marks.js';
 import { Receipts } from './receipts.js';
 import { SlotTable } from './slot-table.js';
@@ -27,23 +27,6 @@ import { TxnTable } from './txn-table.js';
 
 const FORMAT = 1;
 const LEVEL_AT = 23;
-
-/** A change to a key. Migration emits none: importing and purging move records without changing them. */
-export interface KeyChange {
-  /** A put that overwrites an expired key is a single `put` with version 1. */
-  readonly kind: 'put' | 'delete' | 'expire';
-  readonly slot: number;
-  readonly key: Uint8Array;
-  readonly revision: number;
-  /** The new record, or null after a removal. */
-  readonly record: KvRecord | null;
-}
-
-/**
- * Called during apply, in revision order, on every replica and again when the log is replayed. Changes that arrive in a
- * snapshot are not reported. Must not throw, and must copy any bytes it keeps.
- */
-export type KeyChangeListener = (change: KeyChange) => void;
 
 export class StoreState {
   readonly engine: StateEngine;
@@ -60,6 +43,7 @@ export class StoreState {
   readonly receipts: Receipts;
   readonly txns: TxnTable;
   readonly handoffs: Handoffs;
+  readonly history: History;
   /** The highest revision of a change to any key. */
   revision = 0;
   /** The highest timestamp applied, in Unix time. */
@@ -67,7 +51,6 @@ export class StoreState {
   /** The feature level that the shard has logged. Commands branch on this, never on the build. */
   level = 0;
   readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
-  onKeyChange: KeyChangeListener | undefined;
   onMark: ((token: string, index: number) => void) | undefined;
   readonly #migrationHash = new Uint32Array(4);
   #writtenMeta: Buffer | null = null;
@@ -76,6 +59,7 @@ export class StoreState {
     this.engine = engine;
     this.slots = new SlotTable(journal);
     this.rows = rows;
+    this.history = new History(rows);
     this.dirtyKeys = new ChangeTable(Table.DirtyKey, this.#migrationHash);
     this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
     this.txns = new TxnTable(this.#migrationHash);
@@ -99,6 +83,7 @@ export class StoreState {
     await state.txns.open(engine);
     await state.receipts.open(engine);
     await state.handoffs.open(engine);
+    state.history.open();
     return state;
   }
 
@@ -110,9 +95,10 @@ export class StoreState {
     this.#writtenMeta = row;
   }
 
-  /** Writes the slot states, totals and meta row that changed in this apply round. */
+  /** Writes the slot states, totals, history and meta row that changed in this apply round. */
   endRound(): void {
     this.slots.write(this.rows);
+    this.history.endRound(this.clockMs);
     const meta = encodeMeta(this);
     if (this.#writtenMeta?.equals(meta) === true) return;
     this.#writtenMeta = meta;

@@ -318,5 +318,9 @@ export class AppliedState implements ViewableRows {
   }
 }
 
+/** Returns the index of the last entry that an engine snapshot reflects. */
+export const appliedIndexOf = async (snapshot: EngineSnapshot): Promise<number> =>
+  (await AppliedState.readMetaOf(snapshot))?.index ?? 0;
+
 const MAX_WAITING_BYTES = 16 * 1024 * 1024;
 const WRITE_AT_BYTES = 128 * 1024;

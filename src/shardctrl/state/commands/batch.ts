@@ -98,7 +98,9 @@ export const publish = defineCommand(
     });
     const number = plan.receipts + 1;
     state.putPlan({ ...planOf(state, batch).plan, receipts: number });
-    state.putBatch({ ...batch, phase: 'published', reason: null, receipt: number, epoch });
+    const published: Batch = { ...batch, phase: 'published', reason: null, receipt: number, epoch };
+    state.putBatch(state.level === 0 ? published : { ...published, installIndex: receipt.installIndex });
+    if (state.level > 0) state.recordFreeze(batch.from, receipt.freezeIndex);
     const { planMove, slots, started_ms: startedMs } = batch;
     const times = { started_ms: startedMs, published_ms: stampMs };
     state.putReceipt(plan.id, number, {

@@ -80,7 +80,13 @@ export const shardRetired = defineCommand('shard_retired', { shard: field.shard 
   const epoch = state.changeMap({ kind: 'retired', shard: shard.id });
   state.dropChange(shard.id);
   const members = [...shard.members, ...shard.joining];
-  state.putTombstone({ shard: shard.id, members, epoch, retired_ms: stampMs });
+  state.putTombstone({
+    shard: shard.id,
+    members,
+    epoch,
+    retired_ms: stampMs,
+    historyEnd: state.takeLastFreeze(shard.id),
+  });
   return { kind: 'ok' };
 });
 

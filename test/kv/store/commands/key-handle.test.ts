@@ -1,7 +1,7 @@
 /** Tests the key access that commands use and the change events it emits. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { KeyHandle } from '../../../../src/kv/store/commands/key-handle.js';
-import type { KeyChange } from '../../../../src/kv/store/index.js';
+import { decodeEvents } from '../../../../src/kv/store/index.js';
 import { StoreState } from '../../../../src/kv/store/state/store-state.js';
 import { del, put, token } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
@@ -11,15 +11,16 @@ import { moveSlots } from '../support/moves.js';
 
 const slot = A[0]![0];
 const key = Buffer.from('a');
-let changes: KeyChange[];
 let shard: Machine;
 
-const listen = (change: KeyChange): void => void changes.push(change);
-const events = (): string[] => changes.map(({ kind, revision }) => `${kind} ${revision}`);
+const changes = (of = shard) =>
+  decodeEvents(of.machine.history.read(0, 2 ** 20).events).filter((event) => 'key' in event);
+const events = (): string[] =>
+  changes().map((event) => `${event.kind} ${(event.kind === 'put' ? event.record : event).revision}`);
 
 beforeEach(async () => {
-  changes = [];
-  shard = await Machine.create(listen);
+  shard = await Machine.create();
+  await shard.run({ kind: 'set_level', level: 1 });
   await shard.run({ kind: 'init', slots: A });
 });
 
@@ -30,14 +31,14 @@ it('reads its own changes', () => {
   expect([handle.delete(), handle.read(), handle.delete()]).toEqual([3, null, null]);
 });
 
-describe('change listener', () => {
+describe('change history', () => {
   it('receives puts with their record, and deletes', async () => {
     await shard.run(put('a', 'v', { contentType: 'text/plain' }));
     await shard.run(del('a'));
     const record = { value: Buffer.from('v'), contentType: 'text/plain', revision: 1, version: 1, expires_ms: 0 };
-    expect(changes).toEqual([
-      { kind: 'put', slot, key, revision: 1, record },
-      { kind: 'delete', slot, key, revision: 2, record: null },
+    expect(changes()).toEqual([
+      { kind: 'put', index: 3, key, record, valueOmitted: false },
+      { kind: 'delete', index: 4, key, revision: 2 },
     ]);
   });
 
@@ -57,7 +58,10 @@ describe('change listener', () => {
     const write = put('a', 'v', { idempotency: token('t', 1) });
     const rejected = [put('a', 'v', { condition: { kind: 'absent' } }), del('{a}missing'), put('b', 'unowned')];
     for (const command of [write, write, ...rejected]) await shard.run(command);
-    await moveSlots(shard, await Machine.create(listen), 1, A);
+    const destination = await Machine.create();
+    await destination.run({ kind: 'set_level', level: 1 });
+    await moveSlots(shard, destination, 1, A);
+    expect(changes(destination)).toEqual([]);
     expect(events()).toEqual(['put 1']);
   });
 });

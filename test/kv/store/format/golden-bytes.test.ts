@@ -132,6 +132,7 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
   [{ kind: 'abort_import', move: 2, slots: SLOTS }, bytesOf('010f', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'unfreeze', move: 2, slots: SLOTS }, bytesOf('0110', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'delete', move: 2, slots: SLOTS }, bytesOf('0111', STAMP, TWO, SLOTS_BYTES)],
+  [{ kind: 'trim', floor: 3 }, bytesOf('0123', STAMP, THREE)],
 ];
 
 const problem = (...parts: readonly string[]): string => {
@@ -140,6 +141,26 @@ const problem = (...parts: readonly string[]): string => {
 };
 
 describe('command encoding', () => {
+  it.each<[KvCommand, string]>([
+    [{ kind: 'delete', move: 2, slots: SLOTS, install: [1, 5] }, bytesOf('0111', STAMP, TWO, SLOTS_BYTES, ONE, FIVE)],
+    [
+      {
+        kind: 'install',
+        move: 2,
+        round: 3,
+        slots: SLOTS,
+        digest: DIGEST,
+        revision: 1,
+        clock_ms: 5,
+        handoff: { freeze: [1, 2], inherited: [[3, 5]] },
+      },
+      bytesOf('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, ONE, FIVE, ONE, TWO, '01000000', THREE, FIVE),
+    ],
+  ])('appends the fields of feature level 1 to %j', (command, bytes) => {
+    expect(hex(encodeCommand(command, 5))).toBe(bytes);
+    expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ stampMs: 5, command });
+  });
+
   it.each(COMMANDS)('is stable for %j', (command, bytes) => {
     expect(hex(encodeCommand(command, 5))).toBe(bytes);
     expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ stampMs: 5, command });

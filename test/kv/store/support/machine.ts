@@ -2,8 +2,8 @@
 
 import { Table } from '../../../../src/kv/store/format/key-layout.js';
 import {
+  decodeEvents,
   encodeCommand,
-  type KeyChange,
   type KvCommand,
   type KvResult,
   KvStateMachine,
@@ -69,13 +69,11 @@ export class Machine {
   engine!: StateEngine;
   #rows!: RoundRows;
   #index = 0;
-  #onKeyChange: ((change: KeyChange) => void) | undefined;
   /** The stamp of the next entry. */
   nowMs = 1_000_000;
 
-  static async create(onKeyChange?: (change: KeyChange) => void): Promise<Machine> {
+  static async create(): Promise<Machine> {
     const shard = new Machine();
-    shard.#onKeyChange = onKeyChange;
     await shard.#open();
     return shard;
   }
@@ -83,7 +81,7 @@ export class Machine {
   async #open(): Promise<void> {
     this.engine = await this.engines.open(ENGINE);
     this.#rows = new RoundRows(this.engine);
-    this.machine = new KvStateMachine(undefined, this.#onKeyChange);
+    this.machine = new KvStateMachine();
     await this.machine.open(this.engine, this.#rows);
   }
 
@@ -133,12 +131,14 @@ export class Machine {
     return shard;
   }
 
-  /** Returns all rows in hexadecimal. Totals are listed per slot, because their stored layout depends on the rounds. */
+  /** Returns all rows in hexadecimal. Totals and events are decoded, because their rows depend on the rounds. */
   async dump(): Promise<string[]> {
     const rows = await this.engine.range({ gte: Buffer.from([0]), lt: Buffer.from([0xff]) });
     const blocks = rows.filter(({ key }) => key[0] === Table.Totals);
     const journal = rows.filter(({ key }) => key[0] === Table.TotalsJournal);
-    const others = rows.filter((row) => !blocks.includes(row) && !journal.includes(row));
+    const others = rows.filter(
+      (row) => !blocks.includes(row) && !journal.includes(row) && row.key[0] !== Table.History,
+    );
     const sums = new TotalsTable();
     sums.open(blocks, journal);
     const lines = others.map(({ key, value }) => `${key.toString('hex')}=${value.toString('hex')}`);
@@ -146,6 +146,12 @@ export class Machine {
       if (sums.isEmpty(slot)) continue;
       const digest = [...sums.digest.subarray(slot * 4, slot * 4 + 4)];
       lines.push(`sums ${slot}=${[sums.keys[slot], sums.bytes[slot], sums.idempotency[slot], ...digest].join(' ')}`);
+    }
+    const { history } = this.machine;
+    for (let after: number | null = history.floor; after !== null; ) {
+      const page = history.read(after, Number.POSITIVE_INFINITY);
+      for (const event of decodeEvents(page.events)) if (event.index > after) lines.push(JSON.stringify(event));
+      after = page.through;
     }
     return lines;
   }

@@ -17,7 +17,7 @@ import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
-import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
+import { leaderOf, newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
 import type { Fault } from '../catalog.js';
 
 export interface ReplayedStepsOptions {
@@ -86,7 +86,7 @@ export class ReplayedSteps {
     // A replayed step must not trigger further replays.
     if (result.kind === 'stale' || result.kind === 'busy' || kept.some((other) => isSame(other, command))) return;
     if (command.kind === 'freeze' && result.kind === 'frozen') {
-      this.#recordInstall(command, result.receipt);
+      this.#recordInstall(group, command, result.receipt);
       this.#expire(group, command);
     }
     if (this.#options.random.chance(this.#probability)) this.#replayAfter(group, command, kept);
@@ -115,9 +115,14 @@ export class ReplayedSteps {
     }
   }
 
-  #recordInstall({ move, round, slots }: Freeze, receipt: FreezeReceipt): void {
+  #recordInstall(group: number, { move, round, slots }: Freeze, receipt: FreezeReceipt): void {
     const { digest, revision, clock_ms: clockMs } = receipt;
-    this.#installs.set(move, { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs });
+    const install = { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs } as const;
+    const source = newestLeaderOf(this.#options.leaders(), group)?.replica.machine as KvStateMachine | undefined;
+    if (source === undefined) return;
+    // A replayed Install of a later round can take effect, so it must be what the source would send.
+    const handoff = source.level > 0 && { freeze: [group, receipt.index] as const, inherited: [...source.handoffs] };
+    this.#installs.set(move, handoff ? { ...install, handoff } : install);
   }
 
   #replayAfter(group: number, command: Step, kept: readonly Step[]): void {

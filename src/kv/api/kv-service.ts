@@ -1,0 +1,36 @@
+/** The operations on keys that a node offers to its HTTP layer. */
+
+import type {
+  DeleteRangeOutcome,
+  KeyRange,
+  KvOutcome,
+  KvRequest,
+  ListOutcome,
+  ListRangeRequest,
+  RequestContext,
+  Session,
+  TxnOutcome,
+  TxnRequest,
+} from './keys.js';
+import type { Result } from './result.js';
+import type { WatchRequest, WatchStream } from './watch.js';
+
+export interface KvService {
+  /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
+  epoch(): number;
+  /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
+  shardOf(key: Buffer): number | null;
+  /** Begins a request with its `X-Quorate-Session` header, if any. */
+  openSession(token: string | undefined): Result<Session>;
+  /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */
+  execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
+  /** Resolves to one outcome per request. Requests are independent, except that those on one key run in order. */
+  batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]>;
+  /** Runs a transaction atomically. Its gets see the state before its writes. */
+  transact(request: TxnRequest, context: RequestContext): Promise<TxnOutcome>;
+  /** Deletes the first keys of a range, at most as many as fit in a batch. */
+  deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
+  list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;
+  /** Resolves once the watch is established. The caller must close the stream. */
+  watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>>;
+}

@@ -1,0 +1,31 @@
+/** Watch requests and their events. See docs/design/watch.md. */
+import type { ListedItem } from './keys.js';
+import type { ApiError } from './result.js';
+
+export interface WatchFilter {
+  readonly kind: 'key' | 'prefix';
+  readonly bytes: Buffer;
+}
+
+export interface WatchRequest {
+  readonly filter: WatchFilter;
+  /** The cursor of the last event received, or null to start now. */
+  readonly cursor: string | null;
+  /** Sends the current keys first. Ignored with a cursor. */
+  readonly initial: boolean;
+  /** Encodes an event. Events are queued as text, so that they do not retain the pages they were read from. */
+  readonly encode: (event: WatchEvent) => string;
+}
+
+export type WatchEvent =
+  | { readonly kind: 'put'; readonly cursor: string; readonly item: ListedItem; readonly valueOmitted: boolean }
+  | { readonly kind: 'delete' | 'expire'; readonly cursor: string; readonly key: Buffer; readonly revision: number }
+  | { readonly kind: 'synced' | 'reset' | 'progress'; readonly cursor: string }
+  /** Ends the stream. */
+  | { readonly kind: 'error'; readonly error: ApiError };
+
+export interface WatchStream {
+  /** Resolves to one or more encoded events, or to null at the end. */
+  next(): Promise<string | null>;
+  close(): void;
+}

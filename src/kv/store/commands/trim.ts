@@ -1,0 +1,20 @@
+/**
+ * The `trim` command, which discards the change history up to a log index.
+ *
+ *   body := floor:f64
+ */
+import { defineCommand } from './definition.js';
+
+export const trim = defineCommand<{ readonly kind: 'trim'; readonly floor: number }, { readonly kind: 'ok' }>({
+  kind: 'trim',
+  tag: 35,
+  level: 1,
+  results: ['ok'],
+  ignoresStamp: true,
+  write: (writer, { floor }) => writer.f64(floor),
+  read: (reader) => ({ floor: reader.count('floor') }),
+  apply(state, { floor }) {
+    state.history.trim(floor, state.clockMs);
+    return { kind: 'ok' };
+  },
+});
