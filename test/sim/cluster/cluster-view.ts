@@ -48,7 +48,7 @@ export class ClusterView {
     return node.started && isDiskUsable(node) && !gone.includes(node.id) && !isStranded(node, [...gone, ...lost]);
   }
 
-  /** Describes the data that finished moves, retired shards and removed replicas have left behind. */
+  /** Describes the data that transactions, finished moves, retired shards and removed replicas have left behind. */
   leftovers(): readonly string[] {
     const left: string[] = [];
     for (const { node, group, replica } of this.replicas()) {
@@ -56,6 +56,7 @@ export class ClusterView {
       const machine = replica.machine as KvStateMachine;
       const count = countSlots(machine.slotsInState(SlotState.Purging)) + countSlots(machine.slotsWithLeftovers());
       if (count > 0) left.push(`s${group} on ${node} has ${count} slots to purge`);
+      if (machine.txns.bytes > 0) left.push(`s${group} on ${node} has locks or transaction records`);
     }
     const gone = this.removedNodes();
     for (const sim of this.nodes) {

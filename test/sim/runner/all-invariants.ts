@@ -1,13 +1,13 @@
 /** Creates all invariants of a run and connects them to the simulated cluster. Register new invariants here. */
 
 import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
-import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
+import { type SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { NO_NETWORK_FAULTS, type SimNetwork } from '../../support/network.js';
 import { ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';
-import type { SimNode } from '../cluster/sim-node.js';
+import { type SimNode } from '../cluster/sim-node.js';
 import { MAX_CLOCK_DRIFT } from '../common/constants.js';
-import type { Fault } from '../faults/catalog.js';
+import { type Fault } from '../faults/catalog.js';
 import { ControllerAccounting } from '../invariants/controller/accounting.js';
 import { FeatureLevels } from '../invariants/controller/feature-levels.js';
 import { ImmutableMaps } from '../invariants/controller/immutable-maps.js';
@@ -67,6 +67,7 @@ import { LogReserveLimit } from '../invariants/replication/log-reserve-limit.js'
 import { MatchIndexHeld } from '../invariants/replication/match-index-held.js';
 import { OwnTermCommits } from '../invariants/replication/own-term-commits.js';
 import { CommittedChanges } from '../invariants/watch/committed-changes.js';
+import { AtomicCommit } from '../invariants/txn/atomic-commit.js';
 
 /** Interval of the more expensive invariants. */
 const SLOW_CHECK_MS = 100;
@@ -180,7 +181,7 @@ export class Invariants {
   });
   readonly commandChecker: CommandChecker = new CommandChecker(
     (what) => this.#options.failed(what),
-    [new AtMostOnce(), new DeleteAfterInstall(), new ThawAfterFence(), this.#accounting],
+    [new AtMostOnce(), new AtomicCommit(), new DeleteAfterInstall(), new ThawAfterFence(), this.#accounting],
   );
   readonly #epochs = new MonotonicEpochs();
 

@@ -1,5 +1,5 @@
 /** Builds commands for tests. */
-import type { Condition, DeleteCommand, Idempotency, PutCommand } from '../../../../src/kv/store/index.js';
+import type { Condition, DeleteCommand, Idempotency, PutCommand, TxnPart } from '../../../../src/kv/store/index.js';
 import { ALL_SLOTS, type SlotRanges } from '../../../../src/shardctrl/index.js';
 
 export const EVERYTHING: SlotRanges = ALL_SLOTS;
@@ -32,4 +32,13 @@ export const del = (key: string, options: Options = {}): DeleteCommand => ({
 export const token = (key: string, request: number): Idempotency => ({
   key,
   fingerprint: Buffer.alloc(16, request),
+});
+
+/** A transaction without comparisons. */
+export const part = (success: TxnPart['success']): TxnPart => ({
+  compare: [],
+  success,
+  failure: [],
+  idempotency: null,
+  startedMs: 0,
 });

@@ -114,7 +114,7 @@ export class CommandChecker {
   }
 
   read(
-    machine: Pick<MachineView, 'stateOf'> & { readonly clockMs: number },
+    machine: Pick<MachineView, 'stateOf'> & Pick<KvStateMachine, 'clockMs'> & Partial<Pick<KvStateMachine, 'txns'>>,
     key: Uint8Array,
     result: LookupResult,
   ): LookupResult {
@@ -124,7 +124,7 @@ export class CommandChecker {
     if (serves === (result.kind === 'not_serving'))
       this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, returned ${result.kind}`);
     const expiresMs = result.kind === 'found' ? result.record.expires_ms : 0;
-    if (expiresMs !== 0 && expiresMs <= machine.clockMs)
+    if (expiresMs !== 0 && expiresMs <= machine.clockMs && !machine.txns?.isLocked(key))
       this.#failed(`expiry: a key that expired at ${expiresMs} was read at ${machine.clockMs}`);
     return result;
   }

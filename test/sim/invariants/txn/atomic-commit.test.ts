@@ -1,0 +1,51 @@
+import { expect, it } from 'vitest';
+import type { KvCommand, KvResult, Vote } from '../../../../src/kv/store/index.js';
+import { EVERYTHING, part, put } from '../../../kv/store/support/commands.js';
+import { AtomicCommit } from './atomic-commit.js';
+
+type Step = [KvCommand, KvResult, number];
+
+const id = { home: 1, index: 5 };
+const vote: Vote = { kind: 'voted', index: 5, handoff: [], holds: true, success: [], failure: [], revision: 0 };
+const decision = { succeeded: true, revision: 1, participants: [[2, 5]] } as const;
+const ok = { kind: 'ok' } as const;
+const begin: Step = [{ kind: 'txn_begin', home: 1, part: part([put('a', '')]) }, { kind: 'begun', id, vote }, 1];
+const prepare = (txn = id): Step => [{ kind: 'txn_prepare', id: txn, part: part([put('b', '')]) }, vote, 2];
+const decide: Step = [
+  { kind: 'txn_decide', id, decision, result: null },
+  { kind: 'resolved', decision, wasPending: true },
+  1,
+];
+const commit: Step = [{ kind: 'txn_finish', id, commit: { ...decision, prepareIndex: 5 } }, ok, 2];
+const abort: Step = [{ kind: 'txn_finish', id, commit: null }, ok, 2];
+const forget: Step = [{ kind: 'txn_forget', ids: [id] }, ok, 1];
+const freeze = (kind: string): Step => [
+  { kind: 'freeze', move: 1, round: 1, slots: EVERYTHING },
+  { kind } as KvResult,
+  2,
+];
+
+function violations(steps: Step[]): string[] {
+  const invariant = new AtomicCommit();
+  return [begin, ...steps].flatMap((step) => invariant.applied(...step) ?? []);
+}
+
+it('accepts a commit with repeated messages', () => {
+  expect(violations([prepare(), prepare(), freeze('busy'), decide, commit, commit, forget, freeze('frozen')])).toEqual(
+    [],
+  );
+});
+
+it.each<[string, Step[]]>([
+  ['with locks is frozen', [prepare(), freeze('frozen')]],
+  ['without locks is busy', [freeze('busy')]],
+  ['written while', [[put('a', ''), { kind: 'missing' }, 1]]],
+  ['locked while', [prepare(), prepare({ home: 3, index: 1 })]],
+  ['without its locks', [decide]],
+  ['not pending', [prepare(), abort, decide]],
+  ['with abort instead', [prepare(), decide, abort]],
+  ['instead of abort', [prepare(), commit]],
+  ['forgotten before', [prepare(), decide, forget]],
+])('reports "%s"', (text, steps) => {
+  expect(violations(steps)).toEqual([expect.stringContaining(text)]);
+});

@@ -1,0 +1,116 @@
+/**
+ * Follows two-phase commit through the logs of all shards. Checks that locks exclude other writes and a freeze, that
+ * all of them are held at the decision, and that every participant applies that decision before it is forgotten.
+ */
+import {
+  type Decision,
+  isWrite,
+  isWriteResult,
+  type KvCommand,
+  type KvResult,
+  type TxnId,
+  type TxnPart,
+} from '../../../../src/kv/store/index.js';
+import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
+import type { CommandInvariant } from '../migration/command-checker.js';
+
+interface Hold {
+  readonly txn: string;
+  readonly group: number;
+  readonly index: number;
+  readonly keys: readonly Buffer[];
+  /** Set once a decision has counted this prepare. */
+  decision?: Decision;
+}
+
+const nameOf = ({ home, index }: TxnId): string => `s${home}/${index}`;
+
+export class AtomicCommit implements CommandInvariant {
+  #holds: Hold[] = [];
+  /** Transactions that have begun, and that no shard has committed or aborted. */
+  readonly #pending = new Set<string>();
+
+  applied(command: KvCommand, result: KvResult, group: number): string | null {
+    const violation = this.#check(command, result, group);
+    return violation === null ? null : `atomic commit: ${violation}`;
+  }
+
+  #check(command: KvCommand, result: KvResult, group: number): string | null {
+    if (isWrite(command)) return isWriteResult(result) ? this.#conflict([command.key], 'written') : null;
+    switch (command.kind) {
+      case 'freeze':
+        return this.#freeze(command.slots, result, group);
+      case 'txn_begin':
+        if (result.kind !== 'begun') return null;
+        this.#pending.add(nameOf(result.id));
+        return result.vote && this.#lock(nameOf(result.id), group, result.vote.index, command.part);
+      case 'txn_prepare':
+        return result.kind === 'voted' ? this.#lock(nameOf(command.id), group, result.index, command.part) : null;
+      case 'txn_decide':
+        if (result.kind === 'resolved' && result.decision)
+          return this.#decide(nameOf(command.id), group, result.decision);
+        return this.#finish(nameOf(command.id), group, null);
+      case 'txn_resolve':
+        return this.#finish(nameOf(command.id), group, null);
+      case 'txn_finish':
+        return this.#finish(nameOf(command.id), group, command.commit);
+      case 'txn_forget':
+        return this.#forget(command.ids.map(nameOf));
+      default:
+        return null;
+    }
+  }
+
+  #find(txn: string, group: number): Hold | undefined {
+    return this.#holds.find((hold) => hold.txn === txn && hold.group === group);
+  }
+
+  #conflict(keys: readonly Uint8Array[], action: string): string | null {
+    const holder = this.#holds.find((hold) => hold.keys.some((held) => keys.some((key) => held.equals(key))));
+    return holder === undefined ? null : `a key was ${action} while ${holder.txn} held it`;
+  }
+
+  #freeze(slots: SlotRanges, { kind }: KvResult, group: number): string | null {
+    const isLocked = this.#holds.some(
+      (hold) => hold.group === group && hold.keys.some((key) => containsSlot(slots, slotOfKey(key))),
+    );
+    return kind === (isLocked ? 'frozen' : 'busy')
+      ? `a freeze ${isLocked ? 'with' : 'without'} locks is ${kind}`
+      : null;
+  }
+
+  #lock(txn: string, group: number, index: number, { compare, success, failure }: TxnPart): string | null {
+    if (this.#find(txn, group)?.index === index) return null;
+    const keys = [...compare, ...success, ...failure].map(({ key }) => Buffer.from(key));
+    const violation = this.#conflict(keys, 'locked');
+    this.#holds.push({ txn, group, index, keys });
+    return violation;
+  }
+
+  #decide(txn: string, home: number, decision: Decision): string | null {
+    if (!this.#pending.has(txn) || !this.#find(txn, home)) return `${txn} committed, but was not pending`;
+    for (const [group, index] of decision.participants) {
+      const hold = this.#find(txn, group);
+      if (hold?.index !== index) return `${txn} committed without its locks on s${group}`;
+      hold.decision = decision;
+    }
+    return this.#finish(txn, home, null);
+  }
+
+  #finish(txn: string, group: number, commit: Extract<KvCommand, { kind: 'txn_finish' }>['commit']): string | null {
+    this.#pending.delete(txn);
+    const hold = this.#find(txn, group);
+    if (hold === undefined) return null;
+    this.#holds = this.#holds.filter((other) => other !== hold);
+    const [decided, applied] = [hold.decision, commit?.prepareIndex === hold.index ? commit : undefined].map(
+      (outcome) =>
+        outcome === undefined ? 'abort' : `${outcome.succeeded ? 'success' : 'failure'} at ${outcome.revision}`,
+    );
+    return decided === applied ? null : `${txn} was finished with ${applied} instead of ${decided}`;
+  }
+
+  #forget(txns: readonly string[]): string | null {
+    const hold = this.#holds.find(({ txn, decision }) => decision !== undefined && txns.includes(txn));
+    return hold === undefined ? null : `${hold.txn} was forgotten before s${hold.group} finished it`;
+  }
+}
