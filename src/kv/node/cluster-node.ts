@@ -2,6 +2,7 @@
  * Creates, starts and stops all services of a node. It performs I/O only through `NodePorts`, so the simulator runs the
  * same code as production.
  */
+
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import { createAdminService } from '../admin/admin-service.js';
@@ -20,6 +21,7 @@ import { transferLeaderships } from '../replica/transfer-leaderships.js';
 import type { Router } from '../routing/router.js';
 import { delay } from '../rpc/waiting.js';
 import { warnOnTwoReplicas } from '../telemetry/two-replica-warning.js';
+import type { Transactions } from '../txn/transactions.js';
 import { VerifyService } from '../verify/verify-service.js';
 import type { WatchService } from '../watch/watch-service.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
@@ -196,6 +198,10 @@ export class ClusterNode {
 
   get maps(): ShardMapCache {
     return this.#context.maps;
+  }
+
+  get transactions(): Transactions {
+    return this.#keys.transactions;
   }
 
   get router(): Router {

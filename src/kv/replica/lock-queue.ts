@@ -14,17 +14,21 @@ import { kvMachineOf } from './state-access.js';
 
 /** How long one attempt of a request waits for locks. Its router then retries. */
 export const LOCK_WAIT_MS = 500;
-const MAX_WAITING = 2_048;
+/** Counts keys instead of requests, because every change to the queue visits all of them. */
+const MAX_WAITING_KEYS = 4_096;
+/** Limit on the proposals in flight that return values. Each is small, but may produce megabytes. */
+const MAX_READING = 32;
 /** Long enough for a holder that is itself waiting on another shard. */
 const DRAIN_MS = 2 * LOCK_WAIT_MS;
 
-interface LockRequest {
+export interface LockRequest {
   readonly keys: readonly LockKey[];
   /** Orders the queue. */
   readonly startedMs: number;
-  /** The proposal locks its keys. If it proceeds, call `settled` when it has been applied or has failed. */
+  /** The proposal locks its keys. */
   readonly takesLocks: boolean;
-  /** Must propose synchronously. */
+  readonly readsValues?: boolean;
+  /** Must propose synchronously. If the request takes locks or reads values, `settled` must follow. */
   proceed(): void;
   giveUp(): void;
 }
@@ -47,6 +51,7 @@ export class LockQueue {
   /** The slot of each key whose prepare is proposed but not applied. */
   readonly #claimed = new Map<string, number>();
   readonly #releasing = new Set<Prepared>();
+  #reading = 0;
   readonly #drains = new Set<Drain>();
 
   constructor(clock: Clock, txns: TxnView) {
@@ -73,11 +78,17 @@ export class LockQueue {
     if (!this.#waiting.includes(entry)) return;
     if (!mayWait) return this.#evict(entry);
     entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#evict(entry));
-    if (this.#waiting.length > MAX_WAITING) this.#evict(this.#waiting.at(-1)!);
+    while (this.#waitingKeys > MAX_WAITING_KEYS) this.#evict(this.#waiting.at(-1)!);
   }
 
-  settled(keys: readonly LockKey[]): void {
-    for (const { name } of keys) this.#claimed.delete(name);
+  get #waitingKeys(): number {
+    return this.#waiting.reduce((sum, { request }) => sum + request.keys.length, 0);
+  }
+
+  /** Reports that the request's proposal was applied or has failed. */
+  settled({ keys, takesLocks, readsValues }: LockRequest): void {
+    if (readsValues) this.#reading--;
+    if (takesLocks) for (const { name } of keys) this.#claimed.delete(name);
     this.#advance();
   }
 
@@ -129,7 +140,7 @@ export class LockQueue {
         request.proceed();
       } else {
         request.giveUp();
-        if (request.takesLocks) this.settled(request.keys);
+        this.settled(request);
       }
     }
   }
@@ -138,17 +149,25 @@ export class LockQueue {
   #takeRunnable(): Waiting[] {
     const runnable: Waiting[] = [];
     const reserved = new Set<string>();
-    this.#waiting = this.#waiting.filter((entry) => {
-      const { keys, takesLocks } = entry.request;
-      const stays = keys.some(
-        ({ name, slot }) => reserved.has(name) || this.isLocked(name) || (takesLocks && this.#isDraining(slot)),
-      );
-      if (stays) for (const { name } of keys) reserved.add(name);
-      else if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
-      if (!stays) runnable.push(entry);
-      return stays;
-    });
+    for (const entry of this.#waiting.splice(0)) {
+      const { keys, takesLocks, readsValues } = entry.request;
+      if (this.#mustWait(entry.request, reserved)) {
+        for (const { name } of keys) reserved.add(name);
+        this.#waiting.push(entry);
+        continue;
+      }
+      if (readsValues) this.#reading++;
+      if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
+      runnable.push(entry);
+    }
     return runnable;
+  }
+
+  #mustWait({ keys, takesLocks, readsValues }: LockRequest, reserved: ReadonlySet<string>): boolean {
+    if (readsValues && this.#reading >= MAX_READING) return true;
+    return keys.some(
+      ({ name, slot }) => reserved.has(name) || this.isLocked(name) || (takesLocks && this.#isDraining(slot)),
+    );
   }
 
   #isDraining(slot: number): boolean {

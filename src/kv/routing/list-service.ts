@@ -19,7 +19,7 @@ import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay, readBarrier, timedOut } from '../rpc/waiting.js';
 import type { ListItem, ListPage, ListRequest } from '../store/index.js';
 import { ListCoverage } from './list-coverage.js';
-import { sessionIndexOf, stalenessBound } from './operation.js';
+import { lockedError, sessionIndexOf, stalenessBound } from './operation.js';
 
 /** A page may end early at this size (docs/api.md). */
 const PAGE_BYTES = 4 * 1024 * 1024;
@@ -113,6 +113,8 @@ interface Round {
   readonly deadlineMs: number;
   /** Delay before the next round. Raised by an error reply. */
   retryDelayMs: number;
+  /** The shard whose page made no progress, because a transaction holds the first key of the range. */
+  lockedOn?: GroupId;
 }
 
 export class ListService {
@@ -146,15 +148,18 @@ export class ListService {
     const deadlineMs = clock.monotonicMs() + context.timeoutMs;
     const coverage = new ListCoverage();
     let timeouts = 0;
+    let lockedOn: GroupId | undefined;
     for (let attempt = 1; ; attempt++) {
       const startMs = clock.monotonicMs();
       // Double after every second timeout, by which time more than one replica has been tried.
       const attemptMs = Math.min(ATTEMPT_MS.max, ATTEMPT_MS.first * 2 ** Math.floor(timeouts / 2));
-      const round = { context, attempt, attemptMs, deadlineMs, retryDelayMs: RETRY_MS };
+      const round: Round = { context, attempt, attemptMs, deadlineMs, retryDelayMs: RETRY_MS };
       const failedShards = await this.#runRound(request, coverage, round);
       if (timedOut(clock.monotonicMs() - startMs, attemptMs)) timeouts++;
+      lockedOn ??= round.lockedOn;
       if (coverage.complete) return this.#merge(coverage, request);
       if (clock.monotonicMs() + round.retryDelayMs >= deadlineMs) {
+        if (lockedOn !== undefined) return { kind: 'failed', error: lockedError(lockedOn, context.timeoutMs) };
         return { kind: 'failed', error: this.#timeoutError(coverage, failedShards, context) };
       }
       await delay(clock, round.retryDelayMs);
@@ -186,6 +191,7 @@ export class ListService {
         const page = await this.#fetchForSession(read, sessionIndexOf(request, round.context, id), round);
         round.context.session?.observe(page?.position ?? '');
         if (page === null) failedShards.push(id);
+        else if (page.next?.equals(start)) round.lockedOn = id;
         else coverage.add(page);
       }),
     );
@@ -239,7 +245,6 @@ export class ListService {
     }
     return readState(this.#options.host, replica, async (machine) => {
       const locked = staleMs === null ? await awaitRangeUnlock(this.#options.clock, machine.txns, list.request) : null;
-      if (locked?.equals(list.request.start)) return null;
       await replica.settled();
       // Queue for at most half of the timeout, leaving the rest for the read.
       return this.#reads.run(list.timeout_ms / 2, async (waited) => {

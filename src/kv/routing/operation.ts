@@ -187,6 +187,13 @@ export class Operation {
     });
   }
 
+  /** Fails with an error that the shard did not record, and that thus says nothing about other attempts. */
+  reject(epoch: number, error: ApiError): void {
+    this.maybeApplied--;
+    if (this.#mayHaveWritten) this.#outcomeUnknown(epoch, `only a retry got a response (${error.code})`);
+    else this.fail(error);
+  }
+
   /** Fails the operation before its deadline. */
   abandon(epoch: number, cause: string): void {
     if (this.#mayHaveWritten) return this.#outcomeUnknown(epoch, cause);
@@ -240,11 +247,15 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
       const detail = `key expired, but shard ${shard} could not commit the deletion; check its disk space${members}`;
       return { code: 'unavailable', detail, shard };
     }
-    case 'locked': {
-      const detail = `a key on shard ${shard} was still locked by a transaction after ${timeoutMs} ms`;
-      return { code: 'unavailable', detail, shard };
-    }
+    case 'locked':
+      return lockedError(reason.shard, timeoutMs);
     case 'overloaded':
       return { code: 'overloaded', detail: `shard ${shard} has too many uncommitted writes`, shard };
   }
+}
+
+export function lockedError(id: GroupId, timeoutMs: number): ApiError {
+  const shard = shardName(id);
+  const detail = `a key on shard ${shard} was still locked by a transaction after ${timeoutMs} ms`;
+  return { code: 'unavailable', detail, shard };
 }

@@ -342,7 +342,8 @@ export class Router implements AttemptOwner {
         operation.context.session?.observe(encodePositions(result.positions, maps));
         return this.#finish(operation, txnOutcome(result));
       case 'txn_invalid':
-        return this.#finish(operation, { kind: 'failed', error: { code: result.code, detail: result.detail } });
+        this.#release(operation);
+        return operation.reject(maps.epoch, { code: result.code, detail: result.detail });
       case 'blocked':
         return this.#onBlocked(attempt, result);
       case 'conflict':

@@ -11,12 +11,15 @@ import type { ApiMetrics } from '../api/request-observers.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LoadMeter } from '../load/load-meter.js';
 import type { Usage } from '../resources/usage.js';
+import type { Transactions } from '../txn/transactions.js';
 import { createOtelApiMetrics } from './otel-api-metrics.js';
+import { observeTransactions } from './txn-metrics.js';
 import { observeWatches, type WatchSources } from './watch-metrics.js';
 
 interface MetricSources extends WatchSources {
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
+  readonly transactions: Transactions;
   readonly load: LoadMeter;
   readonly router: { readonly active: number };
 }
@@ -68,6 +71,7 @@ function observeUsage(meter: Meter, node: string, usage: Usage): void {
 
 function observeNode(meter: Meter, node: string, sources: MetricSources, log: LogStorage): void {
   observeWatches(meter, node, sources);
+  observeTransactions(meter, node, sources.host, sources.transactions);
   const gauge = (name: string, description: string) => meter.createObservableGauge(`quorate_${name}`, { description });
   const epoch = gauge('map_epoch', 'Epoch of the newest shard map known to this node');
   gauge('feature_level', 'Active feature level of the cluster').addCallback((result) => {

@@ -1,7 +1,7 @@
 /** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
 import type { Replica } from '../../raft/index.js';
 import type { LocalExecutor, Rejection } from '../replica/local-executor.js';
-import type { LockQueues } from '../replica/lock-queue.js';
+import type { LockQueues, LockRequest } from '../replica/lock-queue.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { encodeCommand, type KvCommand, type KvResult, keysOf, LOCKED } from '../store/index.js';
 
@@ -38,18 +38,23 @@ export class Participant {
     if (takesLocks && txns.bytes > UNFINISHED_BYTES_MAX) return { kind: 'rejected', reason: 'overloaded' };
     const queue = this.#queues.of(replica);
     const keys = keysOf(command.part);
-    const propose = async (): Promise<Proposed> => {
+    const propose = async (request: LockRequest): Promise<Proposed> => {
       const result = await this.#propose(replica, command);
-      if (takesLocks) queue.settled(keys);
+      queue.settled(request);
       if (result.kind !== 'blocked' && result.kind !== 'rejected') this.#executor.recordKeys(keys);
       return result;
     };
     return new Promise((resolve) => {
-      const { startedMs } = command.part;
-      queue.enter(
-        { keys, startedMs, takesLocks, proceed: () => resolve(propose()), giveUp: () => resolve(LOCKED) },
-        mayWait,
-      );
+      const { startedMs, success, failure } = command.part;
+      const request: LockRequest = {
+        keys,
+        startedMs,
+        takesLocks,
+        readsValues: [...success, ...failure].some(({ kind }) => kind === 'get'),
+        proceed: () => resolve(propose(request)),
+        giveUp: () => resolve(LOCKED),
+      };
+      queue.enter(request, mayWait);
     });
   }
 

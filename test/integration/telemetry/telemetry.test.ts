@@ -1,10 +1,12 @@
 /** Replica metrics across repeated scrapes. */
+
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { metrics } from '@opentelemetry/api';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { startTelemetry, type Telemetry } from '../../../src/kv/telemetry/telemetry.js';
 import { SimCluster } from '../../support/sim-cluster.js';
+import { keyOn, run, transfer } from '../txn/helpers.js';
 
 let cluster: SimCluster;
 let telemetry: Telemetry;
@@ -39,6 +41,14 @@ it('identifies the service and node', async () => {
   const target = (await page()).split('\n').find((line) => line.startsWith('target_info'));
   expect(target).toContain('service_name="quorate"');
   expect(target).toContain('service_instance_id="n3"');
+});
+
+it('reports transactions', async () => {
+  cluster.replica(cluster.leaderOf(1)!, 1).transferLeader('n3');
+  await cluster.until(() => cluster.leaderOf(1) === 'n3', 'the transfer');
+  await run(cluster, transfer(keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')));
+  expect(await page()).toMatch(/^quorate_txn_attempts_total\{.*mode="parallel",outcome="committed".*\} 1$/m);
+  expect([await scrape('txn_records'), await scrape('txn_locked_keys')]).toMatchObject([{ s1: 1 }, { s1: 0 }]);
 });
 
 it('stops reporting a removed replica', async () => {

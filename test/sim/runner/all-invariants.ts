@@ -1,13 +1,13 @@
 /** Creates all invariants of a run and connects them to the simulated cluster. Register new invariants here. */
 
 import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
-import { type SimEngine } from '../../support/engine/sim-engine-handle.js';
+import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { NO_NETWORK_FAULTS, type SimNetwork } from '../../support/network.js';
 import { ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';
-import { type SimNode } from '../cluster/sim-node.js';
+import type { SimNode } from '../cluster/sim-node.js';
 import { MAX_CLOCK_DRIFT } from '../common/constants.js';
-import { type Fault } from '../faults/catalog.js';
+import type { Fault } from '../faults/catalog.js';
 import { ControllerAccounting } from '../invariants/controller/accounting.js';
 import { FeatureLevels } from '../invariants/controller/feature-levels.js';
 import { ImmutableMaps } from '../invariants/controller/immutable-maps.js';
@@ -66,8 +66,8 @@ import { LogMatching } from '../invariants/replication/log-matching.js';
 import { LogReserveLimit } from '../invariants/replication/log-reserve-limit.js';
 import { MatchIndexHeld } from '../invariants/replication/match-index-held.js';
 import { OwnTermCommits } from '../invariants/replication/own-term-commits.js';
-import { CommittedChanges } from '../invariants/watch/committed-changes.js';
 import { AtomicCommit } from '../invariants/txn/atomic-commit.js';
+import { CommittedChanges } from '../invariants/watch/committed-changes.js';
 
 /** Interval of the more expensive invariants. */
 const SLOW_CHECK_MS = 100;

@@ -9,7 +9,7 @@ import { applyWrite } from '../commands/apply-write.js';
 import { type Conflict, IdempotencyHandle } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
-import type { LockKey } from '../format/txn-keys.js';
+import { type LockKey, lockName } from '../format/txn-keys.js';
 import type { Committed, Decision, Evaluation, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
@@ -41,8 +41,9 @@ const recordOf = (state: StoreState, { slot, key }: LockKey, token: string) =>
   new IdempotencyHandle<Committed>(state, slot, key, token);
 
 /** Computes the results of both branches without changing anything. */
-export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Evaluation {
-  const open = (key: Uint8Array): KeyHandle => new KeyHandle(state, slotOfKey(key), key, clockMs);
+export function evaluate(state: StoreState, part: TxnPart, keys: readonly LockKey[], clockMs: number): Evaluation {
+  const handles = new Map(keys.map(({ name, slot, key }) => [name, new KeyHandle(state, slot, key, clockMs)]));
+  const open = (key: Uint8Array): KeyHandle => handles.get(lockName(key))!;
   const run = (ops: readonly TxnOp[]): StepResult[] | null => {
     const results: StepResult[] = [];
     let bytes = 0;

@@ -27,14 +27,14 @@ interface FinishCommand {
 
 /** Locks the part's keys and votes. While they stay locked, a repeat votes with the same index and results. */
 export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex: number): Vote | NotAdmitted {
+  const keys = keysOf(part);
   if (state.txns.prepared(id) === undefined) {
-    const keys = keysOf(part);
     const notAdmitted = admit(state, part, keys);
     if (notAdmitted !== null) return notAdmitted;
     state.txns.lock(state.rows, { id, index: entryIndex, clockMs: state.clockMs, keys, part: encodePart(part) });
   }
   const { index, clockMs } = state.txns.prepared(id)!;
-  return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, clockMs) };
+  return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, keys, clockMs) };
 }
 
 export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({

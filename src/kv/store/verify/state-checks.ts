@@ -58,7 +58,7 @@ export function checkStoredState(stored: StoredState, memory: MemoryState, findi
       findings.add('state', singleSlot(slot), null, 'stored migration state differs from memory');
   }
   if (stored.migrationHash !== memory.migrationHash)
-    findings.addWithoutSlot('state', 'stored receipts, dirty keys or tombstones differ from memory');
+    findings.addWithoutSlot('state', 'stored transactions, receipts, dirty keys or tombstones differ from memory');
   const { revision, clockMs, level } = memory.meta;
   const { meta } = stored;
   if (meta.level !== level) findings.addWithoutSlot('state', `level ${meta.level} is stored, ${level} is in memory`);

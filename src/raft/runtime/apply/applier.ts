@@ -76,10 +76,13 @@ export class Applier {
     const { core } = this.#context;
     const { rows, machine } = this.#state;
     const results: unknown[] = [];
+    // Results can be far larger than their entries, so a replica that is catching up must not collect them.
+    const isAwaited = this.#proposals.size > 0;
     let to = from;
     while (to < entries.length && !rows.viewRequested) {
       const entry = entries[to++]!;
-      results.push(entry.kind === EntryKind.Command ? machine.apply(entry) : undefined);
+      const result = entry.kind === EntryKind.Command ? machine.apply(entry) : undefined;
+      if (isAwaited) results.push(result);
     }
     const last = entries[to - 1]!;
     machine.endRound();

@@ -208,7 +208,7 @@ describe('the meta row', () => {
       return bytes;
     };
     const row = signed(Buffer.from(`01000000000201${double(6)}${double(7)}`, 'hex'));
-    expect(decodeMeta(row)).toEqual({ revision: 6, clockMs: 7 });
+    expect(decodeMeta(row)).toEqual({ revision: 6, clockMs: 7, level: 0 });
     const never = Buffer.from(row);
     never[6] = 0;
     expect(decodeMeta(signed(never))).toEqual(decodeMeta(row));

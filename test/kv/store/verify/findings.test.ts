@@ -91,7 +91,9 @@ describe('a checkpoint reports', () => {
     ]);
     const [note] = await tableRows(shard.engine, Table.DirtyKey);
     await shard.engine.write([{ key: note!.key, value: null }]);
-    expect(await found(shard)).toEqual([expect.stringMatching(/^state: stored receipts, dirty keys or tombstones/)]);
+    expect(await found(shard)).toEqual([
+      expect.stringMatching(/^state: stored transactions, receipts, dirty keys or tombstones/),
+    ]);
   });
 
   it('leftovers despite a missing index row and corrupt metadata', async () => {
