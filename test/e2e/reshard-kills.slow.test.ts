@@ -18,8 +18,7 @@ const keys = keysNamed(PREFIX, KEYS).sort();
 const history = newHistory();
 
 beforeAll(async () => {
-  const launch = () => ({ environment: { QUORATE_WATCH_RETENTION_MS: '2000' } });
-  cluster = await LocalCluster.start({ nodes: 3, shards: 1, launch });
+  cluster = await LocalCluster.start({ nodes: 3, shards: 1, config: { watch: { retention_ms: 2_000 } } });
   await fill(cluster.endpoints, keys, history);
   load = Load.start({ endpoints: cluster.endpoints, safe: 8, plain: 8, keys, deletes: 0, puts: 0.5, history });
 }, 120_000);

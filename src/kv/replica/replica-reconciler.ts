@@ -76,10 +76,11 @@ export class ReplicaReconciler {
   }
 
   #removeRetired(): void {
-    const { host, maps, keepsRetired } = this.#options;
+    const { host, maps, keepsRetired, canCreate } = this.#options;
     for (const group of maps.retired) {
       if (group === CONTROLLER_GROUP || !host.has(group)) continue;
-      if (keepsRetired(group)) this.#scheduleRetry();
+      // A replica that the map assigns takes precedence over old history.
+      if (keepsRetired(group) && (canCreate() || !this.#needsChanges())) this.#scheduleRetry();
       else this.#remove(group);
     }
   }

@@ -15,6 +15,8 @@ import type { Delivery, Reader, ShardFeed, ShardFeeds } from './shard-feed.js';
 import { Signal } from './signal.js';
 import { alignWithMap, historyEndOf } from './start-point.js';
 
+const HELD_PAGE_BYTES = 128 * 1024;
+
 export type KeyEvent = Extract<HistoryEvent, { readonly key: Buffer }>;
 
 interface ChangeMergerOptions {
@@ -122,14 +124,14 @@ export class ChangeMerger {
     return null;
   }
 
-  async #deliver(source: Source, { changes, through }: Delivery): Promise<void> {
+  async #deliver(source: Source, { changes, through, pageBytes }: Delivery): Promise<void> {
     const { queue, emit } = this.#options;
     const { reader } = source;
     for (const { event, position } of changes) {
       if (!isAfter(position, reader.position)) continue;
       if (queue.isFull) {
-        // A slow watcher holds one page, however many shards it reads. The others are read again.
-        if (queue.hasWaitingProducers) return;
+        // A slow watcher holds at most one small page, however many shards it reads. The others are read again.
+        if (queue.hasWaitingProducers || pageBytes > HELD_PAGE_BYTES) return;
         await queue.waitForSpace();
       }
       if (event.kind === 'arrived') await this.#waitForSource(source, event.index, event.freeze);

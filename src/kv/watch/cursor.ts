@@ -54,7 +54,7 @@ export class CursorCodec {
     const [head, ...parts] = body.split('.').map((part) => part.split('-').map((n) => Number.parseInt(n, RADIX)));
     if (parts.length === 0) return UNSYNCED;
     const positions = new Map(parts.map(([shard, index, skip = 0]) => [shard!, { index: index!, skip }]));
-    return { newestShard: head![0]!, positions: [...positions] };
+    return { newestShard: Math.max(head![0]!, ...positions.keys()), positions: [...positions] };
   }
 
   #withChecksum(body: string): string {

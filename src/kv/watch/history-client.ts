@@ -119,10 +119,9 @@ export class HistoryClient {
     timeoutMs: number,
   ): Promise<T | null> {
     const result = await this.#options.rpc.request(node, method, request, timeoutMs);
-    const value = result.kind === 'reply' ? result.value : null;
     if (result.kind === 'reply') this.#suspects.delete(node);
     else this.#suspects.add(node);
-    return value;
+    return result.kind === 'reply' ? result.value : null;
   }
 }
 

@@ -13,7 +13,9 @@ import { endOfEntry, type Position } from './cursor.js';
 import { FilterIndex, matches } from './filter.js';
 import type { HistoryClient } from './history-client.js';
 
-const PAGE_BYTES = 64 * 1024;
+const CATCH_UP_BYTES = 64 * 1024;
+/** The long poll reads once per turn of the event loop, and must keep up with all that a turn can apply. */
+const POLL_BYTES = 2 * 1024 * 1024;
 const POLL_MS = 1_000;
 /** After this long without a replica, watches end so that their clients can try another node. */
 const OUTAGE_MS = 15_000;
@@ -40,7 +42,11 @@ interface Change {
 export interface Delivery {
   readonly changes: readonly Change[];
   readonly through: number;
+  /** The size of the page that the events retain. */
+  readonly pageBytes: number;
 }
+
+const NOTHING = ok<Delivery>({ changes: [], through: 0, pageBytes: 0 });
 
 type Resume = (delivery: Result<Delivery>) => void;
 
@@ -72,7 +78,7 @@ export class ShardFeed {
   /** Completes the reader's pending `next` with an empty delivery. */
   remove(reader: Reader): void {
     this.#readers.delete(reader);
-    this.#resume(reader, ok({ changes: [], through: 0 }));
+    this.#resume(reader, NOTHING);
   }
 
   positionOf(reader: Reader): Position {
@@ -122,14 +128,14 @@ export class ShardFeed {
 
   async #serveBehind(after: number): Promise<void> {
     // Below the head there is more to read, so wait for it if the replica lags.
-    const page = await this.#read(after, this.#head === null ? 0 : POLL_MS);
+    const page = await this.#read(after, CATCH_UP_BYTES, this.#head === null ? 0 : POLL_MS);
     for (const reader of this.#behind.keys()) {
       const { index } = reader.position;
       if (!page.ok) {
         if (index <= after || page.error.code !== 'cursor_expired') this.#resume(reader, page);
       } else if (index >= after && index <= page.value.through) {
         const changes = page.value.changes.filter(({ event }) => matches(reader.filter, event));
-        this.#resume(reader, ok({ changes, through: page.value.through }));
+        this.#resume(reader, ok({ ...page.value, changes }));
       }
     }
     if (page.ok && !page.value.more && this.#head === null) void this.#follow(page.value.through);
@@ -138,12 +144,12 @@ export class ShardFeed {
   async #follow(from: number): Promise<void> {
     this.#head = from;
     while (!this.isIdle) {
-      const page = await this.#read(this.#head, POLL_MS);
+      const page = await this.#read(this.#head, POLL_BYTES, POLL_MS);
       if (!page.ok) {
         for (const reader of this.#parked.keys()) {
           // A reader that is ahead of the feed may still be above the floor.
           const mayContinue = reader.position.index > this.#head;
-          this.#resume(reader, mayContinue ? ok({ changes: [], through: 0 }) : page);
+          this.#resume(reader, mayContinue ? NOTHING : page);
         }
         break;
       }
@@ -153,7 +159,7 @@ export class ShardFeed {
     this.#head = null;
   }
 
-  #dispatch({ changes, through }: Delivery): void {
+  #dispatch({ changes, through, pageBytes }: Delivery): void {
     const byReader = new Map<Reader, Change[]>();
     for (const reader of this.#wantsProgress) byReader.set(reader, []);
     for (const change of changes) {
@@ -164,7 +170,7 @@ export class ShardFeed {
       }
     }
     for (const [reader, own] of byReader)
-      if (this.#parked.has(reader)) this.#resume(reader, ok({ changes: own, through }));
+      if (this.#parked.has(reader)) this.#resume(reader, ok({ changes: own, through, pageBytes }));
   }
 
   #readersOf(event: HistoryEvent): Reader[] {
@@ -172,16 +178,16 @@ export class ShardFeed {
     return [...this.#parked.keys()].filter(({ filter }) => matches(filter, event));
   }
 
-  async #read(after: number, waitMs: number): Promise<Result<Delivery & { readonly more: boolean }>> {
+  async #read(after: number, maxBytes: number, waitMs: number): Promise<Result<Delivery & { readonly more: boolean }>> {
     const { clock, client, failed } = this.#options;
     // Local reads are synchronous. Yielding lets writes proceed, and lets the readers of the last page return.
     await new Promise<void>((resolve) => clock.soon(resolve));
     try {
       const limit = { deadlineMs: clock.monotonicMs() + OUTAGE_MS, cancelled: () => this.isIdle };
-      const page = await client.read(this.#shard, { after, maxBytes: PAGE_BYTES, waitMs }, limit);
+      const page = await client.read(this.#shard, { after, maxBytes, waitMs }, limit);
       if (!page.ok) return page;
       const { events, through, more } = page.value;
-      return ok({ changes: withPositions(decodeEvents(events)), through, more });
+      return ok({ changes: withPositions(decodeEvents(events)), through, more, pageBytes: events.length });
     } catch (error) {
       failed(error);
       return fail('internal', 'the change history could not be read');

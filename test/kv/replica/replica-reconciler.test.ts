@@ -19,7 +19,7 @@ function mapOf(epoch: number, shards: readonly number[], members = ['n1', 'n2'])
   });
 }
 
-function setup() {
+function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
   const scheduler = new SimScheduler();
   const maps = new ShardMapCache();
   const hosted = new Map<number, number>();
@@ -31,8 +31,8 @@ function setup() {
   /** Creation and removal wait for this promise, as they do on a full disk. */
   const disk = { hasSpace: Promise.resolve() };
   new ReplicaReconciler({
-    canCreate: () => true,
-    keepsRetired: () => false,
+    canCreate: () => hosted.size < maxReplicas,
+    keepsRetired: () => keepsRetired,
     self: 'n1',
     clock: new SimClock(scheduler),
     maps,
@@ -93,6 +93,15 @@ describe('ReplicaReconciler', () => {
     expect(log.at(-1)).toBe('remove 2');
     await publish(mapOf(5, [1]), [2, 1]);
     expect(log.at(-1)).toBe('remove 1');
+  });
+
+  it('keeps a retired shard for watchers until a new replica needs its place', async () => {
+    const { publish, hosted } = setup({ keepsRetired: true, maxReplicas: 2 });
+    await publish(mapOf(2, [1, 2]));
+    await publish(mapOf(3, [1]), [2]);
+    expect([...hosted.keys()]).toEqual([1, 2]);
+    await publish(mapOf(4, [1, 3]), [2]);
+    expect([...hosted.keys()]).toEqual([1, 3]);
   });
 
   it('does not recreate a retired shard from an old map', async () => {

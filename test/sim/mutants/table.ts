@@ -278,4 +278,46 @@ export const MUTANTS: readonly Mutant[] = [
     replace: '',
     seed: 4,
   },
+
+  // Watch
+  {
+    name: 'watch-ignores-arrival',
+    property: "a watcher reads a move's source before its destination",
+    file: 'src/kv/watch/change-merger.ts',
+    find: '!this.#hasRead(freeze)',
+    replace: 'false',
+    seed: 2,
+  },
+  {
+    name: 'watch-ignores-departure',
+    property: 'a key watch follows its key to another shard',
+    file: 'src/kv/watch/filter.ts',
+    find: "kind === 'key' && containsSlot(event.slots, slotOfKey(bytes))",
+    replace: 'false',
+    seed: 2,
+  },
+  {
+    name: 'watch-repeats-events',
+    property: 'a resumed watch repeats no event',
+    file: 'src/kv/watch/change-merger.ts',
+    find: 'if (!isAfter(position, reader.position)) continue;',
+    replace: '',
+    seed: 2,
+  },
+  {
+    name: 'watch-below-floor',
+    property: 'a cursor below the floor expires instead of skipping events',
+    file: 'src/kv/watch/history-service.ts',
+    find: 'after < history.floor',
+    replace: 'false',
+    seed: 2,
+  },
+  {
+    name: 'watch-misses-expiry',
+    property: 'a watcher receives every change',
+    file: 'src/kv/store/commands/key-handle.ts',
+    find: 'state.level > 0',
+    replace: "state.level > 0 && kind !== 'expire'",
+    seed: 2,
+  },
 ];

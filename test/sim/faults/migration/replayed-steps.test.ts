@@ -35,12 +35,13 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
       proposed.push(`${decoded.command.kind} ${'round' in decoded.command ? decoded.command.round : ''}`);
     },
   };
+  const source = { ...replica, propose: () => {} };
   const steps = new ReplayedSteps({
     scheduler,
     nodes: [{ id: 'n1', clock: { run: (what: () => void) => what() } } as unknown as SimNode],
     random: new SimRandom(2),
     faults: new Set(faults),
-    leaders: () => [{ node: 'n1', group: 2, replica } as unknown as ReplicaView],
+    leaders: () => [source, replica].map((replica, i) => ({ node: 'n1', group: i + 1, replica }) as unknown as ReplicaView),
     trace: new Trace(scheduler, false),
   });
   for (const [group, command, result] of applied) steps.applied(command, result, group);
