@@ -41,7 +41,8 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
     nodes: [{ id: 'n1', clock: { run: (what: () => void) => what() } } as unknown as SimNode],
     random: new SimRandom(2),
     faults: new Set(faults),
-    leaders: () => [source, replica].map((replica, i) => ({ node: 'n1', group: i + 1, replica }) as unknown as ReplicaView),
+    leaders: () =>
+      [source, replica].map((replica, i) => ({ node: 'n1', group: i + 1, replica }) as unknown as ReplicaView),
     trace: new Trace(scheduler, false),
   });
   for (const [group, command, result] of applied) steps.applied(command, result, group);
