@@ -1,0 +1,21 @@
+"""Keeps generated requests from provoking legitimate failures, so that every 5xx status is a defect."""
+import re
+
+import schemathesis
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    query = case.query if isinstance(case.query, dict) else {}
+    body = case.body if isinstance(case.body, dict) else {}
+    # A timeout of a few milliseconds ends in 503 or 504, and a long poll would wait for all of its timeout.
+    if re.fullmatch(r"[1-9][0-9]{0,3}ms|[1-7]s", str(query.get("timeout"))):
+        query["timeout"] = "8s"
+    if "wait_epoch" in query:
+        query["timeout"] = "100ms"
+    # Hundreds of shards would overload the test machine.
+    if isinstance(body.get("shards"), (int, float)) and 4 < body["shards"] <= 1024:
+        body["shards"] = 4
+    # The node would connect to this address.
+    if isinstance(body.get("peer"), str) and re.search(r":[0-9]+$", body["peer"]):
+        body["peer"] = "127.0.0.1:1"

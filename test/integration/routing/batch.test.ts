@@ -1,0 +1,149 @@
+/** Batches, increments, touches and prefix deletes on a simulated cluster. */
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
+import { Rpc } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
+import { KvStateMachine } from '../../../src/kv/store/index.js';
+import { AppliedState } from '../../../src/raft/runtime/apply/applied-state.js';
+import { decodeMessages } from '../../../src/raft/transport/index.js';
+import { SimCluster } from '../../support/sim-cluster.js';
+import { requestedMethod } from '../../support/transport/rpc-frames.js';
+import { batch, call, followerOf, moveKey } from './http-calls.js';
+
+const MIB = 1_048_576;
+const KEY_METHODS: readonly number[] = [Method.Write, Method.Get, Method.WriteBundle, Method.GetBundle];
+
+const keys = (count: number, prefix = 'k'): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
+const put = (key: string): BatchOp => ({ op: 'put', key, value: key });
+const get = (key: string): BatchOp => ({ op: 'get', key });
+const incr = (key: string): BatchOp => ({ op: 'incr', key });
+const statuses = (results: OpResult[]): number[] => results.map(({ status }) => status);
+const values = (results: OpResult[]) => results.map(({ value }) => value);
+
+/** Returns a function that lists the methods of the key requests forwarded so far. */
+function spyOnForwards(): () => number[] {
+  const spy = vi.spyOn(Rpc.prototype, 'call');
+  return () => spy.mock.calls.map(([, method]) => method).filter((method) => KEY_METHODS.includes(method));
+}
+
+afterEach(() => vi.restoreAllMocks());
+
+describe('a batch', () => {
+  it('costs one forwarded message per shard and one append per follower', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+    await cluster.join('n4', ['n1']);
+    await cluster.untilHealthy();
+    await batch(cluster, 'n4', keys(10, 'find the leaders ').map(put));
+    await cluster.scheduler.runFor(200);
+    const forwards = spyOnForwards();
+    const appends: number[] = [];
+    cluster.network.filterRaft((frame) => {
+      decodeMessages(Buffer.from(frame), (group, { entries }) => {
+        if (group !== 0 && entries.length > 0) appends.push(entries.length);
+      });
+      return frame;
+    });
+    expect(statuses(await batch(cluster, 'n4', keys(200).map(put)))).toEqual(Array(200).fill(201));
+    expect(values(await batch(cluster, 'n4', keys(200).map(get)))).toEqual(keys(200));
+    expect(forwards()).toEqual([Method.WriteBundle, Method.WriteBundle, Method.GetBundle, Method.GetBundle]);
+    expect(appends).toHaveLength(4);
+    expect(appends.reduce((sum, entries) => sum + entries)).toBe(400);
+  });
+
+  it('uses only the old methods and commands at feature level 0', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: 0 });
+    const forwards = spyOnForwards();
+    const results = await batch(cluster, followerOf(cluster, 1), [put('a'), put('b'), get('a'), incr('c')]);
+    expect(statuses(results)).toEqual([201, 201, 200, 409]);
+    expect(results[3]!.error!.code).toBe('upgrade_required');
+    expect(new Set(forwards())).toEqual(new Set([Method.Write]));
+  });
+
+  it.each(['linearizable', 'session', 'stale'])('runs operations on one key in order (%s)', async (consistency) => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    const ops: BatchOp[] = [get('a'), incr('a'), get('a'), incr('a'), get('a'), { op: 'delete', key: 'a' }, get('a')];
+    const results = await batch(cluster, followerOf(cluster, 1), ops, `?consistency=${consistency}`);
+    expect(results.map(({ value, status }) => value ?? status)).toEqual([404, '1', '1', '2', '2', 200, 404]);
+  });
+
+  it('resends only the rejected operations when a move splits it', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+    const at = followerOf(cluster, 1);
+    cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.WriteBundle, 5_000);
+    const forwards = spyOnForwards();
+    // Both keys start on s1.
+    const requests = ['b', 'c'].map((key) => {
+      const write = { key: Buffer.from(key), condition: { kind: 'none' }, idempotency: null } as const;
+      return { kind: 'incr', by: 1n, ttlMs: 0, ...write } as const;
+    });
+    const outcomes = cluster.node(at).kv.batch(requests, { timeoutMs: 8_000, noForward: false, requestId: 'test' });
+    await moveKey(cluster, 'b', 's2');
+    expect(forwards()).toEqual([Method.WriteBundle]);
+    expect(await cluster.settle(outcomes)).toMatchObject([{ shard: 's2' }, { shard: 's1' }]);
+    expect(values(await batch(cluster, at, [get('b'), get('c')]))).toEqual(['1', '1']);
+  });
+
+  it('resends only keyed operations after a lost reply, and holds back the successors of the others', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    const at = followerOf(cluster, 1);
+    const { call: send } = Rpc.prototype;
+    const spy = vi.spyOn(Rpc.prototype, 'call').mockImplementation(function (this: Rpc, to, method, body, ms, done) {
+      if (method !== Method.WriteBundle) return send.call(this, to, method, body, ms, done);
+      spy.mockRestore();
+      send.call(this, to, method, body, ms, () => done({ kind: 'lost' }));
+    });
+    const results = await batch(cluster, at, [incr('a'), incr('a'), { op: 'incr', key: 'b', idempotency_key: 'i' }]);
+    expect(statuses(results)).toEqual([504, 503, 200]);
+    expect(values(await batch(cluster, at, [get('a'), get('b')]))).toEqual(['1', '1']);
+  });
+
+  it('stops reading at 4 MiB, locally and on a peer, and still writes', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, replicas: 1 });
+    for (const key of keys(8)) await cluster.put('n1', key, 'x'.repeat(MIB));
+    const lookup = vi.spyOn(KvStateMachine.prototype, 'lookup');
+    for (const at of ['n1', 'n2']) {
+      lookup.mockClear();
+      const results = await batch(cluster, at, [...keys(8).map(get), put(at)]);
+      expect(statuses(results)).toEqual([200, 200, 200, 200, 429, 429, 429, 429, 201]);
+      expect(lookup).toHaveBeenCalledTimes(4);
+    }
+  });
+
+  it('does not buffer all the large values that it touches at once', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 1, shards: 1 });
+    for (const key of keys(20)) await cluster.put('n1', key, 'x'.repeat(MIB));
+    const before = cluster.replica('n1', 1).applied;
+    const endRound = vi.spyOn(AppliedState.prototype, 'endRound');
+    const results = await batch(cluster, 'n1', keys(20).map((key) => ({ op: 'touch', key, ttl: '1h' })));
+    expect(results.map(({ version }) => version)).toEqual(Array(20).fill(2));
+    expect(endRound.mock.calls.map(([{ index }]) => index - before)).toEqual([16, 20]);
+  });
+});
+
+it('increments and touches a key over HTTP', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const send = (line: string, headers = {}) => call(cluster, followerOf(cluster, 1), line, '', headers);
+  expect((await send('POST /v1/kv/n?op=touch&ttl=1s')).status).toBe(404);
+  for (let i = 0; i < 2; i++) {
+    const sum = await send('POST /v1/kv/n?op=incr&by=9223372036854775807', { 'Idempotency-Key': 'i' });
+    expect(sum.json()).toEqual({ value: '9223372036854775807', revision: '1', version: 1 });
+  }
+  expect((await send('POST /v1/kv/n?op=incr', { 'Idempotency-Key': 'i' })).json().code).toBe('conflict');
+  expect((await send('POST /v1/kv/n?op=incr')).json()).toMatchObject({ status: 409, code: 'not_a_number' });
+  expect((await send('POST /v1/kv/n?op=touch&ttl=1s', { 'If-Match': '"7"' })).status).toBe(412);
+  const touched = await send('POST /v1/kv/n?op=touch&ttl=1s', { 'If-Match': '"1"' });
+  expect([touched.json(), touched.headers['etag']]).toEqual([{ revision: '2', version: 2 }, '"2"']);
+  await cluster.scheduler.runFor(2_000);
+  expect((await send('GET /v1/kv/n')).status).toBe(404);
+});
+
+it('deletes a prefix across shards, 1,000 keys at a time', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 1, shards: 3 });
+  await batch(cluster, 'n1', keys(1_000, 'p/').map(put));
+  await batch(cluster, 'n1', ['p', 'p/', 'p0'].map(put));
+  const remove = async () => (await call(cluster, 'n1', 'DELETE /v1/kv?prefix=p/')).json();
+  expect(await remove()).toEqual({ deleted: 1_000, more: true });
+  expect(await remove()).toEqual({ deleted: 1, more: false });
+  expect(await remove()).toEqual({ deleted: 0, more: false });
+  expect((await call(cluster, 'n1', 'GET /v1/kv')).json().items).toMatchObject([{ key: 'p' }, { key: 'p0' }]);
+});

@@ -1,0 +1,134 @@
+/**
+ * A client that increments and touches counters in batches, and reads them back in its session through random nodes.
+ * It checks that increments apply at most once and in order, that a touch sets the expiry and keeps the value, and that
+ * no session read is older than an earlier response. It never retries, so that it sees every outcome.
+ */
+import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
+import type { HttpResponse } from '../../../src/kv/client/index.js';
+import type { SimScheduler } from '../../support/clock.js';
+import type { SimRandom } from '../../support/random.js';
+import type { SimHttp } from '../../support/sim-http.js';
+import { CounterLedger } from '../invariants/idempotency/counter-ledger.js';
+
+interface CountersOptions {
+  readonly scheduler: SimScheduler;
+  readonly http: SimHttp;
+  readonly endpoints: readonly string[];
+  readonly random: SimRandom;
+  readonly failed: (what: string) => void;
+}
+
+interface Counter {
+  readonly key: string;
+  readonly ledger: CounterLedger;
+  touched: boolean;
+}
+
+const COUNTERS = 4;
+const PREFIX = 'counter/';
+const QUERY = 'consistency=session&timeout=1500ms';
+
+export class Counters {
+  readonly #options: CountersOptions;
+  #counters: Counter[] = [];
+  #created = 0;
+  #token = '';
+  #stopped = false;
+  /** False from `start` until the last request after `stop` has ended. */
+  finished = true;
+
+  constructor(options: CountersOptions) {
+    this.#options = { ...options, random: options.random.fork('counters') };
+  }
+
+  start(): void {
+    this.finished = false;
+    void this.#run();
+  }
+
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  async #run(): Promise<void> {
+    const { scheduler, random } = this.#options;
+    while (!this.#stopped) {
+      this.#counters = this.#counters.filter(({ ledger }) => !ledger.exhausted);
+      while (this.#counters.length < COUNTERS) {
+        this.#counters.push({ key: `${PREFIX}${this.#created++}`, ledger: new CounterLedger(), touched: false });
+      }
+      await this.#batch(Array.from({ length: random.int(1, 5) }, () => this.#drawOp()));
+      await this.#batch(this.#counters.map(({ key }) => ({ op: 'get', key })));
+      await (random.chance(0.1) ? this.#list() : this.#get(random.pick(this.#counters)));
+      await new Promise<void>((resolve) => scheduler.after(random.between(0, 1_500), resolve));
+    }
+    this.finished = true;
+  }
+
+  #drawOp(): BatchOp {
+    const { random } = this.#options;
+    const { key, ledger } = random.pick(this.#counters);
+    if (random.chance(0.3)) return random.chance(0.5) ? { op: 'get', key } : { op: 'touch', key, ttl: '10000d' };
+    const by = String(ledger.issue());
+    return { op: 'incr', key, by, idempotency_key: random.chance(0.5) ? by : undefined };
+  }
+
+  async #batch(ops: readonly BatchOp[]): Promise<void> {
+    const response = await this.#send(`/v1/batch?${QUERY}`, JSON.stringify({ ops }));
+    if (response === null) return;
+    if (response.status !== 200) return this.#options.failed(`counters: a batch returned ${response.body}`);
+    const { results } = JSON.parse(String(response.body)) as { results: OpResult[] };
+    for (const [i, op] of ops.entries()) this.#checkResult(op, results[i]!);
+  }
+
+  #checkResult(op: BatchOp, { status, value, expires_in: expiresIn, error }: OpResult): void {
+    const counter = this.#counters.find(({ key }) => key === op.key)!;
+    const amount = op.op === 'incr' ? BigInt(op.by!) : 0n;
+    if (status === 504) return;
+    if (error?.retryable || error?.code === 'upgrade_required') return counter.ledger.rejected(amount);
+    if (status !== 200 && status !== 404) return this.#options.failed(`counters: ${op.key}: ${error?.detail}`);
+    if (op.op === 'touch' && status === 200) counter.touched = true;
+    else this.#observe(counter, value, amount);
+    if (op.op === 'get' && counter.touched && expiresIn === undefined) {
+      this.#options.failed(`counters: ${op.key} has no expiry after a touch`);
+    }
+  }
+
+  async #get(counter: Counter): Promise<void> {
+    const response = await this.#send(`/v1/kv/${counter.key}?${QUERY}`);
+    if (response?.status === 200) this.#observe(counter, String(response.body));
+    if (response?.status === 404) this.#observe(counter, undefined);
+  }
+
+  async #list(): Promise<void> {
+    const response = await this.#send(`/v1/kv?prefix=${PREFIX}&${QUERY}`);
+    if (response?.status !== 200) return;
+    const { items, cursor } = JSON.parse(String(response.body)) as { items: OpResult[]; cursor?: string };
+    for (const counter of this.#counters) {
+      const item = items.find(({ key }) => key === counter.key);
+      if (item !== undefined || cursor === undefined) this.#observe(counter, item?.value);
+    }
+  }
+
+  /** @param value undefined if the key is missing */
+  #observe({ key, ledger }: Counter, value: string | undefined, amount = 0n): void {
+    const violation = ledger.observed(BigInt(value ?? 0), amount);
+    if (violation !== null) this.#options.failed(`counters: ${key} = ${violation} (base 4)`);
+  }
+
+  /** Resolves to null if no response arrives. */
+  async #send(target: string, body = ''): Promise<HttpResponse | null> {
+    const { http, endpoints, random } = this.#options;
+    const response = await http
+      .send({
+        method: body === '' ? 'GET' : 'POST',
+        url: random.pick(endpoints) + target,
+        headers: { 'X-Quorate-Session': this.#token },
+        body: Buffer.from(body),
+        timeoutMs: 2_000,
+      })
+      .catch(() => null);
+    this.#token = response?.headers['x-quorate-session'] ?? this.#token;
+    return response;
+  }
+}
