@@ -10,6 +10,8 @@ export const CLUSTER_TEXT_MAX = 255;
 export const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
 
 export const KEY_BYTES_MAX = 1_024;
+/** The length of the longest key in base64. */
+export const KEY_CHARS_MAX = Math.ceil(KEY_BYTES_MAX / 3) * 4;
 export const IDEMPOTENCY_KEY = /^[\x21-\x7e]{1,128}$/;
 export const CONTENT_TYPE = /^[\x20-\x7e]{0,256}$/;
 export const BATCH_OPS_MAX = 1_000;

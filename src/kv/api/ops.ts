@@ -1,7 +1,7 @@
 /** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
 import * as z from 'zod';
 import { component, components, type Infer, keyEncoding } from './admin/schemas.js';
-import { CONTENT_TYPE, IDEMPOTENCY_KEY } from './cluster-limits.js';
+import { CONTENT_TYPE, IDEMPOTENCY_KEY, KEY_CHARS_MAX } from './cluster-limits.js';
 import { INT64_PATTERN } from './counter.js';
 import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
 import { ERRORS } from './errors.js';
@@ -22,7 +22,7 @@ const numeric = (pattern: RegExp, integer: z.ZodInt, rule: string) =>
   z.union([z.string().regex(pattern, rule), integer], rule);
 
 export const keyFields = {
-  key: z.string().meta({ minLength: 1, description: '1 to 1,024 bytes' }),
+  key: z.string().meta({ minLength: 1, maxLength: KEY_CHARS_MAX, description: '1 to 1,024 bytes' }),
   key_encoding: encoding,
 };
 export const valueFields = { value: z.string(), encoding };

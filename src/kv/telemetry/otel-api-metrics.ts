@@ -11,6 +11,7 @@ import type { Attributes, Meter } from '@opentelemetry/api';
 import type { ApiMetrics, ApiOperation } from '../api/request-observers.js';
 
 const SAMPLE_EVERY = 8;
+const SAMPLED: ReadonlySet<ApiOperation> = new Set(['get', 'head', 'put', 'update', 'delete']);
 
 interface Counter {
   readonly attributes: Attributes;
@@ -36,8 +37,7 @@ export function createOtelApiMetrics(meter: Meter): ApiMetrics {
     recordRequest(operation, status, durationMs) {
       counterFor(byOperation, operation, status).count += 1;
       sequence = (sequence + 1) % SAMPLE_EVERY;
-      const hot = operation === 'get' || operation === 'put' || operation === 'delete' || operation === 'head';
-      if (hot && sequence !== 0) return;
+      if (sequence !== 0 && SAMPLED.has(operation)) return;
       let attributes = durationAttributes.get(operation);
       if (attributes === undefined) {
         attributes = { operation };

@@ -1,6 +1,6 @@
 /** Schemas and schema helpers shared by the route declarations. */
 import * as z from 'zod';
-import { NODE_ID } from '../cluster-limits.js';
+import { KEY_CHARS_MAX, NODE_ID } from '../cluster-limits.js';
 
 /** The type that a schema parses to, made deeply read-only. */
 export type Infer<Schema> = Immutable<z.output<Schema>>;
@@ -26,7 +26,7 @@ export const slotRanges = z.string().describe('Slot ranges, such as "0-99,200"')
 export const keyEncoding = z.enum(['utf8', 'base64']);
 
 /** A required key in a query: percent-encoded, or base64url if the request has `enc=b64url`. */
-export const keyBytes = z.custom<Buffer>(Buffer.isBuffer).meta({ type: 'string', description: 'The key' });
+export const keyBytes = z.custom<Buffer>(Buffer.isBuffer).meta({ type: 'string', minLength: 1, maxLength: KEY_CHARS_MAX, description: 'The key' });
 
 /** An integer within inclusive bounds, with one error message for every kind of invalid value. */
 export const integerIn = (min: number, max = Number.MAX_SAFE_INTEGER) =>

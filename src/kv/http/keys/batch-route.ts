@@ -1,6 +1,6 @@
 /** The route `/v1/batch`: independent operations, each with its own result. */
 import * as z from 'zod';
-import { component } from '../../api/admin/schemas.js';
+import { component, components } from '../../api/admin/schemas.js';
 import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
 import { batchOpSchema, boundedArray, opResultSchema } from '../../api/ops.js';
 import { fail, ok } from '../../api/result.js';
@@ -10,6 +10,7 @@ import { json, READ_QUERY } from '../server/openapi-parts.js';
 import { jsonResponse } from '../server/response.js';
 import { parseReadMode } from './request.js';
 
+const batch = z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }).register(components, { id: 'Batch' });
 const batchResults = component('BatchResults', { results: z.array(opResultSchema) });
 
 /** Ignoring one of these would silently drop the protection that the client asked for. */
@@ -21,7 +22,7 @@ export const batchRoute = defineRoute({
   path: '/v1/batch',
   summary: 'Run independent operations; those on one key run in order',
   query: READ_QUERY,
-  body: z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }),
+  body: batch,
   responses: () => ({ 200: json('One result per operation, in order', batchResults) }),
   errors: ['invalid_key', 'key_too_large'],
   parse({ query, headers, valueBytes }, { ops }) {

@@ -99,7 +99,7 @@ const update = defineRoute({
   },
   headers: WRITE_HEADERS,
   responses: () => ({ 200: tagged(json('Updated', updated)) }),
-  errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number'],
+  errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'upgrade_required'],
   parse: parseUpdate,
   run: execute,
 });

@@ -1,6 +1,7 @@
 /** Tests the generated OpenAPI document. */
 import { expect, it } from 'vitest';
 import { ADMIN_ROUTES } from '../../../../src/kv/api/admin/routes.js';
+import { ERRORS } from '../../../../src/kv/api/errors.js';
 import { openApiDocument } from '../../../../src/kv/http/admin/openapi.js';
 
 const text = JSON.stringify(openApiDocument());
@@ -30,7 +31,7 @@ it.each([
 ])('lists the statuses of %s %s', (method, path, statuses) => {
   expect(Object.keys(paths[path][method].responses)).toEqual([
     ...statuses,
-    ...'400 404 409 422 429 500 503 504'.split(' '),
+    ...'400 403 404 409 422 429 500 503 504'.split(' '),
   ]);
 });
 
@@ -50,4 +51,24 @@ it('describes a key in a query as a string, with enc', () => {
     { name: 'enc', required: false },
     { name: 'timeout', required: false },
   ]);
+});
+
+it('gives every operation its own id', () => {
+  const ids = [...text.matchAll(/"operationId":"(\w+)"/g)].map(([, id]) => id);
+  expect(new Set(ids).size).toBe(Object.values<object>(paths).flatMap(Object.keys).length);
+});
+
+it('lists the statuses of a write', () => {
+  const statuses = Object.keys(paths['/v1/kv/{key}'].put.responses).join(' ');
+  expect(statuses).toBe('200 201 400 403 409 412 413 414 415 421 429 500 503 504');
+});
+
+it('has no error with status 501', () => {
+  expect(Object.values(ERRORS).map(({ status }) => status)).not.toContain(501);
+});
+
+it('describes the operations of a batch and their limit', () => {
+  const { properties: { ops }, required } = components.schemas.Batch;
+  expect(required).toEqual(['ops']);
+  expect(ops).toMatchObject({ maxItems: 1_000, items: { $ref: '#/components/schemas/BatchOp' } });
 });
