@@ -66,12 +66,17 @@ export class Applier {
       return false;
     }
     const entries = this.#queue.take(ROUND_ENTRIES, ROUND_BYTES);
-    for (let from = 0; from < entries.length; ) from = this.#applyRound(entries, from);
+    let from = 0;
+    while (from < entries.length && !rows.saturated) from = this.#applyRound(entries, from);
+    if (from < entries.length) this.#queue.putBack(entries.slice(from));
     if (!this.#queue.empty) this.#context.schedule();
     return true;
   }
 
-  /** Applies one round and returns where the next begins. An entry that requests a view ends its round. */
+  /**
+   * Applies one round and returns where the next begins. An entry ends its round if it requests a view or fills the
+   * write buffer, which even small entries can do by rewriting large rows.
+   */
   #applyRound(entries: readonly Entry[], from: number): number {
     const { core } = this.#context;
     const { rows, machine } = this.#state;
@@ -79,7 +84,7 @@ export class Applier {
     // Results can be far larger than their entries, so a replica that is catching up must not collect them.
     const isAwaited = this.#proposals.size > 0;
     let to = from;
-    while (to < entries.length && !rows.viewRequested) {
+    while (to < entries.length && !rows.viewRequested && !rows.saturated) {
       const entry = entries[to++]!;
       const result = entry.kind === EntryKind.Command ? machine.apply(entry) : undefined;
       if (isAwaited) results.push(result);

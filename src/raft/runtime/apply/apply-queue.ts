@@ -47,6 +47,12 @@ export class ApplyQueue {
     return taken;
   }
 
+  /** Returns taken entries to the front of the queue. */
+  putBack(entries: readonly Entry[]): void {
+    this.#entries.splice(this.#head, 0, ...entries);
+    for (const entry of entries) this.#bytes += entry.data.length;
+  }
+
   clear(): void {
     this.#entries = [];
     this.#head = 0;
