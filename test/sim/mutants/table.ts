@@ -193,6 +193,40 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
 
+  // Batches and session reads
+  {
+    name: 'lost-bundle-resent',
+    property: 'a batch resends only operations that were rejected or have an idempotency key',
+    file: 'src/kv/routing/bundle.ts',
+    find: 'replies === null ? result :',
+    replace: "replies === null ? { kind: 'unsent' } :",
+    seed: 1,
+  },
+  {
+    name: 'batch-out-of-order',
+    property: 'the operations of a batch on one key run in order',
+    file: 'src/kv/routing/batch.ts',
+    find: "key.toString('latin1')",
+    replace: 'String(position)',
+    seed: 1,
+  },
+  {
+    name: 'increment-clears-expiry',
+    property: 'an increment keeps the expiry that a touch has set',
+    file: 'src/kv/store/commands/incr.ts',
+    find: 'old?.expires_ms ??',
+    replace: '',
+    seed: 1,
+  },
+  {
+    name: 'session-index-ignored',
+    property: 'a session read is never older than its token',
+    file: 'src/kv/replica/session-position.ts',
+    find: 'replica.applied < index',
+    replace: 'false',
+    seed: 1,
+  },
+
   // Expiry
   {
     name: 'expired-key-readable',
