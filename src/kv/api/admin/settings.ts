@@ -1,7 +1,7 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
 import { DURATION_MS_MAX, REBUILD_AFTER_MIN_MS } from '../cluster-limits.js';
-import { parseDuration } from '../duration.js';
+import { DURATION_PATTERN, parseDuration } from '../duration.js';
 import type { Routes } from './route.js';
 import { component, type Infer } from './schemas.js';
 
@@ -14,6 +14,7 @@ const settings = component('Settings', {
   rebuild_after: z
     .string()
     .refine(isRebuildDelay, 'must be null, or a duration like "10m", from 1s to 36500d')
+    .meta({ pattern: DURATION_PATTERN.source })
     .nullable()
     .describe('How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds'),
 });
