@@ -1,4 +1,5 @@
 """Keeps generated requests from provoking legitimate failures, so that every 5xx status is a defect."""
+import os
 import re
 
 import schemathesis
@@ -16,6 +17,10 @@ def before_call(context, case, kwargs):
     # Hundreds of shards would overload the test machine.
     if isinstance(body.get("shards"), (int, float)) and 4 < body["shards"] <= 1024:
         body["shards"] = 4
-    # The node would connect to this address.
+    # The node would connect to this address, and return 503 if no node appears there.
     if isinstance(body.get("peer"), str) and re.search(r":[0-9]+$", body["peer"]):
-        body["peer"] = "127.0.0.1:1"
+        body["peer"] = os.environ["E2E_PEER"]
+    # A random token belongs to another cluster, which would end most data requests early.
+    token = (case.headers or {}).get("X-Quorate-Session")
+    if isinstance(token, str):
+        case.headers["X-Quorate-Session"] = re.sub(r"^1\.\w+", "1." + os.environ["E2E_CLUSTER_ID"][:8], token)

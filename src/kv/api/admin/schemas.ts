@@ -17,9 +17,9 @@ export function component<Shape extends z.ZodRawShape>(id: string, shape: Shape)
   return schema as z.ZodObject<Shape>;
 }
 
-export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"');
+export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"').meta({ examples: ['n1'] });
 export const nodeIds = z.array(nodeId).max(64);
-export const shardId = z.string().regex(/^s[1-9][0-9]{0,8}$/, 'must be a shard id such as "s1"');
+export const shardId = z.string().regex(/^s[1-9][0-9]{0,8}$/, 'must be a shard id such as "s1"').meta({ examples: ['s1'] });
 export const strings = z.array(z.string());
 export const timestamp = z.string().meta({ format: 'date-time' });
 export const slotRanges = z.string().describe('Slot ranges, such as "0-99,200"');

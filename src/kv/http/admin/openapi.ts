@@ -3,6 +3,7 @@ import * as z from 'zod';
 import type { Route } from '../../api/admin/route.js';
 import { ADMIN_ROUTES } from '../../api/admin/routes.js';
 import { components } from '../../api/admin/schemas.js';
+import type { ErrorCode } from '../../api/errors.js';
 import { dataOperations } from '../data/openapi.js';
 import {
   componentUri,
@@ -17,9 +18,6 @@ import {
   timeout,
 } from '../server/openapi-parts.js';
 import { hasKeyParameter } from './route-input.js';
-
-/** The errors of a route that changes the cluster. */
-const CHANGE_ERRORS = ['invalid_body', 'not_found', 'conflict', 'plan_impossible', 'outcome_unknown'] as const;
 
 let document: object | undefined;
 
@@ -58,6 +56,11 @@ function pathsOf(operations: readonly Operation[]): object {
   return paths;
 }
 
+function errorCodes(route: Route): ErrorCode[] {
+  if (route.method === 'GET') return hasKeyParameter(route) ? ['invalid_key', 'key_too_large'] : ['not_found'];
+  return ['invalid_body', 'not_found', 'conflict', 'upgrade_required', 'plan_impossible', 'outcome_unknown'];
+}
+
 function adminOperation([operationId, route]: [string, Route]): Operation {
   const { method, path, summary, params, query, body, response, status = 200, errors = {} } = route;
   const responses: Record<string, object> = { [status]: json(status === 202 ? 'Started' : 'Success', response) };
@@ -74,7 +77,7 @@ function adminOperation([operationId, route]: [string, Route]): Operation {
       ...parameters('query', { ...query?.shape, ...(hasKeyParameter(route) ? { enc } : {}), timeout }),
     ],
     requestBody: body && { ...json('Unknown fields are rejected', body), required: !body.safeParse({}).success },
-    responses: { ...problems(method === 'GET' ? ['not_found'] : CHANGE_ERRORS), ...responses },
+    responses: { ...problems(errorCodes(route)), ...responses },
   };
 }
 
