@@ -33,7 +33,14 @@ it.skipIf(MISSING)('returns no server error and nothing that the document omits'
   onTestFinished(() => cluster.close());
   const hooks = join(import.meta.dirname, 'support/schemathesis_hooks.py');
   const { cluster_id: clusterId, nodes } = await cluster.map();
-  const env = { ...process.env, E2E_CLUSTER_ID: clusterId, E2E_PEER: nodes[1]!.peer, SCHEMATHESIS_HOOKS: hooks, PYTHONDONTWRITEBYTECODE: '1', NO_PROXY: '127.0.0.1' };
+  const env = {
+    ...process.env,
+    E2E_CLUSTER_ID: clusterId,
+    E2E_PEER: nodes[1]!.peer,
+    SCHEMATHESIS_HOOKS: hooks,
+    PYTHONDONTWRITEBYTECODE: '1',
+    NO_PROXY: '127.0.0.1',
+  };
   const args = ['run', `${cluster.endpoints[0]}/openapi.json`, ...ARGUMENTS];
   const { failed, report } = await new Promise<{ failed: boolean; report: string }>((resolve) => {
     const child = execFile(EXECUTABLE, args, { cwd: cluster.dir, env }, (error, stdout, stderr) =>

@@ -116,7 +116,11 @@ describe('a batch', () => {
     await cluster.scheduler.runFor(500);
     const before = cluster.replica('n1', 1).applied;
     const endRound = vi.spyOn(AppliedState.prototype, 'endRound');
-    const results = await batch(cluster, 'n1', keys(20).map((key) => ({ op: 'touch', key, ttl: '1h' })));
+    const results = await batch(
+      cluster,
+      'n1',
+      keys(20).map((key) => ({ op: 'touch', key, ttl: '1h' })),
+    );
     expect(results.map(({ version }) => version)).toEqual(Array(20).fill(2));
     expect(new Set(endRound.mock.calls.map(([{ index }]) => index - before))).toEqual(new Set([16, 20]));
   });

@@ -17,7 +17,8 @@ const READERS: Record<string, (cluster: SimCluster, at: string, token: string) =
     (await call(cluster, at, 'GET /v1/kv?prefix=b&consistency=session', '', inSession(token))).json().items[0]?.value,
   async batch(cluster, at, token) {
     const body = { ops: [{ op: 'get', key: 'b' }] };
-    return (await call(cluster, at, 'POST /v1/batch?consistency=session', body, inSession(token))).json().results[0].value;
+    return (await call(cluster, at, 'POST /v1/batch?consistency=session', body, inSession(token))).json().results[0]
+      .value;
   },
 };
 

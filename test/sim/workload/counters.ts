@@ -33,26 +33,17 @@ export class Counters {
   #counters: Counter[] = [];
   #created = 0;
   #token = '';
-  #stopped = false;
-  /** False from `start` until the last request after `stop` has ended. */
-  finished = true;
+  /** 1 while a round of requests is in flight. */
+  open = 0;
 
   constructor(options: CountersOptions) {
     this.#options = { ...options, random: options.random.fork('counters') };
   }
 
-  start(): void {
-    this.finished = false;
-    void this.#run();
-  }
-
-  stop(): void {
-    this.#stopped = true;
-  }
-
-  async #run(): Promise<void> {
+  async run(isRunning: () => boolean): Promise<void> {
     const { scheduler, random } = this.#options;
-    while (!this.#stopped) {
+    while (isRunning()) {
+      this.open = 1;
       this.#counters = this.#counters.filter(({ ledger }) => !ledger.exhausted);
       while (this.#counters.length < COUNTERS) {
         this.#counters.push({ key: `${PREFIX}${this.#created++}`, ledger: new CounterLedger(), touched: false });
@@ -60,9 +51,9 @@ export class Counters {
       await this.#batch(Array.from({ length: random.int(1, 5) }, () => this.#drawOp()));
       await this.#batch(this.#counters.map(({ key }) => ({ op: 'get', key })));
       await (random.chance(0.1) ? this.#list() : this.#get(random.pick(this.#counters)));
+      this.open = 0;
       await new Promise<void>((resolve) => scheduler.after(random.between(0, 1_500), resolve));
     }
-    this.finished = true;
   }
 
   #drawOp(): BatchOp {

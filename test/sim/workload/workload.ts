@@ -10,6 +10,7 @@ import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { Trace } from '../common/trace.js';
 import { AcknowledgedRevisions } from './acknowledged-revisions.js';
+import { Counters } from './counters.js';
 
 export interface WorkloadOptions {
   readonly scheduler: SimScheduler;
@@ -107,10 +108,12 @@ export class Workload {
   readonly #restrictedClients = new Map<string, QuorateClient>();
   #targetedOperations = 0;
   #running = true;
+  readonly #counters: Counters;
   #open = 0;
 
   constructor(options: WorkloadOptions) {
     this.#options = options;
+    this.#counters = new Counters(options);
     this.#random = options.random.fork('workload');
     const random = this.#random;
     // Some share a slot, by their hash tag.
@@ -124,7 +127,7 @@ export class Workload {
   }
 
   get open(): number {
-    return this.#open;
+    return this.#open + this.#counters.open;
   }
 
   #client(name: string): QuorateClient {
@@ -161,6 +164,10 @@ export class Workload {
     for (let i = 1; i <= this.#clientCount; i++) watch(`client ${i}`, this.#run(i));
     watch('lister', this.#list());
     watch('counter', this.#count());
+    watch(
+      'batches',
+      this.#counters.run(() => this.#running),
+    );
     watch('expiry', this.#expire());
     watch('chaser', this.#raceReads());
     if (this.#bursts) watch('bursts', this.#burst());

@@ -97,7 +97,8 @@ export const balanceRoutes = {
     body: z
       .strictObject(settings.shape)
       .partial()
-      .refine((body) => Object.keys(body).length > 0, 'auto, limit_percent, hold_s: name at least one').meta({ minProperties: 1 }),
+      .refine((body) => Object.keys(body).length > 0, 'auto, limit_percent, hold_s: name at least one')
+      .meta({ minProperties: 1 }),
     response: settings,
   },
 } as const satisfies Routes;

@@ -31,7 +31,8 @@ const membersRequest = z
 const peerAddress = z
   .string()
   .max(300)
-  .refine((text) => parseAddress(text) !== null, "must be host:port, the node's peer address").meta({ pattern: '^.+:[0-9]{1,5}$' });
+  .refine((text) => parseAddress(text) !== null, "must be host:port, the node's peer address")
+  .meta({ pattern: '^.+:[0-9]{1,5}$' });
 
 export const memberRoutes = {
   addNode: {

@@ -17,16 +17,24 @@ export function component<Shape extends z.ZodRawShape>(id: string, shape: Shape)
   return schema as z.ZodObject<Shape>;
 }
 
-export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"').meta({ examples: ['n1'] });
+export const nodeId = z
+  .string()
+  .regex(NODE_ID, 'must be a node id such as "n1"')
+  .meta({ examples: ['n1'] });
 export const nodeIds = z.array(nodeId).max(64);
-export const shardId = z.string().regex(/^s[1-9][0-9]{0,8}$/, 'must be a shard id such as "s1"').meta({ examples: ['s1'] });
+export const shardId = z
+  .string()
+  .regex(/^s[1-9][0-9]{0,8}$/, 'must be a shard id such as "s1"')
+  .meta({ examples: ['s1'] });
 export const strings = z.array(z.string());
 export const timestamp = z.string().meta({ format: 'date-time' });
 export const slotRanges = z.string().describe('Slot ranges, such as "0-99,200"');
 export const keyEncoding = z.enum(['utf8', 'base64']);
 
 /** A required key in a query: percent-encoded, or base64url if the request has `enc=b64url`. */
-export const keyBytes = z.custom<Buffer>(Buffer.isBuffer).meta({ type: 'string', minLength: 1, maxLength: KEY_CHARS_MAX, description: 'The key' });
+export const keyBytes = z
+  .custom<Buffer>(Buffer.isBuffer)
+  .meta({ type: 'string', minLength: 1, maxLength: KEY_CHARS_MAX, description: 'The key' });
 
 /** An integer within inclusive bounds, with one error message for every kind of invalid value. */
 export const integerIn = (min: number, max = Number.MAX_SAFE_INTEGER) =>

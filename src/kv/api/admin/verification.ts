@@ -9,7 +9,8 @@ const request = z.strictObject({
     .array(shardId)
     .min(1)
     .max(SLOT_COUNT)
-    .refine((shards) => new Set(shards).size === shards.length, 'a shard is named twice').meta({ uniqueItems: true })
+    .refine((shards) => new Set(shards).size === shards.length, 'a shard is named twice')
+    .meta({ uniqueItems: true })
     .optional()
     .transform((shards) => shards ?? [])
     .describe('Shards whose records are read; default: all, or none if `plan` is given'),

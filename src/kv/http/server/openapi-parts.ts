@@ -51,7 +51,11 @@ export function json(description: string, schema: z.ZodType, mediaType = 'applic
 }
 
 export const duration = z.string().regex(DURATION_PATTERN).optional();
-export const timeout = z.string().regex(/^(([1-9][0-9]{0,3}|[1-5][0-9]{4}|60000)ms|([1-9]|[1-5][0-9]|60)s|1m)$/).optional().describe('How long the request may wait; default 8s, at most 60s');
+export const timeout = z
+  .string()
+  .regex(/^(([1-9][0-9]{0,3}|[1-5][0-9]{4}|60000)ms|([1-9]|[1-5][0-9]|60)s|1m)$/)
+  .optional()
+  .describe('How long the request may wait; default 8s, at most 60s');
 export const enc = z.literal('b64url').optional().describe('Keys in the path and query are base64url');
 
 export const READ_QUERY = {
@@ -64,7 +68,14 @@ export const IDEMPOTENCY_HEADER = {
 
 export const problem = (description: string): object => json(description, problemSchema, 'application/problem+json');
 
-const COMMON_ERRORS: readonly ErrorCode[] = ['invalid_argument', 'permission_denied', 'overloaded', 'internal', 'no_leader', 'unavailable'];
+const COMMON_ERRORS: readonly ErrorCode[] = [
+  'invalid_argument',
+  'permission_denied',
+  'overloaded',
+  'internal',
+  'no_leader',
+  'unavailable',
+];
 
 /** Returns the responses, by status, for these error codes and those that every route can return. */
 export function problems(codes: readonly ErrorCode[]): Record<number, object> {

@@ -68,7 +68,10 @@ it('has no error with status 501', () => {
 });
 
 it('describes the operations of a batch and their limit', () => {
-  const { properties: { ops }, required } = components.schemas.Batch;
+  const {
+    properties: { ops },
+    required,
+  } = components.schemas.Batch;
   expect(required).toEqual(['ops']);
   expect(ops).toMatchObject({ maxItems: 1_000, items: { $ref: '#/components/schemas/BatchOp' } });
 });

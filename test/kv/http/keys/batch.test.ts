@@ -41,7 +41,12 @@ it('returns everything that the single responses hold', async () => {
 
 it.each([
   ['PUT', '', {}, PUT],
-  ['PUT', '?ttl=1m', { 'Content-Type': 'a/b', 'If-Match': '"4"' }, { ...PUT, ttl: '60s', content_type: 'a/b', if_match: 4 }],
+  [
+    'PUT',
+    '?ttl=1m',
+    { 'Content-Type': 'a/b', 'If-Match': '"4"' },
+    { ...PUT, ttl: '60s', content_type: 'a/b', if_match: 4 },
+  ],
   ['DELETE', '', { 'If-Match': '*' }, { op: 'delete', if_match: '*' }],
   ['POST', '?op=incr', { 'If-None-Match': '*' }, { op: 'incr', by: 1, if_none_match: '*' }],
   ['POST', '?op=incr&by=-7&ttl=1s', { 'Content-Type': 'a/b' }, { op: 'incr', by: '-7', ttl: '1s' }],
@@ -103,7 +108,10 @@ it.each([
   ['DELETE', '/v1/kv?prefix=&enc=b64url', 'prefix'],
   ['DELETE', '/v1/kv?prefix=a&end=b', 'end'],
 ])('rejects %s %s', async (method, target, field) => {
-  expect((await api.call(method, target)).json()).toMatchObject({ status: 400, detail: expect.stringContaining(field) });
+  expect((await api.call(method, target)).json()).toMatchObject({
+    status: 400,
+    detail: expect.stringContaining(field),
+  });
 });
 
 describe('delete by prefix', () => {

@@ -23,11 +23,14 @@ it('covers the whole range of 64 bits and rejects overflow', () => {
   expect(sums).toEqual([MAX, 'not_a_number', 0n, -MAX, -MAX - 1n, 'not_a_number', -MAX - 1n]);
 });
 
-it.each(['', 'x', '1.5', ' 1', '1\n', '+1', '01', '0x1', `${MAX + 1n}`, `${-MAX}0`])('does not increment %j', (value) => {
-  shard.apply(put('k', value));
-  expect(shard.apply(incr(-1n))).toEqual({ kind: 'not_a_number' });
-  expect(lookup()).toMatchObject({ record: { value: Buffer.from(value), version: 1 } });
-});
+it.each(['', 'x', '1.5', ' 1', '1\n', '+1', '01', '0x1', `${MAX + 1n}`, `${-MAX}0`])(
+  'does not increment %j',
+  (value) => {
+    shard.apply(put('k', value));
+    expect(shard.apply(incr(-1n))).toEqual({ kind: 'not_a_number' });
+    expect(lookup()).toMatchObject({ record: { value: Buffer.from(value), version: 1 } });
+  },
+);
 
 it('applies the TTL of an increment only when it creates the key', () => {
   shard.apply(incr(1n, 100));
