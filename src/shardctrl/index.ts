@@ -13,6 +13,7 @@ export { withMapDefaults } from './model/legacy-rows.js';
 export * from './model/limits.js';
 export * from './model/member-change.js';
 export * from './model/plan.js';
+export { EPOCHS_KEPT } from './model/retention.js';
 export * from './model/settings.js';
 export * from './model/shard-map.js';
 export * from './model/shard-port.js';

@@ -1,6 +1,13 @@
 /** Handles the routes that read the cluster status and the shard map, and locate a key. */
 
-import { CONTROLLER_GROUP, formatSlots, type ShardMap, shardName, slotOfKey } from '../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  EPOCHS_KEPT,
+  formatSlots,
+  type ShardMap,
+  shardName,
+  slotOfKey,
+} from '../../shardctrl/index.js';
 import type { clusterRoutes, Handlers, MapView } from '../api/index.js';
 import { encodedKey } from '../api/key-json.js';
 import { fail, ok, type Result } from '../api/result.js';
@@ -41,9 +48,11 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
 async function mapAt(context: AdminContext, epoch: number, timeoutMs: number): Promise<Result<MapView>> {
   const local = localMapAt(context, epoch);
   if (local !== null) return ok(mapView(local));
+  const existed = epoch > 0 && epoch <= context.maps.epoch;
   const response = await context.controller.map(epoch, timeoutMs);
   if (response === null) return controllerTimeout(context, 'unavailable');
   if (response !== 'missing') return ok(mapView(response.map));
+  if (existed) return fail('epoch_pruned', `epoch ${epoch} was pruned; the newest ${EPOCHS_KEPT} epochs are kept`);
   return fail('not_found', `there is no epoch ${epoch}; the newest is ${context.maps.epoch}`);
 }
 

@@ -32,7 +32,7 @@ import {
 /** A receipt and the ownership change of its epoch, if there was one. */
 export interface AuditedReceipt {
   readonly receipt: StoredReceipt;
-  readonly change: OwnerChange | null;
+  readonly change: OwnerChange | 'pruned' | null;
 }
 
 /** A later plan, which may have moved the same slots again. */
@@ -78,6 +78,7 @@ export class ReceiptAudit {
   /** Expected owner by slot; 0 if this plan did not move the slot. */
   readonly #owner = new Int32Array(SLOT_COUNT);
   #epoch = 0;
+  #pruned = 0;
   checked = 0;
   keys = 0;
   bytes = 0;
@@ -106,7 +107,8 @@ export class ReceiptAudit {
     this.#epoch = Math.max(this.#epoch, receipt.epoch);
     const move = this.#plan.moves.find(({ id }) => id === planMove);
     if (move === undefined) return report(`plan ${this.#plan.id} has no such move`);
-    checkOwnerChange(move, receipt, change, report);
+    if (change === 'pruned') this.#pruned++;
+    else checkOwnerChange(move, receipt, change, report);
     this.#addToTotals(move, receipt, report);
     this.#recordIndexes(number, move, receipt, report);
   }
@@ -152,7 +154,8 @@ export class ReceiptAudit {
     for (const [source, points] of this.#freezes) this.#checkFreezeOrder(source, points);
     this.#checkMap(map);
     const moved = this.#movedSlots();
-    const unchecked = this.#checkOwners(map, later);
+    const unchecked = [...this.#checkOwners(map, later)];
+    if (this.#pruned > 0) unchecked.push(`map changes of ${this.#pruned} of the receipts: their epochs were pruned`);
     return {
       faults: this.#faults,
       unchecked,

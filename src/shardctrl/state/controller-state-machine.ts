@@ -99,7 +99,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#opened.map;
   }
 
-  /** Returns null for an unknown epoch. */
+  /** Returns null for an unknown or pruned epoch. */
   mapAt(epoch: number): ShardMap | null {
     return this.#opened.mapAt(epoch);
   }
@@ -122,7 +122,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#opened.lastPlanMs('balance');
   }
 
-  /** All plans, newest first. */
+  /** The retained plans, newest first. */
   history(): PlanSummary[] {
     return this.#opened.summaries();
   }

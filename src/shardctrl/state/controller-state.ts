@@ -34,15 +34,14 @@ import {
   type StoredReceipt,
   type Tombstone,
 } from '../model/plan.js';
+import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.js';
 import { type ClusterSettings, SETTINGS_DEFAULT, withSettingsDefaults } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
 
-/** Older plans are pruned to a summary. */
-export const PLANS_KEPT = 100;
-/** Receipts of pruned plans deleted per command, to bound the time one apply blocks the event loop. */
+/** Receipts or summaries deleted per command, to bound the time one apply blocks the event loop. */
 const SWEEP_BATCH = 256;
 
 /** Rows read per page when opening. Small, because some rows hold a full map. */
@@ -59,6 +58,8 @@ interface Meta {
   readonly lastFreezes?: Readonly<Record<GroupId, number>>;
   /** The feature level needed to read the other rows. Absent at level 0. */
   readonly level?: number;
+  /** The epochs between 1 and this one, which has a full map, were pruned. */
+  readonly prunedBelow?: number;
 }
 
 const planNumber = (plan: PlanId): number => Number(plan.slice(1));
@@ -210,15 +211,21 @@ export class ControllerState {
     return map.epoch;
   }
 
-  /** Returns null for an unknown epoch. */
+  #isPruned(epoch: number): boolean {
+    return epoch > 1 && epoch < (this.#meta?.prunedBelow ?? 0);
+  }
+
+  /** Returns null for an unknown or pruned epoch. */
   mapAt(epoch: number): ShardMap | null {
     if (this.#map === null || !Number.isInteger(epoch) || epoch < 1 || epoch > this.#map.epoch) return null;
+    if (this.#isPruned(epoch)) return null;
     return epoch === this.#map.epoch ? this.#map : this.#reconstructMap(epoch);
   }
 
   /** Returns null if the epoch is unknown or changed no slot's owner. */
-  ownerChangeAt(epoch: number): OwnerChange | null {
+  ownerChangeAt(epoch: number): OwnerChange | 'pruned' | null {
     if (epoch <= 1) return null;
+    if (this.#isPruned(epoch) || this.#isPruned(epoch - 1)) return 'pruned';
     const row = this.#rows.get(rowKey(RowKind.Epoch, epoch)) as EpochRow | undefined;
     if (row === undefined) return null;
     if (row.kind === 'delta') return row.delta.kind === 'owner' ? row.delta : null;
@@ -343,7 +350,7 @@ export class ControllerState {
     if (old === undefined || old.forgotten) return;
     for (const move of old.moves) this.#rows.delete(rowKey(RowKind.Move, number, moveNumber(move)));
     if (this.slotStats(old.id) !== null) this.#rows.delete(rowKey(RowKind.SlotStats, number));
-    // Summaries are kept forever, so drop everything that grows with the number of shards.
+    // Drop everything that grows with the number of shards.
     const details = {
       moves: [],
       newShards: [],
@@ -356,11 +363,44 @@ export class ControllerState {
     this.putPlan({ ...old, ...details, receipts: 0, forgotten: true, unswept: old.receipts });
     this.#unswept.add(number);
     // Rules version 1 deleted all receipts at once.
-    if (this.rules === 1) this.sweep(old.receipts);
+    if (this.rules === 1) this.#sweepReceipts(old.receipts);
+  }
+
+  /** Deletes a bounded amount of the history that is past its retention. Runs after every command. */
+  sweep(): void {
+    this.#sweepReceipts(SWEEP_BATCH);
+    if (this.level === 0) return;
+    this.#sweepSummaries();
+    this.#sweepEpochs();
+  }
+
+  #sweepSummaries(): void {
+    const [oldest = 1] = this.#plans.keys();
+    const last = Math.min(this.#lastPlan() - PLAN_SUMMARIES_KEPT, oldest + SWEEP_BATCH - 1);
+    for (let number = oldest; number <= last && !this.#unswept.has(number); number++) {
+      this.#plans.delete(number);
+      this.#rows.delete(rowKey(RowKind.Plan, number));
+    }
+  }
+
+  /** Deletes the oldest full map and its deltas, if none of them is needed. */
+  #sweepEpochs(): void {
+    const { epoch, prunedBelow = 0 } = this.#requireMeta();
+    const end = prunedBelow + FULL_MAP_EVERY;
+    if (end > epoch - EPOCHS_KEPT || end > this.#oldestPlanEpoch()) return;
+    for (let at = Math.max(2, prunedBelow); at < end; at++) this.#rows.delete(rowKey(RowKind.Epoch, at));
+    this.#putMeta({ prunedBelow: end });
+  }
+
+  /** The oldest epoch that the latest plan holds on to, or infinity. */
+  #oldestPlanEpoch(): number {
+    const plan = this.latestPlan();
+    const isRecent = plan !== null && (plan.ended_ms === null || this.clockMs < plan.ended_ms + PLAN_EPOCHS_KEPT_MS);
+    return isRecent && plan.receipts > 0 ? this.receipt(plan.id, 1).epoch - 1 : Number.POSITIVE_INFINITY;
   }
 
   /** Deletes up to `count` receipts of the oldest pruned plan that has any. */
-  sweep(count = SWEEP_BATCH): void {
+  #sweepReceipts(count: number): void {
     const [number] = this.#unswept;
     if (number === undefined) return;
     const { unswept = 0, ...plan } = this.#plans.get(number)!;

@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { EntryKind, index, term } from '../../../src/raft/index.js';
 import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.js';
+import { PLANS_KEPT } from '../../../src/shardctrl/model/retention.js';
 import { RowKind } from '../../../src/shardctrl/state/controller-rows.js';
-import { PLANS_KEPT } from '../../../src/shardctrl/state/controller-state.js';
 import {
   executePlan,
   expectSingleOwners,

@@ -103,6 +103,7 @@ export const clusterRoutes = {
         'epoch and wait_epoch are mutually exclusive',
       ),
     response: map,
+    errors: { 410: 'The epoch is no longer kept' },
     longPoll: true,
   },
   locate: {

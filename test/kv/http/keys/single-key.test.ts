@@ -341,6 +341,7 @@ describe('service errors', () => {
       not_a_number: 409,
       plan_impossible: 422,
       upgrade_required: 409,
+      epoch_pruned: 410,
       conflict: 409,
       unauthenticated: 401,
       permission_denied: 403,
