@@ -40,6 +40,8 @@ export interface NodeAddresses {
 }
 
 export interface NodeLaunch {
+  /** The path of another build of `quorate`. */
+  readonly main?: string;
   /** Prepended to the command line. */
   readonly prefix?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
@@ -192,8 +194,8 @@ export class LocalCluster {
   startNode(node: LocalNode): void {
     if (node.process !== null) throw new Error(`${node.id} is already running`);
     const log = openSync(node.logFile, 'a');
-    const { prefix = [], environment = {}, detached = false } = this.#options.launch?.(node.id) ?? {};
-    const program = [process.execPath, ...NODE_FLAGS, PROGRAM, 'node', '--config', node.configFile];
+    const { main = PROGRAM, prefix = [], environment = {}, detached = false } = this.#options.launch?.(node.id) ?? {};
+    const program = [process.execPath, ...NODE_FLAGS, main, 'node', '--config', node.configFile];
     const [command, ...args] = [...prefix, ...program] as [string, ...string[]];
     const child = spawn(command, args, {
       detached,

@@ -5,6 +5,24 @@
 import type { Mutant } from './mutant.js';
 
 export const MUTANTS: readonly Mutant[] = [
+  // Upgrades
+  {
+    name: 'level-active-too-early',
+    property: 'a feature level becomes active only after every shard has logged it',
+    file: 'src/shardctrl/upgrade/upgrade-driver.ts',
+    find: 'scope.shards.ready(id, timeoutMs, level)',
+    replace: 'scope.shards.ready(id, timeoutMs)',
+    seed: 8,
+  },
+  {
+    name: 'pledge-not-persisted',
+    property: 'every node has durably pledged a feature level before it is committed',
+    file: 'src/kv/cluster/level-pledge.ts',
+    find: 'this.#save(level);',
+    replace: '',
+    seed: 8,
+  },
+
   // Elections and replication
   {
     name: 'double-vote',
