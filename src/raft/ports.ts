@@ -80,6 +80,8 @@ export interface LogStorage {
    * restart, and space is freed only when segments are deleted.
    */
   compact(group: GroupId, to: Index, toTerm: Term): void;
+  /** Starts freeing the space of discarded entries if they make up most of the log, even if no more writes arrive. */
+  shrink(): void;
   /** Durably deletes the group. */
   remove(group: GroupId): Promise<void>;
   /** Registers a listener for the I/O error that stops the log. */
@@ -181,6 +183,12 @@ export interface EngineSnapshot {
 }
 
 /**
+ * `pinned`: an open snapshot retains the garbage. `partial`: the disk had no space to rewrite some ranges. `disk_full`:
+ * it has no space even for a flush, so nothing was done.
+ */
+export type ReclaimOutcome = 'done' | 'pinned' | 'partial' | 'disk_full';
+
+/**
  * Ordered key-value storage for one replica's applied state. Writes are not synced; the log provides durability.
  *
  * An unreadable row fails the read and is never reported as absent. Errors have code `ENGINE_DAMAGED` if the files are
@@ -200,8 +208,11 @@ export interface StateEngine {
   /** Sees exactly the writes that had resolved before the call. */
   snapshot(): EngineSnapshot;
   range(range: EngineRange): Promise<EngineRow[]>;
-  /** Frees the disk space of deleted keys in the range. */
-  reclaim(gte: Uint8Array, lt: Uint8Array): Promise<void>;
+  /**
+   * Compacts the key ranges in which deleted and overwritten rows make up at least `minGarbageShare` (0 to 1) of the
+   * bytes or rows. 0 compacts everything. Otherwise the call is cheap if little was written since the last one.
+   */
+  reclaim(minGarbageShare: number): Promise<ReclaimOutcome>;
   /** Approximate size on disk. */
   sizeBytes(): Promise<number>;
   close(): Promise<void>;

@@ -60,7 +60,7 @@ async function write(engine: StateEngine, batches: readonly EngineOp[][]): Promi
   await engine.flush();
 }
 
-const reclaim = (engine: StateEngine): Promise<void> => engine.reclaim(Buffer.of(0x00), Buffer.of(0xff));
+const reclaim = async (engine: StateEngine): Promise<void> => void (await engine.reclaim(0));
 
 /** Measures user and system CPU time of all threads, in microseconds. */
 async function cpuOf(work: () => Promise<void>): Promise<number> {

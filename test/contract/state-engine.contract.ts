@@ -352,7 +352,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       it('reclaims deleted ranges and leaves the others alone', async () => {
         await engine.write(Array.from({ length: 500 }, (_, i) => put(numbered(i), 'v'.repeat(100))));
         await engine.write(Array.from({ length: 400 }, (_, i) => del(numbered(i))));
-        await engine.reclaim(bytes(numbered(0)), bytes(numbered(400)));
+        await engine.reclaim(0);
         expect(await engine.range(ALL)).toHaveLength(100);
         expect(await engine.sizeBytes()).toBeGreaterThan(0);
       });

@@ -1,18 +1,22 @@
-/** Real nodes with full disks reject writes and keep serving reads. */
+/** Real nodes with full disks reject writes, keep serving reads, and recover when data is removed. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { afterEach, expect, it } from 'vitest';
-import { LocalCluster } from './support/local-cluster.js';
+import { randomBytes } from 'node:crypto';
+import { statfsSync } from 'node:fs';
+import { afterEach, describe, expect, it } from 'vitest';
+import { LocalCluster, until } from './support/local-cluster.js';
 import { MAY_MOUNT } from './support/mounts.js';
+import { logMeasurement } from './support/report.js';
 
 let holder: ChildProcess | null = null;
 let cluster: LocalCluster | null = null;
 afterEach(async () => {
   await cluster?.close();
   holder?.kill('SIGKILL');
+  holder = null;
 });
 
-/** Starts nodes on 64 MiB tmpfs mounts, in a mount namespace that a helper process keeps alive. */
-function onSmallDisks(): Promise<LocalCluster> {
+/** Starts nodes on tmpfs mounts, in a mount namespace that a helper process keeps alive. */
+function onSmallDisks(sizeMib: number): Promise<LocalCluster> {
   const directories: string[] = [];
   return LocalCluster.start({
     nodes: 3,
@@ -20,7 +24,9 @@ function onSmallDisks(): Promise<LocalCluster> {
     prepare: ({ dataDir }) => void directories.push(dataDir),
     launch: () => {
       const mounted = `${directories[0]}/../mounted`;
-      const mounts = directories.map((directory) => `mount -t tmpfs -o size=64m disk ${directory}`).join(' && ');
+      const mounts = directories
+        .map((directory) => `mount -t tmpfs -o size=${sizeMib}m disk ${directory}`)
+        .join(' && ');
       holder ??= spawn('unshare', ['-m', 'sh', '-c', `${mounts} && touch ${mounted} && exec sleep 1000`]);
       const enter = `until [ -e ${mounted} ]; do sleep 0.05; done; exec nsenter -m -t ${holder.pid} "$@"`;
       return { prefix: ['sh', '-c', enter, 'sh'] };
@@ -34,11 +40,15 @@ it.skipIf(!MAY_MOUNT)(
     timeout: 150_000,
   },
   async () => {
-    cluster = await onSmallDisks();
+    cluster = await onSmallDisks(64);
     const [first] = cluster.nodes;
     const put = async (key: string, bytes: number): Promise<number> => {
       const signal = AbortSignal.timeout(8_000);
-      const request = fetch(`${first!.http}/v1/kv/${key}`, { method: 'PUT', body: Buffer.alloc(bytes, 1), signal });
+      const request = fetch(`${first!.http}/v1/kv/${key}?timeout=1s`, {
+        method: 'PUT',
+        body: randomBytes(bytes),
+        signal,
+      });
       // A write that blocks on disk space counts as rejected.
       return request.then(
         ({ status }) => status,
@@ -48,7 +58,7 @@ it.skipIf(!MAY_MOUNT)(
     expect(await put('before', 100)).toBe(201);
     // Large values first, then small ones to fill the rest.
     for (let i = 0, refused = 0; refused < 8; i++)
-      if ((await put(`k${i}`, i < 45 ? 1_000_000 : 10_000)) !== 201) refused++;
+      if ((await put(`k${i}`, refused < 4 ? 1_000_000 : 10_000)) !== 201) refused++;
     const read = async (http: string): Promise<number> => (await fetch(`${http}/v1/kv/before`)).status;
     const everywhere = (): Promise<number[]> => Promise.all(cluster!.nodes.map(({ http }) => read(http)));
     expect(await everywhere()).toEqual([200, 200, 200]);
@@ -61,3 +71,42 @@ it.skipIf(!MAY_MOUNT)(
     }
   },
 );
+
+describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 200_000 }, () => {
+  const DISK_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 256);
+  const VALUE_BYTES = 256 * 1024;
+
+  async function send(method: string, key: string, body: Buffer | null = null): Promise<number> {
+    const response = await fetch(`${cluster!.endpoints[0]}/v1/kv/${key}`, { method, body });
+    await response.arrayBuffer();
+    return response.status;
+  }
+
+  const usedMib = (): number[] =>
+    cluster!.nodes.map(({ dataDir }) => {
+      const { blocks, bavail, bsize } = statfsSync(`/proc/${holder!.pid}/root${dataDir}`);
+      return Math.round(((blocks - bavail) * bsize) / 2 ** 20);
+    });
+
+  it('accept writes within a minute of deleting the values, and become empty across a crash', async () => {
+    cluster = await onSmallDisks(DISK_MIB);
+    let count = 0;
+    let status = 201;
+    while (status === 201) status = await send('PUT', `k${count++}`, randomBytes(VALUE_BYTES));
+    expect(status).toBe(503);
+    const full = usedMib();
+    for (let i = 0; i < count - 1; i++) expect(await send('DELETE', `k${i}`)).toBe(200);
+    const deletedMs = performance.now();
+    await until('a write', 60_000, async () => (await send('PUT', 'after', Buffer.from('x'))) === 201);
+    const resumedMs = Math.round(performance.now() - deletedMs);
+    expect(cluster.running).toHaveLength(3);
+    await cluster.kill(cluster.node('n2'));
+    await cluster.whenReady(cluster.node('n2'));
+    await until('empty disks', 90_000, async () => {
+      expect(Math.max(...usedMib())).toBeLessThan(16);
+      return true;
+    });
+    const emptyMs = Math.round(performance.now() - deletedMs);
+    logMeasurement('MiB on full disks', { count, full, after: usedMib(), resumedMs, emptyMs });
+  });
+});

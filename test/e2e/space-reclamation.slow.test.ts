@@ -1,11 +1,14 @@
-/** Checks that migrated data stops using disk space on the source shard. */
+/** Checks that migrated, overwritten, expired and deleted data stops using disk space. */
+import { execFile } from 'node:child_process';
 import { type Dirent, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { keysNamed } from './support/keys.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { noise } from './support/noise.js';
+import { PROGRAM } from './support/program.js';
 import { logMeasurement } from './support/report.js';
 import { startReshard, waitForPlan } from './support/resharding.js';
 
@@ -76,4 +79,23 @@ describe('space reclamation', () => {
       expect(found?.value.equals(valueFor(i))).toBe(true);
     });
   }, 90_000);
+
+  const largestNodeBytes = (): number => Math.max(...cluster.nodes.map(({ dataDir }) => bytesBelow(dataDir)));
+
+  it('frees overwritten and expired values without a request', async () => {
+    await inParallel((i) => client.put(KEYS[i]!, 'small'));
+    await inParallel((i) => client.put(`expiring/${i}`, valueFor(i), { ttl: '1s' }));
+    expect(largestNodeBytes()).toBeGreaterThan(2 * WRITTEN);
+    await until('small data directories', 90_000, async () => largestNodeBytes() < WRITTEN / 2, 250);
+    expect((await client.get(KEYS[0]!))?.value.toString()).toBe('small');
+  }, 120_000);
+
+  it('has freed deleted values when `quorate compact` returns', async () => {
+    await inParallel((i) => client.put(KEYS[i]!, valueFor(i)));
+    await inParallel((i) => client.delete(KEYS[i]!));
+    const args = [PROGRAM, 'compact', '--endpoints', cluster.endpoints.join()];
+    const { stdout } = await promisify(execFile)(process.execPath, args);
+    expect(stdout.match(/^n\d +done /gm)).toHaveLength(3);
+    expect(largestNodeBytes()).toBeLessThan(WRITTEN / 8);
+  }, 60_000);
 });

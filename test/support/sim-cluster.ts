@@ -201,6 +201,7 @@ export class SimCluster {
         engines: machine.engines,
         busyMs: () => 0,
         nearlyFull: () => machine.disk.nearlyFull,
+        shortOfSpace: () => machine.disk.nearlyFull,
       },
       {
         event: (level, text, fields) => {

@@ -130,6 +130,10 @@ export class SimLog implements LogStorage {
     return promise;
   }
 
+  shrink(): void {
+    this.#log.shrink();
+  }
+
   compact(group: GroupId, to: Index, toTerm: Term): void {
     this.#log.compact(group, to, toTerm);
   }

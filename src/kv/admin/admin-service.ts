@@ -4,6 +4,7 @@ import type { AdminService } from '../api/index.js';
 import type { AdminContext } from './admin-context.js';
 import { balanceHandlers } from './balance-handlers.js';
 import { clusterHandlers } from './cluster-handlers.js';
+import { compactionHandlers } from './compaction-handlers.js';
 import { memberHandlers } from './member-handlers.js';
 import { planHandlers } from './plan-handlers.js';
 import { readiness } from './readiness.js';
@@ -17,6 +18,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...planHandlers(context),
     ...balanceHandlers(context),
     ...memberHandlers(context),
+    ...compactionHandlers(context),
     ...settingsHandlers(context),
     ...upgradeHandlers(context),
     verify: (request, timeoutMs) => verifier.start(request, timeoutMs),

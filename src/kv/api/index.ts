@@ -1,6 +1,7 @@
 /** The types of a node's API. Exports no values, so that the client and the CLI start without loading zod. */
 export type * from './admin/balance.js';
 export type * from './admin/cluster.js';
+export type * from './admin/compaction.js';
 export type * from './admin/members.js';
 export type * from './admin/plans.js';
 export type * from './admin/route.js';

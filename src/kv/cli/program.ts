@@ -1,15 +1,7 @@
 /** Builds the yargs parser and runs a command line. Commands import heavy modules lazily, to keep startup fast. */
 
 import { readFileSync } from 'node:fs';
-import yargs, { type Argv } from 'yargs';
-import {
-  checkBooleanFlags,
-  checkShortFlags,
-  joinRepeated,
-  markLiterals,
-  unmarkArguments,
-  withoutMarks,
-} from './args/argv.js';
+import { checkBooleanFlags, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withoutMarks } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { mapCommand } from './commands/cluster/map.js';
 import { nodesCommand } from './commands/cluster/nodes.js';
@@ -35,6 +27,8 @@ import { moveCommand } from './commands/reshard/move.js';
 import { reshardCommand } from './commands/reshard/reshard.js';
 import { describeError, ExitCode, UsageError } from './common/errors.js';
 import { info } from './common/output.js';
+import { compactCommand } from './commands/cluster/compact.js';
+import yargs, { type Argv } from 'yargs';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,
@@ -59,6 +53,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   shardsCommand,
   settingsCommand,
   upgradeCommand,
+  compactCommand,
   verifyCommand,
 ];
 

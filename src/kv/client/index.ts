@@ -7,6 +7,7 @@ export type {
   BalanceState,
   BalanceView,
   ClusterView,
+  CompactionView,
   Consistency,
   ErrorCode,
   HotView,

@@ -105,7 +105,7 @@ export class ShardPortAdapter implements ShardPort {
 
   /**
    * Compacts one member at a time to limit the impact on clients. Members that are down or too slow are skipped; they
-   * reclaim the space after the next plan.
+   * reclaim the space in the background.
    */
   async reclaim(shard: GroupId, run: string, timeoutMs: number): Promise<void> {
     const { clock, maps, isDown } = this.#options;

@@ -61,10 +61,9 @@ async function reclaim(
   if (replica === undefined || replica.damage !== null) return { ok: true, value: true };
   if (!(await shards.readBarrier(replica))) return shards.redirect(shard);
   beforeReclaim(shard);
-  const done = await readState(host, replica, async () => {
+  const outcome = await readState(host, replica, async () => {
     await replica.settled();
-    await replica.engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
-    return true;
+    return replica.engine.reclaim(0);
   });
-  return done === null ? shards.redirect(shard) : { ok: true, value: true };
+  return outcome === null || outcome === 'pinned' ? shards.redirect(shard) : { ok: true, value: true };
 }

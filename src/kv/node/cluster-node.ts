@@ -3,33 +3,34 @@
  * same code as production.
  */
 
-import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
+import { type GroupId, type NodeId, type ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
-import type { AdminService, KvService } from '../api/index.js';
+import { type AdminService, type KvService } from '../api/index.js';
 import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
-import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { type ShardMapCache } from '../cluster/shard-map-cache.js';
 import { BalanceService } from '../load/balance-service.js';
-import type { LoadMeter } from '../load/load-meter.js';
+import { type LoadMeter } from '../load/load-meter.js';
 import { LoadService } from '../load/load-service.js';
 import { PeerManager } from '../peers/peer-manager.js';
 import { installRpcRelay } from '../peers/rpc-relay.js';
 import { ReplicaReconciler } from '../replica/replica-reconciler.js';
 import { transferLeaderships } from '../replica/transfer-leaderships.js';
-import type { Router } from '../routing/router.js';
+import { type Router } from '../routing/router.js';
 import { delay } from '../rpc/waiting.js';
 import { warnOnTwoReplicas } from '../telemetry/two-replica-warning.js';
-import type { Transactions } from '../txn/transactions.js';
+import { type Transactions } from '../txn/transactions.js';
 import { VerifyService } from '../verify/verify-service.js';
-import type { WatchService } from '../watch/watch-service.js';
+import { type WatchService } from '../watch/watch-service.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
 import { KeyServices } from './key-services.js';
 import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
-import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
+import { type NodeHooks, type NodePorts, type NodeSetup } from './node-options.js';
 import { ShardServices } from './shard-services.js';
 import { WatchServices } from './watch-services.js';
+import { Compactor } from '../compaction/compactor.js';
 
 /** A transfer takes a round trip or two. If it takes longer, no successor is available. */
 const TRANSFER_TIMEOUT_MS = 1_000;
@@ -42,6 +43,7 @@ export class ClusterNode {
   readonly #watches: WatchServices;
   readonly #keys: KeyServices;
   readonly #shards: ShardServices;
+  readonly #compactor: Compactor;
   readonly #reconciler: ReplicaReconciler;
   readonly #mapWatcher: MapWatcher;
   readonly #peers: PeerManager;
@@ -66,7 +68,7 @@ export class ClusterNode {
     return node;
   }
 
-  private constructor(context: NodeContext, setup: NodeSetup, { busyMs }: NodePorts, hooks: NodeHooks) {
+  private constructor(context: NodeContext, setup: NodeSetup, ports: NodePorts, hooks: NodeHooks) {
     this.#context = context;
     this.#setup = setup;
     const { self, clock, random, transport, event, failed, rpc, host, maps, leaders, controller } = context;
@@ -84,11 +86,24 @@ export class ClusterNode {
     this.#shards = new ShardServices(
       context,
       this.#watches,
-      { requests: () => this.#keys.requestCount, busyMs },
+      { requests: () => this.#keys.requestCount, busyMs: ports.busyMs },
       () => router.wake(),
       this.#keys.transactions.recovery,
     );
     const shards = this.#shards.port;
+    this.#compactor = new Compactor({
+      self,
+      clock,
+      host,
+      rpc,
+      log: ports.log,
+      raft: setup.raft,
+      shortOfSpace: ports.shortOfSpace,
+      onPinned: (group) => {
+        if (diskGuard.isNearlyFull(self)) this.#shards.releaseSnapshots(group);
+      },
+      failed,
+    });
     this.#reconciler = new ReplicaReconciler({
       self,
       clock,
@@ -228,6 +243,7 @@ export class ClusterNode {
     this.#peers.start();
     this.#controllerTasks.start();
     this.#shards.start();
+    this.#compactor.start();
     warnOnTwoReplicas(self, maps, event);
     // This publishes the stored map, so all of its listeners must be registered by now.
     this.#mapWatcher.controllerChanged();
@@ -283,6 +299,7 @@ export class ClusterNode {
     this.#watches.close();
     this.#verifier.close();
     this.#shards.close();
+    this.#compactor.close();
     this.#controllerTasks.close();
     this.#mapWatcher.close();
     this.#reconciler.close();

@@ -28,6 +28,8 @@ export interface NodePorts {
   readonly busyMs: () => number;
   /** True if the disk is too full to accept more data. */
   readonly nearlyFull: () => boolean;
+  /** True from somewhat before the disk is nearly full. */
+  readonly shortOfSpace: () => boolean;
 }
 
 export interface BootstrapSpec {

@@ -4,7 +4,7 @@ import { importPage } from '../migration/destination.js';
 import { LocalShards } from '../migration/local-shards.js';
 import { OrphanedMoves } from '../migration/orphaned-moves.js';
 import { OwnershipHints } from '../migration/ownership-hints.js';
-import type { NodeActivity } from '../migration/pacer.js';
+import { type NodeActivity } from '../migration/pacer.js';
 import { purgeTask } from '../migration/purge-task.js';
 import { ShardPortAdapter } from '../migration/shard-port-adapter.js';
 import { serveShardQueries } from '../migration/shard-queries.js';
@@ -17,8 +17,9 @@ import { serveMembers } from '../replica/members-service.js';
 import { type MaintenanceTask, ShardMaintenance } from '../replica/shard-maintenance.js';
 import { shardMethods } from '../replica/shard-methods.js';
 import { ScanService } from '../verify/scan-service.js';
-import type { NodeContext } from './node-context.js';
-import type { WatchServices } from './watch-services.js';
+import { type NodeContext } from './node-context.js';
+import { type WatchServices } from './watch-services.js';
+import { type GroupId } from '../../raft/index.js';
 
 export class ShardServices {
   readonly port: ShardPortAdapter;
@@ -72,11 +73,16 @@ export class ShardServices {
       host,
       shards,
       beforeReclaim: (shard) => {
-        this.#scans.abortForReclaim(shard);
+        this.releaseSnapshots(shard);
         watches.views.releaseAll(shard);
       },
     });
     serveMembers({ host, clock, rpc });
+  }
+
+  /** Aborts the long reads that keep the shard's deleted data on disk. */
+  releaseSnapshots(shard: GroupId): void {
+    this.#scans.abortForReclaim(shard);
   }
 
   start(): void {

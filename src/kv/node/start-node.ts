@@ -2,7 +2,7 @@
 import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
-import { type EventSink, isNearlyFull, openLogStorage, type RaftSettings } from '../../raft/index.js';
+import { type EventSink, isNearlyFull, isShortOfSpace, openLogStorage, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { NodeConfig } from '../config/config.js';
 import { LogMemory } from '../replica/log-memory.js';
@@ -114,6 +114,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
       engines,
       busyMs: systemBusyMs,
       nearlyFull: () => isNearlyFull(logDirectory),
+      shortOfSpace: () => isShortOfSpace(logDirectory),
     },
     {
       event,

@@ -1,6 +1,6 @@
 /** Declarations of typed RPC methods: MessagePack bodies, validated with zod on both ends. */
 import { Packr } from 'msgpackr';
-import type { z } from 'zod';
+import { type z } from 'zod';
 
 /** Method numbers on the wire. Never reuse one. */
 export const Method = {
@@ -24,6 +24,7 @@ export const Method = {
   OwnershipHint: 18,
   Relay: 19,
   Pledge: 20,
+  Compaction: 22,
   WriteBundle: 26,
   GetBundle: 27,
   Txn: 28,

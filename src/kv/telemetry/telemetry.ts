@@ -1,20 +1,21 @@
 /** Sets up the OpenTelemetry SDK and the Prometheus exporter, and defines the node metrics read on each scrape. */
 
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Meter } from '@opentelemetry/api';
+import { type IncomingMessage, type ServerResponse } from 'node:http';
+import { type Meter } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
-import type { GroupId, LogStorage, ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP, NEWEST_LEVEL } from '../../shardctrl/index.js';
-import type { ApiMetrics } from '../api/request-observers.js';
-import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import type { LoadMeter } from '../load/load-meter.js';
-import type { Usage } from '../resources/usage.js';
-import type { Transactions } from '../txn/transactions.js';
+import { type GroupId, type LogStorage, type ReplicaHost } from '../../raft/index.js';
+import { CONTROLLER_GROUP, NEWEST_LEVEL, groupLabel } from '../../shardctrl/index.js';
+import { type ApiMetrics } from '../api/request-observers.js';
+import { type ShardMapCache } from '../cluster/shard-map-cache.js';
+import { type LoadMeter } from '../load/load-meter.js';
+import { type Usage } from '../resources/usage.js';
+import { type Transactions } from '../txn/transactions.js';
 import { createOtelApiMetrics } from './otel-api-metrics.js';
 import { observeTransactions } from './txn-metrics.js';
 import { observeWatches, type WatchSources } from './watch-metrics.js';
+import { stateBytesOf } from '../compaction/compactor.js';
 
 interface MetricSources extends WatchSources {
   readonly host: ReplicaHost;
@@ -73,6 +74,7 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
   observeWatches(meter, node, sources);
   observeTransactions(meter, node, sources.host, sources.transactions);
   const gauge = (name: string, description: string) => meter.createObservableGauge(`quorate_${name}`, { description });
+  const labelsOf = (group: GroupId) => ({ node, group: groupLabel(group) });
   const epoch = gauge('map_epoch', 'Epoch of the newest shard map known to this node');
   gauge('feature_level', 'Active feature level of the cluster').addCallback((result) => {
     if (sources.maps.map !== null) result.observe(sources.maps.level, { node });
@@ -94,11 +96,13 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
   const records = meter.createObservableCounter('quorate_log_records', {
     description: 'Records written to the write-ahead log',
   });
+  gauge('state_bytes', "Bytes of the replica's database on disk").addCallback(async (result) => {
+    for (const group of sources.host.groups()) result.observe(await stateBytesOf(sources.host, group), labelsOf(group));
+  });
   meter.addBatchObservableCallback(
     (result) => {
       result.observe(epoch, sources.maps.epoch, { node });
       result.observe(active, sources.router.active, { node });
-      const labelsOf = (group: GroupId) => ({ node, group: group === CONTROLLER_GROUP ? 'controller' : `s${group}` });
       for (const group of [...sources.host.unopenedGroups(), ...sources.host.groups()]) {
         const failure = sources.host.damaged(group);
         result.observe(damaged, failure?.unsupported === false ? 1 : 0, labelsOf(group));

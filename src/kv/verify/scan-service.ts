@@ -70,7 +70,7 @@ export class ScanService {
 
   /** Aborts the shard's scan, whose snapshot would prevent compaction from freeing space. */
   abortForReclaim(shard: number): void {
-    if (this.#job?.shard === shard) this.#job.abort('aborted to reclaim the space of moved slots; verify again');
+    if (this.#job?.shard === shard) this.#job.abort('aborted to reclaim the space of deleted data; verify again');
   }
 
   #release(): void {

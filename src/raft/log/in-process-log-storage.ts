@@ -37,6 +37,7 @@ class InProcessLogStorage implements LogStorage {
   #inFlight: (BatchWaiters | null)[] = [];
   #busy = false;
   #full = false;
+  #shrinkRequested = false;
   /** Once set, all calls reject with this error. */
   #error: Error | null = null;
   #failure: Error | null = null;
@@ -85,6 +86,12 @@ class InProcessLogStorage implements LogStorage {
 
   compact(group: GroupId, to: Index, toTerm: Term): void {
     if (this.#closedError() === null) this.#batcher.compact(group, to, toTerm);
+  }
+
+  shrink(): void {
+    if (this.#closedError() !== null) return;
+    this.#shrinkRequested = true;
+    this.#start();
   }
 
   onFailure(listener: (error: Error) => void): void {
@@ -151,6 +158,10 @@ class InProcessLogStorage implements LogStorage {
   #sync(): void {
     this.#log.sync();
     for (const waiters of this.#inFlight.splice(0)) waiters?.resolve();
+    if (this.#shrinkRequested && this.#batcher.empty) {
+      this.#shrinkRequested = false;
+      this.#log.shrink();
+    }
     if (this.#log.maintain(this.#maintenanceBytes) || !this.#batcher.empty) {
       this.#schedule('write', () => this.#run(() => this.#next()));
       return;

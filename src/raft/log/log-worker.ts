@@ -89,12 +89,13 @@ function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, post
       if (extraFrames === null) return;
       log.sync();
     }
+    if (frames.some(({ kind }) => kind === FrameKind.Shrink)) log.shrink();
     closing = isClosing(frames) || isClosing(extraFrames);
     shareStats(log, control);
     ring.release(batches.length + batchesOf(extraFrames).length);
     post(null);
     // Under load the ring is never empty, so clean here too, in proportion to the write. The next sync covers it.
-    log.maintain(Math.min(SYNC_BYTES_MAX, Math.max(MAINTENANCE_BYTES, bytes)));
+    if (log.maintain(Math.min(SYNC_BYTES_MAX, Math.max(MAINTENANCE_BYTES, bytes)))) shareStats(log, control);
   }
 }
 

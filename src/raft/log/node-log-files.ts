@@ -30,6 +30,9 @@ function freeSpaceRatio(directory: string): number {
 /** True if client writes should be rejected, leaving the remaining log space for elections and deletions. */
 export const isNearlyFull = (directory: string): boolean => freeSpaceRatio(directory) < 2;
 
+/** True if space should be reclaimed urgently, so that the disk does not become nearly full. */
+export const isShortOfSpace = (directory: string): boolean => freeSpaceRatio(directory) < 4;
+
 class NodeLogFile implements LogFile {
   readonly #fd: number;
 

@@ -11,7 +11,7 @@ const STATS_WORDS = 4;
 
 const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5 } as const;
 
-export const FrameKind = { Batch: 1, Close: 2, Skip: 3 } as const;
+export const FrameKind = { Batch: 1, Close: 2, Skip: 3, Shrink: 4 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
 
 const FRAME_HEADER_BYTES = 8;

@@ -8,7 +8,7 @@ import type { GroupId, Index, Term } from '../core/index.js';
 import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
 import { type DirectoryLock, lockDirectory } from './directory-lock.js';
 import type { LogWorkerData, LogWorkerMessage } from './log-worker.js';
-import { asError, LogClosedError, LogCorruptError } from './segments/log-error.js';
+import { asError, LogClosedError, reviveError } from './segments/log-error.js';
 import { DEFAULT_SEGMENT_BYTES, DEFAULT_ZERO_AHEAD_BYTES } from './segments/segmented-log.js';
 import { type StoredGroup, toRecovered } from './segments/stored-group.js';
 import { FrameKind, RingWriter, SharedControl } from './shared-ring.js';
@@ -27,7 +27,7 @@ interface OpenLogOptions {
 
 const RING_BYTES = 4 * 1024 * 1024;
 
-/** Opens or creates the log. Rejects with `LogLockedError`, `LogCorruptError` or an I/O error. */
+/** Opens or creates the log. Rejects with `LogLockedError`, `LogCorruptError`, `LogFullError` or an I/O error. */
 export async function openLogStorage(options: OpenLogOptions): Promise<LogStorage> {
   const lock = await lockDirectory(options.directory);
   const control = new SharedControl();
@@ -73,8 +73,7 @@ function opened(worker: Worker): Promise<Opened> {
 
 function errorOf(message: LogWorkerMessage): Error {
   if (message?.kind !== 'failed') return new Error('invariant: unexpected message from the log worker');
-  if (message.name === 'LogCorrupt') return new LogCorruptError(message.message);
-  return Object.assign(new Error(message.message), message.code === null ? {} : { code: message.code });
+  return Object.assign(reviveError(message.name, message.message), message.code === null ? {} : { code: message.code });
 }
 
 class WorkerLogStorage implements LogStorage {
@@ -151,6 +150,13 @@ class WorkerLogStorage implements LogStorage {
     this.#batcher.compact(group, to, toTerm);
     // A compaction normally goes with the next write, but there may be none while the disk is full.
     if (this.full) this.#publishSoon();
+  }
+
+  shrink(): void {
+    if (this.#error !== null) return;
+    this.#publish();
+    // If the ring is full, the log is busy enough to clean its segments anyway.
+    this.#ring.push(FrameKind.Shrink);
   }
 
   onFailure(listener: (error: Error) => void): void {

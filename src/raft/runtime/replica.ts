@@ -232,6 +232,16 @@ export class Replica {
     return this.#core.lastIndex;
   }
 
+  /** Size of the entries that the log retains. */
+  get logBytes(): number {
+    return this.#core.logBytes;
+  }
+
+  /** Flushes the engine and discards the applied entries, except those that active followers still need. */
+  compactLog(): Promise<void> {
+    return this.#compaction.compact();
+  }
+
   /** Returns null if the index is compacted or past the end of the log. */
   termAt(at: Index): Term | null {
     return this.#core.termAt(at);

@@ -15,7 +15,6 @@ import { BatchRun } from './batch-run.js';
 import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { CutoverLock } from './cutover-lock.js';
 import { finalizePlan } from './plan-finalizer.js';
-import { SpaceReclaimer } from './space-reclamation.js';
 
 export class PlanDriver {
   readonly #options: DriverOptions;
@@ -49,7 +48,6 @@ interface PendingBatch extends StallListener {
 class PlanReconciler {
   readonly #scope: LeaderScope;
   readonly #lock = new CutoverLock();
-  readonly #reclaimer: SpaceReclaimer;
   readonly #runs = new Map<MoveId, BatchRun>();
   /** At most one per plan move, so that no slot is put into two batches. */
   readonly #pending = new Map<string, PendingBatch>();
@@ -59,7 +57,6 @@ class PlanReconciler {
   #finalizing = false;
 
   constructor(scope: LeaderScope) {
-    this.#reclaimer = new SpaceReclaimer(scope);
     this.#scope = scope;
     const inFlight = scope.controller.state().batches();
     this.#inherited = new Map(inFlight.map((batch) => [batch.move, DRIVER_ENDED]));
@@ -171,7 +168,6 @@ class PlanReconciler {
       await this.#scope.sleep(this.#scope.backoffMs(move.failures));
     }
     const limit = this.#scope.untilPlanEnds(plan.id);
-    await this.#reclaimer.reclaimIfDue(plan.id, move.from, pending, limit);
     const level = activeLevel(controller.state().map());
     const probe = async (timeoutMs: number) => {
       // A new shard must reach the level of the source before it imports any of its rows.

@@ -32,9 +32,6 @@ export interface DriverSettings {
   readonly destinationTimeoutMs: number;
   readonly callTimeoutMs: number;
   readonly reclaimTimeoutMs: number;
-  /** A source is compacted mid-plan once the bytes moved reach this minimum and `reclaimFraction` of its size. */
-  readonly reclaimMinBytes: number;
-  readonly reclaimFraction: number;
   /** The retry delay doubles from the minimum to the maximum. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
@@ -82,8 +79,6 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   destinationTimeoutMs: 60_000,
   callTimeoutMs: 2_000,
   reclaimTimeoutMs: 60_000,
-  reclaimMinBytes: 64 * 1024 * 1024,
-  reclaimFraction: 1 / 4,
   backoffMinMs: 50,
   backoffMaxMs: 2_000,
   purgePollMinMs: 50,

@@ -93,6 +93,9 @@ export const shardName = (id: GroupId): string => `s${id}`;
 
 export const groupName = (group: GroupId): string => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group));
 
+/** A group's name in JSON and metric labels. */
+export const groupLabel = (group: GroupId): string => (group === CONTROLLER_GROUP ? 'controller' : shardName(group));
+
 /** Parses a name such as `s3`. Returns null if it is invalid. */
 export function parseShardName(name: string): GroupId | null {
   const match = /^s([1-9][0-9]{0,8})$/.exec(name);

@@ -27,6 +27,8 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.balance, {});
   await call(admin.startBalance, { dry_run: true });
   await call(admin.setBalance, { hold_s: 60 });
+  await call(admin.compact, {});
+  await call(admin.compaction, {});
   await call(admin.settings, {});
   await call(admin.upgrade, {});
   await call(admin.finalizeUpgrade, {});

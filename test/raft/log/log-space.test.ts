@@ -69,6 +69,25 @@ describe('segment cleaning', () => {
     expect(found.get(2)?.entries.length).toBe(1);
   });
 
+  it('shrinks an idle log to its live entries, once', () => {
+    const disk = new SimDisk({ random: new SimRandom('shrink') });
+    const driven = newLog(disk);
+    for (let at = 2; at < 30; at++) driven.durably(append(1, at, 500));
+    const shrunk = (): string[] => {
+      driven.log.shrink();
+      maintained(driven);
+      return disk.list();
+    };
+    expect(disk.list()).toEqual(shrunk());
+    driven.durably(compact(1, 28));
+    maintained(driven);
+    expect(driven.log.stats().bytes).toBeGreaterThan(2 * SEGMENT_BYTES);
+    expect(shrunk()).toEqual(shrunk());
+    expect(driven.log.stats().bytes).toBeLessThan(SEGMENT_BYTES / 2);
+    disk.crash();
+    expect(differences(new DrivenLog(disk, OPTIONS).found, driven.image)).toEqual([]);
+  });
+
   it('keeps recovery reads proportional to live data', () => {
     const disk = new SimDisk({ random: new SimRandom('reopen') });
     const driven = newLog(disk);
@@ -310,6 +329,8 @@ describe('a long-lived log', () => {
   it.each([
     [64, 2 ** 20 - 1],
     [128, 2 ** 21 - 1],
+    [1_088, 2 ** 20 + 2 ** 24 - 2],
+    [131_072, 2 ** 31 - 2],
   ])('keeps working and recovers after %i TiB of writes', async (_, segment) => {
     const scheduler = new SimScheduler();
     const random = new SimRandom('old log');

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
+import { index, LogFullError, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimRandom } from '../../support/random.js';
 import { bundleWorker } from './bundled-worker.js';
@@ -56,6 +56,20 @@ describe('LogStorage disk use', () => {
     expect(peak).toBeGreaterThan(1);
     // About 200 segments were filled, with 7 live at a time.
     expect(peak).toBeLessThan(40);
+  });
+
+  it('rejects with LogFullError if there is no space to open the log', async () => {
+    await expect(openFaulty(0, 0)).rejects.toBeInstanceOf(LogFullError);
+    log = await openFaulty(0, 4096 * KIB);
+  });
+
+  it('shrinks without further writes', async () => {
+    log = await openFaulty(0, 4096 * KIB);
+    await create(1);
+    await write(1, 1, 50 * KIB);
+    log.compact(1, index(1), term(1));
+    log.shrink();
+    await vi.waitUntil(() => log.stats().bytes < 4 * KIB, { timeout: 10_000 });
   });
 
   it('keeps writing on a disk with little spare capacity', async () => {

@@ -330,6 +330,7 @@ export class SimNode {
         engines: this.#engines.forCurrentProcess(),
         busyMs: () => this.#busyShare * clock.monotonicMs(),
         nearlyFull: () => this.#disk.nearlyFull,
+        shortOfSpace: () => this.#disk.nearlyFull,
       },
       {
         event: (level, text, fields) => {

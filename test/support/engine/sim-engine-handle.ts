@@ -1,6 +1,13 @@
 /** An open simulated engine. Orders and delays operations on its `SimEngineDisk`, and dies with its process. */
 import { EngineCorruptError } from '../../../src/kv/store/engine/errors.js';
-import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../../src/raft/index.js';
+import type {
+  EngineOp,
+  EngineRange,
+  EngineRow,
+  EngineSnapshot,
+  ReclaimOutcome,
+  StateEngine,
+} from '../../../src/raft/index.js';
 import { ProcessGone } from '../process-gone.js';
 import type { OrderedRows } from './ordered-rows.js';
 import type { OwnOp, SimEngineDisk } from './sim-engine-disk.js';
@@ -134,9 +141,11 @@ export class SimEngine implements StateEngine {
     return this.#after('read', () => this.#rowsOf(found, range));
   }
 
-  async reclaim(_gte: Uint8Array, _lt: Uint8Array): Promise<void> {
+  /** Simulated rows leave no garbage, so only a full compaction takes time. */
+  async reclaim(minGarbageShare: number): Promise<ReclaimOutcome> {
     this.#assertOpen();
-    await this.#after('reclaim', () => undefined);
+    if (minGarbageShare === 0) await this.#after('reclaim', () => undefined);
+    return 'done';
   }
 
   async sizeBytes(): Promise<number> {

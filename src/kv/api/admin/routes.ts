@@ -5,6 +5,7 @@
 
 import { balanceRoutes } from './balance.js';
 import { clusterRoutes, type ReadinessView } from './cluster.js';
+import { compactionRoutes } from './compaction.js';
 import { memberRoutes } from './members.js';
 import { planRoutes } from './plans.js';
 import type { Handlers } from './route.js';
@@ -17,6 +18,7 @@ export const ADMIN_ROUTES = {
   ...planRoutes,
   ...balanceRoutes,
   ...memberRoutes,
+  ...compactionRoutes,
   ...settingsRoutes,
   ...upgradeRoutes,
   ...verificationRoutes,

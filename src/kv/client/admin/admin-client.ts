@@ -3,6 +3,7 @@ import type {
   BalanceSettingsView,
   BalanceView,
   ClusterView,
+  CompactionView,
   HotView,
   LeaderView,
   LocateView,
@@ -28,6 +29,7 @@ import type {
   BalanceOptions,
   BalanceSettingsOptions,
   ChangeMembersOptions,
+  CompactOptions,
   MoveOptions,
   PlanAction,
   ReshardOptions,
@@ -260,6 +262,26 @@ export class AdminClient {
    */
   async transferLeader(shard: string, to: string, options: CallOptions = {}): Promise<LeaderView> {
     return this.#admin('POST /v1/admin/shards/{id}/transfer-leader', { id: shard, to }, options, 'leader', IDEMPOTENT);
+  }
+
+  /**
+   * Starts freeing the disk space of deleted data, which nodes also do by themselves. Follow it with `compaction()`.
+   * @param options the node and shard to compact; all by default
+   * @throws QuorateError `not_found` for an unknown node or shard
+   * @example await client.compact({ node: 'n1' });
+   */
+  async compact({ node, shard, ...options }: CompactOptions = {}): Promise<CompactionView> {
+    return this.#admin('POST /v1/admin/compact', { node, shard }, options, 'nodes');
+  }
+
+  /**
+   * Returns each node's disk usage and the progress of its compaction.
+   * @param options.timeoutMs deadline of this call
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const running = (await client.compaction()).nodes.some((node) => node.running);
+   */
+  async compaction(options: CallOptions = {}): Promise<CompactionView> {
+    return this.#admin('GET /v1/admin/compact', {}, options, 'nodes');
   }
 
   /**

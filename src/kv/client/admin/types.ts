@@ -47,6 +47,13 @@ export interface ChangeMembersOptions extends CallOptions {
   readonly remove?: readonly string[] | undefined;
 }
 
+export interface CompactOptions extends CallOptions {
+  /** Only this node, such as `n1`. */
+  readonly node?: string | undefined;
+  /** Only the replicas of this shard, such as `s1`. */
+  readonly shard?: string | undefined;
+}
+
 export interface SettingsOptions extends CallOptions {
   /** Downtime, such as `10m`, after which a node's replicas are rebuilt elsewhere. Null disables rebuilding. */
   readonly rebuildAfter: string | null;

@@ -9,11 +9,17 @@ import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Level } from 'level';
-import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../../raft/index.js';
-import { compactAndYield } from './compaction-backlog.js';
-import { compactionBoundaries } from './compaction-ranges.js';
+import type {
+  EngineOp,
+  EngineRange,
+  EngineRow,
+  EngineSnapshot,
+  ReclaimOutcome,
+  StateEngine,
+} from '../../../raft/index.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
 import { type Db, LevelView, readRange, SENTINEL_KEY } from './level-range.js';
+import { Reclaimer } from './reclaim/reclaimer.js';
 import { logNumber } from './recovery/log-repair.js';
 import type { SerialQueue } from './serial-queue.js';
 
@@ -28,8 +34,6 @@ const BOUNDARY_DELETES: readonly EngineOp[] = [
 ];
 const PUT_SENTINEL: readonly EngineOp[] = [{ key: SENTINEL_KEY, value: Buffer.alloc(0) }];
 const POLL_MS = 100;
-const RELEASE_ATTEMPTS = 10;
-const RELEASE_DELAY_MS = 200;
 /** A snapshot open this long may have pinned many obsolete tables. */
 const LONG_READ_MS = 10_000;
 /** Enough for a table and a new log file. */
@@ -58,6 +62,7 @@ export class LevelEngine implements StateEngine {
   readonly #db: Db;
   readonly #queues: LevelEngineQueues;
   readonly #onClosed: () => void;
+  readonly #reclaimer: Reclaimer;
   /** The tail of the write queue. After a write fails, all later writes fail with the same error. */
   #lastWrite: Promise<void> = Promise.resolve();
   #hasSentinel = false;
@@ -81,6 +86,16 @@ export class LevelEngine implements StateEngine {
     this.#db = db;
     this.#queues = queues;
     this.#onClosed = onClosed;
+    this.#reclaimer = new Reclaimer({
+      name,
+      directory,
+      db,
+      snapshots: this.#views,
+      getMany: (keys) => this.getMany(keys),
+      flush: () => this.flush(),
+      unflushedBytes: async () => this.#bytesOf(await this.#logs()),
+      spanAllKeys: () => this.#spanAllKeys(),
+    });
   }
 
   /** The files must have been checked and repaired first. */
@@ -159,46 +174,15 @@ export class LevelEngine implements StateEngine {
     return this.#mapErrors(readRange(this.#db, range, null));
   }
 
-  /** Waits for open snapshots first: they pin the old tables, so compacting would double the disk usage. */
-  async reclaim(gte: Uint8Array, lt: Uint8Array): Promise<void> {
-    const reading = [...this.#views];
-    while (this.#closing === null && reading.some((view) => this.#views.has(view))) await sleep(RELEASE_DELAY_MS);
-    return this.#queues.reclaims.run(() => this.#reclaimNow(gte, lt));
+  reclaim(minGarbageShare: number): Promise<ReclaimOutcome> {
+    return this.#queues.reclaims.run(() => this.#reclaimer.run(minGarbageShare));
   }
 
-  /**
-   * LevelDB rewrites a bottom-level table only if a table above overlaps it, even if it holds deleted values.
-   * `BOUNDARY_DELETES` creates a table that overlaps all others.
-   */
-  async #reclaimNow(gte: Uint8Array, lt: Uint8Array): Promise<void> {
+  async #spanAllKeys(): Promise<void> {
     await this.flush();
-    // A flush in progress would compact that table away too early.
+    // A flush in progress would compact the new table away too early.
     await this.#memtableFlush;
     await this.write(BOUNDARY_DELETES);
-    const before = await this.#tables();
-    let from = gte;
-    for (const cut of await compactionBoundaries(this.#directory)) {
-      if (Buffer.compare(from, cut) >= 0 || Buffer.compare(cut, lt) >= 0) continue;
-      const start = from;
-      await compactAndYield(this.#db, () => this.#db.compactRange(start, cut));
-      from = cut;
-    }
-    await this.#db.compactRange(from, lt);
-    await this.#releaseTables(before);
-  }
-
-  /**
-   * Deletes obsolete tables that a read had pinned. LevelDB does so only when it next writes a table, which an idle
-   * shard may never do, so this forces a flush.
-   */
-  async #releaseTables(replaced: readonly string[]): Promise<void> {
-    for (let attempt = 0; attempt < RELEASE_ATTEMPTS; attempt++) {
-      const present = new Set(await this.#tables());
-      if (!replaced.some((name) => present.has(name))) return;
-      if (attempt > 0) await sleep(RELEASE_DELAY_MS);
-      await this.write(BOUNDARY_DELETES);
-      await this.flush();
-    }
   }
 
   /**
@@ -210,13 +194,13 @@ export class LevelEngine implements StateEngine {
     if (bavail * bsize >= FLUSH_FREE_BYTES) await this.#flushMemtable([]);
   }
 
-  async #tables(): Promise<string[]> {
-    return (await readdir(this.#directory)).filter((name) => /\.(ldb|sst)$/.test(name));
+  async sizeBytes(): Promise<number> {
+    return this.#bytesOf(await readdir(this.#directory));
   }
 
-  async sizeBytes(): Promise<number> {
+  async #bytesOf(files: readonly string[]): Promise<number> {
     let sum = 0;
-    for (const name of await readdir(this.#directory)) {
+    for (const name of files) {
       // A compaction may remove a table at any moment.
       sum += await stat(join(this.#directory, name)).then(
         (file) => file.size,
@@ -242,6 +226,7 @@ export class LevelEngine implements StateEngine {
     const batch = newBatch(this.#db);
     for (let i = 0; i < ops.length; i++) {
       const { key, value } = ops[i]!;
+      this.#reclaimer.written(ops[i]!);
       if (value === null) batch.del(key);
       else batch.put(key, value as Buffer);
     }
@@ -295,6 +280,7 @@ export class LevelEngine implements StateEngine {
       if (remaining !== undefined) throw await this.#flushError(remaining);
     }
     this.#writesFlushed = covered;
+    this.#reclaimer.flushed();
   }
 
   /**

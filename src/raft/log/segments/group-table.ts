@@ -80,7 +80,7 @@ export class GroupTable {
 
   /** The sequence number for the next record of `group`, which is about to be written at `place`. */
   nextSeq(group: number, place: RecordPlace): number {
-    return (this.groups.get(group)?.seq ?? firstSeq(place) - 1) + 1;
+    return seqAfter(this.groups.get(group)?.seq ?? firstSeq(place) - 1);
   }
 
   /** Notes that records may have been lost at the current position. */
@@ -99,7 +99,7 @@ export class GroupTable {
       this.#applyFirst(record, place);
       return;
     }
-    if (record.seq !== state.seq + 1) this.#markLoss(state);
+    if (record.seq !== seqAfter(state.seq)) this.#markLoss(state);
     state.suspect = false;
     state.seq = record.seq;
     this.#applyTo(state, record, place);
@@ -308,16 +308,18 @@ const WIDE = 2 ** 32;
 /** Later segments get 2^28 each, enough for a default-sized segment plus one large batch. */
 const NARROW = 2 ** 28;
 
-/** The last segment whose sequence numbers are safe integers: 1,088 TiB of 64 MiB segments. */
-export const SEGMENTS_MAX = WIDE_SEGMENTS + (2 ** 53 - WIDE_SEGMENTS * WIDE) / NARROW - 1;
+/** Sequence numbers wrap around after about 1 PiB, to remain safe integers. They are only compared for equality. */
+const SEQ_MODULUS = 2 ** 53;
+
+const seqAfter = (seq: number): number => (seq + 1) % SEQ_MODULUS;
 
 /**
  * Derives a new group's first sequence number from its log position. Positions grow faster than sequence numbers, so it
- * exceeds any number used by a removed group with the same id.
+ * differs from any number still in the log for a removed group with the same id.
  */
 function firstSeq({ segment, offset }: RecordPlace): number {
   const wide = Math.min(segment, WIDE_SEGMENTS);
-  return wide * WIDE + (segment - wide) * NARROW + offset + 1;
+  return seqAfter(((wide * WIDE + (segment - wide) * NARROW) % SEQ_MODULUS) + offset);
 }
 
 function missingEntries(state: GroupState): string | null {

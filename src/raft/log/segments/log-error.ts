@@ -21,3 +21,9 @@ export class LogFullError extends Error {
 }
 
 export const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)));
+
+/** Recreates an error that was sent between threads, which does not preserve classes. */
+export function reviveError(name: string, message: string): Error {
+  const errors = [LogCorruptError, LogClosedError, LogLockedError, LogFullError].map((Class) => new Class(message));
+  return errors.find((error) => error.name === name) ?? new Error(message);
+}

@@ -7,7 +7,7 @@
 import type { LogStats } from '../../ports.js';
 import { BatchEncoder } from './batch-encoder.js';
 import { BlockedWrites } from './blocked-writes.js';
-import { type GroupTable, type RecordPlace, SEGMENTS_MAX } from './group-table.js';
+import type { GroupTable, RecordPlace } from './group-table.js';
 import { LogFullError } from './log-error.js';
 import { isDiskFull, type LogFile, type LogFiles } from './log-files.js';
 import {
@@ -59,6 +59,8 @@ export class SegmentedLog {
   #synced = 0;
   #preambleEnd = SEGMENT_HEADER_BYTES;
   #endsWithMarker = false;
+  /** `maintain` empties the segments before this one. */
+  #shrinkBefore = 0;
   readonly #blocked = new BlockedWrites();
   #syncs = 0;
   #records = 0;
@@ -218,7 +220,17 @@ export class SegmentedLog {
       this.#removeOldest();
       return true;
     }
-    return this.#isWasteful() && this.#tryToWrite([this.#copiesOfOldest(budgetBytes)]);
+    const isDue = this.#segments[0]!.segment < this.#shrinkBefore || this.#isWasteful();
+    return isDue && this.#tryToWrite([this.#copiesOfOldest(budgetBytes)]);
+  }
+
+  /** If three quarters of the log are garbage, starts a new segment and lets `maintain` remove all earlier ones. */
+  shrink(): void {
+    if (!this.#blocked.empty || this.#segments[0]!.segment < this.#shrinkBefore) return;
+    const allowanceBytes = this.#preambleEnd + this.#options.segmentBytes / 16;
+    if (this.stats().bytes <= 4 * this.#table.liveBytesTotal + allowanceBytes || this.#roll(0) === 'full') return;
+    this.sync();
+    this.#shrinkBefore = this.#head.segment;
   }
 
   #copiesOfOldest(budgetBytes: number): Buffer {
@@ -335,7 +347,6 @@ export class SegmentedLog {
       this.#synced = head.lengthBytes;
     }
     const segment = head === undefined ? FIRST_SEGMENT : head.segment + 1;
-    if (segment > SEGMENTS_MAX) throw new Error(`the log in ${this.#files.directory} has used up its segment numbers`);
     const opened = this.#open(segment, head ?? null, bytes);
     if (opened === null) {
       if (head !== undefined) this.#allocate(0);

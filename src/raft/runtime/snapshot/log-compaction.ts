@@ -25,16 +25,21 @@ export class LogCompaction {
 
   /** Starts a compaction if one is due. */
   run(): void {
-    const { environment, group, lifecycle } = this.#context;
     if (this.#running) return;
-    const limit = environment.settings.snapshotLogBytes;
+    const limit = this.#context.environment.settings.snapshotLogBytes;
     if (this.#core.logBytes <= 2 * limit) this.#reserve.release(this);
-    if (this.#core.logBytes <= limit) return;
+    if (this.#core.logBytes > limit) void this.compact();
+  }
+
+  /** Compacts regardless of the log's size, unless a compaction is running. Never rejects. */
+  async compact(): Promise<void> {
+    const { environment, group, lifecycle } = this.#context;
+    if (this.#running || !lifecycle.active) return;
     const { rows } = this.#applier.state;
-    const target = this.#target(rows.written.index, limit);
+    const target = this.#target(rows.written.index, environment.settings.snapshotLogBytes);
     if (target <= this.#core.firstIndex) return;
     this.#running = true;
-    rows.engine.flush().then(
+    await rows.engine.flush().then(
       () => {
         this.#running = false;
         if (!lifecycle.active || rows !== this.#applier.state.rows) return;

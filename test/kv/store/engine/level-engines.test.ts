@@ -75,7 +75,7 @@ describe('LevelDB engines', () => {
       await engine.write(second);
       expect(await engine.sizeBytes()).toBeGreaterThan(ROWS * 5_000);
       await engine.write(all(() => null));
-      await engine.reclaim(Buffer.of(0x00), Buffer.of(0xff));
+      await engine.reclaim(0);
       expect(await engine.sizeBytes()).toBeLessThan(10_000);
       await engine.close();
     });
@@ -90,7 +90,7 @@ describe('LevelDB engines', () => {
         while (reclaiming) await engine.range({ gte: Buffer.of(0x00), lt: Buffer.of(0xff) });
       });
       await engine.write(all(() => null));
-      await engine.reclaim(Buffer.of(0x00), Buffer.of(0xff));
+      await engine.reclaim(0);
       reclaiming = false;
       expect(await engine.sizeBytes()).toBeLessThan(10_000);
       await Promise.all(reads);
@@ -264,7 +264,7 @@ describe('LevelDB engines', () => {
       await engine.flush();
       corruptBlock(sandbox.directory);
       await engine.write(rows('two'));
-      await expect(engine.reclaim(Buffer.of(0x00), Buffer.of(0xff))).rejects.toMatchObject(damage);
+      await expect(engine.reclaim(0)).rejects.toMatchObject(damage);
       await expect(engine.write(batchOf(1))).rejects.toMatchObject(damage);
       await expect(engine.flush()).rejects.toMatchObject(damage);
       await engine.close();

@@ -35,7 +35,7 @@ class Run {
   readonly model: Model = new Map();
   readonly #views: { readonly snapshot: EngineSnapshot; readonly model: Model }[] = [];
   readonly #lookups: Promise<void>[] = [];
-  #reclaiming: Promise<void> | null = null;
+  #reclaiming: Promise<unknown> | null = null;
   #version = 0;
 
   constructor(engine: StateEngine) {
@@ -87,7 +87,7 @@ class Run {
     if (this.#random.chance(0.01)) expect(versions(await this.#engine.range(ALL))).toEqual(sorted(this.model));
     if (this.#random.chance(0.005)) await this.#engine.flush();
     if (this.#random.chance(0.002)) {
-      this.#reclaiming ??= this.#engine.reclaim(ALL.gte, ALL.lt).finally(() => {
+      this.#reclaiming ??= this.#engine.reclaim(0).finally(() => {
         this.#reclaiming = null;
       });
     }

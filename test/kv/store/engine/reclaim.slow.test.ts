@@ -26,7 +26,7 @@ it('needs little extra space while compacting', { timeout: 120_000 }, async () =
   const engine = await (await openLevelEngines({ directory })).open('shard');
   // Write out of order, as clients do.
   for (let i = 0; i < ROWS; i++) await engine.write([{ key: keyOf((i * 7) % ROWS), value: randomBytes(VALUE_BYTES) }]);
-  await engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
+  await engine.reclaim(0);
   const gone = Array.from({ length: ROWS / 8 }, (_, i) => keyOf(8 * i));
   for (const key of gone) await engine.write([{ key, value: null }]);
   const beforeBytes = await engine.sizeBytes();
@@ -36,7 +36,7 @@ it('needs little extra space while compacting', { timeout: 120_000 }, async () =
     for (; !done; await sleep(2)) peakBytes = Math.max(peakBytes, await engine.sizeBytes());
   };
   const watching = watch();
-  await engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
+  await engine.reclaim(0);
   done = true;
   await watching;
   const afterBytes = await engine.sizeBytes();
@@ -45,7 +45,7 @@ it('needs little extra space while compacting', { timeout: 120_000 }, async () =
   expect(peakBytes - beforeBytes).toBeLessThan(48 * MIB);
 });
 
-it('waits for open snapshots', async () => {
+it('compacts nothing while a snapshot is open', async () => {
   directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
   const engine = await (await openLevelEngines({ directory })).open('shard');
   for (let i = 0; i < 256; i++) await engine.write([{ key: keyOf(i), value: randomBytes(VALUE_BYTES) }]);
@@ -53,11 +53,10 @@ it('waits for open snapshots', async () => {
   const view = engine.snapshot();
   await engine.write([{ key: keyOf(0), value: null }]);
   const beforeBytes = await engine.sizeBytes();
-  const reclaimed = engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
-  await sleep(1_000);
+  expect(await engine.reclaim(0)).toBe('pinned');
   expect((await engine.sizeBytes()) - beforeBytes).toBeLessThan(MIB);
   await view.close();
-  await reclaimed;
+  expect(await engine.reclaim(0)).toBe('done');
   expect(await engine.sizeBytes()).toBeLessThan(beforeBytes);
   await engine.close();
 });
@@ -78,12 +77,14 @@ describe('with a compaction backlog', () => {
     await engine.flush();
     let waiting = true;
     const polled: string[] = [];
-    vi.spyOn(ClassicLevel.prototype, 'getProperty').mockImplementation((name) => {
+    const { getProperty } = ClassicLevel.prototype;
+    vi.spyOn(ClassicLevel.prototype, 'getProperty').mockImplementation(function (this: ClassicLevel, name) {
+      if (name === 'leveldb.sstables') return getProperty.call(this, name);
       polled.push(name);
       return waiting && name === `leveldb.num-files-at-level${level}` ? tables : '0';
     });
     const compact = vi.spyOn(ClassicLevel.prototype, 'compactRange');
-    const done = engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
+    const done = engine.reclaim(0);
     await vi.waitUntil(() => polled.length > 5, { timeout: 30_000 });
     const before = compact.mock.calls.length;
     await vi.waitUntil(() => polled.length > 12, { timeout: 30_000 });

@@ -27,14 +27,11 @@ import { VarintReader } from './varint-reader.js';
 export const COMPARATOR = 'leveldb.BytewiseComparator';
 /** An edit names only a few tables, so a longer invalid tail is not a torn write. */
 const TORN_BYTES_MAX = 64 * 1024;
-/** The sequence number and type that follow each key in a table. */
-const TRAILER_BYTES = 8;
 /** The file is read in chunks because it may not fit in memory. */
 const CHUNK_BYTES = 32 * BLOCK_BYTES;
 
 interface LevelTable {
   readonly sizeBytes: number;
-  readonly lastKey: Buffer;
   /** The encoded edit field that added the table. */
   readonly field: Buffer;
 }
@@ -84,9 +81,8 @@ function applyEdit(draft: Draft, edit: VarintReader): void {
       const number = edit.number();
       const sizeBytes = edit.number();
       edit.string();
-      const last = edit.string();
-      const lastKey = Buffer.from(last.subarray(0, last.length - TRAILER_BYTES));
-      draft.tables.set(number, { sizeBytes, lastKey, field: Buffer.from(edit.since(from)) });
+      edit.string();
+      draft.tables.set(number, { sizeBytes, field: Buffer.from(edit.since(from)) });
     } else throw new RangeError(`unknown field ${tag}`);
   }
 }
@@ -102,7 +98,7 @@ function tryEdit(draft: Draft, record: Buffer): string | null {
 }
 
 /** Returns fewer than `length` bytes only at the end of the file. */
-async function readAt(file: FileHandle, from: number, length: number): Promise<Buffer> {
+export async function readAt(file: FileHandle, from: number, length: number): Promise<Buffer> {
   const bytes = Buffer.allocUnsafeSlow(length);
   let have = 0;
   for (let got = 1; got > 0 && have < length; have += got) {

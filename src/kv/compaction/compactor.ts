@@ -1,0 +1,189 @@
+/**
+ * Frees the disk space of deleted, overwritten and expired data on this node. A round visits each replica's engine and
+ * Raft log, then the write-ahead log. Nothing is replicated, so it also works without a leader.
+ */
+import * as z from 'zod';
+import type {
+  Clock,
+  GroupId,
+  LogStorage,
+  NodeId,
+  RaftSettings,
+  ReclaimOutcome,
+  Replica,
+  ReplicaHost,
+  Timer,
+} from '../../raft/index.js';
+import { groupLabel } from '../../shardctrl/index.js';
+import { type NodeCompactionView, nodeCompaction } from '../api/admin/compaction.js';
+import { readState } from '../replica/state-access.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
+
+/** Reports a node's progress. `start` first requests the compaction of one replica or all. */
+export const compactionMethod = defineMethod(
+  Method.Compaction,
+  z.object({ start: z.union([z.int(), z.literal('all')]).nullable() }),
+  nodeCompaction as z.ZodType<NodeCompactionView>,
+);
+
+const TICK_MS = 1_000;
+
+interface Policy {
+  /** See `StateEngine.reclaim`. */
+  readonly garbageShare: number;
+  /** A Raft log is kept if it is at most this share of `snapshotLogBytes`. */
+  readonly logShare: number;
+  /** The pause after a round that took `roundMs`. */
+  pauseMs(roundMs: number): number;
+}
+
+const ROUTINE: Policy = { garbageShare: 1 / 4, logShare: 1 / 64, pauseMs: (roundMs) => 15_000 + 10 * roundMs };
+const URGENT: Policy = { garbageShare: 1 / 32, logShare: 1 / 256, pauseMs: (roundMs) => Math.min(roundMs, 10_000) };
+const REQUESTED: Policy = { garbageShare: 0, logShare: 0, pauseMs: () => 0 };
+
+type Outcome = ReclaimOutcome | 'stopped' | 'failed';
+
+const REASONS: Record<Exclude<Outcome, 'done'>, string> = {
+  pinned: 'a verification, snapshot transfer or other long read is using the data',
+  partial: 'the disk has too little free space to rewrite all of the data',
+  disk_full: 'the disk is full',
+  stopped: 'the replica was stopped or replaced',
+  failed: "an error occurred; see the node's log",
+};
+
+interface CompactorOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly log: LogStorage;
+  readonly raft: RaftSettings;
+  readonly shortOfSpace: () => boolean;
+  /** Called when an open engine snapshot retains the group's garbage. */
+  readonly onPinned: (group: GroupId) => void;
+  readonly failed: (error: unknown) => void;
+}
+
+export class Compactor {
+  readonly #options: CompactorOptions;
+  readonly #requested = new Set<GroupId>();
+  readonly #skipped = new Map<GroupId, string>();
+  /** Each replica's log size at its last visit. */
+  readonly #logBytes = new WeakMap<Replica, number>();
+  /** Stays set for a tick after the last requested replica, while the write-ahead log shrinks. */
+  #running = false;
+  #lastRound: { readonly endMs: number; readonly durationMs: number };
+  #timer: Timer | null = null;
+  #closed = false;
+
+  constructor(options: CompactorOptions) {
+    this.#options = options;
+    this.#lastRound = { endMs: options.clock.monotonicMs(), durationMs: 0 };
+    options.rpc.serve(compactionMethod, ({ start }) => {
+      if (start !== null) this.#request(start);
+      return this.#status();
+    });
+  }
+
+  start(): void {
+    const { clock, failed } = this.#options;
+    if (this.#closed) return;
+    this.#timer = clock.after(
+      TICK_MS,
+      () =>
+        void this.#tick()
+          .catch(failed)
+          .then(() => this.start()),
+    );
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+  }
+
+  /** Queues a full compaction. Replicas that are already queued are not compacted twice. */
+  #request(group: GroupId | 'all'): void {
+    if (!this.#running) this.#skipped.clear();
+    this.#running = true;
+    for (const each of this.#options.host.groups()) if (group === 'all' || group === each) this.#requested.add(each);
+  }
+
+  async #status(): Promise<NodeCompactionView> {
+    const { self, host, log } = this.#options;
+    const progress = {
+      node: self,
+      running: this.#running,
+      pending: [...this.#requested].map(groupLabel),
+      skipped: [...this.#skipped].map(([group, reason]) => ({ group: groupLabel(group), reason })),
+    };
+    const sizes = await Promise.all(host.groups().map((group) => stateBytesOf(host, group)));
+    return { ...progress, state_bytes: sizes.reduce((sum, bytes) => sum + bytes, 0), log_bytes: log.stats().bytes };
+  }
+
+  async #tick(): Promise<void> {
+    const { clock, host, log } = this.#options;
+    this.#running = this.#requested.size > 0;
+    const startMs = clock.monotonicMs();
+    if (this.#running) await this.#visitRequested();
+    else if (startMs < this.#lastRound.endMs + this.#policy().pauseMs(this.#lastRound.durationMs)) return;
+    else for (const group of host.groups()) await this.#visit(group, this.#policy());
+    log.shrink();
+    const endMs = clock.monotonicMs();
+    this.#lastRound = { endMs, durationMs: endMs - startMs };
+  }
+
+  #policy(): Policy {
+    return this.#options.shortOfSpace() ? URGENT : ROUTINE;
+  }
+
+  async #visitRequested(): Promise<void> {
+    for (const group of this.#requested) {
+      const outcome = await this.#visit(group, REQUESTED);
+      this.#requested.delete(group);
+      if (outcome === 'done') this.#skipped.delete(group);
+      else this.#skipped.set(group, REASONS[outcome]);
+    }
+  }
+
+  async #visit(group: GroupId, policy: Policy): Promise<Outcome> {
+    const { host, failed } = this.#options;
+    const replica = host.get(group);
+    // A corrupt replica is left untouched for inspection.
+    if (this.#closed || replica === undefined || replica.damage !== null) return 'stopped';
+    try {
+      return (await readState(host, replica, () => this.#compact(replica, policy))) ?? 'stopped';
+    } catch (error) {
+      failed(error);
+      return 'failed';
+    }
+  }
+
+  async #compact(replica: Replica, policy: Policy): Promise<Outcome> {
+    const outcome = await replica.engine.reclaim(policy.garbageShare);
+    if (outcome === 'pinned') this.#options.onPinned(replica.group);
+    if (outcome !== 'disk_full' && (await this.#isLogDue(replica, policy))) await replica.compactLog();
+    this.#logBytes.set(replica, replica.logBytes);
+    return outcome;
+  }
+
+  /**
+   * A busy log is compacted by its own size limit. A log that is small compared with the state is worth keeping,
+   * because it spares a returning follower a snapshot.
+   */
+  async #isLogDue(replica: Replica, policy: Policy): Promise<boolean> {
+    const { logBytes, engine } = replica;
+    const minBytes = policy.logShare * this.#options.raft.snapshotLogBytes;
+    if (logBytes <= minBytes) return false;
+    if (policy !== ROUTINE) return true;
+    const isBusy = Math.abs(logBytes - (this.#logBytes.get(replica) ?? 0)) > minBytes;
+    return !isBusy && logBytes > policy.garbageShare * (await engine.sizeBytes());
+  }
+}
+
+/** Returns the size of a replica's engine on disk, or 0 if it is closed. */
+export async function stateBytesOf(host: ReplicaHost, group: GroupId): Promise<number> {
+  const replica = host.get(group);
+  return (replica && (await readState(host, replica, () => replica.engine.sizeBytes()))) ?? 0;
+}

@@ -1,0 +1,64 @@
+/**
+ * Estimates the garbage in each key range of a database. LevelDB bounds a compaction only by its upper-level input,
+ * which for deletions is tiny, and frees old tables only at the end. Ranges are therefore a few tables long.
+ */
+import { SENTINEL_KEY } from '../level-range.js';
+import type { LiveTable } from './live-tables.js';
+
+const RANGE_BYTES = 16 * 1024 * 1024;
+/** Smaller ranges count as this large, so that a little garbage does not cause a compaction. */
+const RANGE_MIN: Amount = { bytes: 4 * 1024 * 1024, rows: 16_384 };
+
+interface Amount {
+  readonly bytes: number;
+  readonly rows: number;
+}
+
+export interface GarbageSample extends Amount {
+  readonly key: Buffer;
+  readonly isGarbage: boolean;
+}
+
+export interface SurveyedRange {
+  readonly firstKey: Buffer;
+  readonly lastKey: Buffer;
+  readonly liveBytes: number;
+  /** The share of garbage among the bytes, which cost space, or the rows, which cost scan time, if that is higher. */
+  readonly garbageShare: number;
+}
+
+/** Yields ranges that cover all keys. Samples each table when the first range that it overlaps is requested. */
+export async function* surveyRanges(
+  tables: readonly LiveTable[],
+  sample: (table: LiveTable) => Promise<GarbageSample[]>,
+): AsyncGenerator<SurveyedRange> {
+  const unsampled = [...tables].sort((a, b) => b.firstKey.compare(a.firstKey));
+  let samples: GarbageSample[] = [];
+  let firstKey: Buffer = Buffer.alloc(0);
+  for (const lastKey of rangeEnds(tables)) {
+    while (unsampled.length > 0 && unsampled.at(-1)!.firstKey.compare(lastKey) <= 0) {
+      samples.push(...(await sample(unsampled.pop()!)));
+    }
+    const inside = samples.filter(({ key }) => key.compare(lastKey) <= 0);
+    samples = samples.filter(({ key }) => key.compare(lastKey) > 0);
+    const garbage = inside.filter(({ isGarbage }) => isGarbage);
+    const share = (unit: keyof Amount) => total(garbage, unit) / Math.max(RANGE_MIN[unit], total(inside, unit));
+    const liveBytes = total(inside, 'bytes') - total(garbage, 'bytes');
+    yield { firstKey, lastKey, liveBytes, garbageShare: Math.max(share('bytes'), share('rows')) };
+    firstKey = lastKey;
+  }
+}
+
+const total = (amounts: readonly Amount[], unit: keyof Amount): number =>
+  amounts.reduce((sum, amount) => sum + amount[unit], 0);
+
+function* rangeEnds(tables: readonly LiveTable[]): Generator<Buffer> {
+  let bytes = 0;
+  for (const { sizeBytes, lastKey } of [...tables].sort((a, b) => a.lastKey.compare(b.lastKey))) {
+    bytes += sizeBytes;
+    if (bytes < RANGE_BYTES) continue;
+    yield lastKey;
+    bytes = 0;
+  }
+  yield SENTINEL_KEY;
+}

@@ -1,0 +1,144 @@
+/**
+ * Implements `StateEngine.reclaim`. LevelDB compacts when levels grow, which deletions hardly cause, so this finds the
+ * garbage and compacts its ranges. A sampled row is garbage if a lookup of its key returns something else. That needs
+ * no stored counters, and so works for every kind of row and after a restart.
+ */
+import { readdir, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { EngineOp, ReclaimOutcome, StateEngine } from '../../../../raft/index.js';
+import { EngineCorruptError } from '../errors.js';
+import type { Db } from '../level-range.js';
+import { compactAndYield } from './compaction-backlog.js';
+import { type GarbageSample, surveyRanges } from './garbage-survey.js';
+import { type LiveTable, liveTables } from './live-tables.js';
+import { sampleTable } from './table-sample.js';
+
+const MIB = 1024 * 1024;
+/** LevelDB's target size of a table. */
+const TABLE_BYTES = 2 * MIB;
+const SAMPLES_PER_TABLE_MIN = 8;
+/** The garbage that one write is assumed to create at most. */
+const ROW_BYTES_MAX = MIB;
+/** Tombstones in the memtable also slow scans down, but can be sampled only after a flush. */
+const UNFLUSHED_DELETES_MAX = 10_000;
+/** A compaction also rewrites the neighbors of its range. */
+const OUTPUT_PER_LIVE_BYTE = 3;
+const WAIT_ATTEMPTS = 10;
+const WAIT_MS = 100;
+
+interface ReclaimedEngine extends Pick<StateEngine, 'getMany' | 'flush'> {
+  readonly name: string;
+  readonly directory: string;
+  readonly db: Db;
+  readonly snapshots: ReadonlySet<unknown>;
+  /** The size of the writes that are not in a table yet. */
+  unflushedBytes(): Promise<number>;
+  /** Makes the next table that LevelDB writes overlap all others. */
+  spanAllKeys(): Promise<void>;
+}
+
+export class Reclaimer {
+  readonly #engine: ReclaimedEngine;
+  #writes = 0;
+  #unflushedDeletes = 0;
+  /** The last complete pass. Garbage cannot grow by `minShare` before the write count reaches `untilWrites`. */
+  #clean = { minShare: 0, untilWrites: 0 };
+
+  constructor(engine: ReclaimedEngine) {
+    this.#engine = engine;
+  }
+
+  written({ value }: EngineOp): void {
+    this.#writes++;
+    if (value === null) this.#unflushedDeletes++;
+  }
+
+  /** A flush moves garbage to where it can be sampled, so the next pass is not skipped. */
+  flushed(): void {
+    this.#clean.untilWrites = 0;
+    this.#unflushedDeletes = 0;
+  }
+
+  async run(minShare: number): Promise<ReclaimOutcome> {
+    if (!(await this.#hasSpaceFor(0))) return 'disk_full';
+    if (minShare === 0 || this.#unflushedDeletes >= UNFLUSHED_DELETES_MAX) await this.#engine.flush();
+    const writes = this.#writes;
+    if (minShare >= this.#clean.minShare && writes < this.#clean.untilWrites) return 'done';
+    const tables = liveTables(this.#engine.db);
+    const outcome = await this.#compactGarbage(tables, minShare);
+    if (outcome !== 'done') return outcome;
+    const names = new Set(liveTables(this.#engine.db).map(({ name }) => name));
+    const replaced = tables.filter(({ name }) => !names.has(name));
+    await this.#deleteFiles(replaced);
+    // Tables that were replaced during the pass may have escaped sampling.
+    if (replaced.length > 0 || minShare === 0) return outcome;
+    const toleratedBytes = minShare * tables.reduce((sum, { sizeBytes }) => sum + sizeBytes, 1);
+    this.#clean = { minShare, untilWrites: writes + Math.ceil(toleratedBytes / ROW_BYTES_MAX) };
+    return outcome;
+  }
+
+  async #compactGarbage(tables: readonly LiveTable[], minShare: number): Promise<ReclaimOutcome> {
+    const { db, spanAllKeys } = this.#engine;
+    let outcome: ReclaimOutcome = 'done';
+    let compacted = false;
+    for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare))) {
+      if (range.garbageShare < minShare) continue;
+      if (!(await this.#snapshotsClose())) return 'pinned';
+      if (!(await this.#hasSpaceFor(OUTPUT_PER_LIVE_BYTE * range.liveBytes))) {
+        outcome = 'partial';
+        continue;
+      }
+      // LevelDB rewrites a bottom-level table only if a table above overlaps it, even if it holds deleted values.
+      if (!compacted) await spanAllKeys();
+      compacted = true;
+      await compactAndYield(db, () => db.compactRange(range.firstKey, range.lastKey));
+    }
+    // `compactRange` reports no errors, but the next write does.
+    if (compacted) await spanAllKeys();
+    return outcome;
+  }
+
+  async #sample({ name, sizeBytes }: LiveTable, minShare: number): Promise<GarbageSample[]> {
+    const perTable = Math.max(SAMPLES_PER_TABLE_MIN, minShare === 0 ? 0 : 1 / minShare);
+    const count = Math.round(perTable * Math.max(1, sizeBytes / TABLE_BYTES));
+    const samples = await sampleTable(join(this.#engine.directory, name), sizeBytes, count).catch((error: unknown) => {
+      if (error instanceof RangeError) throw new EngineCorruptError(this.#engine.name, `${name}: ${error.message}`);
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return [];
+      throw error;
+    });
+    const current = await this.#engine.getMany(samples.map(({ key }) => key));
+    return samples.map(({ value, ...sample }, i) => ({ ...sample, isGarbage: !(value && current[i]?.equals(value)) }));
+  }
+
+  /** Waits briefly for the snapshots that are open now. They pin the old tables, so compacting would only add files. */
+  async #snapshotsClose(): Promise<boolean> {
+    const { snapshots } = this.#engine;
+    const open = [...snapshots];
+    for (let attempt = 0; attempt < WAIT_ATTEMPTS; attempt++) {
+      if (!open.some((snapshot) => snapshots.has(snapshot))) return true;
+      await sleep(WAIT_MS);
+    }
+    return false;
+  }
+
+  /** True if the disk can take a flush and `bytes` more. LevelDB does not recover from running out of space. */
+  async #hasSpaceFor(bytes: number): Promise<boolean> {
+    const { bavail, bsize } = await statfs(this.#engine.directory);
+    return bavail * bsize >= bytes + (await this.#engine.unflushedBytes()) + TABLE_BYTES;
+  }
+
+  /**
+   * Deletes replaced tables that a read had pinned. LevelDB does so only when it next writes a table, which an idle
+   * shard may never do, so this forces a flush.
+   */
+  async #deleteFiles(replaced: readonly LiveTable[]): Promise<void> {
+    for (let attempt = 0; attempt < WAIT_ATTEMPTS; attempt++) {
+      const present = new Set(await readdir(this.#engine.directory));
+      if (!replaced.some(({ name }) => present.has(name)) || !(await this.#snapshotsClose())) return;
+      if (attempt > 0) await sleep(WAIT_MS);
+      await this.#engine.spanAllKeys();
+      await this.#engine.flush();
+    }
+  }
+}

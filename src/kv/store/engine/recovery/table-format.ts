@@ -1,0 +1,84 @@
+/**
+ * Parses LevelDB's table files (table/format.cc). Every function throws `RangeError` on corrupt input.
+ *
+ *   table    := block* footer               data blocks, filter block, meta index, index; each checked by its trailer
+ *   block    := content, type u8, crc u32le type: 0 plain, 1 Snappy; masked CRC-32C over content and type
+ *   footer   := handle handle padding magic meta index, index; 48 bytes in all; magic is 0xdb4775248b80fb57, u64le
+ *   handle   := offset varint, size varint  of a block's content
+ *   content  := entry* restart* count       restarts and their count are u32le; an index's values are handles
+ *   entry    := shared varint, rest varint, valueLength varint, key bytes (rest), value
+ */
+import { maskedCrc } from './record-format.js';
+import { decodeSnappy } from './snappy-decoder.js';
+import { VarintReader } from './varint-reader.js';
+
+export const FOOTER_BYTES = 48;
+const TRAILER_BYTES = 5;
+const MAGIC = 0xdb4775248b80fb57n;
+const PLAIN = 0;
+const SNAPPY = 1;
+
+/** The location of a block, including its trailer. */
+export interface Handle {
+  readonly offset: number;
+  readonly end: number;
+}
+
+/** Its key is the first `shared` bytes of the previous key, followed by `keyRest`. */
+interface BlockEntry {
+  readonly shared: number;
+  readonly keyRest: Buffer;
+  readonly value: Buffer;
+  /** The offset after this entry in the block's content. */
+  readonly end: number;
+}
+
+/** The current file name of a table, and the one that old versions of LevelDB used. */
+export function tableNames(number: number): [string, string] {
+  const stem = String(number).padStart(6, '0');
+  return [`${stem}.ldb`, `${stem}.sst`];
+}
+
+function readHandle(reader: VarintReader, tableBytes: number): Handle {
+  const offset = reader.number();
+  const end = offset + reader.number() + TRAILER_BYTES;
+  if (end > tableBytes - FOOTER_BYTES) throw new RangeError('a block lies outside the file');
+  return { offset, end };
+}
+
+export function readFooter(footer: Buffer, tableBytes: number): { metaIndex: Handle; index: Handle } {
+  if (footer.length < FOOTER_BYTES) throw new RangeError('it is too short');
+  if (footer.readBigUInt64LE(FOOTER_BYTES - 8) !== MAGIC) throw new RangeError('bad table magic number');
+  const reader = new VarintReader(footer);
+  return { metaIndex: readHandle(reader, tableBytes), index: readHandle(reader, tableBytes) };
+}
+
+export function checkBlock(block: Buffer, { offset }: Handle): void {
+  if (maskedCrc(block.subarray(0, -4)) !== block.readUInt32LE(block.length - 4)) {
+    throw new RangeError(`the block at byte ${offset} fails its CRC`);
+  }
+}
+
+/** Checks, decompresses and splits a data or index block. */
+export function entriesIn(block: Buffer, handle: Handle): BlockEntry[] {
+  checkBlock(block, handle);
+  const type = block.at(-TRAILER_BYTES);
+  if (type !== PLAIN && type !== SNAPPY) throw new RangeError(`unknown compression ${type}`);
+  const stored = block.subarray(0, -TRAILER_BYTES);
+  const content = type === PLAIN ? stored : decodeSnappy(stored);
+  const end = content.length - 4 - content.readUInt32LE(content.length - 4) * 4;
+  if (end < 0) throw new RangeError('a block is too short for its restarts');
+  const reader = new VarintReader(content.subarray(0, end));
+  const entries: BlockEntry[] = [];
+  while (!reader.done) {
+    const shared = reader.number();
+    const keyBytes = reader.number();
+    const valueBytes = reader.number();
+    entries.push({ shared, keyRest: reader.bytes(keyBytes), value: reader.bytes(valueBytes), end: reader.at });
+  }
+  return entries;
+}
+
+/** Returns the handles in an index or meta index block. */
+export const handlesIn = (block: Buffer, handle: Handle, tableBytes: number): Handle[] =>
+  entriesIn(block, handle).map(({ value }) => readHandle(new VarintReader(value), tableBytes));
