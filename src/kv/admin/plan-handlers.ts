@@ -24,6 +24,10 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const deadline = new Deadline(clock, timeoutMs);
       const spec = reshardSpec(request);
       if (!spec.ok) return spec;
+      const { replicas } = spec.value;
+      const resizes = replicas !== null && maps.map?.shards.some(({ members }) => members.length !== replicas);
+      const error = resizes ? maps.requireLevel(1, 'a different replication factor') : null;
+      if (error !== null) return { ok: false, error };
       const limits = planLimits(request);
       if (request.dry_run) return dryRunReshard(context, spec.value, limits, timeoutMs);
       const stats = await statsForReshard(context, spec.value, timeoutMs);

@@ -37,6 +37,7 @@ export function planView(plan: PlanState, batches: readonly Batch[], nowMs: numb
     retired_shards: plan.retiring.map(shardName),
     warnings: plan.forgotten ? ['the moves and receipts of this old plan are no longer kept'] : plan.warnings,
     ...commonFields(plan),
+    ...replicaChanges(plan, plan.status),
   };
 }
 
@@ -78,6 +79,7 @@ export function draftView(
     retired_shards: draft.retiring.map(shardName),
     warnings: draft.warnings,
     ...commonFields(draft),
+    ...replicaChanges(draft, 'planned'),
     predicted: predictedView(forecast, throughput, limits),
   };
 }
@@ -88,6 +90,16 @@ const commonFields = ({ by, excludedShards, excludedNodes, balance }: PlanState 
   excluded_nodes: excludedNodes,
   balance: balanceView(balance, excludedShards),
 });
+
+function replicaChanges({ resizes = [] }: PlanState | PlanDraft, state: PlanView['state']): Pick<PlanView, 'replica_changes'> {
+  const changes = resizes.map(({ shard, before, after, phase }) => ({
+    shard: shardName(shard),
+    before,
+    after,
+    phase: phase === 'done' || state === 'running' || state === 'paused' ? phase : state,
+  }));
+  return changes.length === 0 ? {} : { replica_changes: changes };
+}
 
 const sharesOf = (shares: readonly (readonly [number, number])[]): Record<string, number> =>
   Object.fromEntries(shares.map(([shard, slots]) => [shardName(shard), slots]));

@@ -12,6 +12,7 @@ import { GroupChecker } from './group-checker.js';
 import { type MemberDriverOptions, proposeChange } from './member-context.js';
 import { drainedNodes, nextRepair } from './member-repair.js';
 import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
+import { nextPlannedResize } from './resizing.js';
 
 export class MemberDriver {
   readonly #options: MemberDriverOptions;
@@ -111,7 +112,8 @@ class MemberReconciler {
     const mayRebuild = active.length < rebuildsMax && active.every((change) => change.rebuild === true);
     const rebuild = mayRebuild ? nextRebuild(view) : null;
     if (rebuild !== null || active.length > 0) return rebuild;
-    return nextRepair({ ...view, busy: new Set([...view.busy, ...this.#unexpired(this.#groupBackoffs)]) });
+    const available = { ...view, busy: new Set([...view.busy, ...this.#unexpired(this.#groupBackoffs)]) };
+    return nextPlannedResize(available, this.#scope.controller.state().runningPlan()) ?? nextRepair(available);
   }
 
   /** A removed node receives no more map updates, so it must delete its replicas first, unless it is unreachable. */

@@ -6,7 +6,7 @@
 
 import { type DriverOptions, LeaderScope, type StallListener } from '../leader-scope.js';
 import { activeLevel } from '../model/feature-level.js';
-import { type Batch, DRIVER_ENDED, isMoved, type PlanMove, type PlanState, slotsToStart } from '../model/plan.js';
+import { type Batch, DRIVER_ENDED, isMoved, pendingResizes, type PlanMove, type PlanState, slotsToStart } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import { firstSlots, formatSlots } from '../model/slot-ranges.js';
@@ -72,7 +72,7 @@ class PlanReconciler {
     for (const batch of batches) this.#runBatch(batch);
     const plan = state.runningPlan();
     if (plan === null || plan.status === 'paused') return;
-    const nothingLeft = plan.ending !== null || plan.moves.every(isMoved);
+    const nothingLeft = plan.ending !== null || (plan.moves.every(isMoved) && pendingResizes(plan).length === 0);
     if (!nothingLeft) this.#startBatches(plan, batches);
     else if (batches.length === 0 && this.#runs.size === 0 && this.#pending.size === 0) this.#finalize(plan);
   }

@@ -46,6 +46,8 @@ export interface MemberProposal {
   readonly group: GroupId;
   readonly add: readonly NodeId[];
   readonly remove: readonly NodeId[];
+  /** Present if the change also sets the group's desired size. */
+  readonly replicas?: number;
   /** Present if the change replaces a replica on a down node. */
   readonly rebuild?: true;
   readonly cause: string;

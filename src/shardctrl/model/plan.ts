@@ -72,6 +72,15 @@ export interface ShardBalance {
   readonly bytes: readonly [before: number, after: number] | null;
 }
 
+/** A change of an existing shard's number of replicas. */
+export interface ShardResize {
+  readonly shard: GroupId;
+  readonly before: readonly NodeId[];
+  /** The expected members until the change is done, then the actual ones. */
+  readonly after: readonly NodeId[];
+  readonly phase: 'waiting' | 'changing' | 'done';
+}
+
 /** Limits set by the operator. */
 export interface PlanLimits {
   readonly max_pause_ms: number | null;
@@ -97,6 +106,8 @@ export interface PlanState {
   readonly moves: readonly PlanMove[];
   readonly newShards: readonly { readonly id: GroupId; readonly members: readonly ShardMember[] }[];
   readonly retiring: readonly GroupId[];
+  /** Absent if there are none, and so in every row of feature level 0. */
+  readonly resizes?: readonly ShardResize[];
   /** Number of slots per shard after the plan. */
   readonly shares: readonly (readonly [shard: GroupId, slots: number])[];
   readonly warnings: readonly string[];
@@ -189,9 +200,13 @@ export interface Tombstone {
 export const isFinished = ({ status }: Pick<PlanState, 'status'>): boolean =>
   status !== 'running' && status !== 'paused';
 
-/** True if the plan moves no slots and neither creates nor retires a shard. */
-export const isNoop = (plan: { readonly [K in 'moves' | 'newShards' | 'retiring']: readonly unknown[] }): boolean =>
-  plan.moves.length + plan.newShards.length + plan.retiring.length === 0;
+/** True if the plan moves no slots and creates, retires and resizes no shard. */
+export const isNoop = (
+  plan: { readonly [K in 'moves' | 'newShards' | 'retiring']: readonly unknown[] } & Pick<PlanState, 'resizes'>,
+): boolean => plan.moves.length + plan.newShards.length + plan.retiring.length + (plan.resizes?.length ?? 0) === 0;
+
+export const pendingResizes = (plan: PlanState | null): ShardResize[] =>
+  plan?.resizes?.filter(({ phase }) => phase !== 'done') ?? [];
 
 /** The slots of a move that are neither moved nor in a batch. */
 export function slotsToStart(move: PlanMove, plan: PlanId, batches: Iterable<Batch>): SlotRanges {

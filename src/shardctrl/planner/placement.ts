@@ -174,6 +174,8 @@ function membersOf(hosts: readonly NodeEntry[], first: NodeId): ShardMember[] {
   return [first, ...others.sort(compareNodeIds)].map((node, i) => ({ node, replica: i + 1 }));
 }
 
+export const TWO_REPLICAS_WARNING = 'shards of two replicas take no writes as soon as one of their nodes is away';
+
 /** These texts are stored in plan rows and must not change; see `reshard-warnings.ts`. */
 function warningsOf(
   chosen: readonly { readonly id: GroupId; readonly hosts: readonly NodeEntry[] }[],
@@ -192,7 +194,7 @@ function warningsOf(
         `as ${downHosts.join(', ')} ${are} down`,
     );
   }
-  if (replicas === 2) warnings.push('shards of two replicas take no writes as soon as one of their nodes is away');
+  if (replicas === 2) warnings.push(TWO_REPLICAS_WARNING);
   const colocated = chosen.filter(({ hosts }) => new Set(hosts.map(hostOf)).size < hosts.length);
   if (colocated.length > 0) {
     const names = colocated.map(({ id }) => `s${id}`).join(', ');

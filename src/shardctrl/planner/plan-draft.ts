@@ -5,7 +5,7 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { SHARDS_MAX } from '../model/limits.js';
-import type { ShardBalance, SlotMove } from '../model/plan.js';
+import type { ShardBalance, ShardResize, SlotMove } from '../model/plan.js';
 import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
 import {
   countSlots,
@@ -21,12 +21,15 @@ import { type Placement, placeShards } from './placement.js';
 import { balanceOf } from './plan-balance.js';
 import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults } from './reshard-spec.js';
 import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
+import { activeLevel } from '../model/feature-level.js';
+import { planResizes } from './resize-planner.js';
 import { planBySize } from './size-planner.js';
 
 export interface PlanDraft {
   readonly newShards: readonly PlacedShard[];
   /** Shards that the plan empties and then removes. */
   readonly retiring: readonly GroupId[];
+  readonly resizes: readonly ShardResize[];
   readonly moves: readonly SlotMove[];
   /** Number of slots per shard after the plan. */
   readonly shares: readonly (readonly [shard: GroupId, slots: number])[];
@@ -59,18 +62,22 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
   const found = findParticipants(map, created, spec);
   if (!found.ok) return found;
   const { participants, sizes } = found;
+  const resized = resizesFor(map, participants, spec);
+  if (!resized.ok) return resized;
+  const { resizes } = resized;
   const { moves, equalized } = movesFor(participants, created, spec.by, sizes);
   const shares = sharesAfter(map, created, participants.retiring, moves);
   const weights = new Map([...participants.targets.map(({ id, weight }) => [id, weight] as const), ...spec.weights]);
   const draft: PlanDraft = {
     newShards: placed.ok ? placed.shards : [],
     retiring: participants.retiring,
+    resizes,
     moves,
     shares,
     warnings: [
       ...(placed.ok ? placed.warnings : []),
-      ...specWarnings(map, created, spec),
-      ...quorumWarnings(map, moves, participants.retiring, spec.downNodes),
+      ...specWarnings(map, created, resizes, spec),
+      ...quorumWarnings(map, moves, [...participants.retiring, ...resizes.map(({ shard }) => shard)], spec.downNodes),
       ...(sizes === null || spec.by === 'slots'
         ? []
         : sizeWarnings({ participants, shares, created, by: spec.by, equalized, sizes })),
@@ -94,6 +101,16 @@ function placeNew(map: ShardMap, created: readonly GroupId[], spec: Required<Res
   return placed.ok
     ? { ...placed, shards: placed.shards.map((shard) => ({ ...shard, avoids: excludeNodes })) }
     : { ...placed, missing: `${placed.missing}; excluded nodes are not counted: ${excludeNodes.join(', ')}` };
+}
+
+function resizesFor(
+  map: ShardMap,
+  { included, retiring }: Participants,
+  { replicas, downNodes, excludeNodes }: Required<ReshardSpec>,
+): ReturnType<typeof planResizes> {
+  if (replicas === null || activeLevel(map) < 1) return { ok: true, resizes: [] };
+  const remaining = included.filter(({ id }) => !retiring.includes(id));
+  return planResizes(map, remaining, { replicas, isUp: (node) => !downNodes.includes(node), excluded: excludeNodes });
 }
 
 interface PlannedMoves {
@@ -166,6 +183,7 @@ function draftOfMoves(
   return {
     newShards: [],
     retiring: [],
+    resizes: [],
     moves,
     shares: sharesAfter(map, [], [], moves),
     warnings: quorumWarnings(map, moves, [], down),

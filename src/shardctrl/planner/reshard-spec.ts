@@ -8,7 +8,7 @@ import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-s
 
 export interface ReshardSpec {
   readonly shards: number;
-  /** Replicas per new shard; null means as many as the existing shards have. */
+  /** Replicas per shard (at feature level 0, per new shard). Null gives new shards as many as the others have. */
   readonly replicas: number | null;
   /** Default: slots. */
   readonly by?: ShareBy;
@@ -16,7 +16,7 @@ export interface ReshardSpec {
   readonly weights?: readonly ShardWeight[];
   /** Shards that neither lose nor gain slots. */
   readonly excludeShards?: readonly GroupId[];
-  /** Nodes that get no replicas of new shards. */
+  /** Nodes that get no new replicas. */
   readonly excludeNodes?: readonly NodeId[];
   /** Nodes that the proposer sees as down. Placement uses them last. */
   readonly downNodes?: readonly NodeId[];

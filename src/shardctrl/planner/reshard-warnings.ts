@@ -4,18 +4,21 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import type { SlotMove } from '../model/plan.js';
+import type { ShardResize, SlotMove } from '../model/plan.js';
 import { hasMajority, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';
+import { activeLevel } from '../model/feature-level.js';
+import { TWO_REPLICAS_WARNING } from './placement.js';
 import { eachSlot } from '../model/slot-ranges.js';
 import type { ShareBy, SlotSizes } from '../model/slot-stats.js';
 import type { Participants, ReshardSpec } from './reshard-spec.js';
 
-export function specWarnings(map: ShardMap, created: readonly GroupId[], spec: Required<ReshardSpec>): string[] {
+export function specWarnings(map: ShardMap, created: readonly GroupId[], resizes: readonly ShardResize[], spec: Required<ReshardSpec>): string[] {
   const warnings: string[] = [];
-  if (spec.replicas !== null && map.shards.some((shard) => shard.members.length !== spec.replicas)) {
+  if (activeLevel(map) < 1 && spec.replicas !== null && map.shards.some((shard) => shard.members.length !== spec.replicas)) {
     warnings.push('replicas applies to new shards; the members of existing shards stay as they are');
   }
-  if (spec.excludeNodes.length > 0 && created.length === 0) {
+  if (spec.replicas === 2 && created.length === 0 && resizes.length > 0) warnings.push(TWO_REPLICAS_WARNING);
+  if (spec.excludeNodes.length > 0 && created.length + resizes.length === 0) {
     warnings.push('no shard is made: that nodes are excluded changes nothing');
   }
   return warnings;
@@ -25,10 +28,10 @@ export function specWarnings(map: ShardMap, created: readonly GroupId[], spec: R
 export function quorumWarnings(
   map: ShardMap,
   moves: readonly SlotMove[],
-  retiring: readonly GroupId[],
+  changing: readonly GroupId[],
   down: readonly NodeId[],
 ): string[] {
-  const participants = new Set([...retiring, ...moves.flatMap(({ from, to }) => [from, to])]);
+  const participants = new Set([...changing, ...moves.flatMap(({ from, to }) => [from, to])]);
   const lost = map.shards.filter(
     (shard) => participants.has(shard.id) && !hasMajority(nodesOf(shard), (node) => !down.includes(node)),
   );

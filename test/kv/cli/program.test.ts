@@ -25,7 +25,7 @@ describe('usage errors exit with 2 and one line', () => {
       ['get', 'k', '--endpoints', 'ftp://x'],
       `quorate: --endpoints: invalid URL "ftp://x" (example: http://127.0.0.1:7001)${HELP}`,
     ],
-    [['reshard'], `quorate: --shards or a subcommand is required: status, receipts, pause, resume or cancel${HELP}`],
+    [['reshard'], `quorate: --shards, --replicas or a subcommand is required: status, receipts, pause, resume or cancel${HELP}`],
     [['reshard', '--shards', '0'], `quorate: --shards: must be an integer from 1 to 1024, not "0"${HELP}`],
     [['reshard', '--shards', '1025'], `quorate: --shards: must be an integer from 1 to 1024, not "1025"${HELP}`],
     [

@@ -20,6 +20,7 @@ import { drainToAvoidedNode } from './membership/drain-to-avoided-node.js';
 import { lateLearner } from './membership/late-learner.js';
 import { leaderRemovalWithMemberDown } from './membership/leader-removal-with-member-down.js';
 import { pinnedLeader } from './membership/pinned-leader.js';
+import { replicationFactor } from './membership/replication-factor.js';
 import { slowLearner } from './membership/slow-learner.js';
 import { startWithOldMap } from './membership/start-with-old-map.js';
 import { cancelledSlowCopy } from './migration/cancelled-slow-copy.js';
@@ -69,6 +70,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   repeatedWrites,
   drainOfRequiredNode,
   staleReadAfterSuspend,
+  replicationFactor,
   // These two leave the wall clocks far ahead, so no later scenario may restart a node.
   writeAfterSuspend,
   suspendedClient,

@@ -15,7 +15,7 @@ export const planRequest = z.strictObject({
 
 const reshardRequest = z.strictObject({
   shards: z.int().min(1).max(SLOT_COUNT),
-  replicas: z.int().min(1).max(99).optional(),
+  replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded'),
   ...planRequest.shape,
   by: shareBy.optional(),
   weights: z
@@ -23,7 +23,7 @@ const reshardRequest = z.strictObject({
     .optional()
     .describe('Relative shard sizes, kept until changed'),
   exclude_shards: z.array(shardId).max(CLUSTER_SHARDS_MAX).optional().describe('Shards whose slots do not change'),
-  exclude_nodes: nodeIds.optional().describe('Nodes that receive no replica of a new shard'),
+  exclude_nodes: nodeIds.optional().describe('Nodes that receive no new replica'),
 });
 
 const moveRequest = z.strictObject({
@@ -73,6 +73,13 @@ const newShard = z.object({
   placement: z.array(placement).optional().describe('Dry runs only'),
 });
 
+const replicaChange = component('ReplicaChange', {
+  shard: z.string(),
+  before: strings,
+  after: strings.describe('The expected members; once done, the actual ones'),
+  phase: z.enum(['planned', 'waiting', 'changing', 'done', 'failed', 'cancelled']),
+});
+
 /** Keys and bytes are as of planning, or null if unknown. */
 const shardBalance = component('Balance', {
   shard: z.string(),
@@ -107,6 +114,7 @@ export const plan = component('Plan', {
   moves: z.array(move),
   shares: z.record(z.string(), z.number()).optional().describe('The resulting slot count of each shard'),
   new_shards: z.array(newShard).optional(),
+  replica_changes: z.array(replicaChange).optional().describe('Existing shards whose number of replicas changes'),
   retired_shards: strings.optional(),
   warnings: strings.optional(),
   history: z

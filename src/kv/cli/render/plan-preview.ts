@@ -54,9 +54,9 @@ function specText({ by = 'slots', excluded_shards = [], excluded_nodes = [] }: P
   return parts.filter((part) => part !== '').join('; ');
 }
 
-/** Empty if the plan has no estimate. */
-function predictedText({ predicted }: PlanView): string {
-  if (predicted === undefined) return '';
+/** Empty if the plan has no estimate. The estimate covers only slot moves. */
+function predictedText({ predicted, moves, replica_changes }: PlanView): string {
+  if (predicted === undefined || (moves.length === 0 && replica_changes !== undefined)) return '';
   const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches, from } = predicted;
   if (batches === null) return `estimate: ${from}`;
   const pauses = `typical pause ${durationText(pauseMs)}, longest ${durationText(pause_ms_max)}`;
@@ -79,14 +79,29 @@ const SLOTS_COLUMN: Column = { title: 'SLOTS' };
 
 export function planSummary(plan: PlanView): string {
   const slots = plan.moves.reduce((sum, move) => sum + move.slot_count, 0);
-  return plan.moves.length === 0 ? 'nothing to move' : `${plural(plan.moves.length, 'move')}, ${plural(slots, 'slot')}`;
+  const resized = plan.replica_changes?.length ?? 0;
+  const parts = [
+    ...(plan.moves.length === 0 ? [] : [plural(plan.moves.length, 'move'), plural(slots, 'slot')]),
+    ...(resized === 0 ? [] : [plural(resized, 'replica change')]),
+  ];
+  return parts.join(', ') || 'nothing to move';
 }
+
+/** Example: `s1 3 → 2 replicas (-n3): done`. */
+export const replicaChangeLines = ({ replica_changes: changes = [] }: PlanView): string[] =>
+  changes.map(({ shard, before, after, phase }) => {
+    const added = after.filter((node) => !before.includes(node)).map((node) => `+${node}`);
+    const removed = before.filter((node) => !after.includes(node)).map((node) => `-${node}`);
+    const nodes = [...added, ...removed].join(' ') || 'same members';
+    return `${shard} ${change(String(before.length), String(after.length))} replicas (${nodes}): ${phase}`;
+  });
 
 export async function renderPlan(colors: Colors, plan: PlanView): Promise<string> {
   const spec = specText(plan);
   const lines = [colors.bold(planSummary(plan) + (spec === '' ? '' : `; ${spec}`))];
   if (plan.moves.length > 0) lines.push(await renderPlanned(colors, plan));
   for (const shard of plan.new_shards ?? []) lines.push(newShardText(shard));
+  lines.push(...replicaChangeLines(plan));
   const retired = plan.retired_shards ?? [];
   if (retired.length > 0) lines.push(`shards to retire: ${retired.join(', ')}`);
   const shares = Object.entries(plan.shares ?? {});

@@ -1,6 +1,7 @@
 /** Shows the progress of a running plan, as one bar per move or as log lines. */
 import type { PlanMoveView, PlanView } from '../../client/index.js';
 import { info } from '../common/output.js';
+import { replicaChangeLines } from './plan-preview.js';
 import { amountText, rateAndEta } from './plan-status.js';
 
 export interface PlanProgress {
@@ -56,11 +57,18 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
     Presets.shades_classic,
   );
   // Lines that scroll off the screen cannot be redrawn. One row is reserved for the cursor.
-  const lines = Math.max(1, (stream.rows || ROWS_DEFAULT) - 1);
+  const screenLines = Math.max(1, (stream.rows || ROWS_DEFAULT) - 1);
   const estimator = new ProgressEstimator();
   const bars: ReturnType<typeof multi.create>[] = [];
+  let replicaBar: (typeof bars)[number] | undefined;
   return {
     show(plan) {
+      const changes = plan.replica_changes;
+      if (changes !== undefined) {
+        replicaBar ??= multi.create(changes.length, 0, {}, { format: 'replicas        {bar} {value} of {total} shards' });
+        replicaBar.update(changes.filter(({ phase }) => phase === 'done').length);
+      }
+      const lines = screenLines - (changes === undefined ? 0 : 1);
       if (bars.length === 0 && plan.moves.length > lines) {
         info(`${plan.moves.length} moves do not fit on the screen; showing active moves first`);
       }
@@ -85,12 +93,16 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
 export function planLog(): PlanProgress {
   const phases = new Map<string, string>();
   let state = '';
+  let replicaLines: readonly string[] = [];
   return {
     show(plan) {
       if (plan.state !== state) {
         state = plan.state;
         info(`plan ${plan.id} ${state}${plan.reason === undefined ? '' : `: ${plan.reason}`}`);
       }
+      const previous = replicaLines;
+      replicaLines = replicaChangeLines(plan);
+      for (const [i, line] of replicaLines.entries()) if (line !== previous[i]) info(line);
       for (const move of plan.moves) {
         if (phases.get(move.id) === move.phase) continue;
         phases.set(move.id, move.phase);

@@ -2,7 +2,7 @@
 import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
-import { planSummary } from './plan-preview.js';
+import { planSummary, replicaChangeLines } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
 
 const MOVE_COLUMNS: readonly Column[] = [
@@ -98,6 +98,7 @@ export async function renderStatus(colors: Colors, plan: PlanView): Promise<stri
   const lines = [`${planHeadline(colors, plan)}  (${planSummary(plan)}, created ${plan.created})`];
   if (plan.cause !== undefined) lines.push(plan.cause);
   if (plan.moves.length > 0) lines.push(await renderMoves(colors, plan));
+  lines.push(...replicaChangeLines(plan));
   if (hasOutcomes(plan)) lines.push('', await renderOutcomes(colors, plan));
   return lines.join('\n');
 }

@@ -10,7 +10,7 @@ import {
   groupOf,
   groupsOf,
   hasReplicaOn,
-  isMember,
+  isMember, nodesOf,
   preferredLeaderCounts,
   type ShardMap,
   type ShardMember,
@@ -18,6 +18,8 @@ import {
 import { checkDrain } from '../../planner/placement.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
+import { hasSize } from '../../planner/resize-planner.js';
+import { pendingResizes, type ShardResize } from '../../model/plan.js';
 import type { ControllerResult } from './result.js';
 
 const ENDED: ControllerResult = { kind: 'nothing', detail: 'that membership change has ended' };
@@ -80,6 +82,7 @@ export const changeMembers = defineCommand(
       started_ms: stampMs,
       givenUp: null,
     });
+    trackResize(state, group);
     return { kind: 'change_started', change: index, epoch };
   },
 );
@@ -159,9 +162,22 @@ export const membersChanged = defineCommand(
       });
       if (replicas !== current.replicas) state.changeMap({ kind: 'replicas', group, replicas });
     } else if (current.joining.length > 0) state.changeMap({ kind: 'joining', group, joining: [] });
+    trackResize(state, group);
     return { kind: 'ok' };
   },
 );
+
+/** Updates the running plan's resize of the shard, if any, after a membership change has started or ended. */
+function trackResize(state: ControllerState, shard: GroupId): void {
+  const plan = state.runningPlan();
+  const resize = pendingResizes(plan).find((each) => each.shard === shard);
+  if (plan?.resizes === undefined || resize === undefined) return;
+  const group = groupOf(state.requireMap(), shard)!;
+  const updated: ShardResize = hasSize(group, resize.after.length)
+    ? { ...resize, after: nodesOf(group), phase: 'done' }
+    : { ...resize, phase: state.changes.has(shard) ? 'changing' : 'waiting' };
+  state.putPlan({ ...plan, resizes: plan.resizes.map((each) => (each === resize ? updated : each)) });
+}
 
 /** Aborts a change by resetting its target to the previous members. */
 export const giveUpMembers = defineCommand(

@@ -181,6 +181,7 @@ function newPlan(
     })),
     newShards: draft.newShards,
     retiring: draft.retiring,
+    ...(draft.resizes.length === 0 ? {} : { resizes: draft.resizes }),
     shares: draft.shares,
     warnings: draft.warnings,
     receipts: 0,

@@ -167,6 +167,11 @@ export function checkReshardOutcome(reshard: Reshard, moves: readonly SlotMove[]
     if (!equalSlots(had, has))
       return `${shardName(id)} is excluded, and has ${formatSlots(has)} instead of ${formatSlots(had)}`;
   }
+  for (const { id, members, replicas } of after.shards) {
+    if (request.replicas === null || request.excludeShards.includes(id)) continue;
+    if (members.length !== request.replicas || replicas !== request.replicas)
+      return `${shardName(id)} has ${members.length} of ${replicas} replicas, expected ${request.replicas}`;
+  }
   const was = ownersOf(before);
   const changed = ownersOf(after).filter((owner, slot) => owner !== was[slot]).length;
   const moved = sum(moves.map(({ slots }) => countSlots(slots)));

@@ -1,4 +1,4 @@
-/** `quorate reshard`: changes the number of shards. */
+/** `quorate reshard`: changes the number of shards or replicas. */
 
 import type { Argv } from 'yargs';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, SHARE_BY } from '../../../api/cluster-limits.js';
@@ -37,11 +37,11 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
 
 const OPTIONS = localOptions({
   shards: valueOption('Target number of shards'),
-  replicas: valueOption('Replicas per new shard'),
+  replicas: valueOption('Target number of replicas per shard'),
   by: { choices: SHARE_BY, requiresArg: true, describe: 'Quantity to distribute evenly (default: slots)' },
   weight: valueOption('Persistent shard weight, e.g. s1=2 (repeatable)'),
   'exclude-shard': valueOption('Shard to leave unchanged (repeatable)'),
-  'exclude-node': valueOption('Node to avoid when placing new shards (repeatable)'),
+  'exclude-node': valueOption('Node to avoid when placing new replicas (repeatable)'),
   'dry-run': booleanOption('Show the plan without starting it'),
   ...PLAN_LIMIT_OPTIONS,
   watch: WATCH_OPTION,
@@ -50,7 +50,7 @@ const OPTIONS = localOptions({
 export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'reshard',
-    'Change the number of shards without downtime',
+    'Change the number of shards or replicas without downtime',
     (command) => {
       const parent = command
         .options(OPTIONS)
@@ -60,21 +60,22 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       return parent;
     },
     async (args) => {
-      if (args.shards === undefined) {
-        throw new UsageError('--shards or a subcommand is required: status, receipts, pause, resume or cancel');
+      if (args.shards === undefined && args.replicas === undefined) {
+        throw new UsageError('--shards, --replicas or a subcommand is required: status, receipts, pause, resume or cancel');
       }
-      const shards = parseInteger('--shards', args.shards, 1, CLUSTER_SHARDS_MAX);
+      const requested = args.shards === undefined ? undefined : parseInteger('--shards', args.shards, 1, CLUSTER_SHARDS_MAX);
       const replicas =
         args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, CLUSTER_REPLICAS_MAX);
       const limits = parsePlanLimits(args);
       const distribution = parseDistribution(args);
-      await withClient(args, (client) =>
-        runPlan(client, {
+      await withClient(args, async (client) => {
+ const shards = requested ?? (await client.map()).shards.length;
+ await runPlan(client, {
           output: args.output,
           dryRun: args.dryRun,
           watch: args.watch,
           submit: (dryRun) => client.reshard({ shards, dryRun, replicas, ...limits, ...distribution }),
-        }),
-      );
+        });
+});
     },
   );

@@ -1,0 +1,34 @@
+/** Chooses the next membership change of a plan that changes the number of replicas. */
+
+import type { NodeId } from '../../raft/index.js';
+import type { MemberProposal } from '../model/member-change.js';
+import { type PlanState, pendingResizes } from '../model/plan.js';
+import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
+import { eligibleNodes } from '../planner/placement.js';
+import { resizedMembers } from '../planner/resize-planner.js';
+import type { RepairView } from './member-repair.js';
+
+/** Uses the planned members while all of them are available. Skips shards that cannot change at the moment. */
+export function nextPlannedResize(view: RepairView, plan: PlanState | null): MemberProposal | null {
+  if (plan?.status !== 'running' || plan.ending !== null) return null;
+  const { map, busy, healthy, backedOff = [] } = view;
+  const excluded = [...plan.excludedNodes, ...backedOff];
+  for (const { shard, after } of pendingResizes(plan)) {
+    const group = groupOf(map, shard)!;
+    if (busy.has(shard) || !hasMajority(nodesOf(group), healthy)) continue;
+    const mayJoin = (node: NodeId) => !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
+    const replicas = after.length;
+    const target = after.every((node) => healthy(node) && (isMember(group, node) || mayJoin(node)))
+      ? after
+      : resizedMembers(map, group, { replicas, isUp: healthy, excluded });
+    if (target === null) continue;
+    return {
+      group: shard,
+      add: target.filter((node) => !isMember(group, node)),
+      remove: nodesOf(group).filter((node) => !target.includes(node)),
+      replicas,
+      cause: `plan ${plan.id} sets ${replicas} replicas`,
+    };
+  }
+  return null;
+}

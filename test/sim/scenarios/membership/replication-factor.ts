@@ -1,0 +1,24 @@
+/** Changes a shard's replication factor and changes it back. The accounting invariant checks each plan's outcome. */
+import { activeNodes, shardName } from '../../../../src/shardctrl/index.js';
+import type { SimRandom } from '../../../support/random.js';
+import { healthyMap } from '../helpers/healthy-map.js';
+import { reshard } from '../helpers/small-reshards.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
+
+export const replicationFactor: Scenario = { randomLabel: 'replication factor', probability: 0.1, play };
+
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const map = healthyMap(context);
+  if (map === null) return;
+  const shard = random.pick(map.shards);
+  // With a single shard included, no slots move.
+  const others = map.shards.filter((other) => other !== shard).map(({ id }) => shardName(id));
+  const nodes = activeNodes(map).filter(({ id }) => !shard.avoids.includes(id)).length;
+  const before = shard.members.length;
+  const sizes = [2, 3, 4, 5].filter((size) => size <= nodes && size !== before);
+  if (sizes.length === 0 || before > nodes) return;
+  for (const replicas of [random.pick(sizes), before]) {
+    const request = { shards: map.shards.length, replicas, exclude_shards: others, dry_run: false };
+    if (!(await reshard(context, request))) return;
+  }
+}
