@@ -21,7 +21,5 @@ EXPOSE 7001 7101
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=2s --start-period=20s \
   CMD ["node", "-e", "fetch('http://127.0.0.1:7001/livez').then(r => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
-# Keep in sync with src/kv/cli/node/runtime-flags.ts.
-ENV UV_THREADPOOL_SIZE=32
-ENTRYPOINT ["node", "--max-semi-space-size=16", "--min-semi-space-size=16", "--no-parallel-scavenge", "--heap-growing-percent=100", "--v8-pool-size=1", "--no-allocation-site-pretenuring", "dist/kv/cli/main.js"]
+ENTRYPOINT ["node", "dist/kv/cli/main.js"]
 CMD ["node", "--config", "/etc/quorate/node.yaml"]

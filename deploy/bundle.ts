@@ -1,13 +1,14 @@
 /**
- * Bundles the program and its libraries into `dist/kv/cli/`. Loading unbundled modules takes about a third of a node's
+ * Bundles the program and its libraries into `dist/kv/lib/`. Loading unbundled modules takes about a third of a node's
  * startup time (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
  */
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { build, type Plugin } from 'esbuild';
+import { build, type OutputFile, type Plugin } from 'esbuild';
 
 const ROOT = join(import.meta.dirname, '..');
-const OUT = join(ROOT, 'dist', 'kv', 'cli');
+const OUT = join(ROOT, 'dist', 'kv', 'lib');
+const BIN = join(ROOT, 'dist', 'kv', 'cli');
 
 /** Gives `quorate/embedded` the client that applications import, so that `instanceof` works on its errors. */
 const sharedClient: Plugin = {
@@ -43,11 +44,34 @@ const { outputFiles } = await build({
   write: false,
 });
 
-// `npx quorate` may rebuild while nodes are starting from this directory, so leave unchanged files alone.
-mkdirSync(OUT, { recursive: true });
-for (const { path, contents } of outputFiles)
-  if (!existsSync(path) || !readFileSync(path).equals(contents)) writeFileSync(path, contents);
-const made = new Set(outputFiles.map(({ path }) => path));
-for (const path of readdirSync(OUT).map((name) => join(OUT, name)))
-  if (!made.has(path)) rmSync(path, { recursive: true, force: true });
-chmodSync(join(OUT, 'main.js'), 0o755);
+const bundledProgram: Plugin = {
+  name: 'bundled-program',
+  setup: ({ onResolve }) => onResolve({ filter: /\/main\.js$/ }, () => ({ path: '../lib/main.js', external: true })),
+};
+
+const launcher = await build({
+  absWorkingDir: ROOT,
+  entryPoints: { main: 'src/kv/cli/launcher.ts' },
+  outdir: BIN,
+  bundle: true,
+  format: 'cjs',
+  platform: 'node',
+  target: 'node20.19',
+  plugins: [bundledProgram],
+  write: false,
+});
+
+/** `npx quorate` may rebuild while nodes are starting from the directory, so this leaves unchanged files alone. */
+function replaceFiles(directory: string, files: readonly Pick<OutputFile, 'path' | 'contents'>[]): void {
+  mkdirSync(directory, { recursive: true });
+  for (const { path, contents } of files)
+    if (!existsSync(path) || !readFileSync(path).equals(contents)) writeFileSync(path, contents);
+  const made = new Set(files.map(({ path }) => path));
+  for (const path of readdirSync(directory).map((name) => join(directory, name)))
+    if (!made.has(path)) rmSync(path, { recursive: true, force: true });
+}
+
+replaceFiles(OUT, outputFiles);
+const commonJs = { path: join(BIN, 'package.json'), contents: Buffer.from('{ "type": "commonjs" }\n') };
+replaceFiles(BIN, [commonJs, ...launcher.outputFiles]);
+chmodSync(join(BIN, 'main.js'), 0o755);

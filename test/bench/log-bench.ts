@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { type Entry, EntryKind, index, type LogStorage, openLogStorage, term } from '../../src/raft/index.js';
 
 const conf = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
-const workerUrl = new URL('../../dist/kv/cli/log-worker.js', import.meta.url);
+const workerUrl = new URL('../../dist/kv/lib/log-worker.js', import.meta.url);
 
 interface Result {
   readonly appenders: number;

@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { createAxiosSend } from '../../client/index.js';
 import { UsageError } from '../common/errors.js';
 import { info, type OutputFormat, print, warn } from '../common/output.js';
+import { waitForSignal } from '../common/stop-signals.js';
 import { twoReplicaWarning } from '../render/cluster.js';
 import {
   baseUrl,
@@ -113,7 +114,7 @@ export async function runDev(options: DevOptions): Promise<void> {
     const prepared = await prepare(options, directory, lock);
     const { program, restart } = options;
     const supervisor = new DevSupervisor({ nodes: prepared.nodes, program, restart, send, report: info });
-    const signalled = waitForSignal(supervisor);
+    const signalled = waitForStop(supervisor);
     supervisor.start();
     try {
       const view = await Promise.race([supervisor.ready(), signalled]);
@@ -134,16 +135,8 @@ export async function runDev(options: DevOptions): Promise<void> {
 }
 
 /** Resolves with null at the first signal; a second one kills the nodes. */
-function waitForSignal(supervisor: DevSupervisor): Promise<null> {
-  return new Promise((resolve) => {
-    let signalled = false;
-    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-      process.on(signal, () => {
-        if (signalled) supervisor.kill();
-        else info('stopping');
-        signalled = true;
-        resolve(null);
-      });
-    }
-  });
+async function waitForStop(supervisor: DevSupervisor): Promise<null> {
+  await waitForSignal(['SIGINT', 'SIGTERM', 'SIGHUP'], () => supervisor.kill());
+  info('stopping');
+  return null;
 }

@@ -5,6 +5,7 @@ import { startNode } from '../../node/index.js';
 import { describeError } from '../common/errors.js';
 import { makeDirectory } from '../common/make-directory.js';
 import { info } from '../common/output.js';
+import { waitForSignal } from '../common/stop-signals.js';
 import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
 
 /** Shutdown deadline when no supervisor is left to send SIGKILL. */
@@ -17,14 +18,8 @@ type StopReason = { readonly kind: 'signal' } | { readonly kind: 'orphaned' };
 /** Resolves when the node should shut down. A second signal exits immediately. */
 function waitForStop(): Promise<StopReason> {
   return new Promise((resolve) => {
-    let signalled = false;
-    for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-      process.on(signal, () => {
-        if (signalled) process.exit(SIGNAL_EXIT[signal]);
-        signalled = true;
-        resolve({ kind: 'signal' });
-      });
-    }
+    const signalled = waitForSignal(['SIGINT', 'SIGTERM'], (signal) => process.exit(SIGNAL_EXIT[signal]));
+    void signalled.then(() => resolve({ kind: 'signal' }));
     // The kernel closes the IPC channel when `quorate dev` exits, even by SIGKILL.
     if (process.env[DEV_CHILD_VARIABLE] !== '1' || process.channel === undefined) return;
     if (!process.connected) resolve({ kind: 'orphaned' });

@@ -1,24 +1,50 @@
-/** V8 flags and environment variables for a node process. docs/operations.md shows the full command line. */
+/** Tunes V8 and libuv for a node, without a wrapper process that would stand between it and its signals. */
 
-export const NODE_FLAGS: readonly string[] = [
+/** V8 reads these only at startup. */
+const STARTUP_FLAGS = [
   // Request objects live for one log round trip. With 16 MiB few survive a scavenge; more only adds cache misses.
   '--max-semi-space-size=16',
   '--min-semi-space-size=16',
+  // The default four background threads starve the event loop and the log on hosts with few cores.
+  '--v8-pool-size=1',
+];
+
+const RUNTIME_FLAGS = [
   // A scavenge finishes before helper threads would wake up.
   '--no-parallel-scavenge',
   // V8 mistakes steady load for idleness and would otherwise run a major GC every 30 s.
   '--heap-growing-percent=100',
-  // The default four background threads starve the event loop and the log on hosts with few cores.
-  '--v8-pool-size=1',
   // After one burst, V8 could decide to allocate all later messages in the old generation.
   '--no-allocation-site-pretenuring',
 ];
 
-/**
- * Must be set before the process starts. Each LevelDB write blocks a libuv thread; with the default of four and eight
- * busy shards, the median read queued for 39 ms.
- */
-export const NODE_ENVIRONMENT: Readonly<Record<string, string>> = { UV_THREADPOOL_SIZE: '32' };
+/** Replaces the minimum semi-space size in a running process: the first growth then goes from 1 MiB to 16. */
+const FAST_GROWTH_FLAG = '--semi-space-growth-factor=16';
+
+export const NODE_FLAGS: readonly string[] = [...STARTUP_FLAGS, ...RUNTIME_FLAGS];
+
+/** Each LevelDB write blocks a libuv thread; with the default of four and eight busy shards, reads queued for 39 ms. */
+const THREAD_POOL_SIZE = '32';
+
+const nameOf = (flag: string): string => flag.replaceAll('_', '-').replace(/^--(no-)?|=.*/g, '');
+
+/** Available from Node.js 22.15, except on Windows. */
+type Execve = (file: string, args: readonly string[], env: NodeJS.ProcessEnv) => never;
+
+/** Applies the settings that the user has not chosen. Where possible, it restarts the program under the same pid. */
+export function tuneRuntime(): void {
+  const { env, execPath, execArgv, argv } = process;
+  env['UV_THREADPOOL_SIZE'] ??= THREAD_POOL_SIZE;
+  const given = [...execArgv, ...(env['NODE_OPTIONS']?.split(' ') ?? [])].map(nameOf);
+  const missing = (flags: readonly string[]): string[] => flags.filter((flag) => !given.includes(nameOf(flag)));
+  if (missing(NODE_FLAGS).length === 0) return;
+  // `execve` would close the IPC channel to a process manager.
+  if (process.channel === undefined && process.platform !== 'win32') {
+    (process as { execve?: Execve }).execve?.(execPath, [execPath, ...missing(NODE_FLAGS), ...execArgv, ...argv.slice(1)], env);
+  }
+  const { setFlagsFromString } = process.getBuiltinModule('node:v8');
+  for (const flag of missing([...RUNTIME_FLAGS, FAST_GROWTH_FLAG])) setFlagsFromString(flag);
+}
 
 /** Set to 1 by `quorate dev`: the node shuts down when its IPC channel closes. */
 export const DEV_CHILD_VARIABLE = 'QUORATE_DEV_CHILD';
