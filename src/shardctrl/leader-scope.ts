@@ -103,7 +103,7 @@ export class LeaderScope {
       await task;
     } catch (error) {
       if (this.#ended) return;
-      this.event('error', `${name} failed; will retry`, { error });
+      this.event('error', `${name} failed; will retry`, { err: error });
       await this.sleep(this.settings.backoffMaxMs);
     }
   }

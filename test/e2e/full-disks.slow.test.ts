@@ -57,8 +57,8 @@ it.skipIf(!MAY_MOUNT)(
     };
     expect(await put('before', 100)).toBe(201);
     // Large values first, then small ones to fill the rest.
-    for (let i = 0, refused = 0; refused < 8; i++)
-      if ((await put(`k${i}`, refused < 4 ? 1_000_000 : 10_000)) !== 201) refused++;
+    for (let i = 0, refused = 0; refused < 12; i++)
+      if ((await put(`k${i}`, refused < 8 ? 500_000 : 50_000)) !== 201) refused++;
     const read = async (http: string): Promise<number> => (await fetch(`${http}/v1/kv/before`)).status;
     const everywhere = (): Promise<number[]> => Promise.all(cluster!.nodes.map(({ http }) => read(http)));
     expect(await everywhere()).toEqual([200, 200, 200]);

@@ -14,7 +14,7 @@ import {
   shardName,
 } from '../../shardctrl/index.js';
 import { balanceSummary } from '../api/admin/balance.js';
-import type { BalanceLine, ClusterView } from '../api/index.js';
+import type { BalanceLine, ClusterView, NodeView } from '../api/index.js';
 import type { PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
@@ -134,13 +134,19 @@ export class ClusterReporter {
     );
     const plan = await pendingPlan;
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
+    const nodes = map.nodes.map((node): NodeView => {
+      const view = nodeView(node, map, liveness, self);
+      if (reports.has(node.id) || view.state === 'suspect' || view.state === 'down') return view;
+      // Heartbeats take seconds to reveal what this poll has just seen.
+      return { ...view, state: 'suspect', since: new Date(clock.wallMs()).toISOString() };
+    });
     const { balance, ...controllerView } = this.#controller(reports);
     const upgrade = upgradeView(this.#context, map, plan !== null);
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: healthOf(map, shards, this.#nodeStates(map), controllerView.leader),
-      nodes: map.nodes.map((node) => nodeView(node, map, liveness, self)),
+      health: healthOf(map, shards, this.#nodeStates(nodes), controllerView.leader),
+      nodes,
       shards,
       controller: controllerView,
       balance,
@@ -149,11 +155,10 @@ export class ClusterReporter {
     };
   }
 
-  #nodeStates(map: ShardMap): ReadonlyMap<NodeId, string> {
+  #nodeStates(nodes: readonly NodeView[]): ReadonlyMap<NodeId, string> {
     const { self, liveness, diskSpace } = this.#context;
     return new Map(
-      map.nodes.map((node) => {
-        const { id, state } = nodeView(node, map, liveness, self);
+      nodes.map(({ id, state }) => {
         if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
         return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
       }),

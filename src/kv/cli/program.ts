@@ -1,8 +1,9 @@
 /** Builds the yargs parser and runs a command line. Commands import heavy modules lazily, to keep startup fast. */
 
 import { readFileSync } from 'node:fs';
-import { checkBooleanFlags, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withoutMarks } from './args/argv.js';
+import { checkBooleanFlags, checkRepeatedFlags, withFlagNames, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withoutMarks } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import { flagName, SETTINGS } from '../config/config-settings.js';
 import { mapCommand } from './commands/cluster/map.js';
 import { nodesCommand } from './commands/cluster/nodes.js';
 import { settingsCommand } from './commands/cluster/settings.js';
@@ -57,8 +58,10 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   verifyCommand,
 ];
 
-/** Flags that may be given several times. */
-const REPEATED: readonly string[] = ['weight', 'exclude-shard', 'exclude-node', 'shard'];
+/** Flags that take a list, and so may be given several times. */
+const REPEATED: readonly string[] = ['weight', 'exclude-shard', 'exclude-node', 'shard', 'add', 'remove', ...SETTINGS.filter(({ kind }) => kind === 'list' || kind === 'map').map(({ path }) => flagName(path))];
+/** For these the last value counts, so that a command line can override a shell alias. */
+const OVERRIDABLE: readonly string[] = ['endpoints', 'output', 'timeout'];
 
 function version(): string {
   const file = new URL('../../../package.json', import.meta.url);
@@ -68,7 +71,8 @@ function version(): string {
 
 function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
   checkShortFlags(args);
-  const bare = yargs(markLiterals(joinRepeated(args, REPEATED)))
+  const joined = joinRepeated(args, REPEATED);
+  const bare = yargs(markLiterals(joined))
     .scriptName('quorate')
     .usage('Usage: $0 <command> [options]\n\nQuorate is a sharded, strongly consistent key-value store.')
     // Keep arguments verbatim: 0042 is not a number and a.b is not an object path.
@@ -80,6 +84,7 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
     })
     .middleware(unmarkArguments)
     .middleware((parsed) => checkBooleanFlags(args, parsed))
+    .middleware((parsed) => checkRepeatedFlags(joined, parsed, OVERRIDABLE))
     .locale('en')
     .exitProcess(false)
     .version(version())
@@ -107,7 +112,7 @@ export async function run(args: readonly string[], env: NodeJS.ProcessEnv): Prom
   } catch (error) {
     const { exitCode, line } = describeError(error);
     const help = exitCode === ExitCode.Usage && !line.includes('--help') ? " (see 'quorate --help')" : '';
-    info(`quorate: ${line}${help}`);
+    info(`quorate: ${exitCode === ExitCode.Usage ? withFlagNames(line, args) : line}${help}`);
     return exitCode;
   }
 }

@@ -29,11 +29,19 @@ export function describeBalance(status: BalanceStatus): string {
   const { settings, assessment, silent } = status;
   if (assessment === null) return `no load report from ${names(silent)}`;
   const { worst } = assessment;
-  if (worst === null) return `no shard is more than ${settings.limit_percent} % above its fair share`;
+  if (worst === null) return describeNoOverload(assessment, settings.limit_percent);
   const overload =
     `${shardName(worst.shard)} carries ${percent(worst.share)} of ${RESOURCES[worst.resource]} (fair: ` +
     `${percent(worst.fairShare)})`;
   return `${overload}${describeDuration(status)}: ${describeRemedy(assessment)}`;
+}
+
+/** A shard can exceed the limit without being overloaded, because small totals are ignored. */
+function describeNoOverload({ shards }: Assessment, limitPercent: number): string {
+  const limit = 1 + limitPercent / 100;
+  return shards.some(({ loadShare, bytesShare, fairShare }) => Math.max(loadShare, bytesShare) > limit * fairShare)
+    ? 'no shard is overloaded: the shares are uneven, but the totals are too small to matter'
+    : `no shard is more than ${limitPercent} % above its fair share`;
 }
 
 function describeDuration(status: BalanceStatus): string {

@@ -1,5 +1,5 @@
 /** The logger interface that a node writes to, and the default implementation. */
-import { pino } from 'pino';
+import { type LoggerOptions, pino } from 'pino';
 
 const MAX_BUFFERED_BYTES = 1024 * 1024;
 
@@ -12,6 +12,16 @@ export interface NodeLogger {
   error(fields: object, message: string): void;
   fatal(fields: object, message: string): void;
 }
+
+/** An `Error` has no enumerable properties, and by default pino serializes one only in the field `err`. */
+export const ERROR_FIELDS: LoggerOptions = {
+  formatters: {
+    log: (fields) =>
+      Object.fromEntries(
+        Object.entries(fields).map(([name, value]) => [name, value instanceof Error && name !== 'err' ? pino.stdSerializers.err(value) : value]),
+      ),
+  },
+};
 
 /**
  * Writes JSON lines to stdout. If the disk is full or the reader stalls, it buffers up to 1 MiB, retries every second
@@ -28,5 +38,5 @@ export function createStdoutLogger(node: string, level: string): NodeLogger {
     retryEAGAIN: () => false,
   });
   destination.on('error', () => undefined);
-  return pino({ level, base: { node } }, destination);
+  return pino({ level, base: { node }, ...ERROR_FIELDS }, destination);
 }

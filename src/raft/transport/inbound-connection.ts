@@ -189,7 +189,8 @@ export class InboundConnection {
   #checkCluster(): boolean {
     const now = this.#context.identity().clusterId;
     if (clusterIdStillMatches(this.#own.clusterId, this.#peer!.clusterId, now)) return true;
-    this.close('the cluster id changed since the handshake');
+    // Repeating the handshake is routine when a new node learns its cluster id.
+    this.close(this.#own.clusterId === null ? null : 'the cluster id changed since the handshake');
     return false;
   }
 

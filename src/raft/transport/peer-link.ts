@@ -229,11 +229,13 @@ export class PeerLink {
   #end(socket: Socket | null, cause: CloseCause): void {
     if (socket === null || socket !== this.#socket) return;
     const wasUp = this.#phase === 'up';
+    // Two new nodes reconnect as soon as one of them learns the cluster id, which is no failure.
+    const wasProvisional = this.#own.clusterId === null && this.#remote?.clusterId === null;
     const stable = wasUp && this.#context.clock.monotonicMs() - this.#sinceMs >= STABLE_AFTER_MS;
     this.#abandon();
     // Includes running out of addresses: the name may resolve differently by now.
     if (cause.rejection === undefined) this.#wrongAddresses.clear();
-    if (wasUp) this.#report('outbound_broken', cause.reason);
+    if (wasUp && !wasProvisional) this.#report('outbound_broken', cause.reason);
     if (wasUp) this.#context.emit(this.#peer, { kind: 'lost' });
     if (cause.rejection !== undefined) {
       this.#emitOnce(cause.reason, { kind: 'refused', reason: cause.reason });

@@ -69,11 +69,16 @@ export interface Assessment {
 /** `limit` is a fraction: 0.3 tolerates 30 % above the fair share. The result is sent between nodes as is. */
 export function assessBalance(allShards: readonly WeightedShard[], usage: SlotUsage, limit: number): Assessment {
   const { shards, shares, shardShares } = computeShares(allShards, usage);
-  const usages = shards.map(({ id, slots }, i): ShardUsage => {
-    const { fair, load, bytes } = shardShares[i]!;
-    const sums = { load: sumOf(usage.load, slots), bytes: sumOf(usage.bytes, slots) };
-    return { id, ...sums, loadShare: load, bytesShare: bytes, fairShare: fair };
-  });
+  // Unlike the shares that decide about overload, these are reported even for a small total.
+  const actual = sharesOf(shards, usage, { load: 0, bytes: 0 });
+  const usages = shards.map(({ id, slots }, i): ShardUsage => ({
+    id,
+    load: sumOf(usage.load, slots),
+    bytes: sumOf(usage.bytes, slots),
+    loadShare: sumOf(actual.load, slots),
+    bytesShare: sumOf(actual.bytes, slots),
+    fairShare: shardShares[i]!.fair,
+  }));
   const worst = worstOf(shardShares, limit);
   if (worst === null) return { shards: usages, worst, rest: null, moves: [], hot: [] };
   const owner = ownersOf(shards);
@@ -97,7 +102,7 @@ interface ClusterShares {
 
 function computeShares(allShards: readonly WeightedShard[], usage: SlotUsage): ClusterShares {
   const shards = allShards.filter(({ slots }) => slots.length > 0);
-  const shares = sharesOf(shards, usage);
+  const shares = sharesOf(shards, usage, { load: LOAD_MIN_PER_S, bytes: BYTES_MIN });
   const weights = shards.reduce((sum, { weight }) => sum + weight, 0);
   const shardShares = shards.map(({ id, slots, weight }): ShardShares => {
     return { id, fair: weight / weights, load: sumOf(shares.load, slots), bytes: sumOf(shares.bytes, slots) };
@@ -105,14 +110,14 @@ function computeShares(allShards: readonly WeightedShard[], usage: SlotUsage): C
   return { shards, shares, shardShares };
 }
 
-function sharesOf(shards: readonly WeightedShard[], usage: SlotUsage): SlotShares {
+function sharesOf(shards: readonly WeightedShard[], usage: SlotUsage, minTotals: Record<Resource, number>): SlotShares {
   const fractions = (amounts: Float64Array, minTotal: number): Float64Array => {
     const total = shards.reduce((sum, { slots }) => sum + sumOf(amounts, slots), 0);
     const shares = new Float64Array(SLOT_COUNT);
-    if (total >= minTotal) for (let slot = 0; slot < shares.length; slot++) shares[slot] = amounts[slot]! / total;
+    if (total > 0 && total >= minTotal) for (let slot = 0; slot < shares.length; slot++) shares[slot] = amounts[slot]! / total;
     return shares;
   };
-  return { load: fractions(usage.load, LOAD_MIN_PER_S), bytes: fractions(usage.bytes, BYTES_MIN) };
+  return { load: fractions(usage.load, minTotals.load), bytes: fractions(usage.bytes, minTotals.bytes) };
 }
 
 function sumOf(amounts: Float64Array, slots: SlotRanges): number {

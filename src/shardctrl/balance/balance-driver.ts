@@ -130,7 +130,7 @@ export class BalanceDriver {
       this.#round(generation).then(
         () => this.#reschedule(generation),
         (error: unknown) => {
-          this.#options.event('error', 'balance check failed; will retry', { error });
+          this.#options.event('error', 'balance check failed; will retry', { err: error });
           this.#reschedule(generation);
         },
       );

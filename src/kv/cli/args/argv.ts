@@ -73,6 +73,30 @@ export function joinRepeated(args: readonly string[], flags: readonly string[]):
   return joined;
 }
 
+/** Rejects a second value for a flag, which would silently replace the first. `overridable` flags are exempt. */
+export function checkRepeatedFlags(args: readonly string[], parsed: Readonly<Record<string, unknown>>, overridable: readonly string[]): void {
+  const names = beforeSeparator(args).flatMap((arg) => /^--([^=]+)/.exec(arg)?.[1] ?? []);
+  const repeated = names.find((name, i) => names.indexOf(name) < i && typeof parsed[name] === 'string' && !overridable.includes(name));
+  if (repeated !== undefined) throw new UsageError(`--${repeated}: can be given only once`);
+}
+
+/** A field at the start of a validation message, such as `max_pause_ms:`, `weights.s1:` or `ttl must`. */
+const FIELD = /(?<=^|; )([a-z][\w-]*?)(_ms)?(?:[.[][^\s:]*)?(?=:| must )/gi;
+
+/** Replaces the API fields in a server's validation message with the flags or `name=value` arguments that set them. */
+export function withFlagNames(message: string, args: readonly string[]): string {
+  const flags = beforeSeparator(args).flatMap((arg) => /^--[a-z-]+|^[a-z]+-[a-z-]+(?==)/.exec(arg)?.[0] ?? []);
+  return message.replaceAll(FIELD, (text, field: string, unit: string | undefined) => {
+    const name = field.toLowerCase().replaceAll('_', '-');
+    // Names differ only in their endings, as in `exclude_shards` and `--exclude-shard`.
+    const flag = flags.find((each) => {
+      const bare = each.replace(/^--/, '');
+      return name === `${bare}s` || `${name}-`.startsWith(`${bare}-`) || bare.startsWith(`${name}-`);
+    });
+    return flag === undefined ? text : flag + (unit === undefined ? '' : ' (in ms)');
+  });
+}
+
 /** Rejects `--dry-run=1` and `--dry-run=yes`. yargs reads anything but `true` as false, which would start the plan. */
 export function checkBooleanFlags(args: readonly string[], parsed: Readonly<Record<string, unknown>>): void {
   for (const arg of beforeSeparator(args)) {

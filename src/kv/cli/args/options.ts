@@ -15,6 +15,13 @@ export interface GlobalOptions {
 const DEFAULT_ENDPOINTS = 'http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003';
 const FORMATS: readonly OutputFormat[] = ['table', 'json', 'yaml'];
 
+function defaultFormat(env: NodeJS.ProcessEnv): OutputFormat {
+  const text = env['QUORATE_OUTPUT'] || 'table';
+  const format = FORMATS.find((each) => each === text);
+  if (format !== undefined) return format;
+  throw new UsageError(`QUORATE_OUTPUT: must be one of ${FORMATS.join(', ')}, not ${JSON.stringify(text)}`);
+}
+
 /** Adds the options that every command inherits. */
 export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
   const endpoints = env['QUORATE_ENDPOINTS'];
@@ -29,8 +36,8 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
       alias: 'o',
       choices: FORMATS,
       requiresArg: true,
-      describe: 'Output format',
-      default: 'table' as OutputFormat,
+      describe: 'Output format (env: QUORATE_OUTPUT)',
+      default: defaultFormat(env),
     })
     .option('timeout', {
       type: 'string',

@@ -1,4 +1,5 @@
 /** Parsers for option values and positionals. Each throws a `UsageError` that names the argument. */
+import { decodeBase64 } from '../../api/base64.js';
 import { UsageError } from '../common/errors.js';
 
 const DURATION = /^([1-9][0-9]*)(ms|s|m|h|d)$/;
@@ -101,8 +102,8 @@ export function parseText(name: string, text: string, alternative: string): Uint
 /** Decodes a key or prefix according to `--enc`. */
 export function parseKey(text: string, enc: string): Uint8Array {
   if (enc === 'utf8') return parseText('key', text, 'pass it as base64url with --enc b64url');
-  const bytes = Buffer.from(text, 'base64url');
-  if (bytes.toString('base64url') !== text.replace(/=+$/, '')) {
+  const bytes = decodeBase64(text);
+  if (bytes === null) {
     throw new UsageError(`--enc b64url: ${JSON.stringify(text)} is not base64url`);
   }
   return bytes;

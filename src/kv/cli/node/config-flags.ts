@@ -30,7 +30,10 @@ function configSources(args: object, env: NodeJS.ProcessEnv): ConfigSources {
 /** Loads the configuration from parsed flags, the environment and the file. Throws `CliError` if it is invalid. */
 export async function loadConfig(args: object) {
   const { loadNodeConfig } = await import('../../config/config.js');
-  const loaded = loadNodeConfig(configSources(args, process.env));
-  if (!loaded.ok) throw new CliError(loaded.error);
-  return loaded;
+  const sources = configSources(args, process.env);
+  const loaded = loadNodeConfig(sources);
+  if (loaded.ok) return loaded;
+  const needsFile = sources.file === undefined && Object.values(sources.flags).every((value) => value === undefined);
+  const hint = "; pass a configuration file with --config FILE, or run 'quorate dev' for a local cluster";
+  throw new CliError(loaded.error + (needsFile ? hint : ''));
 }

@@ -1,4 +1,5 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
+import { decodeBase64 } from '../../api/base64.js';
 import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { parseInt64 } from '../../api/counter.js';
 import { formatDuration, parseDuration } from '../../api/duration.js';
@@ -20,8 +21,7 @@ const LONE_SURROGATE = /\p{Surrogate}/u;
 /** Returns null where `Buffer.from` would silently drop or replace characters. */
 function decodeText(text: string, encoding: Encoding): Buffer | null {
   if (encoding !== 'base64') return LONE_SURROGATE.test(text) ? null : Buffer.from(text);
-  const bytes = Buffer.from(text, 'base64');
-  return bytes.toString('base64') === text.padEnd(Math.ceil(text.length / 4) * 4, '=') ? bytes : null;
+  return decodeBase64(text);
 }
 
 /** @param at the position of the object in the body, such as `ops[3]` */

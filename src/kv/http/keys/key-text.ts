@@ -1,5 +1,6 @@
 /** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
 import { isUtf8 } from 'node:buffer';
+import { decodeBase64 } from '../../api/base64.js';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import type { ListedItem } from '../../api/index.js';
 import { fail } from '../../api/result.js';
@@ -9,18 +10,6 @@ import type { Rejection } from '../server/response.js';
 
 /** The successor of the longest key is one byte longer and a legal bound of a range. */
 export const BOUND_BYTES_MAX = KEY_BYTES_MAX + 1;
-
-const BASE64URL = /^([A-Za-z0-9_-]*)(={0,2})$/;
-
-/** Decodes canonical base64url (RFC 4648 section 5) with optional padding. Returns null for anything else. */
-export function decodeBase64url(text: string): Buffer | null {
-  const match = BASE64URL.exec(text);
-  if (match === null) return null;
-  const [, digits = '', padding = ''] = match;
-  if (digits.length % 4 === 1 || (padding !== '' && text.length % 4 !== 0)) return null;
-  const bytes = Buffer.from(digits, 'base64url');
-  return bytes.toString('base64url') === digits ? bytes : null;
-}
 
 export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
 
@@ -43,8 +32,8 @@ export function decodeKey(
     return fail('invalid_key', `${source.what} has a malformed percent-escape, or a raw # (write %23)`);
   }
   if (source.base64url) {
-    key = decodeBase64url(key.toString('latin1'));
-    if (key === null) return fail('invalid_key', `${source.what} is not base64url (RFC 4648 section 5)`);
+    key = decodeBase64(key.toString('latin1'));
+    if (key === null) return fail('invalid_key', `${source.what} is not base64url or base64 (RFC 4648)`);
   }
   if (key.length > source.bytesMax) return tooLarge(source.what, source.bytesMax);
   return { ok: true, key };
@@ -80,5 +69,5 @@ export function recordMembers(record: Omit<ListedItem, 'key' | 'expires_ms'>, wi
 export function keyParameter(query: Query, name: string, base64url: boolean, bytesMax: number): KeyDecoding | null {
   const raw = query.get(name) ?? '';
   if (raw === '') return null;
-  return decodeKey(raw, 0, raw.length, { plusIsSpace: true, base64url, what: name, bytesMax });
+  return decodeKey(raw, 0, raw.length, { plusIsSpace: !base64url, base64url, what: name, bytesMax });
 }

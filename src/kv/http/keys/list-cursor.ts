@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { KeyRange } from '../../api/index.js';
-import { decodeBase64url } from './key-text.js';
+import { decodeBase64 } from '../../api/base64.js';
 
 const VERSION = 1;
 const DIGEST_BYTES = 8;
@@ -28,7 +28,7 @@ export function encodeCursor(bounds: KeyRange, next: Buffer): string {
 type CursorDecoding = { readonly ok: true; readonly next: Buffer } | { readonly ok: false; readonly detail: string };
 
 export function decodeCursor(text: string, bounds: KeyRange): CursorDecoding {
-  const bytes = decodeBase64url(text);
+  const bytes = decodeBase64(text);
   if (bytes === null || bytes.length < 1 + DIGEST_BYTES) return { ok: false, detail: 'cursor is malformed' };
   if (bytes[0] !== VERSION) return { ok: false, detail: `cursor is of version ${bytes[0]}, expected ${VERSION}` };
   if (!digestOf(bounds).equals(bytes.subarray(1, 1 + DIGEST_BYTES))) {

@@ -43,7 +43,7 @@ describe('settings', () => {
     expect([exit, out, err]).toEqual([
       2,
       '',
-      `quorate: rebuild_after: must be null, or a duration like "10m", from 1s to 36500d (see 'quorate --help')\n`,
+      `quorate: rebuild-after: must be null, or a duration like "10m", from 1s to 36500d (see 'quorate --help')\n`,
     ]);
   });
 });

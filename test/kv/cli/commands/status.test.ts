@@ -8,7 +8,7 @@ import { CLUSTER } from './cluster-view.js';
 describe('status', () => {
   test('shows health, shards and nodes', async () => {
     const { exit, rows, out } = await runAgainst(() => json(200, CLUSTER), ['status']);
-    expect(exit).toBe(0);
+    expect(exit).toBe(1);
     expect(rows.slice(0, 2)).toEqual([
       ['shard s2 runs without n2'],
       ['cluster c0ffee', 'epoch 4', 'controller n1 (term 1, members n1, n2)'],
@@ -29,6 +29,13 @@ describe('status', () => {
     expect(out).not.toContain('\u001b');
   });
 
+  test.each(['table', 'json'])('exits with 1 only if a shard cannot serve (%s)', async (format) => {
+    const statusWith = (state: string) =>
+      runAgainst(() => json(200, { ...CLUSTER, shards: [{ ...CLUSTER.shards[1], state }] }), ['status', '-o', format]);
+    expect(await statusWith('no_leader')).toMatchObject({ exit: 1, err: expect.stringContaining('s2 cannot serve') });
+    for (const state of ['degraded', 'creating']) expect(await statusWith(state)).toMatchObject({ exit: 0, err: '' });
+  });
+
   test('groups missing replicas by cause', async () => {
     const lost = (group: string, reason: string, state = 'blocked') => ({
       group,
@@ -46,7 +53,7 @@ describe('status', () => {
       ],
     };
     const { exit, rows } = await runAgainst(() => json(200, view), ['status']);
-    expect(exit).toBe(0);
+    expect(exit).toBe(1);
     expect(rows.slice(0, 4)).toEqual([
       ['shard s2 runs without n2'],
       ['missing replica of controller: n2 down since 2026-11-20T10:00:00Z; it is being rebuilt on n4'],

@@ -73,7 +73,7 @@ describe('paths are taken literally', () => {
     ['/v1/kv/==?enc=b64url', 'invalid_key'],
     ['/v1/kv/====?enc=b64url', 'invalid_key'],
     ['/v1/kv/Li5?enc=b64url', 'invalid_key'],
-    ['/v1/kv/Lg+/?enc=b64url', 'invalid_key'],
+    ['/v1/kv/Lg*!?enc=b64url', 'invalid_key'],
     ['/v1/kv/A?enc=b64url', 'invalid_key'],
     ['/v1/kv/\xc3\xa9', 'invalid_key'],
     ['/v1/cluster?\xc3\xa9', 'invalid_argument'],

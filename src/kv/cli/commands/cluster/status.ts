@@ -3,8 +3,8 @@ import type { Argv } from 'yargs';
 import type { ClusterView } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger } from '../../args/values.js';
-import { UsageError } from '../../common/errors.js';
-import { type Colors, print } from '../../common/output.js';
+import { CliError, UsageError } from '../../common/errors.js';
+import { type Colors, print, printAndFail } from '../../common/output.js';
 import { missingReplicaLines, renderNodes } from '../../render/cluster.js';
 import { byteText, countText, hasWeights } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
@@ -87,6 +87,13 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
   ].join('\n');
 }
 
+/** Returns an error if some keys cannot be served. A cluster that is only degraded still serves all of them. */
+function outage({ shards }: ClusterView): CliError | null {
+  const ids = shards.filter(({ state }) => state === 'no_leader').map(({ id }) => id);
+  if (ids.length === 0) return null;
+  return new CliError(`${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`);
+}
+
 export const statusCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'status',
@@ -104,6 +111,6 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
       }
       if (args.limit !== undefined) throw new UsageError('--limit: requires --hot');
       const view = await withClient(args, (client) => client.cluster());
-      return print(args.output, view, (colors) => render(colors, view));
+      return printAndFail(outage(view), () => print(args.output, view, (colors) => render(colors, view)));
     },
   );
