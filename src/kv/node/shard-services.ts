@@ -23,6 +23,8 @@ import { type GroupId } from '../../raft/index.js';
 
 export class ShardServices {
   readonly port: ShardPortAdapter;
+  /** Aborts the long reads that keep the shard's deleted data on disk. */
+  readonly releaseSnapshots: (shard: GroupId) => void;
   readonly #scans: ScanService;
   readonly #maintenance: ShardMaintenance;
 
@@ -62,6 +64,10 @@ export class ShardServices {
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
     this.#scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => throttle.yieldToCutovers() });
+    this.releaseSnapshots = (shard) => {
+ this.#scans.abortForReclaim(shard);
+ watches.views.releaseAll(shard);
+};
     this.port = new ShardPortAdapter({ self, clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });
 
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
@@ -72,17 +78,9 @@ export class ShardServices {
       rpc,
       host,
       shards,
-      beforeReclaim: (shard) => {
-        this.releaseSnapshots(shard);
-        watches.views.releaseAll(shard);
-      },
+      beforeReclaim: this.releaseSnapshots,
     });
     serveMembers({ host, clock, rpc });
-  }
-
-  /** Aborts the long reads that keep the shard's deleted data on disk. */
-  releaseSnapshots(shard: GroupId): void {
-    this.#scans.abortForReclaim(shard);
   }
 
   start(): void {
