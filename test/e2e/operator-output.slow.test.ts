@@ -9,7 +9,8 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(() => cluster.close());
 
-const quorate = (line: string, env = {}) => runCli(line.split(' '), { env: { QUORATE_ENDPOINTS: cluster.endpoints[0]!, ...env } });
+const quorate = (line: string, env = {}) =>
+  runCli(line.split(' '), { env: { QUORATE_ENDPOINTS: cluster.endpoints[0]!, ...env } });
 const request = (path: string, init?: RequestInit) => fetch(cluster.endpoints[0] + path, init);
 
 describe('operator output', { timeout: 60_000 }, () => {
@@ -19,7 +20,9 @@ describe('operator output', { timeout: 60_000 }, () => {
     expect(await (await request(`/v1/kv/${key}?enc=b64url`)).text()).toBe('v');
     expect(await (await request(`/v1/kv?enc=b64url&prefix=${key}`)).json()).toMatchObject({ items: [{ key }] });
     const body = JSON.stringify({ ops: [{ op: 'get', key: '-__-AA', key_encoding: 'base64' }] });
-    expect(await (await request('/v1/batch', { method: 'POST', body })).json()).toMatchObject({ results: [{ value: 'v' }] });
+    expect(await (await request('/v1/batch', { method: 'POST', body })).json()).toMatchObject({
+      results: [{ value: 'v' }],
+    });
     expect((await quorate(`get ${key} --enc b64url`)).out).toBe('v');
   });
 
@@ -38,7 +41,10 @@ describe('operator output', { timeout: 60_000 }, () => {
     expect((await quorate(line)).err).toContain(text);
   });
 
-  it.each([[3, 2], [2, 3]])('changes the replication factor from %i to %i', async (from, to) => {
+  it.each([
+    [3, 2],
+    [2, 3],
+  ])('changes the replication factor from %i to %i', async (from, to) => {
     const { exit, out, err } = await quorate(`reshard --replicas ${to} --watch`);
     expect(exit, err).toBe(0);
     expect(out).toMatch(new RegExp(`s1 ${from} → ${to} replicas .*: planned`));

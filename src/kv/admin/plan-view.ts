@@ -91,7 +91,10 @@ const commonFields = ({ by, excludedShards, excludedNodes, balance }: PlanState 
   balance: balanceView(balance, excludedShards),
 });
 
-function replicaChanges({ resizes = [] }: PlanState | PlanDraft, state: PlanView['state']): Pick<PlanView, 'replica_changes'> {
+function replicaChanges(
+  { resizes = [] }: PlanState | PlanDraft,
+  state: PlanView['state'],
+): Pick<PlanView, 'replica_changes'> {
   const changes = resizes.map(({ shard, before, after, phase }) => ({
     shard: shardName(shard),
     before,

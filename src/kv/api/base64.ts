@@ -9,5 +9,7 @@ export function decodeBase64(text: string): Buffer | null {
   const bytes = Buffer.from(digits, 'base64');
   // Only an incomplete last group can have surplus bits.
   const rest = digits.slice(digits.length - (digits.length % 4));
-  return Buffer.from(rest, 'base64').toString('base64url') === rest.replaceAll('+', '-').replaceAll('/', '_') ? bytes : null;
+  return Buffer.from(rest, 'base64').toString('base64url') === rest.replaceAll('+', '-').replaceAll('/', '_')
+    ? bytes
+    : null;
 }

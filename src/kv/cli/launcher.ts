@@ -6,7 +6,9 @@
 import { tuneRuntime } from './node/runtime-flags.js';
 
 /** Global options, each of which has a value, may precede the command. */
-const command = process.argv.slice(2).find((arg, i, args) => !arg.startsWith('-') && !/^-[^=]+$/.test(args[i - 1] ?? ''));
+const command = process.argv
+  .slice(2)
+  .find((arg, i, args) => !arg.startsWith('-') && !/^-[^=]+$/.test(args[i - 1] ?? ''));
 if (command === 'node') tuneRuntime();
 
 void import('./main.js');

@@ -1,9 +1,20 @@
 /** Builds the yargs parser and runs a command line. Commands import heavy modules lazily, to keep startup fast. */
 
 import { readFileSync } from 'node:fs';
-import { checkBooleanFlags, checkRepeatedFlags, withFlagNames, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withoutMarks } from './args/argv.js';
-import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
+import {
+  checkBooleanFlags,
+  checkRepeatedFlags,
+  checkShortFlags,
+  joinRepeated,
+  markLiterals,
+  unmarkArguments,
+  withFlagNames,
+  withoutMarks,
+} from './args/argv.js';
+import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import { compactCommand } from './commands/cluster/compact.js';
 import { mapCommand } from './commands/cluster/map.js';
 import { nodesCommand } from './commands/cluster/nodes.js';
 import { settingsCommand } from './commands/cluster/settings.js';
@@ -28,8 +39,6 @@ import { moveCommand } from './commands/reshard/move.js';
 import { reshardCommand } from './commands/reshard/reshard.js';
 import { describeError, ExitCode, UsageError } from './common/errors.js';
 import { info } from './common/output.js';
-import { compactCommand } from './commands/cluster/compact.js';
-import yargs, { type Argv } from 'yargs';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,
@@ -59,7 +68,15 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
 ];
 
 /** Flags that take a list, and so may be given several times. */
-const REPEATED: readonly string[] = ['weight', 'exclude-shard', 'exclude-node', 'shard', 'add', 'remove', ...SETTINGS.filter(({ kind }) => kind === 'list' || kind === 'map').map(({ path }) => flagName(path))];
+const REPEATED: readonly string[] = [
+  'weight',
+  'exclude-shard',
+  'exclude-node',
+  'shard',
+  'add',
+  'remove',
+  ...SETTINGS.filter(({ kind }) => kind === 'list' || kind === 'map').map(({ path }) => flagName(path)),
+];
 /** For these the last value counts, so that a command line can override a shell alias. */
 const OVERRIDABLE: readonly string[] = ['endpoints', 'output', 'timeout'];
 

@@ -1,10 +1,11 @@
 /** Wires the shard-level services: migration, membership changes, verification scans and background maintenance. */
 
+import type { GroupId } from '../../raft/index.js';
 import { importPage } from '../migration/destination.js';
 import { LocalShards } from '../migration/local-shards.js';
 import { OrphanedMoves } from '../migration/orphaned-moves.js';
 import { OwnershipHints } from '../migration/ownership-hints.js';
-import { type NodeActivity } from '../migration/pacer.js';
+import type { NodeActivity } from '../migration/pacer.js';
 import { purgeTask } from '../migration/purge-task.js';
 import { ShardPortAdapter } from '../migration/shard-port-adapter.js';
 import { serveShardQueries } from '../migration/shard-queries.js';
@@ -17,9 +18,8 @@ import { serveMembers } from '../replica/members-service.js';
 import { type MaintenanceTask, ShardMaintenance } from '../replica/shard-maintenance.js';
 import { shardMethods } from '../replica/shard-methods.js';
 import { ScanService } from '../verify/scan-service.js';
-import { type NodeContext } from './node-context.js';
-import { type WatchServices } from './watch-services.js';
-import { type GroupId } from '../../raft/index.js';
+import type { NodeContext } from './node-context.js';
+import type { WatchServices } from './watch-services.js';
 
 export class ShardServices {
   readonly port: ShardPortAdapter;
@@ -65,9 +65,9 @@ export class ShardServices {
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
     this.#scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => throttle.yieldToCutovers() });
     this.releaseSnapshots = (shard) => {
- this.#scans.abortForReclaim(shard);
- watches.views.releaseAll(shard);
-};
+      this.#scans.abortForReclaim(shard);
+      watches.views.releaseAll(shard);
+    };
     this.port = new ShardPortAdapter({ self, clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });
 
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));

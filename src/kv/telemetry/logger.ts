@@ -18,7 +18,10 @@ export const ERROR_FIELDS: LoggerOptions = {
   formatters: {
     log: (fields) =>
       Object.fromEntries(
-        Object.entries(fields).map(([name, value]) => [name, value instanceof Error && name !== 'err' ? pino.stdSerializers.err(value) : value]),
+        Object.entries(fields).map(([name, value]) => [
+          name,
+          value instanceof Error && name !== 'err' ? pino.stdSerializers.err(value) : value,
+        ]),
       ),
   },
 };

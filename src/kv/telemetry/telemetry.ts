@@ -1,21 +1,21 @@
 /** Sets up the OpenTelemetry SDK and the Prometheus exporter, and defines the node metrics read on each scrape. */
 
-import { type IncomingMessage, type ServerResponse } from 'node:http';
-import { type Meter } from '@opentelemetry/api';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Meter } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
-import { type GroupId, type LogStorage, type ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP, NEWEST_LEVEL, groupLabel } from '../../shardctrl/index.js';
-import { type ApiMetrics } from '../api/request-observers.js';
-import { type ShardMapCache } from '../cluster/shard-map-cache.js';
-import { type LoadMeter } from '../load/load-meter.js';
-import { type Usage } from '../resources/usage.js';
-import { type Transactions } from '../txn/transactions.js';
+import type { GroupId, LogStorage, ReplicaHost } from '../../raft/index.js';
+import { CONTROLLER_GROUP, groupLabel, NEWEST_LEVEL } from '../../shardctrl/index.js';
+import type { ApiMetrics } from '../api/request-observers.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { stateBytesOf } from '../compaction/compactor.js';
+import type { LoadMeter } from '../load/load-meter.js';
+import type { Usage } from '../resources/usage.js';
+import type { Transactions } from '../txn/transactions.js';
 import { createOtelApiMetrics } from './otel-api-metrics.js';
 import { observeTransactions } from './txn-metrics.js';
 import { observeWatches, type WatchSources } from './watch-metrics.js';
-import { stateBytesOf } from '../compaction/compactor.js';
 
 interface MetricSources extends WatchSources {
   readonly host: ReplicaHost;

@@ -71,14 +71,16 @@ export function assessBalance(allShards: readonly WeightedShard[], usage: SlotUs
   const { shards, shares, shardShares } = computeShares(allShards, usage);
   // Unlike the shares that decide about overload, these are reported even for a small total.
   const actual = sharesOf(shards, usage, { load: 0, bytes: 0 });
-  const usages = shards.map(({ id, slots }, i): ShardUsage => ({
-    id,
-    load: sumOf(usage.load, slots),
-    bytes: sumOf(usage.bytes, slots),
-    loadShare: sumOf(actual.load, slots),
-    bytesShare: sumOf(actual.bytes, slots),
-    fairShare: shardShares[i]!.fair,
-  }));
+  const usages = shards.map(
+    ({ id, slots }, i): ShardUsage => ({
+      id,
+      load: sumOf(usage.load, slots),
+      bytes: sumOf(usage.bytes, slots),
+      loadShare: sumOf(actual.load, slots),
+      bytesShare: sumOf(actual.bytes, slots),
+      fairShare: shardShares[i]!.fair,
+    }),
+  );
   const worst = worstOf(shardShares, limit);
   if (worst === null) return { shards: usages, worst, rest: null, moves: [], hot: [] };
   const owner = ownersOf(shards);
@@ -114,7 +116,8 @@ function sharesOf(shards: readonly WeightedShard[], usage: SlotUsage, minTotals:
   const fractions = (amounts: Float64Array, minTotal: number): Float64Array => {
     const total = shards.reduce((sum, { slots }) => sum + sumOf(amounts, slots), 0);
     const shares = new Float64Array(SLOT_COUNT);
-    if (total > 0 && total >= minTotal) for (let slot = 0; slot < shares.length; slot++) shares[slot] = amounts[slot]! / total;
+    if (total > 0 && total >= minTotal)
+      for (let slot = 0; slot < shares.length; slot++) shares[slot] = amounts[slot]! / total;
     return shares;
   };
   return { load: fractions(usage.load, minTotals.load), bytes: fractions(usage.bytes, minTotals.bytes) };

@@ -16,7 +16,8 @@ export function nextPlannedResize(view: RepairView, plan: PlanState | null): Mem
   for (const { shard, after } of pendingResizes(plan)) {
     const group = groupOf(map, shard)!;
     if (busy.has(shard) || !hasMajority(nodesOf(group), healthy)) continue;
-    const mayJoin = (node: NodeId) => !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
+    const mayJoin = (node: NodeId) =>
+      !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
     const replicas = after.length;
     const target = after.every((node) => healthy(node) && (isMember(group, node) || mayJoin(node)))
       ? after

@@ -6,7 +6,15 @@
 
 import { type DriverOptions, LeaderScope, type StallListener } from '../leader-scope.js';
 import { activeLevel } from '../model/feature-level.js';
-import { type Batch, DRIVER_ENDED, isMoved, pendingResizes, type PlanMove, type PlanState, slotsToStart } from '../model/plan.js';
+import {
+  type Batch,
+  DRIVER_ENDED,
+  isMoved,
+  type PlanMove,
+  type PlanState,
+  pendingResizes,
+  slotsToStart,
+} from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import { firstSlots, formatSlots } from '../model/slot-ranges.js';

@@ -4,6 +4,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
+import { activeLevel } from '../model/feature-level.js';
 import { SHARDS_MAX } from '../model/limits.js';
 import type { ShardBalance, ShardResize, SlotMove } from '../model/plan.js';
 import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
@@ -21,7 +22,6 @@ import { type Placement, placeShards } from './placement.js';
 import { balanceOf } from './plan-balance.js';
 import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults } from './reshard-spec.js';
 import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
-import { activeLevel } from '../model/feature-level.js';
 import { planResizes } from './resize-planner.js';
 import { planBySize } from './size-planner.js';
 

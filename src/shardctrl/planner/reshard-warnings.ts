@@ -4,17 +4,26 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
+import { activeLevel } from '../model/feature-level.js';
 import type { ShardResize, SlotMove } from '../model/plan.js';
 import { hasMajority, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';
-import { activeLevel } from '../model/feature-level.js';
-import { TWO_REPLICAS_WARNING } from './placement.js';
 import { eachSlot } from '../model/slot-ranges.js';
 import type { ShareBy, SlotSizes } from '../model/slot-stats.js';
+import { TWO_REPLICAS_WARNING } from './placement.js';
 import type { Participants, ReshardSpec } from './reshard-spec.js';
 
-export function specWarnings(map: ShardMap, created: readonly GroupId[], resizes: readonly ShardResize[], spec: Required<ReshardSpec>): string[] {
+export function specWarnings(
+  map: ShardMap,
+  created: readonly GroupId[],
+  resizes: readonly ShardResize[],
+  spec: Required<ReshardSpec>,
+): string[] {
   const warnings: string[] = [];
-  if (activeLevel(map) < 1 && spec.replicas !== null && map.shards.some((shard) => shard.members.length !== spec.replicas)) {
+  if (
+    activeLevel(map) < 1 &&
+    spec.replicas !== null &&
+    map.shards.some((shard) => shard.members.length !== spec.replicas)
+  ) {
     warnings.push('replicas applies to new shards; the members of existing shards stay as they are');
   }
   if (spec.replicas === 2 && created.length === 0 && resizes.length > 0) warnings.push(TWO_REPLICAS_WARNING);

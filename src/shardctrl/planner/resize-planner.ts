@@ -2,7 +2,15 @@
 
 import type { NodeId } from '../../raft/index.js';
 import type { ShardResize } from '../model/plan.js';
-import { type GroupMembers, isMember, type NodeEntry, nodesOf, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
+import {
+  type GroupMembers,
+  isMember,
+  type NodeEntry,
+  nodesOf,
+  type ShardEntry,
+  type ShardMap,
+  shardName,
+} from '../model/shard-map.js';
 import { bestNode, eligibleNodes, replicaCounts } from './placement.js';
 
 interface ResizeRequest {

@@ -13,7 +13,15 @@ const latest = async (cluster: SimCluster) =>
 
 /** The voters of each shard according to its Raft leader. */
 const voters = (cluster: SimCluster): string[][] =>
-  cluster.controller().map()!.shards.map(({ id }) => cluster.replica(cluster.leaderOf(id)!, id).conf.voters.map(({ node }) => node).sort());
+  cluster
+    .controller()
+    .map()!
+    .shards.map(({ id }) =>
+      cluster
+        .replica(cluster.leaderOf(id)!, id)
+        .conf.voters.map(({ node }) => node)
+        .sort(),
+    );
 
 it('raises and lowers the factor as the dry run shows, and keeps it', async () => {
   const cluster = await SimCluster.healthy({ nodes: 5, shards: 2 });
@@ -23,7 +31,10 @@ it('raises and lowers the factor as the dry run shows, and keeps it', async () =
     expect(unwrap(await reshard(cluster, { replicas })).state).toBe('running');
     await cluster.untilPlanEnds();
     expect(voters(cluster)).toEqual(preview.replica_changes?.map(({ after }) => [...after].sort()));
-    expect(await latest(cluster)).toMatchObject({ state: 'done', replica_changes: [{ phase: 'done' }, { phase: 'done' }] });
+    expect(await latest(cluster)).toMatchObject({
+      state: 'done',
+      replica_changes: [{ phase: 'done' }, { phase: 'done' }],
+    });
     await cluster.scheduler.runFor(10_000);
     expect(voters(cluster).map(({ length }) => length)).toEqual([replicas, replicas]);
     expect(await cluster.value('n2', 'key')).toBe('value');

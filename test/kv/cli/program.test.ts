@@ -25,7 +25,10 @@ describe('usage errors exit with 2 and one line', () => {
       ['get', 'k', '--endpoints', 'ftp://x'],
       `quorate: --endpoints: invalid URL "ftp://x" (example: http://127.0.0.1:7001)${HELP}`,
     ],
-    [['reshard'], `quorate: --shards, --replicas or a subcommand is required: status, receipts, pause, resume or cancel${HELP}`],
+    [
+      ['reshard'],
+      `quorate: --shards, --replicas or a subcommand is required: status, receipts, pause, resume or cancel${HELP}`,
+    ],
     [['reshard', '--shards', '0'], `quorate: --shards: must be an integer from 1 to 1024, not "0"${HELP}`],
     [['reshard', '--shards', '1025'], `quorate: --shards: must be an integer from 1 to 1024, not "1025"${HELP}`],
     [
@@ -92,11 +95,12 @@ describe('usage errors exit with 2 and one line', () => {
 test.each<[string, string, string[]]>([
   ['invalid_key', 'the key is empty; a key is 1 to 1,024 bytes', ['put', 'k', 'x']],
   ['key_too_large', 'the key is longer than 1024 bytes', ['get', 'k']],
-  ['invalid_argument', 'max_staleness goes with consistency=stale only', ['get', 'k', '--max-staleness', '1s']],
+  ['invalid_argument', 'max_staleness requires consistency=stale', ['get', 'k', '--max-staleness', '1s']],
   ['invalid_body', 'slots: slots look like "0-99,200"', ['move', '--slots', 'abc', '--to', 's2']],
 ])('treats %s from the server as a usage error', async (code, detail, args) => {
   const { exit, out, err } = await runAgainst(() => problem(400, code, detail), args);
-  expect({ exit, out, err }).toEqual({ exit: 2, out: '', err: `quorate: ${detail}${HELP}` });
+  const line = detail.replace(/^max_staleness/, '--max-staleness').replace(/^slots/, '--slots');
+  expect({ exit, out, err }).toEqual({ exit: 2, out: '', err: `quorate: ${line}${HELP}` });
 });
 
 test('exits with 1 and a hint when no node is reachable', async () => {

@@ -2,7 +2,7 @@
  * The mutants: one deliberate bug per safety property. Only `npm run sim:mutants` checks the snippets against the
  * source, so a refactoring does not have to update them right away.
  */
-import { type Mutant } from './mutant.js';
+import type { Mutant } from './mutant.js';
 
 export const MUTANTS: readonly Mutant[] = [
   // Upgrades
@@ -336,7 +336,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/state/commands/members.ts',
     find: 'hasSize(group, resize.after.length)',
     replace: 'true',
-    seed: 9999,
+    seed: 1,
   },
 
   // Watch

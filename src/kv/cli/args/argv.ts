@@ -74,14 +74,20 @@ export function joinRepeated(args: readonly string[], flags: readonly string[]):
 }
 
 /** Rejects a second value for a flag, which would silently replace the first. `overridable` flags are exempt. */
-export function checkRepeatedFlags(args: readonly string[], parsed: Readonly<Record<string, unknown>>, overridable: readonly string[]): void {
+export function checkRepeatedFlags(
+  args: readonly string[],
+  parsed: Readonly<Record<string, unknown>>,
+  overridable: readonly string[],
+): void {
   const names = beforeSeparator(args).flatMap((arg) => /^--([^=]+)/.exec(arg)?.[1] ?? []);
-  const repeated = names.find((name, i) => names.indexOf(name) < i && typeof parsed[name] === 'string' && !overridable.includes(name));
+  const repeated = names.find(
+    (name, i) => names.indexOf(name) < i && typeof parsed[name] === 'string' && !overridable.includes(name),
+  );
   if (repeated !== undefined) throw new UsageError(`--${repeated}: can be given only once`);
 }
 
 /** A field at the start of a validation message, such as `max_pause_ms:`, `weights.s1:` or `ttl must`. */
-const FIELD = /(?<=^|; )([a-z][\w-]*?)(_ms)?(?:[.[][^\s:]*)?(?=:| must )/gi;
+const FIELD = /(?<=^|; )([a-z][\w-]*?)(_ms)?(?:[.[][^\s:]*)?(?=:| (?:must|requires) )/gi;
 
 /** Replaces the API fields in a server's validation message with the flags or `name=value` arguments that set them. */
 export function withFlagNames(message: string, args: readonly string[]): string {

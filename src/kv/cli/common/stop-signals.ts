@@ -28,7 +28,10 @@ export function terminateWithNpm(): void {
 }
 
 /** Resolves at the first of `signals`, and calls `onRepeat` for later ones. */
-export function waitForSignal<S extends NodeJS.Signals>(signals: readonly S[], onRepeat: (signal: S) => void): Promise<void> {
+export function waitForSignal<S extends NodeJS.Signals>(
+  signals: readonly S[],
+  onRepeat: (signal: S) => void,
+): Promise<void> {
   return new Promise((resolve) => {
     let firstMs: number | undefined;
     for (const signal of signals) {

@@ -40,7 +40,11 @@ export function tuneRuntime(): void {
   if (missing(NODE_FLAGS).length === 0) return;
   // `execve` would close the IPC channel to a process manager.
   if (process.channel === undefined && process.platform !== 'win32') {
-    (process as { execve?: Execve }).execve?.(execPath, [execPath, ...missing(NODE_FLAGS), ...execArgv, ...argv.slice(1)], env);
+    (process as { execve?: Execve }).execve?.(
+      execPath,
+      [execPath, ...missing(NODE_FLAGS), ...execArgv, ...argv.slice(1)],
+      env,
+    );
   }
   const { setFlagsFromString } = process.getBuiltinModule('node:v8');
   for (const flag of missing([...RUNTIME_FLAGS, FAST_GROWTH_FLAG])) setFlagsFromString(flag);

@@ -65,7 +65,12 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
     show(plan) {
       const changes = plan.replica_changes;
       if (changes !== undefined) {
-        replicaBar ??= multi.create(changes.length, 0, {}, { format: 'replicas        {bar} {value} of {total} shards' });
+        replicaBar ??= multi.create(
+          changes.length,
+          0,
+          {},
+          { format: 'replicas        {bar} {value} of {total} shards' },
+        );
         replicaBar.update(changes.filter(({ phase }) => phase === 'done').length);
       }
       const lines = screenLines - (changes === undefined ? 0 : 1);

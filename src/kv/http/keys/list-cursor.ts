@@ -6,8 +6,8 @@
  *   digest = first 8 bytes of SHA-256 over u32be(length of start), start, 0 | 1, end
  */
 import { createHash } from 'node:crypto';
-import type { KeyRange } from '../../api/index.js';
 import { decodeBase64 } from '../../api/base64.js';
+import type { KeyRange } from '../../api/index.js';
 
 const VERSION = 1;
 const DIGEST_BYTES = 8;

@@ -3,6 +3,7 @@
 import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
 import { REPLICAS_MAX, REPLICAS_MIN } from '../../model/limits.js';
+import { pendingResizes, type ShardResize } from '../../model/plan.js';
 import {
   CONTROLLER_GROUP,
   type GroupMembers,
@@ -10,16 +11,16 @@ import {
   groupOf,
   groupsOf,
   hasReplicaOn,
-  isMember, nodesOf,
+  isMember,
+  nodesOf,
   preferredLeaderCounts,
   type ShardMap,
   type ShardMember,
 } from '../../model/shard-map.js';
 import { checkDrain } from '../../planner/placement.js';
+import { hasSize } from '../../planner/resize-planner.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
-import { hasSize } from '../../planner/resize-planner.js';
-import { pendingResizes, type ShardResize } from '../../model/plan.js';
 import type { ControllerResult } from './result.js';
 
 const ENDED: ControllerResult = { kind: 'nothing', detail: 'that membership change has ended' };

@@ -103,7 +103,10 @@ export const planFinished = defineCommand(
     const plan = planIfRunning(state, command.plan);
     if (plan === null) return NOT_RUNNING;
     if (state.batches.size > 0) return { kind: 'nothing', detail: 'batches are in flight' };
-    const complete = plan.moves.every(isMoved) && pendingResizes(plan).length === 0 && plan.retiring.every((shard) => state.tombstones.has(shard));
+    const complete =
+      plan.moves.every(isMoved) &&
+      pendingResizes(plan).length === 0 &&
+      plan.retiring.every((shard) => state.tombstones.has(shard));
     if (!complete && plan.ending === null) return { kind: 'nothing', detail: 'the plan is not complete' };
     const endReason = plan.ending?.reason ?? null;
     state.putPlan({

@@ -61,21 +61,24 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
     },
     async (args) => {
       if (args.shards === undefined && args.replicas === undefined) {
-        throw new UsageError('--shards, --replicas or a subcommand is required: status, receipts, pause, resume or cancel');
+        throw new UsageError(
+          '--shards, --replicas or a subcommand is required: status, receipts, pause, resume or cancel',
+        );
       }
-      const requested = args.shards === undefined ? undefined : parseInteger('--shards', args.shards, 1, CLUSTER_SHARDS_MAX);
+      const requested =
+        args.shards === undefined ? undefined : parseInteger('--shards', args.shards, 1, CLUSTER_SHARDS_MAX);
       const replicas =
         args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, CLUSTER_REPLICAS_MAX);
       const limits = parsePlanLimits(args);
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {
- const shards = requested ?? (await client.map()).shards.length;
- await runPlan(client, {
+        const shards = requested ?? (await client.map()).shards.length;
+        await runPlan(client, {
           output: args.output,
           dryRun: args.dryRun,
           watch: args.watch,
           submit: (dryRun) => client.reshard({ shards, dryRun, replicas, ...limits, ...distribution }),
         });
-});
+      });
     },
   );
