@@ -48,7 +48,7 @@ const REASONS: Record<Exclude<Outcome, 'done'>, string> = {
   pinned: 'a verification, snapshot transfer or other long read is using the data',
   partial: 'the disk has too little free space to rewrite all of the data',
   disk_full: 'the disk is full',
-  stopped: 'the replica was stopped or replaced',
+  stopped: 'the replica is stopped or being replaced',
   failed: "an error occurred; see the node's log",
 };
 
@@ -107,7 +107,9 @@ export class Compactor {
   #request(group: GroupId | 'all'): void {
     if (!this.#running) this.#skipped.clear();
     this.#running = true;
-    for (const each of this.#options.host.groups()) if (group === 'all' || group === each) this.#requested.add(each);
+    const { host } = this.#options;
+    for (const each of group === 'all' ? [...host.groups(), ...host.unopenedGroups()] : [group])
+      this.#requested.add(each);
   }
 
   async #status(): Promise<NodeCompactionView> {
