@@ -44,7 +44,16 @@ describe('parseArguments', () => {
   it('defaults to all nemeses, all workloads and a random seed', () => {
     const options = optionsOf('');
     expect(options).toMatchObject({ seed: '42', reshard: true, members: true, timeMs: 60_000, limitMs: 10_000 });
-    expect(options.workloads.map(({ name }) => name)).toEqual(['register', 'append', 'counter', 'list', 'bank']);
+    expect(options.workloads.map(({ name }) => name)).toEqual([
+      'register',
+      'append',
+      'counter',
+      'list',
+      'bank',
+      'txn',
+      'watch',
+      'locks',
+    ]);
     expect(namesOf('').length).toBeGreaterThan(15);
   });
 

@@ -15,7 +15,7 @@ import { Journal } from './journal.js';
 import { AvailabilityProbe } from './monitor/availability-probe.js';
 import { ClusterMonitor } from './monitor/cluster-monitor.js';
 import { removeKeys } from './remove-keys.js';
-import type { RunRecord } from './report/run-record.js';
+import { type RunRecord, timingOf } from './report/run-record.js';
 import type { RunPlan } from './run-plan.js';
 import { sleep } from './sleep.js';
 import { LocalTestbed } from './testbed/local-testbed.js';
@@ -253,7 +253,7 @@ class ChaosRun {
       samples: this.#probe.samples,
       workloads: this.runs.map(({ name, run }) => ({
         name,
-        operations: run.history.operations(),
+        operations: run.calls?.map(timingOf) ?? run.history.operations(),
         extra: run.extraLines?.().length ?? 0,
       })),
       findings: this.#findings.slice(0, MAX_SHOWN),

@@ -82,18 +82,23 @@ describe('npm run chaos', () => {
     expect(stdout).toMatch(/reshard: (grow|shrink|move)/);
     expect(stdout).toContain('members:join: n4 joins');
     expect(readFileSync(join(out, 'timeline.html'), 'utf8')).toContain('OK: no violations');
-    const names = ['append', 'bank', 'counter', 'list', 'register'];
+    const names = ['append', 'counter', 'list', 'register'];
+    const multiKey = ['bank', 'txn', 'watch', 'locks'];
     expect(readdirSync(out).sort()).toEqual(
       [
         'events.json',
         'history-list-scans.jsonl',
         'timeline.html',
-        ...names.map((name) => `history-${name}.jsonl`),
+        ...[...names, ...multiKey].map((name) => `history-${name}.jsonl`),
       ].sort(),
     );
     for (const name of names) {
       const operations = readHistory(readFileSync(join(out, `history-${name}.jsonl`), 'utf8'));
       expect(operations.length, name).toBeGreaterThan(20);
+    }
+    for (const name of multiKey) {
+      const committed = readFileSync(join(out, `history-${name}.jsonl`), 'utf8').match(/"committed"/g);
+      expect(committed?.length, name).toBeGreaterThan(20);
     }
   }, 180_000);
 

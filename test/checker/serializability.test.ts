@@ -44,7 +44,10 @@ function hasSerialOrder(rest: readonly Transaction[], state: Record<string, numb
     rest.every(({ returnMs }) => returnMs >= txn.callMs) &&
     txn.reads.every(({ key, version }) => state[key] === version) &&
     txn.writes.every(({ key, version }) => state[key]! + 1 === version);
-  const after = ({ writes }: Transaction) => writes.reduce((all, w) => ({ ...all, [w.key]: w.version! }), state);
+  const after = ({ writes }: Transaction) => ({
+    ...state,
+    ...Object.fromEntries(writes.map((w) => [w.key, w.version!])),
+  });
   return rest.length === 0 || rest.some((txn, i) => canBeNext(txn) && hasSerialOrder(rest.toSpliced(i, 1), after(txn)));
 }
 

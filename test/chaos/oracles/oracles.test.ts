@@ -2,7 +2,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Operation } from '../../checker/history.js';
 import { parseDiagram } from '../../checker/history-diagram.js';
-import { ACCOUNTS, checkBank, OPENING_BALANCE } from './bank-oracle.js';
 import { checkCounter } from './counter-oracle.js';
 import { checkScans, type Scan } from './list-oracle.js';
 import { checkScanFreshness } from './scan-freshness-oracle.js';
@@ -152,27 +151,5 @@ describe('the scan freshness oracle', () => {
       l: (    )`;
     expect(messagesFor(after, null)).toBe('');
     expect(messagesFor(after, 'one')).toContain('k holds one, after no write at all');
-  });
-});
-
-describe('the bank oracle', () => {
-  const read = (value: string): readonly string[] => {
-    const [get] = parseDiagram('a: [get bank → x 5]') as [Operation];
-    return checkBank([{ ...get, outcome: { kind: 'found', value, revision: 5 } }]);
-  };
-  const holding = (balances: readonly number[]): string => JSON.stringify({ transfer: 't', balances });
-  const even = new Array<number>(ACCOUNTS).fill(OPENING_BALANCE);
-
-  it('accepts a constant total', () => {
-    expect(read(holding(even))).toEqual([]);
-    expect(read(holding([0, 2 * OPENING_BALANCE, ...even.slice(2)]))).toEqual([]);
-  });
-
-  it('finds a wrong total, an overdraft and a malformed or missing value', () => {
-    expect(read(holding([OPENING_BALANCE + 1, ...even.slice(1)]))[0]).toContain('the accounts hold 801, not 800');
-    expect(read(holding([-1, 2 * OPENING_BALANCE + 1, ...even.slice(2)]))[0]).toContain('an account is overdrawn');
-    expect(read('{}')[0]).toContain('malformed bank value');
-    expect(read('half a val')[0]).toContain('malformed bank value');
-    expect(checkBank(parseDiagram('a: [get bank → missing]'))[0]).toContain('the bank key is missing');
   });
 });

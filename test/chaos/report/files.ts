@@ -26,7 +26,8 @@ export function writeFiles(out: string, record: RunRecord, runs: readonly NamedR
   const timeline = join(out, 'timeline.html');
   writeFileSync(timeline, renderHtml(record));
   for (const { name, run } of runs) {
-    writeFileSync(join(out, `history-${name}.jsonl`), writeHistory(run.history.operations()));
+    const lines = run.calls === undefined ? writeHistory(run.history.operations()) : jsonLines(run.calls);
+    writeFileSync(join(out, `history-${name}.jsonl`), lines);
     const extra = run.extraLines?.();
     if (extra !== undefined) writeFileSync(join(out, `history-${name}-scans.jsonl`), jsonLines(extra));
   }

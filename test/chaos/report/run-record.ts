@@ -1,12 +1,24 @@
 /** The data of a finished run, from which the reports and exit code are derived. */
 import type { Operation } from '../../checker/history.js';
+import type { Call } from '../../workloads/workload.js';
 import type { Journal } from '../journal.js';
 import type { Sample } from '../monitor/availability-probe.js';
 import type { Finding } from '../workloads/workload.js';
 
+/** What the reports need of an operation. */
+export interface TimedOperation extends Pick<Operation, 'call' | 'return'> {
+  readonly outcome: { readonly kind: Operation['outcome']['kind'] | 'committed' };
+}
+
+export const timingOf = ({ callMs, returnMs, outcome }: Call): TimedOperation => ({
+  call: callMs,
+  return: outcome === 'unknown' ? null : returnMs,
+  outcome: { kind: outcome === 'rejected' ? 'failed' : outcome },
+});
+
 export interface WorkloadRecord {
   readonly name: string;
-  readonly operations: readonly Operation[];
+  readonly operations: readonly TimedOperation[];
   /** Number of scans. */
   readonly extra: number;
 }

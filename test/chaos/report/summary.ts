@@ -1,8 +1,7 @@
 /** Computes statistics by workload, shard and nemesis. */
-import type { Operation } from '../../checker/history.js';
 import type { FaultSpan } from '../journal.js';
 import { availabilityOf, type Gap, gapsOf, longestGapOf, type ShardAvailability } from '../monitor/availability.js';
-import type { RunRecord } from './run-record.js';
+import type { RunRecord, TimedOperation } from './run-record.js';
 
 export interface OperationCounts {
   readonly name: string;
@@ -45,7 +44,7 @@ export function summarize(record: RunRecord): Summary {
   };
 }
 
-function countsOf(name: string, operations: readonly Operation[], extra: number): OperationCounts {
+function countsOf(name: string, operations: readonly TimedOperation[], extra: number): OperationCounts {
   let [answered, failed, unknown, slowestMs] = [extra, 0, 0, 0];
   for (const { outcome, call, return: end } of operations) {
     if (outcome.kind === 'failed') failed++;

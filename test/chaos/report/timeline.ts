@@ -1,8 +1,7 @@
 /** Draws faults, availability, leaders, epochs and operations on one time axis as an SVG with tooltips. */
-import type { Operation } from '../../checker/history.js';
 import type { FaultSpan } from '../journal.js';
 import { largest } from '../monitor/availability.js';
-import type { RunRecord } from './run-record.js';
+import type { RunRecord, TimedOperation } from './run-record.js';
 import type { Summary } from './summary.js';
 import { label, line, rect } from './svg.js';
 
@@ -181,7 +180,7 @@ interface SecondCounts {
 }
 
 /** Buckets operations by return time, or by call time if they never returned. */
-export function countBySecond(operations: readonly Operation[], runMs: number): SecondCounts[] {
+export function countBySecond(operations: readonly TimedOperation[], runMs: number): SecondCounts[] {
   const counts = Array.from({ length: Math.ceil(runMs / 1000) }, () => ({
     answered: 0,
     failed: 0,

@@ -1,4 +1,5 @@
 /** The clients of one workload and their shared history. */
+import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { HistoryRecorder } from '../../checker/history.js';
 import type { SimRandom } from '../../support/random.js';
 import { sleep } from '../sleep.js';
@@ -28,6 +29,11 @@ export class Clients {
 
   get first(): RecordingClient {
     return this.#clients[0]!;
+  }
+
+  /** The clients that can fail over to another node. */
+  get unpinned(): QuorateClient[] {
+    return this.#clients.filter((_, i) => i % 2 === 0).map(({ plain }) => plain);
   }
 
   /** Runs `step` on every client until aborted, each with its own random stream. */

@@ -1,13 +1,11 @@
 /** Wraps QuorateClient and records each operation and its outcome in a history. */
 import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import type { Answer, Condition, HistoryRecorder, Invocation } from '../../checker/history.js';
+import { REJECTIONS } from '../../workloads/workload.js';
 
 const TIMEOUT_MS = 10_000;
 /** Shorter, since a pinned client cannot fail over. */
 const PINNED_TIMEOUT_MS = 3_000;
-
-/** Errors allowed under faults. They guarantee that the request had no effect. */
-const ALLOWED_ERRORS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
 export interface WriteOptions {
   readonly ifMatch?: string;
@@ -115,7 +113,7 @@ export class RecordingClient {
         if (revision === undefined) return answered({ kind: 'precondition_failed' });
         return answered({ kind: 'precondition_failed', revision: revision === null ? null : Number(revision) });
       }
-      if (!ALLOWED_ERRORS.has(error.code)) this.violations.push(`${this.name} received ${error.code}: ${error.detail}`);
+      if (!REJECTIONS.has(error.code)) this.violations.push(`${this.name} received ${error.code}: ${error.detail}`);
       return { kind: 'failed', reason: `${error.code}: ${error.detail}` };
     }
   }

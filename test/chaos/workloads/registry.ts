@@ -1,9 +1,23 @@
 /** Registry of workloads. */
+
+import { bank } from '../../workloads/bank.js';
+import { locks } from '../../workloads/locks.js';
+import { multiKey } from '../../workloads/multi-key.js';
+import { watch } from '../../workloads/watch.js';
 import { APPEND } from './append.js';
-import { BANK } from './bank.js';
+import { clientWorkload } from './client-workload.js';
 import { COUNTER } from './counter.js';
 import { LIST } from './list.js';
 import { REGISTER } from './register.js';
 import type { Workload } from './workload.js';
 
-export const WORKLOADS: readonly Workload[] = [REGISTER, APPEND, COUNTER, LIST, BANK];
+export const WORKLOADS: readonly Workload[] = [
+  REGISTER,
+  APPEND,
+  COUNTER,
+  LIST,
+  clientWorkload('bank', 'transfers across shards; the total must stay constant', bank),
+  clientWorkload('txn', 'multi-key transactions; the history must be strictly serializable', multiKey),
+  clientWorkload('watch', 'watched writes; the events must equal the committed writes', watch),
+  clientWorkload('locks', 'contended locks; fencing tokens must only rise', locks),
+];

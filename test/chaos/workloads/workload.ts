@@ -3,6 +3,7 @@
  */
 import type { HistoryRecorder } from '../../checker/history.js';
 import type { SimRandom } from '../../support/random.js';
+import type { Call } from '../../workloads/workload.js';
 
 export interface WorkloadContext {
   readonly endpoints: readonly string[];
@@ -30,6 +31,8 @@ export interface WorkloadRun {
   check(): readonly Finding[];
   /** Single-key operations. */
   readonly history: HistoryRecorder;
+  /** Multi-key operations, for workloads that have no single-key history. */
+  readonly calls?: readonly Call[];
   /** Rows for `history-<name>-scans.jsonl`. */
   extraLines?(): readonly object[];
   close(): void;

@@ -8,8 +8,10 @@ import type { Answer, Condition, HistoryRecorder, Invocation } from '../../check
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
+import { REJECTIONS } from '../../workloads/workload.js';
 import type { Trace } from '../common/trace.js';
 import { AcknowledgedRevisions } from './acknowledged-revisions.js';
+import { ClientWorkloads } from './client-workloads.js';
 import { Counters } from './counters.js';
 
 export interface WorkloadOptions {
@@ -71,9 +73,6 @@ const CORRUPT_READ_INTERVAL_MS = 700;
 const EAGER_MS = 300;
 /** A key must be gone this long after its expiry, even across leader changes. */
 const EXPIRY_GRACE_MS = 30_000;
-
-/** Error codes that are legitimate during faults and guarantee that the operation was not applied. */
-const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
 function conditionOf(options: { readonly ifMatch?: string; readonly ifNoneMatch?: '*' }): Condition {
   if (options.ifMatch === '*') return { kind: 'exists' };
@@ -170,7 +169,19 @@ export class Workload {
     );
     watch('expiry', this.#expire());
     watch('chaser', this.#raceReads());
+    watch('transactions and locks', this.#runClientWorkloads());
     if (this.#bursts) watch('bursts', this.#burst());
+  }
+
+  async #runClientWorkloads(): Promise<void> {
+    const workloads = new ClientWorkloads(this.#options);
+    this.#open++;
+    await workloads.run(
+      (name) => this.#client(name),
+      () => this.#running,
+    );
+    await workloads.finish(this.#clientOf(this.#random.fork('final reads'), this.#options.endpoints, 20_000, true));
+    this.#open--;
   }
 
   /** Stops issuing operations. Those in flight continue. */

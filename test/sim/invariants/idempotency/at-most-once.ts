@@ -33,7 +33,7 @@ export class AtMostOnce {
 
   #keyed(command: WriteCommand, result: KvResult): string | null {
     if (command.idempotency === null) return null;
-    if (result.kind === 'not_serving' || result.kind === 'malformed') return null;
+    if (result.kind === 'not_serving' || result.kind === 'blocked' || result.kind === 'malformed') return null;
     const key = Buffer.from(command.key).toString('latin1');
     const name = `${key} ${command.idempotency.key}`;
     const fingerprint = Buffer.from(command.idempotency.fingerprint).toString('hex');

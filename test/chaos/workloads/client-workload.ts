@@ -1,0 +1,38 @@
+/** Runs a workload from `test/workloads` against real nodes. */
+import { type Call, type ClientWorkload, type Environment, REJECTIONS } from '../../workloads/workload.js';
+import { sleep } from '../sleep.js';
+import { Clients } from './clients.js';
+import type { Finding, Workload } from './workload.js';
+
+const CLIENTS = 3;
+
+export const clientWorkload = (
+  name: string,
+  description: string,
+  create: (env: Environment) => ClientWorkload,
+): Workload => ({
+  name,
+  description,
+  start(context) {
+    const clients = new Clients(name, CLIENTS, context);
+    const calls: Call[] = [];
+    const findings: Finding[] = [];
+    const workload = create({
+      prefix: `${context.prefix}${name}/`,
+      rejections: REJECTIONS,
+      now: context.now,
+      sleep,
+      log: (call) => calls.push(call),
+      fail: (message) => findings.push(clients.finding(message)),
+    });
+    return {
+      history: clients.history,
+      calls,
+      prepare: async () => workload.prepare?.(clients.unpinned),
+      run: () => clients.loop((client, random) => workload.step(client.plain, random)),
+      finish: () => workload.finish(clients.first.plain),
+      check: () => findings,
+      close: () => clients.close(),
+    };
+  },
+});

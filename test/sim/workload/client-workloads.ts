@@ -1,0 +1,68 @@
+/** Runs the transaction and lock workloads from `test/workloads` on simulated time. */
+import type { QuorateClient } from '../../../src/kv/client/index.js';
+import type { SimScheduler } from '../../support/clock.js';
+import type { SimRandom } from '../../support/random.js';
+import { bank } from '../../workloads/bank.js';
+import { locks } from '../../workloads/locks.js';
+import { multiKey } from '../../workloads/multi-key.js';
+import { type ClientWorkload, REJECTIONS } from '../../workloads/workload.js';
+import type { Trace } from '../common/trace.js';
+
+const WORKLOADS = { bank, 'multi-key': multiKey, locks };
+const CLIENTS = 3;
+
+interface Options {
+  readonly scheduler: SimScheduler;
+  readonly random: SimRandom;
+  readonly trace: Trace;
+  readonly failed: (what: string) => void;
+}
+
+export class ClientWorkloads {
+  readonly #options: Options;
+  readonly #workloads: readonly (readonly [string, ClientWorkload])[];
+
+  constructor(options: Options) {
+    const { scheduler, trace, failed } = options;
+    this.#options = options;
+    // Varies the slots, and with them the shards, from seed to seed.
+    const salt = options.random.fork('client workload keys').int(0, 999);
+    this.#workloads = Object.entries(WORKLOADS).map(([name, create]) => [
+      name,
+      create({
+        prefix: `${name}${salt}/`,
+        rejections: new Set([...REJECTIONS, 'upgrade_required']),
+        now: () => scheduler.nowMs,
+        sleep: (ms) => this.#sleep(ms),
+        log: (call) => trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),
+        fail: (violation) => failed(`${name}: ${violation}`),
+      }),
+    ]);
+  }
+
+  /** Resolves once `running` returns false and the last step has ended. */
+  async run(createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
+    const loops = this.#workloads.flatMap(([name, workload]) => {
+      const periodMs = this.#options.random.fork(`${name} period`).pick([1_000, 3_000, 5_000]);
+      return Array.from({ length: CLIENTS }, async (_, i) => {
+        const client = createClient(`${name}-${i}`);
+        const random = this.#options.random.fork(`${name} steps ${i}`);
+        for (;;) {
+          // Clients start together, so that few operations cause many conflicts.
+          await this.#sleep(periodMs - (this.#options.scheduler.nowMs % periodMs) + random.between(0, 10));
+          if (!running()) return;
+          await workload.step(client, random);
+        }
+      });
+    });
+    await Promise.all(loops);
+  }
+
+  async finish(client: QuorateClient): Promise<void> {
+    for (const [, workload] of this.#workloads) await workload.finish(client);
+  }
+
+  #sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.#options.scheduler.after(ms, resolve));
+  }
+}

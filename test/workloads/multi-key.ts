@@ -1,0 +1,76 @@
+/** Mixes transactions with plain reads and writes of the same keys, and checks for strict serializability. */
+import type { GetResult, QuorateClient } from '../../src/kv/client/index.js';
+import { type Access, checkSerializable, type Transaction } from '../checker/serializability.js';
+import type { SimRandom } from '../support/random.js';
+import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
+
+type Accesses = Pick<Transaction, 'reads' | 'writes'>;
+
+export function multiKey(env: Environment): ClientWorkload {
+  const keys = keysOf(env, 6);
+  const history: Transaction[] = [];
+  /** The value last read from each key, so that conditions sometimes hold. */
+  const lastRead = new Map<string, string | null>();
+  let count = 0;
+
+  function readOf(key: string, found: GetResult | null): Access {
+    const value = found?.value.toString() ?? null;
+    lastRead.set(key, value);
+    return { key, value, version: found?.version ?? 0 };
+  }
+
+  /** Records an operation that writes its own name, which is unique, to the `written` keys. */
+  async function record(written: readonly string[], run: (value: string) => Promise<Accesses>) {
+    const value = `t${++count}`;
+    const { result, ...finished } = await call(env, value, () => run(value));
+    history.push({ ...finished, ...(result ?? { reads: [], writes: written.map((key) => ({ key, value })) }) });
+    return finished;
+  }
+
+  const get = (client: QuorateClient, key: string) =>
+    record([], async () => ({ reads: [readOf(key, await client.get(key))], writes: [] }));
+
+  const put = (client: QuorateClient, key: string) =>
+    record([key], async (value) => {
+      const { version } = await client.put(key, value);
+      return { reads: [], writes: [{ key, value, version }] };
+    });
+
+  async function transact(client: QuorateClient, random: SimRandom): Promise<void> {
+    const read = random.shuffle(keys).slice(0, random.int(1, 3));
+    const written = random.shuffle(keys).slice(0, random.int(0, 3));
+    const expected = random.chance(0.4) ? lastRead.get(read[0]!) : undefined;
+    await record(written, async (value) => {
+      const txn = client.txn();
+      if (expected === null) txn.ifAbsent(read[0]!);
+      else if (expected !== undefined) txn.ifValue(read[0]!, expected);
+      for (const key of read) txn.get(key).else((otherwise) => otherwise.get(key));
+      for (const key of written) txn.put(key, value);
+      const { succeeded, results } = await txn.commit(retryOptions(random));
+      const reads = read.map((key, i) => readOf(key, results[i] as GetResult | null));
+      if (succeeded !== (expected === undefined || expected === reads[0]!.value)) {
+        env.fail(`${value} compared ${read[0]} with ${expected} and read ${reads[0]!.value}, but got ${succeeded}`);
+      }
+      const stored = results.slice(read.length) as { version: number }[];
+      return { reads, writes: stored.map(({ version }, i) => ({ key: written[i]!, value, version })) };
+    });
+    // The client is answered before the participants have written, so this read races with them.
+    if (written.length > 0) await get(client, random.pick(written));
+  }
+
+  return {
+    async step(client, random) {
+      if (random.chance(0.7)) await transact(client, random);
+      else await random.pick([get, put])(client, random.pick(keys));
+    },
+    async finish(client) {
+      const { error } = await record([], async () => {
+        const found = await client.snapshot(keys);
+        return { reads: keys.map((key, i) => readOf(key, found[i]!)), writes: [] };
+      });
+      if (error !== undefined) throw new Error(`the final read failed: ${error}`);
+      const anomaly = checkSerializable(history);
+      if (anomaly !== null) env.fail(`not strictly serializable: ${anomaly}`);
+    },
+  };
+}
