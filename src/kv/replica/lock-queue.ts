@@ -14,16 +14,16 @@ import { kvMachineOf } from './state-access.js';
 
 /** How long one attempt of a request waits for locks. Its router then retries. */
 export const LOCK_WAIT_MS = 500;
+/** Outlasts holders that are themselves waiting on other shards. */
+const LONG_WAIT_MS = 3 * LOCK_WAIT_MS;
 /** Counts keys instead of requests, because every change to the queue visits all of them. */
 const MAX_WAITING_KEYS = 4_096;
 /** Limit on the proposals in flight that return values. Each is small, but may produce megabytes. */
 const MAX_READING = 32;
-/** Long enough for a holder that is itself waiting on another shard. */
-const DRAIN_MS = 2 * LOCK_WAIT_MS;
 
 export interface LockRequest {
   readonly keys: readonly LockKey[];
-  /** Orders the queue. */
+  /** Orders the queue. 0 for a single write. */
   readonly startedMs: number;
   /** The proposal locks its keys. */
   readonly takesLocks: boolean;
@@ -77,7 +77,7 @@ export class LockQueue {
     this.#advance();
     if (!this.#waiting.includes(entry)) return;
     if (!mayWait) return this.#evict(entry);
-    entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#evict(entry));
+    entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#timeOut(entry));
     while (this.#waitingKeys > MAX_WAITING_KEYS) this.#evict(this.#waiting.at(-1)!);
   }
 
@@ -111,7 +111,7 @@ export class LockQueue {
         const drained = new Promise<void>((resolve) => {
           drain.drained = resolve;
         });
-        await withTimeout(this.#clock, drained, DRAIN_MS, undefined);
+        await withTimeout(this.#clock, drained, LONG_WAIT_MS, undefined);
       }
       return await work();
     } finally {
@@ -122,6 +122,16 @@ export class LockQueue {
 
   #hasLocksIn(slots: SlotRanges): boolean {
     return this.#txns.hasLocksIn(slots) || [...this.#claimed.values()].some((slot) => containsSlot(slots, slot));
+  }
+
+  /** A request that is first in line for several keys stays longer, because leaving would forfeit those it reserved. */
+  #timeOut(entry: Waiting): void {
+    const names = new Set(entry.request.keys.map(({ name }) => name));
+    const first = this.#waiting.find(
+      ({ request }) => request.startedMs > 0 && request.keys.some(({ name }) => names.has(name)),
+    );
+    if (names.size === 1 || first !== entry) return this.#evict(entry);
+    entry.timer = this.#clock.after(LONG_WAIT_MS - LOCK_WAIT_MS, () => this.#evict(entry));
   }
 
   #evict(entry: Waiting): void {

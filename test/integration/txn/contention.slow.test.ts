@@ -75,3 +75,17 @@ it('starves neither transactions, plain requests nor a reshard on a hot key', as
   expect(await cluster.value('n1', hot)).toBe(String(transfers));
   await expectNoLeftovers(cluster);
 });
+
+it('serves a wide transaction whose keys are held by transactions that queue for seconds on another shard', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  cluster.network.setFaults({ delayMinMs: 10, delayMaxMs: 15 });
+  const accounts = Array.from({ length: 30 }, (_, i) => keyOn(cluster, 1, `account-${i}-`));
+  const hot = keyOn(cluster, 2, 'hot');
+  let stopped = false;
+  const clients = [...accounts, ...accounts.slice(15)].map(async (account) => {
+    while (!stopped) await send(cluster, transfer(account, hot));
+  });
+  for (let audit = 0; audit < 3; audit++) expect((await run(cluster, readAll([...accounts, hot]))).status).toBe(200);
+  stopped = true;
+  await cluster.settle(Promise.all(clients));
+});
