@@ -1,5 +1,8 @@
 /** The controller's guards on finalizing an upgrade. */
+
 import { expect, it } from 'vitest';
+import { UnsupportedFormatError } from '../../../../src/raft/index.js';
+import { DigestedRows, RowKind, rowKey } from '../../../../src/shardctrl/state/controller-rows.js';
 import { MemoryController, nodeOf } from '../../support/memory-controller.js';
 
 const raiseOf = ({ map }: MemoryController) =>
@@ -25,4 +28,15 @@ it('refuses old nodes from the commit on, and activates only a committed level',
   expect(controller.apply({ kind: 'register_node', node: nodeOf('n4') }).kind).toBe('refused');
   expect([activate(), activate(), controller.apply(raiseOf(controller)).kind]).toEqual(['ok', 'nothing', 'ok']);
   expect((await controller.reopened()).map).toMatchObject({ epoch: 3, level: 1 });
+});
+
+it('reports a state of a newer level as unsupported, although its rows look corrupt', async () => {
+  const controller = await MemoryController.cluster(3, 2);
+  controller.apply(raiseOf(controller));
+  const rows = new DigestedRows(controller.rows);
+  const meta = rows.get(rowKey(RowKind.Meta)) as object;
+  expect(meta).toMatchObject({ level: 1 });
+  rows.put(rowKey(RowKind.Meta), { ...meta, level: 99 });
+  rows.put(Buffer.from('!'), {});
+  await expect(controller.reopened()).rejects.toThrow(UnsupportedFormatError);
 });
