@@ -20,7 +20,7 @@ export function readResources(nodes: number): Resources {
 /** Counts the descriptors that this process has open, or returns 0 without /proc. */
 export const countOpenFiles = (): number => (existsSync('/proc/self/fd') ? readdirSync('/proc/self/fd').length : 0);
 
-/** True for EMFILE and ENFILE, also as a cause. LevelDB reports them only as text, which differs between C libraries. */
+/** True for EMFILE and ENFILE, also as a cause. LevelDB reports them only as text, which varies by C library. */
 export function isOutOfDescriptors(error: unknown): error is Error {
   if (!(error instanceof Error)) return false;
   return (

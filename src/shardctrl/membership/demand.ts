@@ -16,8 +16,8 @@ export function hostedReplicas(map: ShardMap): Map<NodeId, number> {
 }
 
 /**
- * Like `hostedReplicas`, once every group has its desired size on nodes that are not draining. Each missing replica goes
- * to the node with the most capacity left, even if that is none.
+ * Like `hostedReplicas`, once every group has its desired size on nodes that are not draining. Each missing replica
+ * goes to the node with the most capacity left, even if that is none.
  */
 export function demandedReplicas(map: ShardMap, capacityOf: (node: NodeId) => number): Map<NodeId, number> {
   const counts = hostedReplicas(map);

@@ -96,8 +96,9 @@ export class ConnectionLimit {
   }
 }
 
-/** True if the node is waiting for the client. A request being executed, or a stream, is in use however long it lasts. */
-function isUnused({ _httpMessage: response }: ServerSocket, sinceRequestMs: number): boolean {
-  if (!response) return sinceRequestMs >= IDLE_MS;
+/** True if the node is waiting for the client. A request being executed, or a stream, is in use at any age. */
+function isUnused({ _httpMessage: response, readableEnded }: ServerSocket, sinceRequestMs: number): boolean {
+  // A client that abandons a long poll leaves a half-closed connection behind.
+  if (!response || readableEnded) return sinceRequestMs >= IDLE_MS;
   return sinceRequestMs >= STALLED_MS && (!response.req.complete || response.writableEnded);
 }

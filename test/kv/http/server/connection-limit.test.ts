@@ -62,6 +62,16 @@ it('keeps busy connections, rejects further requests unexecuted, and still serve
   expect(destroyed().slice(0, 7)).not.toContain(true);
 });
 
+it('replaces a connection whose client left during a long request', async () => {
+  api.kv.held = [];
+  const [first] = await connect(7, GET);
+  api.kv.held = null;
+  first!.socket.destroy();
+  await vi.waitFor(() => expect(api.connections[0]!.readableEnded).toBe(true));
+  vi.advanceTimersByTime(2_000);
+  expect(await status()).toBe(404);
+});
+
 it('closes idle connections before busy ones when the limit is lowered', async () => {
   api.kv.held = [];
   await connect(2, GET);
