@@ -84,6 +84,16 @@ describe.skipIf(!HAS_PRLIMIT)('with ulimit -n 1024', { timeout: 120_000 }, () =>
     expect(metrics).toMatch(/^quorate_budget_limit\{.*"connections".* 625$/m);
   });
 
+  it('rejects excess watches with 429 and keeps serving other requests', async () => {
+    await flood(n3.http, (i) => `GET /v1/watch?key=w${i} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n`);
+    await until('watches to be rejected', 30_000, async () => {
+      const response = await fetch(`${n3.http}/v1/watch`, { signal: AbortSignal.timeout(2_000) });
+      return response.status === 429 && (await response.text()).includes('too many watches');
+    });
+    await write(n3);
+    expectWithinBudget();
+  });
+
   it('recovers without exiting after every descriptor was taken', async () => {
     const { pid } = n3.process!;
     execFileSync('prlimit', [`--pid=${pid}`, '--nofile=8:']);

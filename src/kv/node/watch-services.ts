@@ -12,7 +12,7 @@ export class WatchServices {
   readonly views: PinnedViews;
   readonly service: WatchService;
 
-  constructor(context: NodeContext, { raft, watch, maxWatchers }: NodeSetup) {
+  constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
     const { self, clock, random, host, rpc, maps, clusterClock, diskGuard, failed } = context;
     const nowMs = (): number => clusterClock.nowMs();
     this.retention = new Retention({
@@ -25,7 +25,8 @@ export class WatchServices {
     this.views = new PinnedViews({ clock, random, host });
     serveHistory({ clock, host, rpc, maps, views: this.views, maxStalenessMs: 2 * raft.electionTimeoutMs });
     const client = new HistoryClient({ clock, rpc, maps, retention: this.retention });
-    this.service = new WatchService({ clock, maps, client, nowMs, maxWatchers, failed });
+    const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
+    this.service = new WatchService({ clock, maps, client, nowMs, maxWatchers, maxStreams, failed });
   }
 
   close(): void {

@@ -75,6 +75,11 @@ export class Budget {
     return Math.floor(Math.min(byFiles, this.memoryBytes / 16 / CONNECTION_BYTES));
   }
 
+  /** How many of those connections watches may hold. They never end, so they must leave some for other requests. */
+  streams(replicas: number): number {
+    return Math.floor(this.connections(replicas) * (3 / 4));
+  }
+
   /** Names the limits to raise so that `replicas` replicas fit, or returns null if they do. */
   shortage(replicas: number): string | null {
     if (replicas <= this.replicas) return null;

@@ -9,6 +9,8 @@ const SHUTTING_DOWN: ApiError = { code: 'unavailable', detail: 'this node is shu
 
 interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'onClose'> {
   readonly maxWatchers: number;
+  /** The number of client connections that watches may currently hold. */
+  readonly maxStreams: () => number;
 }
 
 export class WatchService {
@@ -34,7 +36,7 @@ export class WatchService {
   }
 
   async watch(request: WatchRequest, { timeoutMs }: RequestContext): Promise<Result<WatchStream>> {
-    const { maps, maxWatchers } = this.#options;
+    const { maps, maxWatchers, maxStreams } = this.#options;
     const rejection = this.#closed ? SHUTTING_DOWN : maps.requireLevel(1, 'watch');
     if (rejection !== null) return { ok: false, error: rejection };
     const codec = new CursorCodec(maps.map!.clusterId, request.filter);
@@ -47,6 +49,8 @@ export class WatchService {
     }
     if (this.#watchers.size >= maxWatchers)
       return fail('overloaded', `this node has reached limits.watchers (${maxWatchers})`);
+    if (this.#watchers.size >= maxStreams())
+      return fail('overloaded', "too many watches; raise the node's open file limit (ulimit -n) or memory");
 
     const encode = (event: WatchEvent): string => {
       this.eventCounts.set(event.kind, (this.eventCounts.get(event.kind) ?? 0) + 1);

@@ -42,7 +42,9 @@ export function demandedReplicas(map: ShardMap, capacityOf: (node: NodeId) => nu
 export function mapDuringReshard(map: ShardMap, draft: PlanDraft, replicas: number | null): ShardMap {
   const unchanged = [...draft.retiring, ...draft.excludedShards];
   const resized = map.shards.map((shard) =>
-    replicas === null || unchanged.includes(shard.id) ? shard : { ...shard, replicas },
+    replicas === null || unchanged.includes(shard.id)
+      ? shard
+      : { ...shard, replicas, avoids: [...shard.avoids, ...draft.excludedNodes] },
   );
   return { ...map, shards: [...resized, ...draft.newShards.map((shard) => newShardEntry(shard, NO_SLOTS))] };
 }

@@ -9,6 +9,8 @@ import { STALLED_MS } from './body-reader.js';
 import type { ServerSocket } from './connections.js';
 
 const ADMITTED_SHARE = 7 / 8;
+/** What remains when a lower limit closes connections. Less than is admitted, because all of them may be streams. */
+const KEPT_SHARE = 3 / 4;
 /** A more recently used connection may have its next write in transit, whose outcome the client could not know. */
 const IDLE_MS = 1_000;
 /** Bounds the work for one rejected request. */
@@ -33,9 +35,10 @@ export class ConnectionLimit {
 
   /** Closes connections above the new limit, busy ones only if there are no others. */
   setLimit(limit: number): void {
+    if (limit === this.#limit) return;
     this.#limit = limit;
-    while (this.#admitted.size > this.#admittedMax)
-      this.#close(this.#findUnused() ?? this.#admitted.keys().next().value!);
+    const keep = this.#admitted.size < this.#admittedMax ? this.#admittedMax : limit * KEPT_SHARE;
+    while (this.#admitted.size > keep) this.#close(this.#findUnused() ?? this.#admitted.keys().next().value!);
     this.#trimPending();
   }
 

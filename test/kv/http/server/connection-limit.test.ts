@@ -72,6 +72,15 @@ it('replaces a connection whose client left during a long request', async () => 
   expect(await status()).toBe(404);
 });
 
+it('has capacity for a new client after the limit is lowered on busy connections', async () => {
+  api.api.connections.setLimit(16);
+  api.kv.held = [];
+  await connect(10, GET);
+  api.kv.held = null;
+  api.api.connections.setLimit(8);
+  expect(await status()).toBe(404);
+});
+
 it('closes idle connections before busy ones when the limit is lowered', async () => {
   api.kv.held = [];
   await connect(2, GET);
