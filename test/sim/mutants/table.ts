@@ -336,7 +336,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/state/commands/members.ts',
     find: 'hasSize(group, resize.after.length)',
     replace: 'true',
-    seed: 1,
+    seed: 32,
   },
 
   // Watch
