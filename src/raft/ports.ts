@@ -182,11 +182,8 @@ export interface EngineSnapshot {
   close(): Promise<void>;
 }
 
-/**
- * `pinned`: an open snapshot retains the garbage. `partial`: the disk had no space to rewrite some ranges. `disk_full`:
- * it has no space even for a flush, so nothing was done.
- */
-export type ReclaimOutcome = 'done' | 'pinned' | 'partial' | 'disk_full';
+/** `pinned`: an open snapshot retains the garbage. `disk_full`: there was no space to rewrite some or all ranges. */
+export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
 
 /**
  * Ordered key-value storage for one replica's applied state. Writes are not synced; the log provides durability.
@@ -205,6 +202,8 @@ export interface StateEngine {
   write(ops: readonly EngineOp[]): Promise<void>;
   /** Makes durable every write that resolved before the call. */
   flush(): Promise<void>;
+  /** False if the disk is too full for a flush, which would then fail the engine. */
+  canFlush(): Promise<boolean>;
   /** Sees exactly the writes that had resolved before the call. */
   snapshot(): EngineSnapshot;
   range(range: EngineRange): Promise<EngineRow[]>;

@@ -1,7 +1,7 @@
 /** Real nodes with full disks reject writes, keep serving reads, and recover when data is removed. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
-import { statfsSync } from 'node:fs';
+import { randomBytes, randomUUID } from 'node:crypto';
+import { statfsSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it } from 'vitest';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { MAY_MOUNT } from './support/mounts.js';
@@ -34,6 +34,9 @@ function onSmallDisks(sizeMib: number): Promise<LocalCluster> {
   });
 }
 
+/** The path of a node's disk from outside the namespace. */
+const diskOf = (dataDir: string): string => `/proc/${holder!.pid}/root${dataDir}`;
+
 it.skipIf(!MAY_MOUNT)(
   'serves reads and survives restarts when all disks are full',
   {
@@ -44,7 +47,7 @@ it.skipIf(!MAY_MOUNT)(
     const [first] = cluster.nodes;
     const put = async (key: string, bytes: number): Promise<number> => {
       const signal = AbortSignal.timeout(8_000);
-      const request = fetch(`${first!.http}/v1/kv/${key}?timeout=1s`, {
+      const request = fetch(`${first!.http}/v1/kv/${key}?timeout=3s`, {
         method: 'PUT',
         body: randomBytes(bytes),
         signal,
@@ -56,9 +59,8 @@ it.skipIf(!MAY_MOUNT)(
       );
     };
     expect(await put('before', 100)).toBe(201);
-    // Large values first, then small ones to fill the rest.
-    for (let i = 0, refused = 0; refused < 12; i++)
-      if ((await put(`k${i}`, refused < 8 ? 500_000 : 50_000)) !== 201) refused++;
+    for (const { dataDir } of cluster.nodes) writeFileSync(`${diskOf(dataDir)}/other`, Buffer.alloc(44 * 2 ** 20));
+    await until('a rejected write', 90_000, async () => (await put(randomUUID(), 200_000)) === 503);
     const read = async (http: string): Promise<number> => (await fetch(`${http}/v1/kv/before`)).status;
     const everywhere = (): Promise<number[]> => Promise.all(cluster!.nodes.map(({ http }) => read(http)));
     expect(await everywhere()).toEqual([200, 200, 200]);
@@ -84,7 +86,7 @@ describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 200_000
 
   const usedMib = (): number[] =>
     cluster!.nodes.map(({ dataDir }) => {
-      const { blocks, bavail, bsize } = statfsSync(`/proc/${holder!.pid}/root${dataDir}`);
+      const { blocks, bavail, bsize } = statfsSync(diskOf(dataDir));
       return Math.round(((blocks - bavail) * bsize) / 2 ** 20);
     });
 

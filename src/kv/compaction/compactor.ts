@@ -1,6 +1,6 @@
 /**
- * Frees the disk space of deleted, overwritten and expired data on this node. A round visits each replica's engine and
- * Raft log, then the write-ahead log. Nothing is replicated, so it also works without a leader.
+ * Frees the disk space of deleted, overwritten and expired data on this node. A round compacts the logs, which is
+ * quick, and then the engines. Nothing is replicated, so it also works without a leader.
  */
 import * as z from 'zod';
 import type {
@@ -38,7 +38,7 @@ interface Policy {
   pauseMs(roundMs: number): number;
 }
 
-const ROUTINE: Policy = { garbageShare: 1 / 4, logShare: 1 / 64, pauseMs: (roundMs) => 15_000 + 10 * roundMs };
+const ROUTINE: Policy = { garbageShare: 1 / 4, logShare: 1 / 64, pauseMs: (roundMs) => 10_000 + 5 * roundMs };
 const URGENT: Policy = { garbageShare: 1 / 32, logShare: 1 / 256, pauseMs: (roundMs) => Math.min(roundMs, 10_000) };
 const REQUESTED: Policy = { garbageShare: 0, logShare: 0, pauseMs: () => 0 };
 
@@ -46,8 +46,7 @@ type Outcome = ReclaimOutcome | 'stopped' | 'failed';
 
 const REASONS: Record<Exclude<Outcome, 'done'>, string> = {
   pinned: 'a verification, snapshot transfer or other long read is using the data',
-  partial: 'the disk has too little free space to rewrite all of the data',
-  disk_full: 'the disk is full',
+  disk_full: 'the disk is too full',
   stopped: 'the replica is stopped or being replaced',
   failed: "an error occurred; see the node's log",
 };
@@ -125,49 +124,46 @@ export class Compactor {
   }
 
   async #tick(): Promise<void> {
-    const { clock, host, log } = this.#options;
+    const { clock, host, shortOfSpace } = this.#options;
     this.#running = this.#requested.size > 0;
+    const policy = this.#running ? REQUESTED : shortOfSpace() ? URGENT : ROUTINE;
     const startMs = clock.monotonicMs();
-    if (this.#running) await this.#visitRequested();
-    else if (startMs < this.#lastRound.endMs + this.#policy().pauseMs(this.#lastRound.durationMs)) return;
-    else for (const group of host.groups()) await this.#visit(group, this.#policy());
-    log.shrink();
+    if (startMs < this.#lastRound.endMs + policy.pauseMs(this.#lastRound.durationMs)) return;
+    await this.#round([...(this.#running ? this.#requested : host.groups())], policy);
     const endMs = clock.monotonicMs();
     this.#lastRound = { endMs, durationMs: endMs - startMs };
   }
 
-  #policy(): Policy {
-    return this.#options.shortOfSpace() ? URGENT : ROUTINE;
-  }
-
-  async #visitRequested(): Promise<void> {
-    for (const group of this.#requested) {
-      const outcome = await this.#visit(group, REQUESTED);
+  async #round(groups: readonly GroupId[], policy: Policy): Promise<void> {
+    const { log, onPinned } = this.#options;
+    for (const group of groups) await this.#visit(group, (replica) => this.#compactLog(replica, policy));
+    log.shrink();
+    for (const group of groups) {
+      const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare));
+      if (outcome === 'pinned') onPinned(group);
+      if (policy !== REQUESTED) continue;
       this.#requested.delete(group);
       if (outcome === 'done') this.#skipped.delete(group);
       else this.#skipped.set(group, REASONS[outcome]);
     }
   }
 
-  async #visit(group: GroupId, policy: Policy): Promise<Outcome> {
+  async #visit<T>(group: GroupId, work: (replica: Replica) => Promise<T>): Promise<T | 'stopped' | 'failed'> {
     const { host, failed } = this.#options;
     const replica = host.get(group);
     // A corrupt replica is left untouched for inspection.
     if (this.#closed || replica === undefined || replica.damage !== null) return 'stopped';
     try {
-      return (await readState(host, replica, () => this.#compact(replica, policy))) ?? 'stopped';
+      return (await readState(host, replica, () => work(replica))) ?? 'stopped';
     } catch (error) {
       failed(error);
       return 'failed';
     }
   }
 
-  async #compact(replica: Replica, policy: Policy): Promise<Outcome> {
-    const outcome = await replica.engine.reclaim(policy.garbageShare);
-    if (outcome === 'pinned') this.#options.onPinned(replica.group);
-    if (outcome !== 'disk_full' && (await this.#isLogDue(replica, policy))) await replica.compactLog();
+  async #compactLog(replica: Replica, policy: Policy): Promise<void> {
+    if ((await this.#isLogDue(replica, policy)) && (await replica.engine.canFlush())) await replica.compactLog();
     this.#logBytes.set(replica, replica.logBytes);
-    return outcome;
   }
 
   /**

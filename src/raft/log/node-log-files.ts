@@ -18,13 +18,16 @@ import {
 import { join } from 'node:path';
 import type { LogFile, LogFiles } from './segments/log-files.js';
 
-/** Disk space left to the state engines, capped at 5% of the disk. */
-const RESERVED_BYTES = 256 * 1024 * 1024;
+const MIB = 1024 * 1024;
+
+/** Disk space left to the state engines: 5% of the disk, but enough for a compaction unless the disk is tiny. */
+const reservedBytes = (diskBytes: number): number =>
+  Math.min(Math.max(diskBytes / 20, 32 * MIB), 256 * MIB, diskBytes / 8);
 
 /** Free space as a multiple of the reserved space. Log writes block below 1. */
 function freeSpaceRatio(directory: string): number {
   const { bavail, blocks, bsize } = statfsSync(directory);
-  return (bavail * bsize) / Math.min(RESERVED_BYTES, (blocks * bsize) / 20);
+  return (bavail * bsize) / reservedBytes(blocks * bsize);
 }
 
 /** True if client writes should be rejected, leaving the remaining log space for elections and deletions. */

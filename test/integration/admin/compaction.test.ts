@@ -26,6 +26,8 @@ it('frees the log of an idle shard, and keeps its data through a power loss', as
 it('acts at once on a node that is short of space, even without a quorum', async () => {
   const cluster = await withOverwrites();
   cluster.isolate('n1');
+  // The log must not wait for the much slower engine.
+  vi.spyOn(cluster.replica('n1', 0).engine, 'reclaim').mockReturnValue(new Promise(() => {}));
   cluster.machine('n1').disk.nearlyFull = true;
   await cluster.until(() => cluster.replica('n1', 1).logBytes < 20_000, 'a short log', 3_000);
   expect(cluster.replica('n2', 1).logBytes).toBeGreaterThan(200_000);
@@ -35,6 +37,7 @@ it('compacts on request and reports what it could not compact', async () => {
   const cluster = await withOverwrites();
   const { admin } = cluster.node('n1');
   vi.spyOn(cluster.replica('n2', 1).engine, 'reclaim').mockResolvedValue('disk_full');
+  vi.spyOn(cluster.replica('n2', 1).engine, 'canFlush').mockResolvedValue(false);
   cluster.kill('n3');
   let view = unwrap(await cluster.settle(admin.compact({ shard: 's1' }, TIMEOUT_MS)));
   expect(view).toMatchObject({ nodes: [{ pending: ['s1'] }, { pending: ['s1'] }], unreachable: ['n3'] });
@@ -42,7 +45,7 @@ it('compacts on request and reports what it could not compact', async () => {
     await cluster.scheduler.runFor(500);
     view = unwrap(await cluster.settle(admin.compaction({}, TIMEOUT_MS)));
   }
-  expect(view.nodes.map(({ skipped }) => skipped)).toEqual([[], [{ group: 's1', reason: 'the disk is full' }]]);
+  expect(view.nodes.map(({ skipped }) => skipped)).toEqual([[], [{ group: 's1', reason: 'the disk is too full' }]]);
   expect(view.nodes.map(({ log_bytes }) => log_bytes < 50_000)).toEqual([true, false]);
   expect(cluster.machine('n1').engines.reclaimed).toHaveLength(1);
   for (const unknown of [{ shard: 's9' }, { node: 'n9' }]) {

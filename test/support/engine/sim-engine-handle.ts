@@ -117,6 +117,10 @@ export class SimEngine implements StateEngine {
     await this.#after('flush', () => this.#disk.flushed(covered));
   }
 
+  async canFlush(): Promise<boolean> {
+    return true;
+  }
+
   snapshot(): EngineSnapshot {
     this.#assertOpen();
     const rows = this.#disk.rows.fork();

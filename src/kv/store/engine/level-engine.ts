@@ -150,6 +150,10 @@ export class LevelEngine implements StateEngine {
     return this.#queues.flushes.run(() => this.#flushNow());
   }
 
+  canFlush(): Promise<boolean> {
+    return this.#reclaimer.hasSpaceFor(0);
+  }
+
   snapshot(): EngineSnapshot {
     if (this.#closing !== null) throw this.#closedError();
     const view = this.#beforeWrite?.share() ?? new LevelView(this.#db);

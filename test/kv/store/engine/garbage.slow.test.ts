@@ -92,9 +92,10 @@ it('starts no compaction that could fill the disk', async () => {
   syncBuiltinESMExports();
   const setFree = (bytes: number) => mocked.mockResolvedValue({ ...stats, bavail: bytes, bsize: 1 });
   setFree(0);
+  expect(await engine.canFlush()).toBe(false);
   expect(await engine.reclaim(SHARE)).toBe('disk_full');
   setFree(4 * MIB);
-  expect(await engine.reclaim(SHARE)).toBe('partial');
+  expect(await engine.reclaim(SHARE)).toBe('disk_full');
   expect(await tables()).toEqual(before);
   await write(all, null);
   expect(await engine.reclaim(SHARE)).toBe('done');

@@ -61,7 +61,7 @@ export class Reclaimer {
   }
 
   async run(minShare: number): Promise<ReclaimOutcome> {
-    if (!(await this.#hasSpaceFor(0))) return 'disk_full';
+    if (!(await this.hasSpaceFor(0))) return 'disk_full';
     if (minShare === 0 || this.#unflushedDeletes >= UNFLUSHED_DELETES_MAX) await this.#engine.flush();
     const writes = this.#writes;
     if (minShare >= this.#clean.minShare && writes < this.#clean.untilWrites) return 'done';
@@ -85,8 +85,8 @@ export class Reclaimer {
     for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare))) {
       if (range.garbageShare < minShare) continue;
       if (!(await this.#snapshotsClose())) return 'pinned';
-      if (!(await this.#hasSpaceFor(OUTPUT_PER_LIVE_BYTE * range.liveBytes))) {
-        outcome = 'partial';
+      if (!(await this.hasSpaceFor(OUTPUT_PER_LIVE_BYTE * range.liveBytes))) {
+        outcome = 'disk_full';
         continue;
       }
       // LevelDB rewrites a bottom-level table only if a table above overlaps it, even if it holds deleted values.
@@ -123,7 +123,7 @@ export class Reclaimer {
   }
 
   /** True if the disk can take a flush and `bytes` more. LevelDB does not recover from running out of space. */
-  async #hasSpaceFor(bytes: number): Promise<boolean> {
+  async hasSpaceFor(bytes: number): Promise<boolean> {
     const { bavail, bsize } = await statfs(this.#engine.directory);
     return bavail * bsize >= bytes + (await this.#engine.unflushedBytes()) + TABLE_BYTES;
   }
