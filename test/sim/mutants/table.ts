@@ -218,7 +218,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/routing/bundle.ts',
     find: 'replies === null ? result :',
     replace: "replies === null ? { kind: 'unsent' } :",
-    seed: 1,
+    seed: 4,
   },
   {
     name: 'batch-out-of-order',
