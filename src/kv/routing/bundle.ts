@@ -57,7 +57,7 @@ export function bundleHandler(run: (part: Buffer, reply: Reply, isFull: () => bo
   };
 }
 
-export interface ForwardedCall {
+interface ForwardedCall {
   readonly to: NodeId;
   readonly shard: GroupId;
   /** `Write` or `Get`. */

@@ -50,7 +50,7 @@ export function keyMembers(key: Buffer): string {
 }
 
 /** Returns `"value":…,"encoding":…` without braces. */
-export function valueMembers(value: Buffer): string {
+function valueMembers(value: Buffer): string {
   if (isUtf8(value)) return `"value":${JSON.stringify(value.toString('utf8'))},"encoding":"utf8"`;
   return `"value":"${value.toString('base64')}","encoding":"base64"`;
 }

@@ -103,7 +103,7 @@ export class BodyBudget {
 /** Each chunk costs about 400 bytes of overhead, so every run of this many is concatenated. */
 const CHUNKS_MAX = 1_024;
 
-export type BodyResult =
+type BodyResult =
   | { readonly kind: 'whole'; readonly body: Buffer }
   | { readonly kind: 'too_large' }
   | { readonly kind: 'overloaded' }
