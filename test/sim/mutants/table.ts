@@ -370,7 +370,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/watch/history-service.ts',
     find: 'after < history.floor',
     replace: 'false',
-    seed: 2,
+    seed: 4,
   },
   {
     name: 'watch-misses-expiry',

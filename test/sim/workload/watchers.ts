@@ -21,12 +21,13 @@ const CONNECTION_MS_MAX = 8_000;
 /** Long enough for slots to move several times meanwhile. */
 const ABSENCE_MS_MAX = 5_000;
 
-/** Starts watchers of all keys, of a prefix and of one of `keys`. */
+/** Starts watchers of all keys, of a prefix and of two of `keys`. */
 export function startWatchers(options: WatcherOptions, keys: readonly string[]): SimWatcher[] {
   const filters = [
     ['prefix', ''],
     ['prefix', options.random.pick(['k', '{'])],
-    ['key', options.random.pick(keys)],
+    ['key', keys[0]!],
+    ['key', keys[1]!],
   ] as const;
   return filters.map(([kind, text]) => new SimWatcher(options, kind, text));
 }
@@ -76,7 +77,8 @@ export class SimWatcher {
       const wasConnected = await this.#connect(connection.signal);
       timer.cancel();
       connection.abort();
-      if (wasConnected && this.#sometimes(0.1)) this.#cursor = null;
+      // Starting over while behind would hide a stalled watch.
+      if (wasConnected && this.#sometimes(0.1) && this.missing().length === 0) this.#cursor = null;
       const absenceMs = wasConnected && this.#sometimes(0.5) ? random.between(0, ABSENCE_MS_MAX) : 200;
       await new Promise<void>((resolve) => scheduler.after(absenceMs, resolve));
     }
