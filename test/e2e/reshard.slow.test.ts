@@ -46,7 +46,7 @@ async function endOf(key: string, i: number): Promise<Instant> {
 }
 
 beforeAll(async () => {
-  cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
+  cluster = await LocalCluster.start({ nodes: 3, shards: 2, config: { watch: { retention_ms: 2_000 } } });
   const startMs = performance.now();
   await fill(cluster.endpoints, keys, history);
   logMeasurement('filled', { keys: KEYS, ms: Math.round(performance.now() - startMs) });

@@ -1,6 +1,6 @@
 /**
- * Encodes how far a watcher has read each shard. Numbers are in base 36. The checksum also covers the cluster id and the
- * filter, so a cursor is valid only for the watch that issued it.
+ * Encodes how far a watcher has read each shard. Numbers are in base 36. The checksum also covers the cluster id and
+ * the filter, so a cursor is valid only for the watch that issued it.
  *
  *   cursor := checksum "." newest_shard ("." shard "-" index ["-" skip])*
  */
@@ -24,7 +24,7 @@ export const isAfter = (a: Position, b: Position): boolean =>
   a.index > b.index || (a.index === b.index && a.skip > b.skip);
 
 export interface Cursor {
-  /** Shard ids only grow. A prefix watch has read nothing of later shards, and all of earlier ones without a position. */
+  /** Ids only grow. A prefix watch has read nothing of later shards, and all of earlier ones without a position. */
   readonly newestShard: GroupId;
   readonly positions: readonly (readonly [GroupId, Position])[];
 }

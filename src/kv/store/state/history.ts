@@ -96,7 +96,7 @@ export class History {
     for (const listener of this.#roundListeners) listener();
   }
 
-  /** Calls `listener` from within every apply round, so it must only schedule work. Returns a function to unsubscribe. */
+  /** Calls `listener` during every apply round, so it must only schedule work. Returns a function to unsubscribe. */
   onRound(listener: () => void): () => void {
     this.#roundListeners.add(listener);
     return () => this.#roundListeners.delete(listener);

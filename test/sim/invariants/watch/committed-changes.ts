@@ -91,7 +91,8 @@ export class WatchChecker {
     const after = before.filter((at) => at < changes.length && isSame(changes[at], event)).map((at) => at + 1);
     this.#candidates.set(key, after);
     if (after.length > 0) return null;
-    return `received ${event.event} ${event.revision} of ${key}, expected ${before.map((at) => describe(changes[at])).join(' or ')}`;
+    const expected = before.map((at) => describe(changes[at])).join(' or ');
+    return `received ${event.event} ${event.revision} of ${key}, expected ${expected}`;
   }
 
   /** Describes what the watcher has yet to receive, or returns null if it is up to date. */
