@@ -24,3 +24,6 @@ def before_call(context, case, kwargs):
     token = (case.headers or {}).get("X-Quorate-Session")
     if isinstance(token, str):
         case.headers["X-Quorate-Session"] = re.sub(r"^1\.\w+", "1." + os.environ["E2E_CLUSTER_ID"][:8], token)
+    # The node under test would return 503 after its own removal.
+    if (case.path_parameters or {}).get("id") == "n1":
+        case.path_parameters["id"] = "n9"

@@ -17,10 +17,7 @@ export function component<Shape extends z.ZodRawShape>(id: string, shape: Shape)
   return schema as z.ZodObject<Shape>;
 }
 
-export const nodeId = z
-  .string()
-  .regex(NODE_ID, 'must be a node id such as "n1"')
-  .meta({ examples: ['n1'] });
+export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"');
 export const nodeIds = z.array(nodeId).max(64);
 export const shardId = z
   .string()
