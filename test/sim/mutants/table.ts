@@ -383,9 +383,27 @@ export const MUTANTS: readonly Mutant[] = [
 
   // Two-phase commit
   {
- name: 'decision-forgotten-early', property: 'a decision outlives the locks of its participants', file: 'src/kv/txn/finisher.ts', find: 'missing.length === 0', replace: 'true', seed: 1 },
+    name: 'decision-forgotten-early',
+    property: 'a decision outlives the locks of its participants',
+    file: 'src/kv/txn/finisher.ts',
+    find: 'missing.length === 0',
+    replace: 'true',
+    seed: 1,
+  },
   {
- name: 'decision-never-forgotten', property: 'no transaction record remains at the end', file: 'src/kv/txn/recovery-task.ts', find: 'delivered.length > 0', replace: 'false', seed: 1 },
+    name: 'decision-never-forgotten',
+    property: 'no transaction record remains at the end',
+    file: 'src/kv/txn/recovery-task.ts',
+    find: 'delivered.length > 0',
+    replace: 'false',
+    seed: 1,
+  },
   {
- name: 'freeze-ignores-locks', property: 'frozen slots have no locks', file: 'src/kv/store/state/txn-table.ts', find: 'keys.some(({ slot }) => containsSlot(slots, slot))', replace: 'false', seed: 1 },
+    name: 'freeze-ignores-locks',
+    property: 'frozen slots have no locks',
+    file: 'src/kv/store/state/txn-table.ts',
+    find: 'keys.some(({ slot }) => containsSlot(slots, slot))',
+    replace: 'false',
+    seed: 4,
+  },
 ];

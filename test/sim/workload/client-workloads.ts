@@ -1,15 +1,21 @@
 /** Runs the transaction and lock workloads from `test/workloads` on simulated time. */
+
 import type { QuorateClient } from '../../../src/kv/client/index.js';
+import type { SlotRanges } from '../../../src/shardctrl/index.js';
+import { keysIn } from '../../kv/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimRandom } from '../../support/random.js';
 import { bank } from '../../workloads/bank.js';
 import { locks } from '../../workloads/locks.js';
 import { multiKey } from '../../workloads/multi-key.js';
-import { type ClientWorkload, REJECTIONS } from '../../workloads/workload.js';
+import { type ClientWorkload, type Environment, REJECTIONS } from '../../workloads/workload.js';
 import type { Trace } from '../common/trace.js';
 
 const WORKLOADS = { bank, 'multi-key': multiKey, locks };
 const CLIENTS = 3;
+const MAX_BURSTS = 5;
+/** Enough consecutive steps to last from the start of a small move until its cutover. */
+const BURST_STEPS = 6;
 
 interface Options {
   readonly scheduler: SimScheduler;
@@ -20,24 +26,29 @@ interface Options {
 
 export class ClientWorkloads {
   readonly #options: Options;
-  readonly #workloads: readonly (readonly [string, ClientWorkload])[];
+  readonly #workloads: (readonly [string, ClientWorkload])[];
+  #bursts = 0;
 
   constructor(options: Options) {
-    const { scheduler, trace, failed } = options;
     this.#options = options;
     // Varies the slots, and with them the shards, from seed to seed.
     const salt = options.random.fork('client workload keys').int(0, 999);
     this.#workloads = Object.entries(WORKLOADS).map(([name, create]) => [
       name,
-      create({
-        prefix: `${name}${salt}/`,
-        rejections: new Set([...REJECTIONS, 'upgrade_required']),
-        now: () => scheduler.nowMs,
-        sleep: (ms) => this.#sleep(ms),
-        log: (call) => trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),
-        fail: (violation) => failed(`${name}: ${violation}`),
-      }),
+      create(this.#environment(name, `${name}${salt}/`)),
     ]);
+  }
+
+  #environment(name: string, prefix: string): Environment {
+    const { scheduler, trace, failed } = this.#options;
+    return {
+      prefix,
+      rejections: new Set([...REJECTIONS, 'upgrade_required']),
+      now: () => scheduler.nowMs,
+      sleep: (ms) => this.#sleep(ms),
+      log: (call) => trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),
+      fail: (violation) => failed(`${name}: ${violation}`),
+    };
   }
 
   /** Resolves once `running` returns false and the last step has ended. */
@@ -56,6 +67,18 @@ export class ClientWorkloads {
       });
     });
     await Promise.all(loops);
+  }
+
+  /** Runs transfers in a new bank with accounts in `slots`. The periodic steps hardly ever meet a cutover. */
+  async burst(slots: SlotRanges, createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
+    if (++this.#bursts > MAX_BURSTS) return;
+    const name = `moving-bank-${this.#bursts}`;
+    // The prefix is also the hash tag of two accounts.
+    const workload = bank(this.#environment(name, keysIn(slots, 1, `${name}/`)[0]!));
+    this.#workloads.push([name, workload]);
+    const client = createClient(name);
+    const random = this.#options.random.fork(`${name} steps`);
+    for (let step = 0; step < BURST_STEPS && running(); step++) await workload.step(client, random);
   }
 
   async finish(client: QuorateClient): Promise<void> {

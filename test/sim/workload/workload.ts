@@ -31,7 +31,7 @@ export interface WorkloadOptions {
 }
 
 /** The kinds of traffic that a fault can direct at a range of slots. */
-export type TargetedTraffic = 'remove' | 'rewrite' | 'list' | 'short_lived';
+export type TargetedTraffic = 'transactions' | 'remove' | 'rewrite' | 'list' | 'short_lived';
 
 export interface WorkloadStats {
   ok: number;
@@ -106,6 +106,7 @@ export class Workload {
   readonly #targetedClients: readonly QuorateClient[];
   readonly #restrictedClients = new Map<string, QuorateClient>();
   #targetedOperations = 0;
+  #clientWorkloads: ClientWorkloads | null = null;
   #running = true;
   readonly #counters: Counters;
   #open = 0;
@@ -175,6 +176,7 @@ export class Workload {
 
   async #runClientWorkloads(): Promise<void> {
     const workloads = new ClientWorkloads(this.#options);
+    this.#clientWorkloads = workloads;
     this.#open++;
     await workloads.run(
       (name) => this.#client(name),
@@ -343,6 +345,7 @@ export class Workload {
   /** Directs a burst of traffic at these slots. Deleted keys are rewritten later. */
   targetSlots(slots: SlotRanges, what: TargetedTraffic): void {
     if (!this.#running) return;
+    if (what === 'transactions') return void this.#targetedTransfers(slots);
     if (what === 'list') return this.#targetedList(slots);
     if (what === 'short_lived') return this.#writeShortLived(slots);
     const random = this.#targeted;
@@ -355,6 +358,16 @@ export class Workload {
         void this.#targetedOperation(random.between(500, 4_000), 'put', key);
       }
     }
+  }
+
+  async #targetedTransfers(slots: SlotRanges): Promise<void> {
+    this.#open++;
+    await this.#clientWorkloads?.burst(
+      slots,
+      (name) => this.#client(name),
+      () => this.#running,
+    );
+    this.#open--;
   }
 
   #someOf(slots: SlotRanges): readonly string[] {

@@ -42,7 +42,7 @@ async function bursts(faults: readonly Fault[], pages: number, records: number):
   triggered.applied(begun, { kind: 'ok' }, 1);
   for (let i = 0; i < pages; i++) triggered.applied(page(records), { kind: 'ok' }, 2);
   await scheduler.runFor(1_000);
-  return traffic.filter((what) => what !== 'short_lived');
+  return traffic.filter((what) => what !== 'short_lived' && what !== 'transactions');
 }
 
 describe('TriggeredFaults', () => {
@@ -59,13 +59,13 @@ describe('TriggeredFaults', () => {
   });
 });
 
-it('writes short-lived keys into slots that are about to be copied', () => {
+it('directs short-lived keys and transactions at slots that are about to be copied', () => {
   const traffic = (faults: readonly Fault[]): ReadonlySet<string> => {
     const { triggered, traffic } = setup(faults);
     for (let i = 0; i < 20; i++) triggered.applied(begun, { kind: 'ok' }, 1);
     return new Set(traffic);
   };
-  expect(traffic(['migration_traffic'])).toEqual(new Set(['short_lived']));
+  expect(traffic(['migration_traffic'])).toEqual(new Set(['short_lived', 'transactions']));
   expect(traffic(['kill'])).toEqual(new Set());
 });
 

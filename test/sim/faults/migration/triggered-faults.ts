@@ -83,6 +83,7 @@ export class TriggeredFaults {
   applied(command: KvCommand, result: KvResult, group: number): void {
     const { targetSlots } = this.#options;
     if (result.kind === 'ok' && command.kind === 'begin_export') {
+      if (this.#trafficProbability > 0 && !this.#budgets.has(command.move)) targetSlots(command.slots, 'transactions');
       this.#budgets.set(command.move, this.#budgetFor(group));
       // These keys expire while the slots are frozen or just after they have moved.
       if (this.#shortLived.chance(this.#trafficProbability)) targetSlots(command.slots, 'short_lived');
