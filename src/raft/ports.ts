@@ -153,7 +153,8 @@ export interface PeerAddress {
 export type PeerEvent =
   | { readonly kind: 'up'; readonly incarnation: string }
   | { readonly kind: 'lost' | 'gone' }
-  | { readonly kind: 'refused'; readonly reason: string };
+  /** `idTakenIn` is the peer's cluster, if the peer expects another incarnation under this node's id. */
+  | { readonly kind: 'refused'; readonly reason: string; readonly idTakenIn?: string | undefined };
 
 // ---- Applied state
 

@@ -2,11 +2,17 @@
  * A cluster of production nodes on simulated ports, for scripted integration tests. The test starts, kills and
  * partitions nodes itself, and time advances only while it waits.
  */
-import type { ApiError, KvOutcome, KvRequest, RequestContext, Result } from '../../src/kv/node/index.js';
-import { ClusterNode } from '../../src/kv/node/index.js';
+import {
+  type ApiError,
+  ClusterNode,
+  type KvOutcome,
+  type KvRequest,
+  type RequestContext,
+  type Result,
+} from '../../src/kv/node/index.js';
 import type { Budget } from '../../src/kv/resources/budget.js';
 import type { KvStateMachine } from '../../src/kv/store/index.js';
-import type { Clock, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
+import type { Clock, Identity, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
 import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
@@ -169,7 +175,7 @@ export class SimCluster {
     this.network.restart(id);
     const { address, incarnation, labels } = machine;
     const clusterId = (): string | null => machine.clusterId;
-    const admit = (peer: { readonly node: string }): string | null => machine.node?.admit(peer.node) ?? null;
+    const admit = (peer: Identity): string | null => machine.node?.admit(peer) ?? null;
     const transport = new SimTransport(this.network, { self: id, address, incarnation, clusterId, admit, clock });
     const random = this.random.fork(`${id}-life-${++this.#starts}`);
     const log = new SimLog({ disk: machine.disk, clock, random: random.fork('log') });

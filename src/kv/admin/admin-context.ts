@@ -21,6 +21,7 @@ import type { LoadService } from '../load/load-service.js';
 import type { AddressBook } from '../peers/address-book.js';
 import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { Readmission } from '../peers/readmission.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { VerifyService } from '../verify/verify-service.js';
@@ -43,6 +44,7 @@ export interface AdminContext {
   readonly shards: ShardPort;
   readonly addressBook: AddressBook;
   readonly registrar: JoinRegistrar;
+  readonly readmission: Readmission;
   readonly meter: LoadMeter;
   readonly loads: LoadService;
   readonly balance: BalanceService;
@@ -56,7 +58,8 @@ export function downNodes({ self, maps, liveness }: AdminContext): NodeId[] {
   return nodes.filter((id) => id !== self && (liveness.downForMs(id) ?? 0) > 0);
 }
 
-export function noMap({ liveness, controllerNodes }: AdminContext): Failure {
+export function noMap({ liveness, controllerNodes, readmission }: AdminContext): Failure {
+  if (readmission.reason !== null) return fail('unavailable', readmission.reason);
   const unreachable = liveness.describeUnhealthy(controllerNodes());
   const detail = 'this node has no shard map yet: the cluster is bootstrapping or the controller is unreachable';
   return fail('unavailable', unreachable === '' ? detail : `${detail} (${unreachable})`);

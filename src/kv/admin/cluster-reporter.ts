@@ -9,6 +9,8 @@ import {
   CONTROLLER_GROUP,
   countSlots,
   formatSlots,
+  groupLabel,
+  rebuildsOf,
   type ShardEntry,
   type ShardMap,
   shardName,
@@ -152,6 +154,7 @@ export class ClusterReporter {
       balance,
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
       missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, this.#context) : [],
+      rebuilds: rebuildsOf(map).map(({ group, node, cause }) => ({ group: groupLabel(group), node, cause })),
     };
   }
 
@@ -159,6 +162,7 @@ export class ClusterReporter {
     const { self, liveness, diskSpace } = this.#context;
     return new Map(
       nodes.map(({ id, state }) => {
+        if (state === 'replacing') return [id, 'being replaced'];
         if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
         return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
       }),
@@ -245,7 +249,7 @@ function stateOf(shard: ShardEntry, hasLeader: boolean, up: number, plan: PlanSh
   const running = plan !== null && (plan.status === 'running' || plan.status === 'paused');
   const creating = running && plan.newShards.some(({ id }) => id === shard.id) && shard.slots.length === 0;
   if (!hasLeader) return creating ? 'creating' : 'no_leader';
-  if (up < shard.members.length) return 'degraded';
+  if (up < shard.members.length || (shard.rebuilds?.length ?? 0) > 0) return 'degraded';
   if (creating) return 'creating';
   return running && plan.retiring.includes(shard.id) ? 'retiring' : 'ok';
 }
@@ -284,6 +288,7 @@ function healthOf(
     parts.push(`the controller has no leader: ${served}the map cannot change`);
   }
   for (const [node, state] of nodes) if (state !== 'healthy') parts.push(`${node} is ${state}`);
+  add([...new Set(rebuildsOf(map).map(({ node }) => node))], 'has replicas to rebuild', 'have replicas to rebuild');
   add(pairs, 'has two replicas: writes stop if one node fails', 'have two replicas: writes stop if one node fails');
   if (parts.length === 0) {
     const serving = shards.length === 1 ? 'the only shard serves' : `all ${shards.length} shards serve`;

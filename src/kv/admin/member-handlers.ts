@@ -2,6 +2,7 @@
  * Handles the routes that add and remove nodes, change a shard's members and transfer its leadership. A handler checks
  * that the change is feasible and records it in the controller's log; the controller's leader carries it out.
  */
+
 import type { NodeId } from '../../raft/index.js';
 import {
   type ControllerCommand,
@@ -17,10 +18,12 @@ import {
 import type { Handlers, LeaderView, MembersRequest, MembersView, memberRoutes, NodeView } from '../api/index.js';
 import { type Failure, fail, ok, type Result } from '../api/result.js';
 import { noShard } from '../cluster/no-shard.js';
+import { replaceHint } from '../peers/readmission.js';
 import { Deadline } from '../rpc/deadline.js';
 import { delay, withTimeout } from '../rpc/waiting.js';
 import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand, unconfirmed } from './admin-context.js';
 import { nodeView } from './node-view.js';
+import { replaceNode } from './replace-node.js';
 
 /** How long to search for a shard's leader before reporting `no_leader`. */
 const LEADER_TIMEOUT_MS = 2_000;
@@ -46,7 +49,7 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       }
       const known = maps.map.nodes.find(({ id }) => id === node);
       if (known !== undefined && known.incarnation !== incarnation) {
-        return fail('conflict', `node ${node} already exists with a different data_dir: give the new node another id`);
+        return fail('conflict', `node ${node} already exists with a different data_dir: ${replaceHint(node)}`);
       }
       registrar.clearRejection(node);
       if (known === undefined) addressBook.invite(node, { address: peer, incarnation });
@@ -67,6 +70,8 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       }
       return view === null ? fail('not_found', `${id} has left the cluster`) : ok({ ...view, state: 'draining' });
     },
+
+    replaceNode: ({ id }, timeoutMs) => replaceNode(context, id, timeoutMs),
 
     members: ({ id }, timeoutMs) => membersView(context, id, new Deadline(clock, timeoutMs)),
 

@@ -1,8 +1,8 @@
 /** Lists the replicas on nodes that are down, and explains whether and when each will be rebuilt. */
 import type { NodeId } from '../../raft/index.js';
 import {
-  CONTROLLER_GROUP,
   DRIVER_DEFAULTS,
+  groupLabel,
   groupsOf,
   isFinished,
   lostReplicas,
@@ -10,7 +10,6 @@ import {
   rebuildView,
   SETTINGS_DEFAULT,
   type ShardMap,
-  shardName,
 } from '../../shardctrl/index.js';
 import { formatDuration } from '../api/duration.js';
 import type { MissingReplicaView } from '../api/index.js';
@@ -46,7 +45,7 @@ export function missingReplicas(
   return lost.map(({ group, node, status }) => {
     const { state, reason } = response === null && status.kind === 'not_allowed' ? UNKNOWN : explain(status);
     const since = times.get(node)!;
-    return { group: group === CONTROLLER_GROUP ? 'controller' : shardName(group), node, since, state, reason };
+    return { group: groupLabel(group), node, since, state, reason };
   });
 }
 

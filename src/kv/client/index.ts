@@ -19,6 +19,7 @@ export type {
   PlanMoveView,
   PlanView,
   ReceiptView,
+  ReplacementView,
   SettingsView,
   UpgradeView,
   VerifyDifference,

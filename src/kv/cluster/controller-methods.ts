@@ -81,6 +81,7 @@ const groupMembers = {
   asFounded: z.boolean(),
   pinned: z.boolean(),
   avoids: z.array(z.string()).default([]),
+  rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),
 };
 
 /** Validated in full, because routing depends on it. */
@@ -101,6 +102,8 @@ const mapResponse: z.ZodType<MapResponse> = z.object({
     controller: z.object(groupMembers),
     draining: z.array(z.string()),
     gone: z.array(z.string()),
+    replacing: z.array(z.string()).optional(),
+    replaced: z.array(z.string()).optional(),
     level: count.optional(),
     targetLevel: count.optional(),
     nodes: z.array(

@@ -3,7 +3,7 @@
  * same code as production.
  */
 
-import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
+import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
@@ -106,6 +106,7 @@ export class ClusterNode {
     });
     this.#reconciler = new ReplicaReconciler({
       self,
+      incarnation: setup.self.incarnation,
       clock,
       host,
       maps,
@@ -142,7 +143,7 @@ export class ClusterNode {
       failed,
       fatal: hooks.fatal,
     });
-    const { duplicates, registrar, decommission } = this.#peers;
+    const { duplicates, registrar, decommission, losses, readmission } = this.#peers;
     const loads = new LoadService({ self, host, rpc, meter, down: isDown });
     this.#controllerTasks = new ControllerLeaderTasks({
       self: setup.self,
@@ -158,6 +159,7 @@ export class ClusterNode {
       liveness,
       capacity,
       duplicates,
+      losses,
       event,
       failed,
     });
@@ -177,6 +179,7 @@ export class ClusterNode {
       controller,
       shardClient,
       shards,
+      leaderOf: (shard) => leaders.leaderOf(shard),
       isDown,
       event,
       failed,
@@ -198,6 +201,7 @@ export class ClusterNode {
       shards,
       addressBook,
       registrar,
+      readmission,
       meter,
       loads,
       balance,
@@ -232,8 +236,8 @@ export class ClusterNode {
   }
 
   /** Returns the reason to reject an incoming connection from the node, or null. */
-  admit(node: NodeId): string | null {
-    return this.#peers.admit(node);
+  admit(peer: Identity): string | null {
+    return this.#peers.admit(peer);
   }
 
   async #start(): Promise<void> {

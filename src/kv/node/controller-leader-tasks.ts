@@ -24,6 +24,7 @@ import { controllerMachineOf, proposeToController } from '../cluster/controller-
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { describeBalance } from '../load/balance-view.js';
 import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js';
+import type { LossReports } from '../peers/loss-reports.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import { readBarrier } from '../rpc/waiting.js';
@@ -52,6 +53,7 @@ interface ControllerLeaderTasksOptions {
   /** The voters that the local controller replica was created with. */
   readonly initialVoters: () => readonly NodeId[];
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
+  readonly losses: LossReports;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
@@ -206,7 +208,7 @@ export class ControllerLeaderTasks {
   }
 
   #startDrivers(replica: Replica): void {
-    const { self, clock, shards, loads, liveness, proposalClock, event } = this.#options;
+    const { self, clock, shards, loads, liveness, losses, proposalClock, event } = this.#options;
     const controller: ControllerPort = {
       state: () => controllerMachineOf(replica),
       propose: (command) => this.#propose(replica, command),
@@ -229,6 +231,8 @@ export class ControllerLeaderTasks {
       downForMs,
       steady,
       confirm,
+      corruptReplicas: (node) => losses.corruptReplicas(node),
+      claimants: (node) => losses.claimants(node),
       fullNodes: (map) => this.#options.capacity.fullNodes(map),
     });
     this.#members.start();

@@ -47,7 +47,13 @@ export interface Identity {
   readonly peers: ReadonlyMap<string, PeerAddress>;
 }
 
+export const newIncarnation = (): string => randomBytes(16).toString('hex');
+
 function createIdentity(dataDir: string, id: string): Identity {
+  // Nothing says which node or cluster these replicas belong to.
+  if (hasLog(join(dataDir, 'log'))) {
+    throw new Error(`${dataDir} has a log but no node.json: restore the file, or empty data_dir and replace the node`);
+  }
   try {
     mkdirSync(dataDir, { recursive: true });
   } catch (error) {
@@ -55,7 +61,7 @@ function createIdentity(dataDir: string, id: string): Identity {
   }
   const fresh: Identity = {
     id,
-    incarnation: randomBytes(16).toString('hex'),
+    incarnation: newIncarnation(),
     clusterId: null,
     pledgedLevel: 0,
     peers: new Map(),
@@ -95,9 +101,9 @@ export function openIdentity(dataDir: string, id: string): Identity {
   return { id, incarnation: parsed.incarnation, clusterId: parsed.cluster_id, pledgedLevel: level, peers };
 }
 
-/** True if the log directory contains anything besides its lock. */
+/** True if the log directory contains a segment. An empty volume may still hold other entries. */
 export const hasLog = (directory: string): boolean =>
-  existsSync(directory) && readdirSync(directory).some((name) => name !== 'lock');
+  existsSync(directory) && readdirSync(directory).some((name) => name.endsWith('.wal'));
 
 /** Replaces the file atomically and durably. */
 export function saveIdentity(dataDir: string, identity: Identity): void {

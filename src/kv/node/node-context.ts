@@ -175,7 +175,7 @@ function checkCanStart(setup: NodeSetup, log: LogStorage, host: ReplicaHost): st
   if (log.fresh) {
     return (
       `${self.id} belongs to cluster ${clusterId}, but its log is lost. ` +
-      'Restore the log, or remove the node from the cluster and add a new one'
+      'Restore the log, or empty data_dir and replace the node'
     );
   }
   const hasSeeds = bootstrap !== null || (join?.length ?? 0) > 0 || (knownPeers?.size ?? 0) > 0;

@@ -1,8 +1,9 @@
 /** Runs a node on real disks and sockets: opens its resources in order and releases them in reverse. */
+
 import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
-import { type EventSink, isNearlyFull, isShortOfSpace, openLogStorage, type RaftSettings } from '../../raft/index.js';
+import { type EventSink, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { NodeConfig } from '../config/config.js';
 import { LogMemory } from '../replica/log-memory.js';
@@ -15,7 +16,8 @@ import { createStdoutLogger, type NodeLogger } from '../telemetry/logger.js';
 import { ReadinessLogger } from '../telemetry/readiness-logger.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { ClusterNode } from './cluster-node.js';
-import { hasLog, type Identity, openIdentity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
+import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
+import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
 import type { NodeSetup } from './node-options.js';
@@ -76,16 +78,15 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   const event: EventSink = (level, text, fields) => log[level](fields, text);
   const fatal = (error: Error): void => lifecycle.fail(error);
   const logDirectory = join(config.dataDir, 'log');
-  let identity = openIdentity(config.dataDir, config.id);
-  checkDataDir(config, identity, logDirectory);
   const budget = new Budget(readResources(options.nodesInProcess ?? 1));
-  if (identity.clusterId === null) checkNewNodeFits(config, budget);
-
   const clock = createNodeClock();
   lifecycle.onStop(clock.close);
-  const wal = await openLogStorage({ directory: logDirectory });
+  const opened = await openDataDir(config, event);
+  const { wal } = opened;
+  let { identity } = opened;
   lifecycle.onStop(() => wal.close());
   wal.onFailure(fatal);
+  if (identity.clusterId === null) checkNewNodeFits(config, budget);
   const engines = await openEngines(config, budget);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
   const telemetry = startTelemetry(config.id);
@@ -96,7 +97,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   const transport = await listenPeers(config, budget, log, {
     incarnation: identity.incarnation,
     clusterId: () => identity.clusterId,
-    admit: (peer) => admitter?.admit(peer.node) ?? null,
+    admit: (peer) => admitter?.admit(peer) ?? null,
   });
   lifecycle.onStop(() => transport.close());
 
@@ -138,6 +139,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   admitter = node;
   lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
   telemetry.observe(node, wal);
+  deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
 
   const http = options.http === false ? null : await listenHttp(config, budget, node, telemetry, log);
   lifecycle.onStop((graceful) => http?.close(graceful ? SHUTDOWN_GRACE_MS : 0));
@@ -157,19 +159,6 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   // This runs first. After a fatal error, the node must not acknowledge anything more to its peers.
   lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
   return { http: http?.url ?? null, kv: node.kv, admin: node.admin };
-}
-
-function checkDataDir(config: NodeConfig, { clusterId, peers }: Identity, logDirectory: string): void {
-  if (clusterId === null && peers.size === 0 && config.bootstrap === null && config.join.length === 0) {
-    throw new Error(`${config.dataDir} holds no cluster: set bootstrap to create one, or join to join one`);
-  }
-  // Checked before the log is opened, because opening creates an empty one that would hide the loss.
-  if (clusterId !== null && !hasLog(logDirectory)) {
-    throw new Error(
-      `${config.dataDir} belongs to cluster ${clusterId}, but its log is lost: restore the log, ` +
-        `or remove node ${config.id} from the cluster and add a new node with an empty data_dir`,
-    );
-  }
 }
 
 function openEngines({ dataDir }: NodeConfig, budget: Budget): ReturnType<typeof openLevelEngines> {

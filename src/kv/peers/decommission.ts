@@ -46,7 +46,7 @@ export class Decommission {
   }
 
   /** Idempotent and irreversible. */
-  markSelfRemoved(): void {
+  markSelfRemoved(how: 'removed from' | 'replaced in' = 'removed from'): void {
     if (this.#reason !== null) return;
     const { self, host, event, failed } = this.#options;
     const held = host.groups().map((group) => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group)));
@@ -55,7 +55,7 @@ export class Decommission {
         ? 'It holds no replica and can be stopped'
         : `Its replicas of ${held.join(', ')} stay on disk until its data_dir is deleted`;
     this.#reason =
-      `${self} was removed from this cluster and no longer serves requests. ${files}; ` +
+      `${self} was ${how} this cluster and no longer serves requests. ${files}; ` +
       'to reuse this machine, start a node with a new id and an empty data_dir';
     event('warn', this.#reason, {});
     this.#drainAndDisconnect().catch(failed);

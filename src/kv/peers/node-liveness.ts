@@ -11,6 +11,7 @@ import { type CapacityReport, capacityReportSchema } from '../resources/cluster-
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import type { NodeAddress } from './address-book.js';
+import { type LossReport, lossReportSchema } from './loss-reports.js';
 
 const HEARTBEAT_INTERVAL_MS = 1_000;
 const SUSPECT_AFTER_MS = 3_000;
@@ -42,6 +43,8 @@ export interface Heartbeat {
   readonly nearlyFull: boolean;
   /** Older versions neither send nor read this. */
   readonly capacity?: CapacityReport | undefined;
+  /** Omitted if there is nothing to report. */
+  readonly losses?: LossReport | undefined;
 }
 
 export type LocalStatus = Omit<Heartbeat, 'reaches'>;
@@ -70,6 +73,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   reaches: z.array(z.string()).default([]),
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean().default(false),
+  losses: lossReportSchema.optional(),
 });
 
 const NO_NODES: readonly NodeId[] = [];

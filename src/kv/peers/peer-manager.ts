@@ -3,8 +3,17 @@
  * the address book, registering joining nodes and detecting this node's own removal.
  */
 
-import type { Clock, EventSink, NodeId, PeerAddress, PeerEvent, ReplicaHost, Transport } from '../../raft/index.js';
-import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, targetLevel } from '../../shardctrl/index.js';
+import type {
+  Clock,
+  EventSink,
+  Identity,
+  NodeId,
+  PeerAddress,
+  PeerEvent,
+  ReplicaHost,
+  Transport,
+} from '../../raft/index.js';
+import { CONTROLLER_GROUP, isIdTaken, type NodeEntry, type ShardMap, targetLevel } from '../../shardctrl/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
@@ -17,8 +26,13 @@ import { findControllerNodes } from './controller-nodes.js';
 import { Decommission } from './decommission.js';
 import { DuplicateNodeDetector } from './duplicate-node-detector.js';
 import { JoinRegistrar } from './join-registrar.js';
+import { LossReports } from './loss-reports.js';
 import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
+import { Readmission, replaceHint } from './readmission.js';
 import { SeedDiscovery } from './seed-discovery.js';
+
+/** Part of the peer protocol: the rejected node recognizes it. */
+const REPLACED = 'this data_dir was replaced by a new incarnation of the node';
 
 /** Persists what a node must know about its cluster after a restart. Each write must be durable on return. */
 export interface MembershipStore {
@@ -59,6 +73,8 @@ export class PeerManager {
   readonly decommission: Decommission;
   readonly duplicates: DuplicateNodeDetector;
   readonly registrar: JoinRegistrar;
+  readonly losses: LossReports;
+  readonly readmission: Readmission;
   readonly #options: PeerManagerOptions;
   readonly #discovery: SeedDiscovery;
   /** Members whose build lacks the cluster's feature level. Nothing is sent to them. */
@@ -74,6 +90,17 @@ export class PeerManager {
     this.#clusterId = options.clusterId;
     this.duplicates = new DuplicateNodeDetector(clock, event);
     this.registrar = new JoinRegistrar({ controller, event, failed });
+    const reportFrom = (peer: NodeId) => (liveness.isHealthy(peer) ? liveness.lastHeartbeat(peer)?.losses : undefined);
+    this.losses = new LossReports({ self: self.id, clock, host, maps, reportFrom });
+    this.readmission = new Readmission({
+      self,
+      clock,
+      host,
+      maps,
+      hasClusterId: () => this.#clusterId !== null,
+      saveClusterId: (clusterId) => this.#saveClusterId(clusterId),
+      fatal: options.fatal,
+    });
     this.decommission = new Decommission({
       self: self.id,
       clock,
@@ -115,7 +142,10 @@ export class PeerManager {
   }
 
   /** Returns the reason to reject an incoming connection from the node, or null. */
-  admit(node: NodeId): string | null {
+  admit(peer: Identity): string | null {
+    const { node, incarnation } = peer;
+    if (this.#options.maps.map?.replaced?.includes(incarnation) === true) return REPLACED;
+    this.losses.observeHandshake(peer);
     return this.decommission.isInGracePeriod(node) ? null : this.#options.addressBook.admit(node);
   }
 
@@ -123,6 +153,7 @@ export class PeerManager {
     this.#discovery.close();
     this.#options.liveness.close();
     this.decommission.close();
+    this.readmission.close();
   }
 
   #peers(): ReadonlyMap<NodeId, PeerAddress> {
@@ -155,6 +186,7 @@ export class PeerManager {
 
   #localStatus(): LocalStatus {
     const { self, clock, maps, leaders, diskGuard, initialVoters } = this.#options;
+    const losses = this.losses.refresh();
     return {
       node: self,
       wall_ms: clock.wallMs(),
@@ -169,6 +201,7 @@ export class PeerManager {
       pledgedLevel: this.#options.pledge.level,
       capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
+      ...(losses === undefined ? {} : { losses }),
     };
   }
 
@@ -204,19 +237,20 @@ export class PeerManager {
     if (event.kind === 'up') this.#options.liveness.sendHeartbeat(peer);
     if (event.kind !== 'refused') return;
     // Removal is committed and permanent, so one peer's rejection is enough.
-    if (event.reason.startsWith('not_admitted')) return this.decommission.markSelfRemoved();
-    const wiped = /^wrong_incarnation: (\S+) shows/.exec(event.reason)?.[1];
-    const hint = wiped === undefined ? '' : `. ${lostDiskHint(wiped)}`;
+    if (event.reason.startsWith('not_admitted'))
+      return this.decommission.markSelfRemoved(event.reason.endsWith(REPLACED) ? 'replaced in' : 'removed from');
+    if (event.idTakenIn !== undefined) this.readmission.start(event.idTakenIn);
+    const wiped = /^wrong_incarnation: (\S+)/.exec(event.reason)?.[1];
+    const hint = wiped === undefined ? '' : `; ${replaceHint(wiped)}`;
     this.#options.event('error', `peer ${peer} refused: ${event.reason}${hint}`, { peer });
   }
 
   #onMap(map: ShardMap): void {
     const { self, host, maps, addressBook, liveness, store } = this.#options;
     this.#persist(() => this.#options.pledge.raise(targetLevel(map)));
-    if (this.#clusterId === null) {
-      this.#clusterId = map.clusterId;
-      this.#persist(() => store.saveClusterId(map.clusterId));
-    }
+    if (map.replaced?.includes(self.incarnation) === true) return this.decommission.markSelfRemoved('replaced in');
+    if (isIdTaken(map, self)) this.readmission.start(map.clusterId);
+    else if (this.#clusterId === null) this.#saveClusterId(map.clusterId);
     if (map.gone.includes(self.id)) return this.decommission.markSelfRemoved();
     this.decommission.trackRemovedPeers(map);
     const others = map.nodes.filter(({ id }) => id !== self.id);
@@ -229,6 +263,11 @@ export class PeerManager {
     for (const peer of this.#peers().keys()) if (!informed.has(peer)) liveness.sendHeartbeat(peer);
   }
 
+  #saveClusterId(clusterId: string): void {
+    this.#clusterId = clusterId;
+    this.#persist(() => this.#options.store.saveClusterId(clusterId));
+  }
+
   /** A failed write is fatal: the node must not act on membership that it would forget after a restart. */
   #persist(write: () => void): void {
     try {
@@ -238,10 +277,6 @@ export class PeerManager {
     }
   }
 }
-
-const lostDiskHint = (node: NodeId): string =>
-  `If ${node} has lost its data, start a node with a new id, using join instead of bootstrap, ` +
-  `then run 'quorate nodes drain ${node}'`;
 
 const controllerAddresses = (map: ShardMap | null): readonly NodeAddress[] =>
   (map?.controller.members ?? []).flatMap((member) => {

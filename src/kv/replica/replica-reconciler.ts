@@ -9,7 +9,7 @@
  * replica starts empty and waits for a snapshot. A decommissioned node keeps its data for the operator to inspect.
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../raft/index.js';
-import { CONTROLLER_GROUP, type GroupMembers, groupsOf } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, type GroupMembers, groupsOf, isIdTaken, type ShardMap } from '../../shardctrl/index.js';
 import type { MapResponse } from '../cluster/controller-methods.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
@@ -18,6 +18,7 @@ const RETRY_MS = 200;
 
 export interface ReplicaReconcilerOptions {
   readonly self: NodeId;
+  readonly incarnation: string;
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'has' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
   readonly maps: ShardMapCache;
@@ -64,15 +65,16 @@ export class ReplicaReconciler {
   async #run(): Promise<void> {
     while (this.#dirty && !this.#closed) {
       this.#dirty = false;
-      if (this.#isDecommissioned()) return;
+      if (this.#isExcluded(this.#options.maps.map)) return;
       this.#removeRetired();
       if (this.#needsChanges()) await this.#reconcile();
     }
   }
 
-  #isDecommissioned(): boolean {
-    const { maps, self } = this.#options;
-    return maps.map?.gone.includes(self) === true;
+  /** True if this node was removed, or if the replicas that the map lists for it belong to another incarnation. */
+  #isExcluded(map: ShardMap | null): boolean {
+    const { self, incarnation } = this.#options;
+    return map?.gone.includes(self) === true || isIdTaken(map, { id: self, incarnation });
   }
 
   #removeRetired(): void {
@@ -123,7 +125,7 @@ export class ReplicaReconciler {
     const latest = await newestMap(FETCH_TIMEOUT_MS);
     if (latest === null) return this.#scheduleRetry();
     maps.offer(latest.map, latest.retired, latest.histories);
-    if (this.#isDecommissioned()) return;
+    if (this.#isExcluded(maps.map) || this.#isExcluded(latest.map)) return;
     for (const [group, members] of groupsOf(latest.map)) {
       if (this.#closed || maps.retired.includes(group)) continue;
       const action = this.#actionFor(group, members);

@@ -6,7 +6,7 @@ import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
 import type { GroupId, LogStorage, ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP, groupLabel, NEWEST_LEVEL } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, groupLabel, NEWEST_LEVEL, rebuildsOf } from '../../shardctrl/index.js';
 import type { ApiMetrics } from '../api/request-observers.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { stateBytesOf } from '../compaction/compactor.js';
@@ -88,6 +88,7 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
   const applied = gauge('raft_applied_index', 'Applied index');
   const damaged = gauge('raft_damaged', '1 if the replica is corrupt and not serving');
   const unsupported = gauge('raft_unsupported', '1 if the replica has stopped because it needs a newer build');
+  const rebuilds = gauge('replica_rebuilds', 'Lost or corrupt replicas of this node that are being rebuilt');
   const reads = gauge('shard_reads_per_second', 'Reads per second on the local replica (60 s half-life)');
   const writes = gauge('shard_writes_per_second', 'Writes per second on the local replica (60 s half-life)');
   const logBytes = gauge('log_bytes', 'Bytes of the write-ahead log on disk');
@@ -103,6 +104,8 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
     (result) => {
       result.observe(epoch, sources.maps.epoch, { node });
       result.observe(active, sources.router.active, { node });
+      const pending = sources.maps.map === null ? [] : rebuildsOf(sources.maps.map);
+      result.observe(rebuilds, pending.filter((rebuild) => rebuild.node === node).length, { node });
       for (const group of [...sources.host.unopenedGroups(), ...sources.host.groups()]) {
         const failure = sources.host.damaged(group);
         result.observe(damaged, failure?.unsupported === false ? 1 : 0, labelsOf(group));
@@ -126,6 +129,21 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
       result.observe(syncs, stats.syncs, { node });
       result.observe(records, stats.records, { node });
     },
-    [epoch, active, leader, term, applied, damaged, unsupported, reads, writes, logBytes, segments, syncs, records],
+    [
+      epoch,
+      active,
+      leader,
+      term,
+      applied,
+      damaged,
+      unsupported,
+      rebuilds,
+      reads,
+      writes,
+      logBytes,
+      segments,
+      syncs,
+      records,
+    ],
   );
 }

@@ -78,6 +78,14 @@ export function compareReports(all: readonly NodeReport[]): ReportComparison {
   return { differences, blocks };
 }
 
+/** Returns the nodes whose reports are equal and free of findings, if they are a majority of `members`; else null. */
+export function agreeingMajority(all: readonly NodeReport[], members: number): readonly string[] | null {
+  const intact = all.filter(({ value }) => value.findingCount === 0);
+  const split = findDisagreement(intact, ({ stateHash, blocks }) => `${stateHash} ${blocks?.map(sumsText)}`);
+  const largest = split?.groups[0] ?? intact.map(({ node }) => node);
+  return 2 * largest.length > members ? largest : null;
+}
+
 /** Compares one block. Slots on which the replicas split into the same groups are reported as one difference. */
 export function compareSlots(
   block: number,

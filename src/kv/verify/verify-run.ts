@@ -1,16 +1,20 @@
 /**
  * One verification run: checks a plan's receipts if requested, then the shards. Shards with no node in common run in
- * parallel. A run changes no data, so its state is kept only in the coordinating node's memory.
+ * parallel. The controller carries out any repair, so a run's state is kept only in the coordinating node's memory.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMap } from '../../shardctrl/index.js';
-import type { VerifyRequest, VerifySummary, VerifyView } from '../api/index.js';
+import type { VerifyRepair, VerifyRequest, VerifySummary, VerifyView } from '../api/index.js';
+import type { NodeReport } from './compare-replicas.js';
 import { type AuditedPlan, PlanVerification, type PlanVerificationOptions } from './plan-verification.js';
 import { type ShardTask, ShardVerification, type ShardVerificationOptions } from './shard-verification.js';
 
 const MIB = 1024 * 1024;
 
-type VerifyRunOptions = ShardVerificationOptions & PlanVerificationOptions;
+interface VerifyRunOptions extends ShardVerificationOptions, PlanVerificationOptions {
+  readonly repair: (shard: GroupId, reports: readonly NodeReport[]) => Promise<VerifyRepair>;
+}
 
 interface VerifySpec {
   readonly id: string;
@@ -26,6 +30,7 @@ export class VerifyRun {
   readonly #options: VerifyRunOptions;
   readonly #plan: PlanVerification | null;
   #shards: readonly ShardVerification[] = [];
+  readonly #repairs = new Map<ShardVerification, VerifyRepair>();
   #state: VerifyView['state'] = 'running';
   #reason: string | null = null;
   readonly #startedMs: number;
@@ -51,6 +56,7 @@ export class VerifyRun {
   async run(): Promise<void> {
     try {
       await this.#execute();
+      if (this.#spec.request.repair === true) await this.#repair();
       if (this.#state === 'running') this.#state = 'done';
     } catch (error) {
       this.#state = 'failed';
@@ -70,6 +76,13 @@ export class VerifyRun {
     if (plan === null || this.finished) return;
     for (const { task, reports } of this.#shards) plan.checkShard(task.shard, reports);
     if (!(await plan.confirmNoSlotsMoved())) for (const shard of this.#shards) shard.discardDifferences('remains');
+  }
+
+  async #repair(): Promise<void> {
+    for (const shard of this.#shards) {
+      if (this.finished || shard.differences.length === 0) continue;
+      this.#repairs.set(shard, await this.#options.repair(shard.task.shard, shard.reports));
+    }
   }
 
   /** Verifying a plan involves every shard, to check that each slot has exactly one owner. */
@@ -137,7 +150,10 @@ export class VerifyRun {
       ...(this.#reason === null ? {} : { reason: this.#reason }),
       ended: this.#endedMs === null ? null : new Date(this.#endedMs).toISOString(),
       mib_per_s: this.#spec.request.mib_per_s,
-      shards: this.#shards.map((shard) => shard.view()),
+      shards: this.#shards.map((shard) => {
+        const repair = this.#repairs.get(shard);
+        return repair === undefined ? shard.view() : { ...shard.view(), repair };
+      }),
       plan: this.#plan?.view() ?? null,
     };
   }

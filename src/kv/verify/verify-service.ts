@@ -2,6 +2,7 @@
  * Starts, shows, lists and cancels verifications. The node that starts a run coordinates it and is named in its id, so
  * other nodes can forward requests. Each node coordinates one run at a time and keeps recent results in memory.
  */
+
 import * as z from 'zod';
 import type { Clock, EventSink, GroupId, NodeId, Random } from '../../raft/index.js';
 import { parseShardName, type ShardMap, type ShardPort } from '../../shardctrl/index.js';
@@ -15,6 +16,7 @@ import { shardMethods } from '../replica/shard-methods.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method, type RequestOf } from '../rpc/typed-rpc.js';
 import type { AuditedPlan } from './plan-verification.js';
+import { repairShard } from './repair.js';
 import { type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
 import { VerifyRun } from './verify-run.js';
 
@@ -45,7 +47,8 @@ interface VerifyServiceOptions {
   readonly maps: ShardMapCache;
   readonly controller: ControllerClient;
   readonly shardClient: ShardClient;
-  readonly shards: Pick<ShardPort, 'leftoverReplicas'>;
+  readonly shards: Pick<ShardPort, 'leftoverReplicas' | 'membership'>;
+  readonly leaderOf: (shard: GroupId) => NodeId | null;
   readonly isDown: (node: NodeId) => boolean;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
@@ -69,6 +72,8 @@ export class VerifyService {
   }
 
   async start(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyView>> {
+    const error = request.repair === true ? this.#options.maps.requireLevel(1, 'repair') : null;
+    if (error !== null) return { ok: false, error };
     const active = this.#runs.find((run) => !run.finished);
     if (active !== undefined || this.#starting) {
       const which = active === undefined ? 'starting' : active.id;
@@ -97,11 +102,12 @@ export class VerifyService {
     const shards = shardsToScan(request, map);
     if (!shards.ok) return shards;
     const spec = { id: this.#newId(), request, map, shards: shards.value, plan: plan?.value ?? null };
-    const { clock, controller, shards: port, isDown } = this.#options;
+    const { clock, controller, shards: port, isDown, leaderOf } = this.#options;
     const run = new VerifyRun(spec, {
       clock,
       controller,
       isDown,
+      repair: (shard, reports) => repairShard({ map, shards: port, controller, leaderOf }, shard, reports),
       send: (node, scan, limitMs) => this.#sendScan(node, scan, limitMs),
       proposeCheckpoint: (shard, token, limitMs) => this.#proposeCheckpoint(shard, token, limitMs),
       leftoverReplicas: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),

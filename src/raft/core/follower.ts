@@ -2,8 +2,10 @@
  * Follower side of log replication: handles Append, Heartbeat and InstallSnapshot. Acceptances are sent only after the
  * entries are durable; rejections are sent immediately.
  */
+
 import { isMember } from './confchange.js';
 import type { CoreState } from './core-state.js';
+import { LostEntriesError } from './lost-entries-error.js';
 import { message } from './messages.js';
 import { type Entry, index, type Message, MessageType, term } from './types.js';
 
@@ -83,9 +85,7 @@ function commitFromHeartbeat({ log }: CoreState, { commit, term: leaderTerm, rej
   const own = log.termOrZero(commit);
   if (commit > log.last || own === leaderTerm) log.commitTo(commit);
   else if (ofOwnTerm && commit > log.commit)
-    throw new Error(
-      `invariant: entry ${commit} of term ${leaderTerm} is committed, here it is of term ${own}: the log lost entries`,
-    );
+    throw new LostEntriesError(`entry ${commit} of term ${leaderTerm} is committed, here it is of term ${own}`);
 }
 
 export function handleHeartbeat(core: CoreState, heartbeat: Message): void {

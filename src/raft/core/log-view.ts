@@ -6,6 +6,7 @@
  * `base` is the compaction point; only the term of that entry is kept. `stable` is the last durable index. The `handed`
  * cursors track what has been returned in a Ready. Truncation can move `stable` and `handedToWrite` back.
  */
+import { LostEntriesError } from './lost-entries-error.js';
 import { type Entry, EntryKind, type Index, index, NO_ENTRIES, type SnapshotMeta, type Term, term } from './types.js';
 
 /** Estimated cost of an entry beyond its payload, so that empty entries count against limits. */
@@ -178,8 +179,7 @@ export class LogView {
   /** Returns true if the commit index advanced. */
   commitTo(to: number): boolean {
     if (to <= this.#commit) return false;
-    if (to > this.last)
-      throw new Error(`invariant: commit index ${to} beyond the last entry ${this.last}: the log lost entries`);
+    if (to > this.last) throw new LostEntriesError(`commit index ${to} beyond the last entry ${this.last}`);
     for (let i = this.#commit + 1; i <= to; i++) this.#uncommittedBytes -= entryBytes(this.at(i));
     this.#commit = to;
     return true;

@@ -200,6 +200,13 @@ export class ReplicaHost {
     return this.#damaged.get(group);
   }
 
+  /** The damaged replicas whose files are corrupt. */
+  corrupt(): readonly DamagedReplica[] {
+    const running = [...this.#replicas.values()].filter((replica) => replica.corrupt);
+    const unopened = [...this.#damaged.values()].filter(({ unsupported }) => !unsupported);
+    return [...unopened, ...running.map(({ group }) => this.damaged(group)!)];
+  }
+
   /** Groups that were found damaged at startup. `groups` does not list them. */
   unopenedGroups(): readonly GroupId[] {
     return [...this.#damaged.keys()];

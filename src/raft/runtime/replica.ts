@@ -261,6 +261,11 @@ export class Replica {
     return this.#lifecycle.unsupported;
   }
 
+  /** See `ReplicaLifecycle.corrupt`. */
+  get corrupt(): boolean {
+    return this.#lifecycle.corrupt;
+  }
+
   get snapshotIncoming(): boolean {
     return this.#installer.inProgress;
   }

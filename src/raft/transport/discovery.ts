@@ -104,6 +104,8 @@ export class Discovery {
       return this.#rejected(formatRejection({ name: 'unknown_version', detail }), null);
     }
     const { rejection, node, incarnation, clusterId } = decodeHelloResponse(handshake.body);
+    // A node that has lost its disk must find the cluster in order to be readmitted.
+    if (rejection?.name === 'wrong_incarnation') return { node, incarnation, clusterId };
     const reason = rejection ?? checkIdentity(this.#context.identity(), { node, incarnation, clusterId }, null);
     return reason === null ? { node, incarnation, clusterId } : this.#rejected(formatRejection(reason), node);
   }

@@ -79,6 +79,25 @@ export function checkIdentity(self: Identity, peer: Identity, expectedIncarnatio
   return null;
 }
 
+/** The listener's checks. `admit` also sees peers with an unexpected incarnation, which may be replacements. */
+export function checkInbound(
+  self: Identity,
+  peer: Identity,
+  expectedIncarnation: string | null,
+  admit: (peer: Identity) => string | null,
+): Rejection | null {
+  const detail = clusterIdsMatch(self.clusterId, peer.clusterId) ? admit(peer) : null;
+  return detail === null ? checkIdentity(self, peer, expectedIncarnation) : { name: 'not_admitted', detail };
+}
+
+/** The listener's cluster id, if it has rejected the dialler's incarnation. */
+export function idTakenIn({
+  rejection,
+  clusterId,
+}: Pick<HelloResponse, 'rejection' | 'clusterId'>): string | undefined {
+  return rejection?.name === 'wrong_incarnation' && clusterId !== null ? clusterId : undefined;
+}
+
 /** Returns a rejection if the dialler expected a different node. */
 export function checkTarget(self: NodeId, target: NodeId | null): Rejection | null {
   return target === null || target === self

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
 import type { Channel, Timer } from '../ports.js';
 import {
-  checkIdentity,
+  checkInbound,
   checkTarget,
   clusterIdStillMatches,
   decodeHello,
@@ -147,10 +147,8 @@ export class InboundConnection {
   }
 
   #checkPeer(peer: Identity): Rejection | null {
-    const rejection = checkIdentity(this.#own, peer, this.#owner.expectedIncarnation(peer.node));
-    if (rejection !== null) return rejection;
-    const detail = this.#owner.admit(peer);
-    return detail === null ? null : { name: 'not_admitted', detail };
+    const owner = this.#owner;
+    return checkInbound(this.#own, peer, owner.expectedIncarnation(peer.node), () => owner.admit(peer));
   }
 
   #reject(node: NodeId | null, rejection: Rejection): void {

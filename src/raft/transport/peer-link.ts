@@ -19,6 +19,7 @@ import {
   type HandshakeMessage,
   HandshakeReader,
   type Identity,
+  idTakenIn,
   PROTOCOL_VERSION,
   type Rejection,
 } from './handshake.js';
@@ -37,6 +38,7 @@ export const TICK_MS = 1000;
 interface CloseCause {
   readonly reason: string;
   readonly rejection?: Rejection;
+  readonly idTakenIn?: string | undefined;
   readonly gone?: boolean;
 }
 
@@ -189,7 +191,7 @@ export class PeerLink {
       (isTarget ? null : { name: 'wrong_node' as const, detail: `expected ${this.#peer}, reached ${response.node}` }) ??
       checkIdentity(this.#own, response, this.#address.incarnation);
     if (rejection !== null) {
-      this.#reject(socket, rejection);
+      this.#reject(socket, rejection, idTakenIn(response));
       return;
     }
     this.#remote = { clusterId: response.clusterId, node: response.node, incarnation: response.incarnation };
@@ -217,11 +219,11 @@ export class PeerLink {
     this.#context.emit(this.#peer, { kind: 'up', incarnation: remote.incarnation });
   }
 
-  #reject(socket: Socket, rejection: Rejection): void {
+  #reject(socket: Socket, rejection: Rejection, takenIn?: string): void {
     this.#context.counters.handshakesRejected++;
     if (rejection.name === 'wrong_node' && socket.remoteAddress !== undefined)
       this.#wrongAddresses.add(socket.remoteAddress);
-    this.#end(socket, { reason: formatRejection(rejection), rejection });
+    this.#end(socket, { reason: formatRejection(rejection), rejection, idTakenIn: takenIn });
   }
 
   // ---- Disconnecting
@@ -238,7 +240,7 @@ export class PeerLink {
     if (wasUp && !wasProvisional) this.#report('outbound_broken', cause.reason);
     if (wasUp) this.#context.emit(this.#peer, { kind: 'lost' });
     if (cause.rejection !== undefined) {
-      this.#emitOnce(cause.reason, { kind: 'refused', reason: cause.reason });
+      this.#emitOnce(cause.reason, { kind: 'refused', reason: cause.reason, idTakenIn: cause.idTakenIn });
     } else if (cause.gone === true) {
       this.#emitOnce('gone', { kind: 'gone' });
     }

@@ -31,7 +31,7 @@ export interface TcpTransportOptions {
   readonly clusterId: () => string | null;
   /** Called with a peer's cluster id while this node has none. */
   readonly onClusterId?: (clusterId: string, from: NodeId) => void;
-  /** Returns a reason to reject an otherwise valid inbound peer, such as its removal, or null. */
+  /** Returns a reason to reject an inbound peer, such as its removal, or null. Precedes the incarnation check. */
   readonly admit?: (peer: Identity) => string | null;
   readonly onEvent?: (event: TransportEvent) => void;
   readonly clock: Clock;

@@ -13,7 +13,7 @@ import {
   type Membership,
   nextMemberStep,
 } from '../model/member-change.js';
-import type { ShardMember } from '../model/shard-map.js';
+import { isReplacing, type ShardMember } from '../model/shard-map.js';
 import { CatchUpTracker } from './catch-up.js';
 import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './member-context.js';
 
@@ -119,6 +119,8 @@ export class ChangeRun implements StallListener {
     const learners = addedMembers(change);
     const draining = learners.filter(({ node }) => controller.state().map()?.draining.includes(node) === true);
     if (draining.length > 0) return { reason: `${nodeList(draining)} is being drained`, avoidNodes: [] };
+    const lost = learners.filter(({ node }) => isReplacing(controller.state().map()!, node));
+    if (lost.length > 0) return { reason: `${nodeList(lost)} is being replaced`, avoidNodes: [] };
     const working = await Promise.all(
       learners.map((one) => healthy(one.node) && shards.isReplicaHealthy(change.group, one, settings.callTimeoutMs)),
     );

@@ -1,11 +1,22 @@
 /** The dependencies and operations shared by the tasks of the member driver. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
 import type { DriverOptions, LeaderScope } from '../leader-scope.js';
 import type { MemberChange, MemberProposal, MemberStep, Membership } from '../model/member-change.js';
 import { groupName, groupOf, type ShardMap, type ShardMember } from '../model/shard-map.js';
 
+export interface CorruptReplica {
+  readonly group: GroupId;
+  /** Null if the corruption has destroyed the id. */
+  readonly replica: ReplicaId | null;
+  readonly reason: string;
+}
+
 export interface MemberDriverOptions extends DriverOptions {
+  /** The corrupt replicas that the node currently reports. */
+  readonly corruptReplicas: (node: NodeId) => readonly CorruptReplica[];
+  /** The incarnations that some member has recently rejected under this node's id. */
+  readonly claimants: (node: NodeId) => readonly string[];
   readonly healthy: (node: NodeId) => boolean;
   /** How long the node has been down, or null if it is not. */
   readonly downForMs: (node: NodeId) => number | null;

@@ -5,12 +5,15 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { LeaderScope } from '../leader-scope.js';
+import { activeLevel } from '../model/feature-level.js';
 import type { MemberChange, MemberProposal } from '../model/member-change.js';
 import { groupName, groupsOf, type ShardMap } from '../model/shard-map.js';
 import { type ChangeFailure, ChangeRun } from './change-run.js';
 import { GroupChecker } from './group-checker.js';
+import { InPlaceRebuilder } from './in-place-rebuilder.js';
 import { type MemberDriverOptions, proposeChange } from './member-context.js';
 import { drainedNodes, nextRepair } from './member-repair.js';
+import { NodeReplacer } from './node-replacer.js';
 import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
 import { nextPlannedResize } from './resizing.js';
 
@@ -39,6 +42,8 @@ class MemberReconciler {
   readonly #scope: LeaderScope;
   readonly #options: MemberDriverOptions;
   readonly #checker: GroupChecker;
+  readonly #replacer: NodeReplacer;
+  readonly #rebuilder: InPlaceRebuilder;
   readonly #runs = new Map<GroupId, ChangeRun>();
   /** Until when each node receives no replicas automatically. */
   readonly #nodeBackoffs = new Map<NodeId, number>();
@@ -50,6 +55,8 @@ class MemberReconciler {
     this.#scope = scope;
     this.#options = options;
     this.#checker = new GroupChecker(scope, options);
+    this.#replacer = new NodeReplacer(scope, options);
+    this.#rebuilder = new InPlaceRebuilder(scope, options);
   }
 
   start(): void {
@@ -92,6 +99,10 @@ class MemberReconciler {
     const map = this.#scope.controller.state().map();
     if (map === null) return;
     for (const node of drainedNodes(map)) await this.#removeNode(map, node);
+    if (activeLevel(map) >= 1) {
+      await this.#replacer.advance(map);
+      await this.#rebuilder.advance(this.#view());
+    }
     const view = this.#view();
     // Stalled and lagging changes may never end, so they must not block others.
     const active = view.changes.filter(({ group }) => {
@@ -109,10 +120,13 @@ class MemberReconciler {
    */
   #nextProposal(view: RebuildView, active: readonly MemberChange[]): MemberProposal | null {
     const { rebuildsMax } = this.#scope.settings;
+    const addition = active.length < rebuildsMax ? this.#rebuilder.nextAddition(view) : null;
+    if (addition !== null) return addition;
     const mayRebuild = active.length < rebuildsMax && active.every((change) => change.rebuild === true);
     const rebuild = mayRebuild ? nextRebuild(view) : null;
     if (rebuild !== null || active.length > 0) return rebuild;
-    const available = { ...view, busy: new Set([...view.busy, ...this.#unexpired(this.#groupBackoffs)]) };
+    const skipped = [...this.#unexpired(this.#groupBackoffs), ...this.#rebuilder.reservedGroups(view)];
+    const available = { ...view, busy: new Set([...view.busy, ...skipped]) };
     return nextPlannedResize(available, this.#scope.controller.state().runningPlan()) ?? nextRepair(available);
   }
 

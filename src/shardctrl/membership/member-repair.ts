@@ -12,6 +12,7 @@ import {
   controllerSize,
   type GroupMembers,
   groupsOf,
+  hasAnyReplica,
   hasMajority,
   hasReplicaOn,
   isMember,
@@ -53,7 +54,7 @@ export function memoizeByNode<T>(lookup: (node: NodeId) => T): (node: NodeId) =>
 
 /** Draining nodes that have no replicas left in the map. */
 export const drainedNodes = (map: ShardMap): readonly NodeId[] =>
-  map.draining.filter((node) => !groupsOf(map).some(([, group]) => hasReplicaOn(group, node)));
+  map.draining.filter((node) => !hasAnyReplica(map, node));
 
 /** The number of members that a group should have if `nodes` nodes can host it. */
 export const desiredSize = (group: GroupId, { replicas }: GroupMembers, nodes: number): number =>

@@ -6,6 +6,9 @@ import {
   compareNodeIds,
   type GroupMembers,
   groupOf,
+  type InPlaceRebuild,
+  incarnationOf,
+  isReplacing,
   type NodeEntry,
   newShardEntry,
   type PlacedShard,
@@ -17,6 +20,9 @@ import { includesSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } f
 
 /** A full map is stored at this interval, which bounds the deltas replayed to reconstruct an old epoch. */
 export const FULL_MAP_EVERY = 64;
+
+/** An older incarnation is still rejected, but is no longer told that it was replaced. */
+const REPLACED_KEPT = 64;
 
 export type MapDelta =
   | { readonly kind: 'owner'; readonly slots: SlotRanges; readonly from: GroupId; readonly to: GroupId }
@@ -33,6 +39,11 @@ export type MapDelta =
   /** Unlisted shards keep their weight. */
   | { readonly kind: 'weights'; readonly weights: readonly ShardWeight[] }
   | { readonly kind: 'level'; readonly level: number; readonly targetLevel: number }
+  /** Replaces the group's list of in-place rebuilds. */
+  | { readonly kind: 'rebuilds'; readonly group: GroupId; readonly rebuilds: readonly InPlaceRebuild[] }
+  | { readonly kind: 'replacing'; readonly node: NodeId }
+  /** Ends a replacement. The incarnation is unchanged if the original node has returned. */
+  | { readonly kind: 'readmitted'; readonly node: NodeId; readonly incarnation: string }
   | { readonly kind: 'draining'; readonly node: NodeId }
   | { readonly kind: 'gone'; readonly node: NodeId }
   | { readonly kind: 'retired'; readonly shard: GroupId };
@@ -108,8 +119,14 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
     }
     case 'level':
       return { level: delta.level, targetLevel: delta.targetLevel };
+    case 'rebuilds':
+      return withGroup(map, delta.group, { rebuilds: delta.rebuilds });
+    case 'replacing':
+      return { replacing: [...(map.replacing ?? []), delta.node] };
+    case 'readmitted':
+      return { ...withoutReplacement(map, delta.node), ...withIncarnation(map, delta.node, delta.incarnation) };
     case 'draining':
-      return { draining: [...map.draining, delta.node] };
+      return { draining: [...map.draining, delta.node], ...withoutReplacement(map, delta.node) };
     case 'gone':
       return {
         nodes: map.nodes.filter((node) => node.id !== delta.node),
@@ -117,6 +134,18 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
         gone: [...map.gone, delta.node],
       };
   }
+}
+
+const withoutReplacement = (map: ShardMap, node: NodeId): Partial<ShardMap> =>
+  isReplacing(map, node) ? { replacing: map.replacing?.filter((other) => other !== node) } : {};
+
+function withIncarnation(map: ShardMap, id: NodeId, incarnation: string): Partial<ShardMap> {
+  const previous = incarnationOf(map, id)!;
+  if (previous === incarnation) return {};
+  return {
+    nodes: map.nodes.map((node) => (node.id === id ? { ...node, incarnation } : node)),
+    replaced: [...(map.replaced ?? []), previous].slice(-REPLACED_KEPT),
+  };
 }
 
 function withGroup(map: ShardMap, group: GroupId, change: Partial<GroupMembers>): Partial<ShardMap> {

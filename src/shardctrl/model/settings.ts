@@ -24,6 +24,8 @@ export interface ClusterSettings {
   /** How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilding. */
   readonly rebuildAfter_ms: number | null;
   readonly balance: BalanceSettings;
+  /** Replace a down node when a new incarnation claims its id. Absent, meaning off, until it is first set. */
+  readonly autoReplace?: boolean;
 }
 
 /** Rebuilding is off by default, because a down node usually returns with its data. */

@@ -26,6 +26,13 @@ export interface GroupMembers {
   readonly pinned: boolean;
   /** Nodes excluded from automatic placement when the shard was created. */
   readonly avoids: readonly NodeId[];
+  /** Absent until the group's first in-place rebuild. */
+  readonly rebuilds?: readonly InPlaceRebuild[] | undefined;
+}
+
+/** A lost or corrupt `replica` that is removed from its group, after which its node gets a new one. */
+export interface InPlaceRebuild extends ShardMember {
+  readonly cause: string;
 }
 
 export interface ShardEntry extends GroupMembers {
@@ -69,6 +76,10 @@ export interface ShardMap {
   readonly draining: readonly NodeId[];
   /** Removed nodes. Their ids are never reused. */
   readonly gone: readonly NodeId[];
+  /** Nodes whose replicas are being removed so that a new incarnation can take their id. Absent until first used. */
+  readonly replacing?: readonly NodeId[] | undefined;
+  /** The most recently replaced incarnations, which may never connect again. Absent until first used. */
+  readonly replaced?: readonly string[] | undefined;
   /** Both are absent at level 0, whose rows predate them. Read them with `activeLevel` and `targetLevel`. */
   readonly level?: number | undefined;
   readonly targetLevel?: number | undefined;
@@ -114,8 +125,27 @@ export const isMember = ({ members }: GroupMembers, node: NodeId): boolean =>
 export const hasReplicaOn = ({ members, joining }: GroupMembers, node: NodeId): boolean =>
   [...members, ...joining].some((member) => member.node === node);
 
+export const hasAnyReplica = (map: ShardMap, node: NodeId): boolean =>
+  groupsOf(map).some(([, group]) => hasReplicaOn(group, node));
+
 export const hasMajority = (nodes: readonly NodeId[], healthy: (node: NodeId) => boolean): boolean =>
   nodes.filter(healthy).length * 2 > nodes.length;
+
+export const incarnationOf = (map: ShardMap | null, node: NodeId): string | undefined =>
+  map?.nodes.find(({ id }) => id === node)?.incarnation;
+
+/** True if the map lists the node's id with another incarnation, to which all replicas under that id then belong. */
+export const isIdTaken = (map: ShardMap | null, { id, incarnation }: Pick<NodeEntry, 'id' | 'incarnation'>): boolean =>
+  (incarnationOf(map, id) ?? incarnation) !== incarnation;
+
+export const isNewIncarnation = ({ nodes, replaced = [] }: ShardMap, incarnation: string): boolean =>
+  !replaced.includes(incarnation) && nodes.every((node) => node.incarnation !== incarnation);
+
+export const isReplacing = (map: ShardMap, node: NodeId): boolean => map.replacing?.includes(node) === true;
+
+/** The in-place rebuilds of all groups, the controller's first. */
+export const rebuildsOf = (map: ShardMap): readonly (InPlaceRebuild & { readonly group: GroupId })[] =>
+  groupsOf(map).flatMap(([group, { rebuilds = [] }]) => rebuilds.map((rebuild) => ({ group, ...rebuild })));
 
 /** The nodes that are not draining. */
 export const activeNodes = ({ nodes, draining }: ShardMap): readonly NodeEntry[] =>

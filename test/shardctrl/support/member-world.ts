@@ -318,6 +318,8 @@ export class MemberWorld {
       event: (level, text) => this.#record(`${level}: ${text}`),
       healthy: (node) => this.#isReachable(node),
       downForMs: (node) => this.#downForMs(node),
+      corruptReplicas: () => [],
+      claimants: () => [],
       steady: (node) => this.#isReachable(node),
       confirm: () => this.#call(handle, 'confirm', 0, 500, () => handle.cutOff === null, false),
       settings: this.#settings,

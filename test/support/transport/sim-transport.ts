@@ -14,9 +14,11 @@ import type {
 } from '../../../src/raft/index.js';
 import {
   checkIdentity,
+  checkInbound,
   checkTarget,
   clusterIdStillMatches,
   formatRejection,
+  idTakenIn,
   type Rejection,
 } from '../../../src/raft/transport/handshake.js';
 import { DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../../src/raft/transport/index.js';
@@ -36,7 +38,9 @@ export interface SimTransportOptions {
 }
 
 type FrameHandler = (from: NodeId, frame: Buffer) => void;
-type DialResponse = { readonly refusal: Rejection } | { readonly connection: SimConnection };
+type DialResponse =
+  | { readonly refusal: Rejection; readonly clusterId: string | null }
+  | { readonly connection: SimConnection };
 type IdentifyResponse = { readonly refusal: Rejection } | { readonly shown: Identity };
 
 const STABLE_AFTER_MS = 1000;
@@ -171,7 +175,7 @@ export class SimTransport implements Transport {
   accept(from: SimTransport, hello: Identity, target: NodeId): DialResponse | null {
     if (this.#closed) return null;
     const refusal = checkTarget(this.self, target) ?? this.#checkPeer(hello);
-    if (refusal !== null) return { refusal };
+    if (refusal !== null) return { refusal, clusterId: this.#options.clusterId() };
     const toShown = this.identity();
     const connection = new SimConnection({
       network: this.network,
@@ -192,15 +196,12 @@ export class SimTransport implements Transport {
   identify(hello: Identity): IdentifyResponse | null {
     if (this.#closed) return null;
     const refusal = this.#checkPeer(hello);
-    return refusal === null ? { shown: this.identity() } : { refusal };
+    return refusal === null || refusal.name === 'wrong_incarnation' ? { shown: this.identity() } : { refusal };
   }
 
   #checkPeer(peer: Identity): Rejection | null {
     const expected = this.#peers.get(peer.node)?.incarnation ?? null;
-    const refusal = checkIdentity(this.identity(), peer, expected);
-    if (refusal !== null) return refusal;
-    const detail = this.#options.admit?.(peer) ?? null;
-    return detail === null ? null : { name: 'not_admitted', detail };
+    return checkInbound(this.identity(), peer, expected, () => this.#options.admit?.(peer) ?? null);
   }
 
   receive(connection: SimConnection, channel: Channel, frame: Buffer): void {
@@ -357,7 +358,9 @@ class SimLink {
       return;
     }
     if ('refusal' in response) {
-      this.#failed(attempt, { kind: 'refused', reason: formatRejection(response.refusal) });
+      const { refusal: rejection, clusterId } = response;
+      const reason = formatRejection(rejection);
+      this.#failed(attempt, { kind: 'refused', reason, idTakenIn: idTakenIn({ rejection, clusterId }) });
       return;
     }
     const { connection } = response;

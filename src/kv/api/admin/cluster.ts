@@ -10,7 +10,7 @@ const nodeFields = { id: z.string(), http: z.string(), peer: z.string(), labels:
 
 export const node = component('Node', {
   ...nodeFields,
-  state: z.enum(['healthy', 'suspect', 'down', 'draining']),
+  state: z.enum(['healthy', 'suspect', 'down', 'draining', 'replacing']),
   since: timestamp,
 });
 
@@ -55,6 +55,9 @@ const cluster = component('Cluster', {
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
   upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),
+  rebuilds: z
+    .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))
+    .describe('Lost or corrupt replicas that are being rebuilt on their own node'),
 });
 
 const map = component('Map', {

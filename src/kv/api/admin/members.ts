@@ -15,6 +15,11 @@ const members = component('Members', {
 
 const leader = component('Leader', { id: z.string(), leader: z.string(), term: z.int() });
 
+const replacement = component('Replacement', {
+  ...node.shape,
+  epoch: z.int().describe('Cluster status from this epoch on reflects the replacement'),
+});
+
 const membersRequest = z
   .strictObject({ add: nodeIds.default([]), remove: nodeIds.default([]) })
   .superRefine((request, context) => {
@@ -51,6 +56,19 @@ export const memberRoutes = {
     status: 202,
     errors: { 404: 'The node does not exist or has already been removed' },
   },
+  replaceNode: {
+    method: 'POST',
+    path: '/v1/admin/nodes/{id}/replace',
+    summary: 'Let a node that has lost its data return under its id (idempotent while in progress)',
+    params: z.object({ id: nodeId }),
+    response: replacement,
+    status: 202,
+    errors: {
+      404: 'The node does not exist',
+      409: 'The node is running with its data or is being drained, or the upgrade is not finalized',
+      422: 'One of its groups has no majority without it',
+    },
+  },
   members: {
     method: 'GET',
     path: '/v1/admin/shards/{id}/members',
@@ -81,3 +99,4 @@ export const memberRoutes = {
 export type MembersRequest = Infer<typeof membersRequest>;
 export type MembersView = Infer<typeof members>;
 export type LeaderView = Infer<typeof leader>;
+export type ReplacementView = Infer<typeof replacement>;

@@ -17,6 +17,7 @@ const settings = component('Settings', {
     .meta({ pattern: DURATION_PATTERN.source })
     .nullable()
     .describe('How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds'),
+  auto_replace: z.boolean().describe('Replace a down node when it restarts with an empty data directory'),
 });
 
 export const settingsRoutes = {
@@ -29,8 +30,12 @@ export const settingsRoutes = {
   changeSettings: {
     method: 'PUT',
     path: '/v1/admin/settings',
-    summary: 'Change the cluster settings',
-    body: z.strictObject(settings.shape),
+    summary: 'Change the cluster settings; omitted ones keep their value',
+    body: z
+      .strictObject(settings.shape)
+      .partial()
+      .refine((body) => Object.keys(body).length > 0, 'rebuild_after, auto_replace: set at least one')
+      .meta({ minProperties: 1 }),
     response: settings,
   },
 } as const satisfies Routes;

@@ -23,6 +23,7 @@ const request = z.strictObject({
     .describe('A plan whose receipts are checked'),
   mib_per_s: z.int().min(1).max(1_024).default(8).describe('Read rate limit of each node'),
   give_up_ms: z.int().min(1_000).max(86_400_000).default(21_600_000).describe('Time limit for scanning a replica'),
+  repair: z.boolean().optional().describe('Rebuild a replica that differs from an agreeing majority of its shard'),
 });
 
 const WITHIN_REPLICA = ['rotten', 'records', 'index', 'state', 'remains', 'unreadable'] as const;
@@ -50,6 +51,15 @@ const replica = z.object({
   read_bytes: z.int(),
 });
 
+const repair = z.discriminatedUnion('state', [
+  z.object({
+    state: z.literal('started'),
+    node: z.string(),
+    epoch: z.int().describe('Cluster status from this epoch on lists the rebuild until it ends'),
+  }),
+  z.object({ state: z.literal('failed'), reason: z.string() }),
+]);
+
 const shard = component('VerifiedShard', {
   id: z.string(),
   scope: z.enum(['records', 'slots']).describe('slots: only the slot counters and digests are compared'),
@@ -57,6 +67,7 @@ const shard = component('VerifiedShard', {
   index: z.int().nullable().describe('The log index at which the replicas are compared'),
   replicas: z.array(replica),
   differences: z.array(difference),
+  repair: repair.optional().describe('Present if a repair was requested and the shard has differences'),
 });
 
 const plan = component('VerifiedPlan', {
@@ -136,3 +147,4 @@ export type VerifyPlanView = Infer<typeof plan>;
 export type VerifySummary = Infer<typeof summary>;
 export type VerifyView = Infer<typeof verification>;
 export type VerifyRunsView = Infer<typeof verifications>;
+export type VerifyRepair = Infer<typeof repair>;

@@ -114,17 +114,19 @@ function whereText({ shards, plan }: VerifyView): string {
   return parts.join('; ');
 }
 
-/** Suggests a rebuild only if exactly one replica differs. Anything else needs investigation. */
+/** True if the differences are confined to a minority of the shard's replicas. */
+function isRepairable({ differences, replicas }: VerifyShardView): boolean {
+  const nodes = new Set(differences.flatMap(({ kind, nodes }) => (kind === 'more' ? [] : nodes)));
+  return 2 * nodes.size < replicas.length;
+}
+
 function remedyOf({ shards, plan }: VerifyView): string {
   const affected = shards.filter(({ differences }) => differences.length > 0);
-  const [shard] = affected;
-  const nodes = new Set(shard?.differences.flatMap((difference) => difference.nodes) ?? []);
-  const [node] = nodes;
-  if (affected.length !== 1 || nodes.size !== 1 || (plan?.differences.length ?? 0) > 0) {
+  if (!affected.every(isRepairable) || (plan?.differences.length ?? 0) > 0) {
     return 'back up the data directories before changing anything, and report a bug';
   }
-  const members = `quorate shards members ${shard!.id}`;
-  return `rebuild the replica with '${members} --remove ${node}', then '${members} --add ${node}'`;
+  const started = affected.every(({ repair }) => repair?.state === 'started');
+  return started ? 'a rebuild was started; verify again after it' : "run 'quorate verify --repair'";
 }
 
 function uncheckedText({ shards, plan }: VerifyView): string {

@@ -13,6 +13,7 @@ import type {
   PlanView,
   ReceiptsView,
   ReceiptView,
+  ReplacementView,
   SettingsView,
   UpgradeView,
   VerifyRunsView,
@@ -233,6 +234,16 @@ export class AdminClient {
   }
 
   /**
+   * Lets a node that has lost its data return under its ID. Follow its state and its rebuilds with `cluster()`.
+   * @param id node ID
+   * @throws QuorateError `conflict` if it still runs with its data, `plan_impossible` if a group has no majority
+   * @example await client.replaceNode('n3');
+   */
+  async replaceNode(id: string, options: CallOptions = {}): Promise<ReplacementView> {
+    return this.#admin('POST /v1/admin/nodes/{id}/replace', { id }, options, 'state', IDEMPOTENT);
+  }
+
+  /**
    * Returns the members of a shard and any change in progress.
    * @param shard shard ID
    * @throws QuorateError `not_found` for an unknown shard
@@ -297,11 +308,13 @@ export class AdminClient {
   /**
    * Changes the cluster-wide settings. They are in effect when the call resolves.
    * @param options.rebuildAfter a duration of at least `1s`, or null to disable rebuilding
+   * @param options.autoReplace whether to replace nodes that restart with an empty data directory
    * @throws QuorateError `invalid_body` for an invalid duration
    * @example await client.changeSettings({ rebuildAfter: '10m' });
    */
-  async changeSettings({ rebuildAfter, ...options }: SettingsOptions): Promise<SettingsView> {
-    return this.#admin('PUT /v1/admin/settings', { rebuild_after: rebuildAfter }, options, 'rebuild_after');
+  async changeSettings({ rebuildAfter, autoReplace, ...options }: SettingsOptions): Promise<SettingsView> {
+    const body = { rebuild_after: rebuildAfter, auto_replace: autoReplace };
+    return this.#admin('PUT /v1/admin/settings', body, options, 'rebuild_after');
   }
 
   /**
@@ -329,8 +342,8 @@ export class AdminClient {
    * @throws OutcomeUnknown if it may have started; check `verifications()` before retrying
    * @example const { id } = await client.verify({ shards: ['s1'] });
    */
-  async verify({ shards, plan, mibPerS, giveUpMs, ...options }: VerifyOptions = {}): Promise<VerifyView> {
-    const body = { shards, plan, mib_per_s: mibPerS, give_up_ms: giveUpMs };
+  async verify({ shards, plan, mibPerS, giveUpMs, repair, ...options }: VerifyOptions = {}): Promise<VerifyView> {
+    const body = { shards, plan, mib_per_s: mibPerS, give_up_ms: giveUpMs, repair };
     return this.#admin('POST /v1/admin/verify', body, options, 'state');
   }
 

@@ -56,7 +56,9 @@ export interface CompactOptions extends CallOptions {
 
 export interface SettingsOptions extends CallOptions {
   /** Downtime, such as `10m`, after which a node's replicas are rebuilt elsewhere. Null disables rebuilding. */
-  readonly rebuildAfter: string | null;
+  readonly rebuildAfter?: string | null | undefined;
+  /** Replace a down node when it restarts with an empty data directory. */
+  readonly autoReplace?: boolean | undefined;
 }
 
 export interface VerifyOptions extends CallOptions {
@@ -68,6 +70,8 @@ export interface VerifyOptions extends CallOptions {
   readonly mibPerS?: number | undefined;
   /** Time limit for scanning a replica. Default 6 hours. */
   readonly giveUpMs?: number | undefined;
+  /** Rebuild a replica that differs from an agreeing majority of its shard. */
+  readonly repair?: boolean | undefined;
 }
 
 export type PlanAction = 'pause' | 'resume' | 'cancel';

@@ -5,6 +5,11 @@ export class LogCorruptError extends Error {
   override readonly name = 'LogCorrupt';
 }
 
+/** The log is intact, but was written by a newer build. */
+export class LogFormatError extends Error {
+  override readonly name = 'LogFormat';
+}
+
 /** The log was closed before the write became durable. */
 export class LogClosedError extends Error {
   override readonly name = 'LogClosed';

@@ -30,7 +30,7 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import type { GroupDigest } from './group-digest.js';
-import { LogCorruptError } from './log-error.js';
+import { LogCorruptError, LogFormatError } from './log-error.js';
 
 const FORMAT_VERSION = 1;
 const SEGMENT_HEADER_COPY_BYTES = 512;
@@ -89,7 +89,7 @@ export function encodeSegmentHeader(header: SegmentHeader): Buffer {
   return bytes;
 }
 
-/** Decodes the first intact copy, or returns null. Throws `LogCorruptError` on an unknown format version. */
+/** Decodes the first intact copy, or returns null. Throws `LogFormatError` on an unknown format version. */
 export function decodeSegmentHeader(bytes: Buffer, name: string): SegmentHeader | null {
   for (let at = 0; at + SEGMENT_HEADER_COPY_BYTES <= bytes.length && at < SEGMENT_HEADER_BYTES; at += 512) {
     const copy = bytes.subarray(at, at + SEGMENT_HEADER_COPY_BYTES);
@@ -109,7 +109,7 @@ export function decodeSegmentHeader(bytes: Buffer, name: string): SegmentHeader 
 
 function checkVersion(version: number, name: string): void {
   if (version !== FORMAT_VERSION) {
-    throw new LogCorruptError(`${name} has log format ${version}; this build reads format ${FORMAT_VERSION} only`);
+    throw new LogFormatError(`${name} has log format ${version}; this build reads format ${FORMAT_VERSION} only`);
   }
 }
 
@@ -215,7 +215,7 @@ export function readRecord(bytes: Buffer, at: number, end: number): RecordView |
   if (type === 0) return null;
   const body = at + RECORD_HEADER_BYTES;
   const bodyEnd = body + bytes.readUInt32LE(at + 4);
-  if (type > RecordType.State) throw new LogCorruptError(`a log record has unknown type ${type}`);
+  if (type > RecordType.State) throw new LogFormatError(`a log record has unknown type ${type}`);
   if (bodyEnd > end) throw new LogCorruptError(`a log record of type ${type} is longer than its batch`);
   return {
     type: type as RecordType,

@@ -37,7 +37,7 @@ export interface SegmentScan {
 }
 
 /**
- * Throws `LogCorruptError` on an unknown format version.
+ * Throws `LogFormatError` on an unknown format version.
  *
  * @param salt Null accepts any salt.
  * @param syncedAtLeast An offset known to have been synced, or 'preamble' for the end of the preamble.

@@ -20,6 +20,7 @@ export class ReplicaLifecycle {
   readonly #options: LifecycleHooks;
   #damage: string | null = null;
   #unsupported = false;
+  #corrupt = false;
   #stopped = false;
   #failed = false;
 
@@ -46,10 +47,16 @@ export class ReplicaLifecycle {
     return this.#unsupported;
   }
 
+  /** True if the damage is in the replica's files, so that rebuilding it helps. A bug or a lack of memory is not. */
+  get corrupt(): boolean {
+    return this.#corrupt;
+  }
+
   /** Stops this replica after corruption, an invariant failure or an unsupported entry. */
   markDamaged(error: Error): void {
     if (!this.active) return;
     this.#damage = error.message;
+    this.#corrupt = isCorruption(error);
     this.#options.freeze();
     this.#unsupported = error instanceof UnsupportedFormatError;
     const what = this.#unsupported ? 'has stopped' : 'is damaged and has stopped';

@@ -120,16 +120,17 @@ export const registerNode = defineCommand(
   },
 );
 
-/** Sets the rebuild delay. Rebuilds already in flight continue. */
+/** Omitted fields keep their value. Rebuilds and replacements already in flight continue. */
 export const changeSettings = defineCommand(
   'change_settings',
-  { rebuildAfter_ms: z.int().min(REBUILD_AFTER_MIN_MS).nullable() },
-  (state, command) => {
-    const { rebuildAfter_ms: rebuildAfterMs } = command;
-    if (state.settings.rebuildAfter_ms !== rebuildAfterMs)
+  { rebuildAfter_ms: z.int().min(REBUILD_AFTER_MIN_MS).nullable().optional(), autoReplace: z.boolean().optional() },
+  (state, { rebuildAfter_ms: rebuildAfterMs, autoReplace }) => {
+    if (rebuildAfterMs !== undefined && state.settings.rebuildAfter_ms !== rebuildAfterMs)
       state.putSettings({ ...state.settings, rebuildAfter_ms: rebuildAfterMs });
+    if (autoReplace !== undefined) state.putSettings({ ...state.settings, autoReplace });
     return { kind: 'ok' };
   },
+  { level: (command) => (command.autoReplace === undefined && command.rebuildAfter_ms !== undefined ? 0 : 1) },
 );
 
 /** Updates the balance settings. Null fields keep their value. */

@@ -12,6 +12,7 @@ import {
   groupsOf,
   hasReplicaOn,
   isMember,
+  isReplacing,
   nodesOf,
   preferredLeaderCounts,
   type ShardMap,
@@ -112,6 +113,7 @@ function checkChange(
     if (!known(node)) return `there is no node ${node} in the cluster: let it join first`;
     if (isMember(current, node)) return `${node} is already a member of ${groupName(group)}`;
     if (map.draining.includes(node)) return `${node} is being drained and takes no replicas`;
+    if (isReplacing(map, node)) return `${node} is being replaced and takes no replicas`;
   }
   for (const node of remove) if (!isMember(current, node)) return `${node} is not a member of ${groupName(group)}`;
   const duplicate = [...add, ...remove].find((node, i, all) => all.indexOf(node) !== i);

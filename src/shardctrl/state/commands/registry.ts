@@ -11,10 +11,19 @@ import type { EntryContext } from './define.js';
 import * as members from './members.js';
 import * as planLifecycle from './plan-lifecycle.js';
 import * as planStart from './plan-start.js';
+import * as replacement from './replacement.js';
 import type { ControllerResult } from './result.js';
 import * as upgrade from './upgrade.js';
 
-const COMMANDS = Object.values({ ...batch, ...cluster, ...members, ...planLifecycle, ...planStart, ...upgrade });
+const COMMANDS = Object.values({
+  ...batch,
+  ...cluster,
+  ...members,
+  ...planLifecycle,
+  ...planStart,
+  ...replacement,
+  ...upgrade,
+});
 const BY_KIND = new Map(COMMANDS.map((command) => [command.kind, command]));
 
 type Schema = (typeof COMMANDS)[number]['schema'];

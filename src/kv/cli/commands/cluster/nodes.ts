@@ -1,4 +1,5 @@
 /** `quorate nodes`: the command group and its `list` subcommand. */
+
 import type { Argv } from 'yargs';
 import type { GlobalOptions } from '../../args/options.js';
 import { print } from '../../common/output.js';
@@ -6,6 +7,7 @@ import { renderNodes } from '../../render/cluster.js';
 import { withClient } from '../with-client.js';
 import { nodesAddCommand } from './nodes-add.js';
 import { nodesDrainCommand } from './nodes-drain.js';
+import { nodesReplaceCommand } from './nodes-replace.js';
 
 const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -19,9 +21,9 @@ const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   );
 
 export const nodesCommand = (yargs: Argv<GlobalOptions>) =>
-  yargs.command('nodes', 'List, add and drain nodes', (command) =>
-    nodesDrainCommand(nodesAddCommand(nodesListCommand(command))).demandCommand(
+  yargs.command('nodes', 'List, add, drain and replace nodes', (command) =>
+    nodesReplaceCommand(nodesDrainCommand(nodesAddCommand(nodesListCommand(command)))).demandCommand(
       1,
-      'missing subcommand: list, add or drain',
+      'missing subcommand: list, add, drain or replace',
     ),
   );

@@ -1,6 +1,6 @@
 /** `quorate settings`: shows or changes cluster-wide settings. */
 import type { Argv } from 'yargs';
-import type { SettingsView } from '../../../client/index.js';
+import type { SettingsOptions, SettingsView } from '../../../client/index.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
 import { UsageError } from '../../common/errors.js';
@@ -9,28 +9,32 @@ import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
 const REBUILD_AFTER = 'rebuild-after';
+const AUTO_REPLACE = 'auto-replace';
 const OFF = 'off';
+const USAGE = `${REBUILD_AFTER}=DURATION|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
 
-/** Parses `rebuild-after=10m` or `rebuild-after=off`. */
-function parseChange(text: string): { readonly rebuildAfter: string | null } {
+function parseChange(text: string): SettingsOptions {
   const [, name, value] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
+  if (name === AUTO_REPLACE && (value === 'on' || value === OFF)) return { autoReplace: value === 'on' };
   if (name !== REBUILD_AFTER || value === undefined) {
-    throw new UsageError(
-      `settings: must be ${REBUILD_AFTER}=DURATION or ${REBUILD_AFTER}=${OFF}, not ${JSON.stringify(text)}`,
-    );
+    throw new UsageError(`settings: must be ${USAGE}, not ${JSON.stringify(text)}`);
   }
   if (value === OFF) return { rebuildAfter: null };
   parseDuration(REBUILD_AFTER, value);
   return { rebuildAfter: value };
 }
 
-function render(colors: Colors, { rebuild_after }: SettingsView): Promise<string> {
+function render(colors: Colors, { rebuild_after, auto_replace }: SettingsView): Promise<string> {
   const columns = ['SETTING', 'VALUE', 'DESCRIPTION'].map((title) => ({ title }));
   const meaning =
     rebuild_after === null
       ? 'replicas of a down node are not rebuilt automatically'
       : `replicas are rebuilt elsewhere after their node is down for ${rebuild_after}`;
-  return renderTable(colors, columns, [[REBUILD_AFTER, rebuild_after ?? OFF, meaning]]);
+  const replacement = auto_replace ? 'is replaced automatically' : "waits for 'quorate nodes replace'";
+  return renderTable(colors, columns, [
+    [REBUILD_AFTER, rebuild_after ?? OFF, meaning],
+    [AUTO_REPLACE, auto_replace ? 'on' : OFF, `a node that has lost its data ${replacement}`],
+  ]);
 }
 
 export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
@@ -39,7 +43,7 @@ export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
     'Show or change cluster-wide settings',
     (command) =>
       command
-        .positional('change', { type: 'string', describe: `${REBUILD_AFTER}=DURATION or ${REBUILD_AFTER}=${OFF}` })
+        .positional('change', { type: 'string', describe: USAGE })
         .example('$0 settings rebuild-after=10m', 'Rebuild replicas after 10 minutes of downtime'),
     async (args) => {
       const change = args.change === undefined ? null : parseChange(args.change);

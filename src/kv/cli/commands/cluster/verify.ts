@@ -1,4 +1,5 @@
 /** `quorate verify`: starts, inspects and cancels consistency checks. */
+
 import type { Argv } from 'yargs';
 import type { QuorateClient, VerifyRunsView, VerifyView } from '../../../client/index.js';
 import { type GlobalOptions, localOptions, valueOption, WATCH_OPTION } from '../../args/options.js';
@@ -8,6 +9,7 @@ import { type Colors, info, print, printAndFail, warn } from '../../common/outpu
 import { renderTable } from '../../render/table.js';
 import { renderVerification, verifyFailure, verifyHeadline } from '../../render/verification.js';
 import { withClient } from '../with-client.js';
+import { waitUntilRebuilt } from './rebuild-progress.js';
 import { watchVerification } from './verify-watch.js';
 
 const MIB_PER_S_MAX = 1_024;
@@ -38,6 +40,17 @@ async function latestId(client: QuorateClient): Promise<string> {
   const [newest] = runs;
   if (newest === undefined) throw new CliError("no verification found; start one with 'quorate verify'");
   return newest.id;
+}
+
+/** Returns false if the verification started no repair. */
+async function waitForRepairs(client: QuorateClient, { id, shards }: VerifyView): Promise<boolean> {
+  for (const { id: shard, repair } of shards) {
+    if (repair?.state === 'failed') warn(`${shard} was not repaired: ${repair.reason}`);
+    if (repair?.state !== 'started') continue;
+    info(`rebuilding ${shard} on ${repair.node}; see 'quorate verify status ${id}' for the differences`);
+    await waitUntilRebuilt(client, repair.node, repair.epoch);
+  }
+  return shards.some(({ repair }) => repair?.state === 'started');
 }
 
 const status = (yargs: Argv<GlobalOptions>) =>
@@ -84,6 +97,7 @@ const OPTIONS = localOptions({
   plan: valueOption('Check the receipts of this plan'),
   'mib-per-s': valueOption('Read rate limit per node in MiB/s (default: 8)'),
   'give-up-after': valueOption('Time limit for scanning a replica (default: 6h)'),
+  repair: { type: 'boolean', describe: 'Rebuild replicas that differ from a majority, then verify again' },
   watch: WATCH_OPTION,
 });
 
@@ -105,15 +119,18 @@ export const verifyCommand = (yargs: Argv<GlobalOptions>) =>
         args.mibPerS === undefined ? undefined : parseInteger('--mib-per-s', args.mibPerS, 1, MIB_PER_S_MAX);
       const giveUpMs = args.giveUpAfter === undefined ? undefined : parseDuration('--give-up-after', args.giveUpAfter);
       const options = { shards, plan: args.plan, mibPerS, giveUpMs };
+      const watch = args.watch || args.repair;
       const view = await withClient(args, async (client) => {
-        const started = await withHints(HINTS, () => client.verify(options));
-        if (!args.watch) return started;
+        const started = await withHints(HINTS, () => client.verify({ ...options, repair: args.repair }));
+        if (!watch) return started;
         info(`verification ${started.id} started; it continues if you stop watching`);
-        return watchVerification(client, started);
+        const finished = await watchVerification(client, started);
+        if (!(await waitForRepairs(client, finished))) return finished;
+        return watchVerification(client, await withHints(HINTS, () => client.verify(options)));
       });
       await printAndFail(failureOf(view), () =>
         print(args.output, view, (colors) =>
-          args.watch
+          watch
             ? renderVerification(colors, view)
             : `${verifyHeadline(colors, view)}; see 'quorate verify status ${view.id}' for progress`,
         ),

@@ -1,0 +1,32 @@
+/** `quorate nodes replace`: readmits a node that has lost its data and waits until its replicas are rebuilt. */
+import type { Argv } from 'yargs';
+import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
+import { withHints } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { renderNodes } from '../../render/cluster.js';
+import { withClient } from '../with-client.js';
+import { waitUntilRebuilt } from './rebuild-progress.js';
+
+const HINTS = {
+  plan_impossible: 'bring the other members back with their data first',
+  not_found: "see 'quorate nodes list'",
+  outcome_unknown: "check 'quorate nodes list'; it is safe to retry",
+};
+
+export const nodesReplaceCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'replace <id>',
+    'Let a node that has lost its data return under its ID',
+    (command) =>
+      command
+        .positional('id', { type: 'string', demandOption: true, describe: 'Node ID, e.g. n3' })
+        .option('wait', WAIT_OPTION)
+        .example('$0 nodes replace n3', 'Readmit n3 with a new disk'),
+    (args) =>
+      withClient(args, async (client) => {
+        const { epoch, ...started } = await withHints(HINTS, () => client.replaceNode(args.id));
+        const view = args.wait ? await waitUntilRebuilt(client, args.id, epoch) : null;
+        const node = view?.nodes.find(({ id }) => id === args.id) ?? started;
+        await print(args.output, node, (colors) => renderNodes(colors, [node], view));
+      }),
+  );

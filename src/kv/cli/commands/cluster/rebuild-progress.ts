@@ -1,0 +1,40 @@
+/** Follows the replacement of nodes and the rebuild of their replicas. */
+import type { ClusterView, QuorateClient } from '../../../client/index.js';
+import { CliError } from '../../common/errors.js';
+import { poll } from '../../common/poll.js';
+import { replicasOn } from '../../render/cluster.js';
+import { plural } from '../../render/format.js';
+import { progressLine } from '../../render/progress-line.js';
+
+/** Returns null if nothing remains. */
+function remainingWork(view: ClusterView, id: string): string | null {
+  const state = view.nodes.find((node) => node.id === id)?.state;
+  if (state === undefined || state === 'draining') throw new CliError(`${id} was drained in the meantime`);
+  if (state === 'replacing') {
+    const { replicas, controller } = replicasOn(id, view);
+    return controller || replicas.length > 0
+      ? 'removing its old replicas'
+      : 'waiting for it to start with an empty data_dir';
+  }
+  if (state !== 'healthy') return 'waiting for it to connect';
+  const count = view.rebuilds.filter(({ node }) => node === id).length;
+  return count === 0 ? null : `${plural(count, 'replica')} left to rebuild`;
+}
+
+/** Waits until the node is healthy and has no rebuilds, ignoring views from before `epoch`. Returns the last view. */
+export async function waitUntilRebuilt(client: QuorateClient, id: string, epoch: number): Promise<ClusterView> {
+  const remaining = (view: ClusterView) => (view.epoch < epoch ? 'starting' : remainingWork(view, id));
+  const text = (view: ClusterView) => `${id}: ${remaining(view) ?? 'rebuilt'}`;
+  const line = await progressLine(null);
+  try {
+    return await poll({
+      fetch: () => client.cluster(),
+      isDone: (view) => remaining(view) === null,
+      onUpdate: (view) => line.show(text(view)),
+      progressKey: text,
+      onStall: (view) => line.note(`${text(view)}; ${view.health}`),
+    });
+  } finally {
+    line.end();
+  }
+}

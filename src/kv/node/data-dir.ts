@@ -1,0 +1,72 @@
+/**
+ * Opens a node's identity together with its write-ahead log. An incarnation stands for the votes and entries in its
+ * log, so a member whose log is lost or unreadable continues as a new incarnation, which must be readmitted. What is
+ * left of the old one is kept in `quarantine/<incarnation>/` until then.
+ */
+import { existsSync, mkdirSync, renameSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
+import { incarnationOf } from '../../shardctrl/index.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { NodeConfig } from '../config/config.js';
+import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.js';
+
+const QUARANTINE = 'quarantine';
+
+/** @throws if the directory is in use, belongs to another node or a newer build, or leads to no cluster */
+export async function openDataDir(
+  config: NodeConfig,
+  event: EventSink,
+): Promise<{ identity: Identity; wal: LogStorage }> {
+  const { dataDir } = config;
+  const directory = join(dataDir, 'log');
+  const identity = openIdentity(dataDir, config.id);
+  const isMember = identity.clusterId !== null;
+  if (!isMember && identity.peers.size === 0 && config.bootstrap === null && config.join.length === 0) {
+    throw new Error(`${dataDir} holds no cluster: set bootstrap to create one, or join to join one`);
+  }
+  let reason = 'the log is lost';
+  try {
+    // Opening a missing log would create an empty one and hide the loss.
+    if (!isMember || hasLog(directory)) return { identity, wal: await openLogStorage({ directory }) };
+  } catch (error) {
+    if (!isMember || !(error instanceof LogCorruptError)) throw error;
+    reason = `the log is corrupt: ${error.message}`;
+  }
+  event('error', `${reason}; starting as a new incarnation`, { quarantine: join(dataDir, QUARANTINE) });
+  return { identity: await reincarnate(dataDir, identity), wal: await openLogStorage({ directory }) };
+}
+
+/** The new log is created last, so after a crash at any step the log is still unusable and the steps are repeated. */
+async function reincarnate(dataDir: string, old: Identity): Promise<Identity> {
+  const [directory, quarantine] = [join(dataDir, 'log'), join(dataDir, QUARANTINE, old.incarnation)];
+  mkdirSync(quarantine, { recursive: true });
+  saveIdentity(quarantine, old);
+  if (existsSync(join(dataDir, 'state'))) renameSync(join(dataDir, 'state'), join(quarantine, 'state'));
+  if (hasLog(directory)) renameSync(directory, join(quarantine, 'log'));
+  // Keeping the cluster id prevents a second bootstrap.
+  const identity = { ...old, incarnation: newIncarnation() };
+  saveIdentity(dataDir, identity);
+  // A member never starts on a log that was created by the same open.
+  await (await openLogStorage({ directory })).close();
+  return identity;
+}
+
+/** Readmission proves that every group has a majority without the quarantined files. */
+export function deleteQuarantineOnceAdmitted(
+  dataDir: string,
+  self: Identity,
+  maps: ShardMapCache,
+  event: EventSink,
+): void {
+  const directory = join(dataDir, QUARANTINE);
+  if (!existsSync(directory)) return;
+  const unsubscribe = maps.onChange(() => {
+    if (incarnationOf(maps.map, self.id) !== self.incarnation) return;
+    unsubscribe();
+    rm(directory, { recursive: true, force: true }).catch((err) =>
+      event('warn', 'cannot delete quarantined files', { err }),
+    );
+  });
+}

@@ -1,0 +1,9 @@
+/** The log lacks entries that this replica has acknowledged, for example because its disk was restored from a copy. */
+export class LostEntriesError extends Error {
+  /** Makes the runtime treat it as corruption. */
+  readonly code = 'REPLICA_DAMAGED';
+
+  constructor(evidence: string) {
+    super(`invariant: ${evidence}: the log lost entries`);
+  }
+}
