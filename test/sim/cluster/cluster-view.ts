@@ -1,9 +1,12 @@
 /** A read-only view into all nodes of the simulated cluster, with predicates for its health. */
 import type { KvStateMachine } from '../../../src/kv/store/index.js';
 import {
+  activeLevel,
   type ControllerStateMachine,
   countSlots,
+  groupOf,
   groupsOf,
+  rebuildsOf,
   type ShardMap,
   SlotState,
 } from '../../../src/shardctrl/index.js';
@@ -99,7 +102,19 @@ export class ClusterView {
     const leader = leaderOf(this.replicas(), 0);
     if (leader === undefined) return false;
     const machine = leader.replica.machine as ControllerStateMachine;
+    if (this.#awaitsRebuild(machine.map())) return false;
     return machine.runningPlan() === null && machine.changes().length === 0 && machine.map()?.draining.length === 0;
+  }
+
+  /** True if a running member has a corrupt replica, or has yet to get the new one. */
+  #awaitsRebuild(map: ShardMap | null): boolean {
+    if (map === null || activeLevel(map) < 1) return false;
+    const isCorrupt = map.nodes.some(({ id }) =>
+      this.node(id)
+        .node?.host.corrupt()
+        .some(({ group }) => groupOf(map, group) !== undefined),
+    );
+    return isCorrupt || rebuildsOf(map).some(({ node }) => this.node(node).up);
   }
 
   /** True if the cluster is healthy and has no plan, membership change or cleanup pending. */

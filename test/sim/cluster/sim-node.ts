@@ -290,7 +290,7 @@ export class SimNode {
       address,
       incarnation: this.#incarnation,
       clusterId: () => this.#clusterId,
-      admit: (peer) => this.#process?.node?.admit(peer.node) ?? null,
+      admit: (peer) => this.#process?.node?.admit(peer) ?? null,
       clock,
     });
     transport.onPeer((peer, event) => {
@@ -482,6 +482,20 @@ export class SimNode {
     this.#clusterId = null;
     this.pledgedLevel = 0;
     this.#knownPeers = new Map();
+  }
+
+  get incarnation(): string {
+    return this.#incarnation;
+  }
+
+  /** Stays true after a replacement. */
+  get wasWiped(): boolean {
+    return this.#durable.length > 1;
+  }
+
+  /** Ends the exemptions of a wiped node. */
+  markReplaced(): void {
+    this.#diskDamage = 'none';
   }
 
   /** Copies the log files, including unsynced data. */

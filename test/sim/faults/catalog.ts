@@ -65,6 +65,7 @@ export const FAULTS = [
   'controller_outage',
   'graceful_stop',
   'rolling_upgrade',
+  'disk_replacement',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -134,6 +135,7 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['controller_outage', 0.1],
   ['graceful_stop', 0.25],
   ['rolling_upgrade', 0.25],
+  ['disk_replacement', 0.25],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */
@@ -213,7 +215,10 @@ export function drawFaults(random: SimRandom): Set<Fault> {
   // restricts the changes. One kind of loss is enough, since a damaged node is spared the others.
   if (!faults.has('membership')) faults.delete('membership_disk_loss');
   // Address changes would leave a joining node with dead seed addresses.
-  else for (const fault of [...DISK_LOSSES, 'address_change'] as const) faults.delete(fault);
+  else for (const fault of [...DISK_LOSSES, 'disk_replacement', 'address_change'] as const) faults.delete(fault);
+  if (faults.has('rolling_upgrade')) faults.delete('disk_replacement');
+  // A node with any other loss would stay damaged, and no disk could be wiped.
+  if (faults.has('disk_replacement')) for (const fault of DISK_LOSSES) faults.delete(fault);
   if (faults.has('membership_disk_loss')) faults.add(independent.fork('harm').pick(DISK_LOSSES));
   // Automatic balancing waits until no plan runs and a leader has observed the load for a while.
   if (faults.has('auto_balance') && independent.fork('rest').chance(0.6))

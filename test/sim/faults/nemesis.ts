@@ -96,6 +96,7 @@ const SNAPSHOT_RACE_INTERVAL_MS = 8_000;
 const MEMBERSHIP_INTERVAL_MS = 4_000;
 const VERIFY_INTERVAL_MS = 5_000;
 const ADDRESS_CHANGE_INTERVAL_MS = 10_000;
+const WIPE_INTERVAL_MS = 5_000;
 const STOP_INTERVAL_MS = 5_000;
 const ENGINE_FAILURE_INTERVAL_MS = 8_000;
 const MID_STEP_INTERVAL_MS = 3_000;
@@ -187,6 +188,7 @@ export class Nemesis {
       ...options,
       random: random.fork('disks'),
       membersChange: options.faults.has('membership') || options.faults.has('auto_balance'),
+      replacesDisks: options.faults.has('disk_replacement'),
       spared: (node) => options.faults.has('membership') && !this.#membership.mayLose(node),
       restartWithin: (node, limitMs) => this.#restartWithin(node, limitMs),
     });
@@ -290,6 +292,8 @@ export class Nemesis {
     if (faults.has('snapshot_race')) this.#repeat(SNAPSHOT_RACE_INTERVAL_MS, () => this.#snapshotRace.begin());
     if (faults.has('disk_rollback'))
       this.#repeat(ROLLBACK_INTERVAL_MS, () => this.#disks.inject('disk_rollback', this.#follower()));
+    if (faults.has('disk_replacement'))
+      this.#repeat(WIPE_INTERVAL_MS, () => this.#disks.inject('wipe', this.#anyNode()));
     if (faults.has('read_flood'))
       this.#repeat(READ_FLOOD_INTERVAL_MS, () => floodWithReads(this.#anyNode(), this.#random, this.#options.trace));
     if (faults.has('mid_step_crash')) this.#repeat(MID_STEP_INTERVAL_MS, () => this.#midStep.inject(this.#anyNode()));
@@ -302,6 +306,7 @@ export class Nemesis {
 
   /** True once no admin call in flight and no automatic operation can start new work. */
   get isQuiescent(): boolean {
+    if (this.#disks.replacement.pending) return false;
     return this.#calls.none && (!this.#usesAutomation || this.#disableAutomation.finished);
   }
 

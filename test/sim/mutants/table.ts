@@ -315,6 +315,22 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 2,
   },
   {
+    name: 'bootstrapped-controller-kept',
+    property: 'a wiped node discards the controller replica that it bootstrapped',
+    file: 'src/kv/peers/readmission.ts',
+    find: 'host.has(CONTROLLER_GROUP)',
+    replace: 'false',
+    seed: 32,
+  },
+  {
+    name: 'early-readmission',
+    property: 'a wiped node is admitted only after its old replica ids are removed',
+    file: 'src/shardctrl/model/shard-map.ts',
+    find: 'groupsOf(map).some(([, group]) => hasReplicaOn(group, node))',
+    replace: 'false',
+    seed: 32,
+  },
+  {
     name: 'single-replica-shard',
     property: 'a shard never shrinks to one replica',
     file: 'src/shardctrl/state/commands/members.ts',

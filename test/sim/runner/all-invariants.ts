@@ -38,6 +38,7 @@ import { ForwardedOutcome } from '../invariants/idempotency/forwarded-outcome.js
 import { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.js';
 import { ConfChangeProgress } from '../invariants/membership/conf-change-progress.js';
 import { DowntimeBound } from '../invariants/membership/downtime-bound.js';
+import { FreshReplicaIds } from '../invariants/membership/fresh-replica-ids.js';
 import { NoReplicaResurrection } from '../invariants/membership/no-replica-resurrection.js';
 import { OneChangeAtATime } from '../invariants/membership/one-change-at-a-time.js';
 import { OutdatedReplicas } from '../invariants/membership/outdated-replicas.js';
@@ -130,6 +131,7 @@ export class Invariants {
       new FeatureLevels((id) => this.cluster.node(id).pledgedLevel),
       this.immutableMaps,
       new ReplicaIds(),
+      new FreshReplicaIds(() => this.cluster.nodes),
       this.#settled,
       new Promotions(),
       new LeftoversTracked(),

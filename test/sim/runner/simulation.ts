@@ -117,7 +117,7 @@ export class Simulation {
       },
       dying: () => this.#check(),
       tornPages: this.#faults.has('torn_page'),
-      anyWiped: () => this.#nodes.some((node) => node.diskDamage === 'wiped'),
+      anyWiped: () => this.#nodes.some((node) => node.wasWiped),
       ended: (node) => this.#nemesis?.ended(node),
     });
   }

@@ -1,13 +1,15 @@
 /**
  * Disk faults: stalls, full disks, failed syncs, corruption, wipes and rollbacks. Permanent data loss affects at most
- * one node per run, and none if groups have two members, because no store survives the loss of a majority.
+ * one node at a time, and none if groups have two members, because no store survives the loss of a majority.
  */
+
 import { keyOfRecord, Table } from '../../../../src/kv/store/format/key-layout.js';
 import type { GroupId } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { CorruptionTarget, SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
+import { DiskReplacement } from './disk-replacement.js';
 import { DiskRollback } from './disk-rollback.js';
 
 export type DiskFault = 'disk_stall' | 'disk_full' | 'sync_failure' | 'corruption' | 'wipe' | 'disk_rollback';
@@ -23,6 +25,8 @@ export interface DiskNemesisOptions {
   readonly replicas: number;
   /** True if other faults cause membership changes. */
   readonly membersChange: boolean;
+  /** True if wiped nodes are replaced under their id. */
+  readonly replacesDisks: boolean;
   /** True if the current membership could not tolerate losing this node. */
   readonly spared: (node: SimNode) => boolean;
   readonly restartWithin: (node: SimNode, limitMs: number) => void;
@@ -33,6 +37,7 @@ export interface DiskNemesisOptions {
 const isRecord = (row: Buffer): boolean => row[0] === Table.Record;
 
 export class DiskNemesis {
+  readonly replacement: DiskReplacement;
   readonly #options: DiskNemesisOptions;
   readonly #random: SimRandom;
   readonly #rollback: DiskRollback;
@@ -44,6 +49,7 @@ export class DiskNemesis {
   constructor(options: DiskNemesisOptions) {
     this.#options = options;
     this.#random = options.random;
+    this.replacement = new DiskReplacement({ ...options, random: options.random.fork('replacement') });
     this.#rollback = new DiskRollback({
       ...options,
       random: options.random.fork('old copy'),
@@ -158,6 +164,10 @@ export class DiskNemesis {
     node.crash('power-cut');
     node.wipe();
     this.#options.trace.add('nemesis', `wiping the disk of ${node.id}`);
+    const release = (): void => {
+      this.#victim = null;
+    };
+    if (this.#options.replacesDisks) this.replacement.begin(node, release);
     this.#options.restartWithin(node, 3_000);
   }
 }

@@ -4,7 +4,7 @@
  *
  * If a quorum depended on the forgotten data, no protocol can stay safe: that equals losing a majority. So the rollback
  * waits until all peers hold everything the node had persisted, and no forgotten vote can be cast again. All invariants
- * must then keep holding. If the same leader detects the rollback, the replica may stop serving; under a new leader it
+ * must then keep holding. If the same leader detects the rollback, the replica is rebuilt; under a new leader it
  * must catch up.
  *
  * An old configuration could form a quorum with removed members that lack committed entries. So with membership
@@ -60,7 +60,9 @@ export class DiskRollback {
 
   /** Copies the node's disk and schedules the rollback. */
   begin(node: SimNode): void {
-    const { allowed, membersChange, random, scheduler, trace } = this.#options;
+    const { allowed, random, scheduler, trace } = this.#options;
+    // A replica that detects an earlier rollback is rebuilt, which changes the members too.
+    const membersChange = this.#options.membersChange || node.diskDamage === 'rolled_back';
     if (this.#taken || !allowed(node)) return;
     const configurations = membersChange ? configurationsOf(node) : null;
     // A configuration is changing or unknown.

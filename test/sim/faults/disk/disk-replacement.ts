@@ -1,0 +1,62 @@
+/**
+ * The `disk_replacement` fault: replaces each wiped node under its id, by request or through the automatic setting. A
+ * replaced node counts as undamaged again, so it must serve, and the next node may be wiped.
+ */
+import { incarnationOf, rebuildsOf } from '../../../../src/shardctrl/index.js';
+import type { SimScheduler } from '../../../support/clock.js';
+import type { SimRandom } from '../../../support/random.js';
+import { newestMap } from '../../cluster/newest-map.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import type { Trace } from '../../common/trace.js';
+
+interface DiskReplacementOptions {
+  readonly scheduler: SimScheduler;
+  readonly random: SimRandom;
+  readonly nodes: readonly SimNode[];
+  readonly trace: Trace;
+}
+
+const POLL_MS = 1_000;
+const TIMEOUT_MS = 8_000;
+
+export class DiskReplacement {
+  readonly #options: DiskReplacementOptions;
+  readonly #isAutomatic: boolean;
+  #pending = false;
+
+  constructor(options: DiskReplacementOptions) {
+    this.#options = options;
+    this.#isAutomatic = options.random.chance(0.4);
+  }
+
+  /** True while a replacement is unfinished. The cluster has not recovered until it is false. */
+  get pending(): boolean {
+    return this.#pending;
+  }
+
+  /** Continues into the recovery phase. */
+  begin(node: SimNode, done: () => void): void {
+    const { nodes, scheduler, trace } = this.#options;
+    this.#pending = true;
+    const poll = (): void => {
+      const map = newestMap(nodes);
+      if (map === null || incarnationOf(map, node.id) !== node.incarnation) this.#request(node.id);
+      else if (rebuildsOf(map).length === 0 && node.node?.admin.readiness().ready === true) {
+        trace.add('nemesis', `${node.id} has been replaced`);
+        node.markReplaced();
+        this.#pending = false;
+        return done();
+      }
+      scheduler.after(POLL_MS, poll);
+    };
+    poll();
+  }
+
+  #request(id: string): void {
+    const { node, clock } = this.#options.random.pick(this.#options.nodes);
+    clock?.run(() => {
+      if (this.#isAutomatic) void node?.admin.changeSettings({ auto_replace: true }, TIMEOUT_MS);
+      else void node?.admin.replaceNode({ id }, TIMEOUT_MS);
+    });
+  }
+}

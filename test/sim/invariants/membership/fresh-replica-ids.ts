@@ -1,0 +1,35 @@
+/** Checks that a readmitted node hosts no replica under an id that an earlier incarnation of it has used. */
+import { incarnationOf } from '../../../../src/shardctrl/index.js';
+import { newestMap } from '../../cluster/newest-map.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+
+export class FreshReplicaIds implements Invariant {
+  readonly name = 'a new incarnation uses fresh replica ids';
+  readonly #nodes: () => readonly SimNode[];
+  /** The first incarnation to host each group and replica id. */
+  readonly #owners = new Map<string, string>();
+  #checked: ClusterState['replicas'] = [];
+  #epoch = 0;
+
+  constructor(nodes: () => readonly SimNode[]) {
+    this.#nodes = nodes;
+  }
+
+  check({ replicas }: ClusterState): string | null {
+    const nodes = this.#nodes();
+    const map = nodes.some(({ wasWiped }) => wasWiped) ? newestMap(nodes) : null;
+    const epoch = map?.epoch ?? 0;
+    if (replicas === this.#checked && epoch === this.#epoch) return null;
+    [this.#checked, this.#epoch] = [replicas, epoch];
+    for (const { node, group, replica } of replicas) {
+      const { incarnation } = nodes.find(({ id }) => id === node)!;
+      const name = `replica ${replica.id} of ${groupName(group)}`;
+      const owner = this.#owners.get(name) ?? incarnation;
+      this.#owners.set(name, owner);
+      if (owner !== incarnation && incarnationOf(map, node) === incarnation)
+        return `${incarnation} is admitted and hosts ${name}, which belonged to ${owner}`;
+    }
+    return null;
+  }
+}
