@@ -22,7 +22,7 @@ const ADAPTERS = [
   /^src\/kv\/(store\/engine|http|embedded|cli)\//,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(config\/config-file|resources\/process-limits|telemetry\/telemetry)\.ts$/,
-  /^src\/kv\/node\/(identity|listeners|start-node|system-ports)\.ts$/,
+  /^src\/kv\/node\/(data-dir|identity|listeners|start-node|system-ports)\.ts$/,
 ];
 const IO_MODULE =
   /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios)$|@opentelemetry\/(sdk|exporter))/;

@@ -367,12 +367,12 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(await discover(b, world.address('n1'))).toBeNull();
     });
 
-    it('rejects discovery from a wiped or removed node', async () => {
+    it('allows discovery by a wiped node, but not by a removed one', async () => {
       const a = await open('n1', { admit: (peer) => (peer.node === 'n3' ? 'n3 was removed' : null) });
       const b = await open('n2', { incarnation: 'wiped' });
       const c = await open('n3');
       a.transport.setPeers(peers(['n2', 'original']));
-      expect(await discover(b, world.address('n1'))).toBeNull();
+      expect(await discover(b, world.address('n1'))).toMatchObject({ node: 'n1', clusterId: 'c1' });
       expect(await discover(c, world.address('n1'))).toBeNull();
     });
 

@@ -61,7 +61,7 @@ function flipByte({ file, at }: Place): void {
 const quorate = (...args: readonly string[]) => runCli([...args, '--endpoints', cluster.endpoints.join()]);
 
 describe('a corrupted value on a follower', () => {
-  it('is reported by quorate verify and repaired by the suggested commands', async () => {
+  it('is reported by quorate verify and repaired by the suggested command', async () => {
     for (const [i, key] of KEYS.entries()) await client.put(key, valueFor(i));
     const leader = await cluster.leaderOf('s1');
     const victim = cluster.nodes.find((node) => node !== leader)!;
@@ -84,14 +84,10 @@ describe('a corrupted value on a follower', () => {
     expect(view.shards[0]!.differences).toMatchObject([
       { kind: 'rotten', nodes: [victim.id], key: place.key, detail: 'checksum of the value does not match' },
     ]);
-    const command = (change: string): string => `quorate shards members s1 ${change} ${victim.id}`;
-    expect(found.err).toContain(`'${command('--remove')}', then '${command('--add')}'`);
+    expect(found.err).toContain("run 'quorate verify --repair'");
 
-    for (const change of ['--remove', '--add']) {
-      const changed = await quorate('shards', 'members', 's1', change, victim.id, '--timeout', '60s');
-      expect(changed.exit, changed.err).toBe(0);
-    }
-    const again = await quorate('verify', '--watch');
+    const again = await quorate('verify', '--repair');
+    expect(again.err).toContain(`rebuilding s1 on ${victim.id}`);
     expect([again.exit, again.out]).toEqual([0, expect.stringContaining(victim.id)]);
   }, 180_000);
 });

@@ -39,5 +39,6 @@ export function viewOf(nodes: string, shards: Readonly<Record<string, string>>, 
     controller: { leader: null, term: null, members: controller.split(' ') },
     balance: null,
     missing_replicas: [],
+    rebuilds: [],
   };
 }

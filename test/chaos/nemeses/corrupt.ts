@@ -1,4 +1,4 @@
-/** Corrupts a file of a stopped node. Damaged replicas stay out of service, so the node is marked as lost. */
+/** Corrupts a file of a stopped node. Its log may become unreadable, so the node is marked as lost. */
 import { closeSync, existsSync, fstatSync, openSync, readdirSync, readSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SimRandom } from '../../support/random.js';

@@ -1,5 +1,5 @@
 /**
- * Deletes a node's data directory or log. The node has forgotten its votes and must not rejoin under the same ID, so it
+ * Deletes a node's data directory or log. The node has forgotten its votes and is rejected until it is replaced, so it
  * is marked as lost.
  */
 import { readdirSync, rmSync } from 'node:fs';

@@ -11,6 +11,8 @@ async function restartWithCorruptReplica() {
   cluster.kill('n3');
   const { engines } = cluster.machine('n3');
   engines.damage((await engines.list()).find((name) => name.startsWith('g1-'))!, 'a table fails its checksum');
+  // Without a majority, the replica is not rebuilt.
+  cluster.kill('n2');
   await cluster.start('n3');
   await cluster.scheduler.runFor(3_000);
   return cluster;

@@ -2,8 +2,6 @@
 import { describe, expect, it } from 'vitest';
 import { SimCluster } from '../../support/sim-cluster.js';
 
-const CONTROLLER = 0;
-
 describe('a restarted node', () => {
   it('is rejected with a wiped disk, and neither votes nor gets replicas', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
@@ -14,8 +12,7 @@ describe('a restarted node', () => {
     await cluster.scheduler.runFor(10_000);
     expect(cluster.errors.join('\n')).toContain('wrong_incarnation');
     expect(again.maps.epoch).toBe(0);
-    expect(again.host.groups()).toEqual([CONTROLLER]);
-    expect(cluster.replica('n3', CONTROLLER).applied).toBe(0);
+    expect(again.host.groups()).toEqual([]);
     expect(again.admin.readiness().ready).toBe(false);
     // With n2 down too, n1 must not be elected with the wiped node's vote.
     cluster.kill('n2');

@@ -1,12 +1,12 @@
 /** Runs real nodes, with disks and sockets, inside the test process. */
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
+import { openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
 import { type KvRequest, loadNodeConfig, type RunningNode, startNode } from '../../../src/kv/node/index.js';
 import * as limits from '../../../src/kv/resources/process-limits.js';
 import * as raft from '../../../src/raft/index.js';
@@ -97,10 +97,43 @@ it('requires bootstrap, join or saved peers', async () => {
   expect(await startError({})).not.toBe(message);
 });
 
-it('does not start, or create a log, if a member has lost its log', async () => {
-  saveIdentity(dataDir(1), { ...openIdentity(dataDir(1), 'n1'), clusterId: 'c0ffee' });
-  await expect(start(1)).rejects.toThrow(/belongs to cluster c0ffee, but its log is lost: .*n1/);
-  expect(hasLog(join(dataDir(1), 'log'))).toBe(false);
+/** Leaves n1 with the data directory of a member. */
+async function stoppedMember() {
+  await (await start(1)).close();
+  const identity = { ...openIdentity(dataDir(1), 'n1'), clusterId: 'c0ffee' };
+  saveIdentity(dataDir(1), identity);
+  const log = join(dataDir(1), 'log');
+  return { identity, segment: join(log, readdirSync(log).find((name) => name.endsWith('.wal'))!) };
+}
+
+it.each<[string, (segment: string) => void, string[]]>([
+  ['lost', (segment) => rmSync(dirname(segment), { recursive: true }), []],
+  ['on a newly formatted volume', (segment) => renameSync(segment, join(dirname(segment), 'lost+found')), []],
+  ['unreadable', (segment) => writeFileSync(segment, Buffer.alloc(100_000, 0xab)), ['log']],
+])('starts as a new incarnation and keeps the old files if the log is %s', async (_, destroy, kept) => {
+  const { identity, segment } = await stoppedMember();
+  destroy(segment);
+  await start(1);
+  expect(openIdentity(dataDir(1), 'n1')).toEqual({
+    ...identity,
+    incarnation: expect.not.stringMatching(identity.incarnation),
+  });
+  const quarantine = join(dataDir(1), 'quarantine', identity.incarnation);
+  expect(readdirSync(quarantine).sort()).toEqual([...kept, 'node.json', 'state']);
+  expect(openIdentity(quarantine, 'n1')).toEqual(identity);
+});
+
+it('keeps its incarnation if the log cannot be opened for another reason', async () => {
+  const { identity } = await stoppedMember();
+  await start(1);
+  await expect(start(1)).rejects.toThrow('in use');
+  expect(openIdentity(dataDir(1), 'n1')).toEqual(identity);
+});
+
+it('does not start if only node.json is lost', async () => {
+  await stoppedMember();
+  rmSync(join(dataDir(1), 'node.json'));
+  await expect(start(1)).rejects.toThrow('has a log but no node.json');
 });
 
 it('does not bootstrap more shards than fit, and starts with fewer', async () => {

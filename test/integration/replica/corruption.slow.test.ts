@@ -69,7 +69,9 @@ describe('an unreadable block', () => {
     const { engines } = cluster.machine(node);
     const name = (await engines.list()).find((each) => each.startsWith('g1-'))!;
     expect(engines.corruptBlock(name, cluster.random, (key) => key[0] === RECORD_TABLE)).not.toBeNull();
-    const reason = (): string => cluster.node(node).host.damaged(1)?.reason ?? 'none';
+    // Kept, because the host soon replaces it with a rebuilt one.
+    const replica = cluster.replica(node, 1);
+    const reason = (): string => replica.damage ?? 'none';
     return { cluster, keys, node, reason };
   }
 

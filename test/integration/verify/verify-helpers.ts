@@ -10,10 +10,10 @@ export const BIG = 'v'.repeat(100_000);
 export const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
 
 export async function populatedCluster(
-  options: { seed?: number; value?: string; shards?: number; nodes?: number } = {},
+  options: { seed?: number; value?: string; shards?: number; nodes?: number; replicas?: number } = {},
 ) {
-  const { seed = 1, value = 'v', shards = 2, nodes = 3 } = options;
-  const cluster = await SimCluster.healthy({ nodes, shards, seed });
+  const { seed = 1, value = 'v', shards = 2, nodes = 3, replicas = Math.min(3, nodes) } = options;
+  const cluster = await SimCluster.healthy({ nodes, shards, seed, replicas });
   for (const key of KEYS) await cluster.put('n1', key, value, { token: 't' });
   return cluster;
 }

@@ -45,7 +45,7 @@ describe('usage errors exit with 2 and one line', () => {
     [['reshard', 'pause', '--watch', ...NOWHERE], `quorate: Unknown argument: watch${HELP}`],
     [['verify', 'status', '--watch', ...NOWHERE], `quorate: Unknown argument: watch${HELP}`],
     [['move', '--to', 's2'], `quorate: Missing required argument: slots${HELP}`],
-    [['nodes'], `quorate: missing subcommand: list, add or drain${HELP}`],
+    [['nodes'], `quorate: missing subcommand: list, add, drain or replace${HELP}`],
     [['nodes', 'add'], `quorate: Not enough non-option arguments: got 0, need at least 1${HELP}`],
     [['nodes', 'add', 'n4'], `quorate: peer: must be host:port, not "n4"${HELP}`],
     [['nodes', 'drain', 'n4', 'n5'], `quorate: Unknown argument: n5${HELP}`],
@@ -63,11 +63,11 @@ describe('usage errors exit with 2 and one line', () => {
     ],
     [
       ['settings', 'rebuild-after'],
-      `quorate: settings: must be rebuild-after=DURATION or rebuild-after=off, not "rebuild-after"${HELP}`,
+      `quorate: settings: must be rebuild-after=DURATION|off or auto-replace=on|off, not "rebuild-after"${HELP}`,
     ],
     [
       ['settings', 'colour=red'],
-      `quorate: settings: must be rebuild-after=DURATION or rebuild-after=off, not "colour=red"${HELP}`,
+      `quorate: settings: must be rebuild-after=DURATION|off or auto-replace=on|off, not "colour=red"${HELP}`,
     ],
     [
       ['settings', 'rebuild-after=soon'],

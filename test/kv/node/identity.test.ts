@@ -121,7 +121,7 @@ describe('node.json', () => {
     openIdentity(directory, 'n1');
     expect(openIdentity(directory, 'n8').id).toBe('n8');
     mkdirSync(join(directory, 'log'));
-    writeFileSync(join(directory, 'log', '00000001.log'), 'x');
+    writeFileSync(join(directory, 'log', '0000000001.wal'), 'x');
     expect(() => openIdentity(directory, 'n1')).toThrow('belongs to node n8');
   });
 
@@ -135,7 +135,7 @@ describe('node.json', () => {
     expect(hasLog(join(directory, 'log'))).toBe(false);
     mkdirSync(join(directory, 'log', 'lock'), { recursive: true });
     expect(hasLog(join(directory, 'log'))).toBe(false);
-    writeFileSync(join(directory, 'log', '00000001.log'), 'x');
+    writeFileSync(join(directory, 'log', '0000000001.wal'), 'x');
     expect(hasLog(join(directory, 'log'))).toBe(true);
   });
 });

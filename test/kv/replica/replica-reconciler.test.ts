@@ -34,6 +34,7 @@ function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
     canCreate: () => hosted.size < maxReplicas,
     keepsRetired: () => keepsRetired,
     self: 'n1',
+    incarnation: 'new',
     clock: new SimClock(scheduler),
     maps,
     host: {
@@ -82,6 +83,16 @@ describe('ReplicaReconciler', () => {
     await publish({ ...mapOf(2, [1, 2]), shards: [...mapOf(2, [1]).shards, ...mapOf(2, [2], ['n3', 'n1']).shards] });
     await publish({ ...mapOf(3, [1]), shards: [...mapOf(3, [1]).shards, ...mapOf(3, [3], ['n2', 'n3']).shards] });
     expect(log).toEqual(['create 1 as 1 of 2, first', 'create 2 as 2 of 2']);
+  });
+
+  it('never creates the replicas of another incarnation', async () => {
+    const { publish, log, maps, scheduler } = setup();
+    const node = { id: 'n1', http: '', peer: '', labels: {} };
+    await publish({ ...mapOf(1, [1]), nodes: [{ ...node, incarnation: 'old' }] });
+    // The response from the controller is older than the cached map.
+    maps.offer({ ...mapOf(9, [1], ['n2', 'n3', 'n1']), nodes: [{ ...node, incarnation: 'new' }] }, []);
+    await scheduler.runFor(1);
+    expect(log).toEqual([]);
   });
 
   it('removes a retired shard, but not one that is merely unlisted', async () => {

@@ -209,5 +209,7 @@ describe('recovery from corruption', () => {
     expect(() => new DrivenLog(files, ONE_SEGMENT)).toThrow(
       /0000000001.wal has log format 9; this build reads format 1/,
     );
+    // A corrupt log would be set aside.
+    expect(() => new DrivenLog(files, ONE_SEGMENT)).toThrow(expect.objectContaining({ name: 'LogFormat' }));
   });
 });

@@ -121,10 +121,7 @@ s1     records    120  n3    read     10  2.0 KiB  100 %  -
       's1     rotten  n3     5      users/\\u001b42  checksum of the value does not match',
       '',
     ]);
-    expect(err).toBe(
-      "quorate: verification n1-0a1b2c3d found differences: s1 on n3; rebuild the replica with 'quorate " +
-        "shards members s1 --remove n3', then 'quorate shards members s1 --add n3'\n",
-    );
+    expect(err).toBe("quorate: verification n1-0a1b2c3d found differences: s1 on n3; run 'quorate verify --repair'\n");
   });
 
   test('suggests no rebuild when several replicas differ', async () => {

@@ -26,6 +26,7 @@ it('refers only to components that exist', () => {
 it.each([
   ['post', '/v1/admin/nodes', ['200']],
   ['delete', '/v1/admin/nodes/{id}', ['202']],
+  ['post', '/v1/admin/nodes/{id}/replace', ['202']],
   ['post', '/v1/admin/shards/{id}/members', ['202']],
   ['post', '/v1/admin/reshard', ['200', '202']],
 ])('lists the statuses of %s %s', (method, path, statuses) => {
@@ -36,7 +37,7 @@ it.each([
 });
 
 it.each([
-  ['/v1/admin/verify', false, ['shards', 'plan', 'mib_per_s', 'give_up_ms']],
+  ['/v1/admin/verify', false, ['shards', 'plan', 'mib_per_s', 'give_up_ms', 'repair']],
   ['/v1/admin/nodes', true, ['peer']],
   ['/v1/admin/shards/{id}/members', true, ['add', 'remove']],
 ])('describes the body of POST %s', (path, required, fields) => {

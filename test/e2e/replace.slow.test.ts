@@ -1,0 +1,79 @@
+/** Nodes lose their disks, or parts of them, under load and return with their configuration unchanged. */
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { runCli } from '../kv/cli/run-cli.js';
+import { CONSISTENT, checkByReads } from './support/consistency.js';
+import { keysNamed } from './support/keys.js';
+import { fill, Load, newHistory } from './support/load.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { rawRequest } from './support/raw-http.js';
+import { enginesIn } from './support/resharding.js';
+
+const HOT_KEYS = keysNamed('hot/', 300);
+/** Written once, so they survive only by being copied to each new disk. */
+const COLD_KEYS = keysNamed('cold/', 200);
+
+const history = newHistory();
+let cluster: LocalCluster;
+beforeAll(async () => {
+  cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
+  await fill(cluster.endpoints, COLD_KEYS, history);
+}, 60_000);
+afterAll(() => cluster.close());
+
+async function quorate(...args: readonly string[]): Promise<string> {
+  const { exit, out, err } = await runCli([...args, '--endpoints', cluster.endpoints.join()]);
+  expect(exit, err).toBe(0);
+  return out;
+}
+
+const untilNotReady = (node: LocalNode, cause: RegExp) =>
+  until(`${node.id} to report ${cause}`, 30_000, async () => {
+    const { status, body } = await rawRequest(node.http, '/readyz?verbose');
+    return status === 503 && cause.test(String(body));
+  });
+
+async function expectNoLossDuring(faults: (load: Load) => Promise<void>): Promise<void> {
+  const load = Load.start({ endpoints: cluster.endpoints, safe: 4, plain: 0, keys: HOT_KEYS, pauseMs: 10, history });
+  await faults(load).finally(() => load.stop());
+  expect(load.failures).toEqual([]);
+  expect(await checkByReads(cluster.endpoints, [...HOT_KEYS, ...COLD_KEYS], history)).toEqual(CONSISTENT);
+  const { shards, controller } = await cluster.whenHealthy();
+  expect([controller, ...shards].map(({ members }) => members.length)).toEqual([3, 3, 3]);
+  expect(await quorate('verify', '--watch')).toContain('clean');
+}
+
+it('replaces each of three wiped nodes in turn under its name', { timeout: 180_000 }, () =>
+  expectNoLossDuring(async (load) => {
+    for (const node of cluster.nodes) {
+      const before = load.acknowledged;
+      await cluster.kill(node);
+      rmSync(node.dataDir, { recursive: true });
+      cluster.startNode(node);
+      await untilNotReady(node, new RegExp(`quorate nodes replace ${node.id}`));
+      expect(await quorate('nodes', 'replace', node.id)).toContain('healthy');
+      expect(load.acknowledged).toBeGreaterThan(before);
+    }
+  }),
+);
+
+it('recovers without an operator from an unreadable log and from lost replica directories', { timeout: 180_000 }, () =>
+  expectNoLossDuring(async () => {
+    await quorate('settings', 'auto-replace=on');
+    const node = cluster.node('n2');
+    await cluster.kill(node);
+    const log = join(node.dataDir, 'log');
+    for (const name of readdirSync(log)) if (name.endsWith('.wal')) writeFileSync(join(log, name), 'x'.repeat(100_000));
+    await cluster.whenReady(node, 60_000);
+    expect(cluster.logOf(node)).toContain('the log is corrupt');
+    expect(existsSync(join(node.dataDir, 'quarantine'))).toBe(false);
+
+    await cluster.kill(node);
+    const lost = enginesIn(node.dataDir).filter((name) => /^g[01]-/.test(name));
+    for (const name of lost) rmSync(join(node.dataDir, 'state', name), { recursive: true });
+    cluster.startNode(node);
+    await untilNotReady(node, /s1: rebuilding: the replica on n2 is corrupt: the state is at index 0/);
+    await cluster.whenReady(node, 60_000);
+  }),
+);

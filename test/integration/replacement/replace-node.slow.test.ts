@@ -1,0 +1,203 @@
+/** A node that has lost its disk returns under its id. */
+import { describe, expect, it } from 'vitest';
+import { hasAnyReplica, incarnationOf, isReplacing } from '../../../src/shardctrl/index.js';
+import { errorOf, get, type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { populatedCluster } from '../verify/verify-helpers.js';
+import { causesOf, expectRestored, mapOf, replicaIdOf } from './helpers.js';
+
+const replace = (cluster: SimCluster, id: string, at = 'n1') =>
+  cluster.settle(cluster.node(at).admin.replaceNode({ id }, 8_000));
+
+const enableAutoReplace = async (cluster: SimCluster) =>
+  unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ auto_replace: true }, 5_000)));
+
+async function restartWiped(cluster: SimCluster, ...ids: string[]): Promise<void> {
+  for (const id of ids) cluster.kill(id);
+  for (const id of ids) cluster.wipe(id, 'everything');
+  for (const id of ids) await cluster.start(id);
+}
+
+/** Returns a function that restarts the node on the disk that it has now. */
+function keepDisk(cluster: SimCluster, id: string) {
+  const { disk, engines, incarnation, clusterId, knownPeers } = cluster.machine(id);
+  return () => {
+    cluster.kill(id);
+    Object.assign(cluster.machine(id), { disk, engines, incarnation, clusterId, knownPeers });
+    return cluster.start(id);
+  };
+}
+
+describe('replacing a node', () => {
+  it('waits for the operator, then admits the node without replicas and adds them as learners', async () => {
+    const cluster = await populatedCluster();
+    await restartWiped(cluster, 'n3');
+    await cluster.scheduler.runFor(30_000);
+    expect(causesOf(cluster, 'n3')).toContain("run 'quorate nodes replace n3'");
+    expect(cluster.node('n3').host.groups()).toEqual([]);
+    cluster.kill('n3', 'power-cut');
+    expect((await cluster.start('n3')).host.groups()).toEqual([]);
+
+    expect(unwrap(await replace(cluster, 'n3')).state).toBe('replacing');
+    expect(unwrap(await replace(cluster, 'n3')).state).toBe('replacing');
+    await cluster.until(() => incarnationOf(mapOf(cluster), 'n3') !== 'i-n3', 'the readmission');
+    for (const group of [0, 1, 2]) expect(cluster.replica(cluster.leaderOf(group)!, group).members).toHaveLength(2);
+    await cluster.until(() => cluster.node('n3').host.get(1) !== undefined, 'a new replica');
+    expect(cluster.replica('n3', 1).role).toBe('learner');
+    expect(causesOf(cluster, 'n3')).toContain('s1: rebuilding: n3 lost its data');
+    await expectRestored(cluster, 'n3');
+    for (const group of [0, 1, 2]) expect(replicaIdOf(cluster, 'n3', group)).toBeGreaterThan(3);
+  });
+
+  it('admits a node that starts later, at a new address', async () => {
+    const cluster = await populatedCluster();
+    cluster.kill('n3');
+    unwrap(await replace(cluster, 'n3'));
+    await cluster.scheduler.runFor(20_000);
+    cluster.machine('n3').address = 'n3:7999';
+    await restartWiped(cluster, 'n3');
+    await expectRestored(cluster, 'n3');
+    expect(mapOf(cluster).nodes[2]!.peer).toBe('n3:7999');
+  });
+
+  it('rejects a running or unknown node', async () => {
+    const cluster = await populatedCluster();
+    for (const id of ['n1', 'n3']) expect(errorOf(await replace(cluster, id)).code).toBe('conflict');
+    expect(errorOf(await replace(cluster, 'n9')).code).toBe('not_found');
+  });
+
+  it('is refused, also automatically, if one shard has no surviving majority', async () => {
+    const cluster = await populatedCluster({ nodes: 5 });
+    await enableAutoReplace(cluster);
+    const [survivor, down, wiped] = cluster.node('n1').maps.membersOf(1) as [string, string, string];
+    cluster.kill(down);
+    await restartWiped(cluster, wiped);
+    await cluster.scheduler.runFor(30_000);
+    const detail = `cannot replace ${wiped}: s1 has no majority without ${wiped}: 1 of 3 members are healthy`;
+    expect(errorOf(await replace(cluster, wiped, survivor))).toMatchObject({ code: 'plan_impossible', detail });
+    expect(cluster.warnings.filter((line) => line.endsWith(detail))).toHaveLength(1);
+    expect(isReplacing(mapOf(cluster), wiped)).toBe(false);
+    await cluster.start(down);
+    await expectRestored(cluster, wiped);
+  });
+
+  it('survives restarts of the controller leader during a reshard', async () => {
+    const cluster = await populatedCluster();
+    await restartWiped(cluster, 'n3');
+    unwrap(await replace(cluster, 'n3'));
+    unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 4, dry_run: false }, 5_000)));
+    const steps = [
+      () => mapOf(cluster).controller.rebuilds?.length === 1,
+      () => !isReplacing(mapOf(cluster), 'n3'),
+      () => mapOf(cluster).shards.some(({ joining }) => joining.length > 0),
+    ];
+    for (const reached of steps) {
+      await cluster.until(() => reached() && cluster.leaderOf(0) !== null, 'the next step');
+      const leader = cluster.leaderOf(0)!;
+      cluster.kill(leader, 'power-cut');
+      await cluster.start(leader);
+    }
+    await cluster.untilPlanEnds();
+    expect(cluster.controller().latestPlan()!.status).toBe('done');
+    await expectRestored(cluster, 'n3');
+  });
+});
+
+describe('the old disk', () => {
+  it('cancels the replacement if it returns before a new incarnation', async () => {
+    const cluster = await populatedCluster();
+    cluster.kill('n3');
+    unwrap(await replace(cluster, 'n3'));
+    await cluster.until(() => !hasAnyReplica(mapOf(cluster), 'n3'), 'the removal of its replicas');
+    await cluster.start('n3');
+    await expectRestored(cluster, 'n3');
+  });
+
+  it('serves nothing and is never readmitted if it returns afterwards', async () => {
+    const cluster = await populatedCluster();
+    await enableAutoReplace(cluster);
+    const restartOnOldDisk = keepDisk(cluster, 'n3');
+    await restartWiped(cluster, 'n3');
+    await expectRestored(cluster, 'n3');
+    await restartOnOldDisk();
+    await cluster.scheduler.runFor(30_000);
+    expect(errorOf(await cluster.execute('n3', get('key-1'))).detail).toContain('n3 was replaced');
+    expect([incarnationOf(mapOf(cluster), 'n3'), mapOf(cluster).replacing]).toEqual(['i-n3-again', []]);
+  });
+});
+
+describe('automatic replacement', () => {
+  it('readmits a node that uses join', async () => {
+    const cluster = await populatedCluster({ shards: 4 });
+    await enableAutoReplace(cluster);
+    await cluster.join('n4', ['n2']);
+    await cluster.scheduler.runFor(20_000);
+    const hosted = [...cluster.node('n4').host.groups()].sort();
+    expect(hosted).not.toEqual([]);
+    await restartWiped(cluster, 'n4');
+    await expectRestored(cluster, 'n4');
+    expect([...cluster.node('n4').host.groups()].sort()).toEqual(hosted);
+  });
+
+  it('never displaces a live node, or a down one whose id nobody claims', async () => {
+    const cluster = await populatedCluster();
+    await enableAutoReplace(cluster);
+    const claimant = { node: 'n3', incarnation: 'other', clusterId: mapOf(cluster).clusterId };
+    const claimFor = async (seconds: number) => {
+      for (let i = 0; i < seconds; i++) {
+        cluster.node('n2').admit(claimant);
+        await cluster.scheduler.runFor(1_000);
+      }
+    };
+    // Only n2 reaches it.
+    cluster.isolate('n3', ['n1']);
+    await claimFor(30);
+    cluster.kill('n3');
+    await cluster.scheduler.runFor(30_000);
+    expect(mapOf(cluster).replacing).toBeUndefined();
+    await claimFor(10);
+    expect(incarnationOf(mapOf(cluster), 'n3')).toBe('other');
+  });
+
+  it('starts over if the node is wiped again while it catches up', async () => {
+    const cluster = await populatedCluster();
+    await enableAutoReplace(cluster);
+    await restartWiped(cluster, 'n3');
+    await cluster.until(() => cluster.node('n3').host.get(1) !== undefined, 'a new replica');
+    await restartWiped(cluster, 'n3');
+    await expectRestored(cluster, 'n3');
+  });
+
+  it('lets two wiped nodes that elect a controller leader neither form a cluster nor harm the third', async () => {
+    const cluster = await populatedCluster();
+    await enableAutoReplace(cluster);
+    const restartOnOldDisk = keepDisk(cluster, 'n2');
+    cluster.isolate('n1');
+    await restartWiped(cluster, 'n2', 'n3');
+    await cluster.until(() => ['n2', 'n3'].some((id) => cluster.replica(id, 0).isReadyLeader), 'their election');
+    cluster.heal();
+    await cluster.scheduler.runFor(30_000);
+    for (const id of ['n2', 'n3'])
+      expect([cluster.node(id).maps.map, cluster.node(id).host.groups()]).toEqual([null, []]);
+    expect(errorOf(await replace(cluster, 'n3')).code).toBe('no_leader');
+    await restartOnOldDisk();
+    await expectRestored(cluster, 'n3', 'n2');
+  });
+
+  it('replaces two of five nodes at once', async () => {
+    const cluster = await populatedCluster({ nodes: 5, replicas: 5 });
+    await enableAutoReplace(cluster);
+    await restartWiped(cluster, 'n1', 'n2');
+    await expectRestored(cluster, 'n1', 'n2');
+  });
+
+  it('is learned by a member that was down meanwhile', async () => {
+    const cluster = await populatedCluster({ nodes: 5, replicas: 5 });
+    await enableAutoReplace(cluster);
+    cluster.kill('n5');
+    await restartWiped(cluster, 'n1');
+    await cluster.until(() => causesOf(cluster, 'n1') === '', 'the replacement');
+    await cluster.start('n5');
+    await expectRestored(cluster, 'n1', 'n5');
+    expect(mapOf(cluster).replaced).toEqual(['i-n1']);
+  });
+});
