@@ -320,7 +320,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/peers/readmission.ts',
     find: 'host.has(CONTROLLER_GROUP)',
     replace: 'false',
-    seed: 32,
+    seed: 13,
   },
   {
     name: 'early-readmission',
@@ -328,7 +328,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/model/shard-map.ts',
     find: 'groupsOf(map).some(([, group]) => hasReplicaOn(group, node))',
     replace: 'false',
-    seed: 32,
+    seed: 13,
   },
   {
     name: 'single-replica-shard',
