@@ -2,9 +2,10 @@
  * Bundles the client as ESM, as CommonJS and for browsers, next to the declarations that `tsc` has emitted. Its
  * libraries are included, because those of axios fail in an application that is itself bundled as ESM.
  */
-import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type BuildOptions, build, type Plugin } from 'esbuild';
+import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '..');
 const DIST = join(ROOT, 'dist');
@@ -53,17 +54,17 @@ const results = await Promise.all(
       bundle: true,
       target: 'es2022',
       metafile: true,
+      write: false,
     }),
   ),
 );
+for (const { path, contents } of results.flatMap(({ outputFiles }) => outputFiles)) writeChanged(path, contents);
 const inputs = results.flatMap(({ metafile }) => Object.keys(metafile.inputs));
-writeFileSync(join(DIST, 'kv/client/THIRD-PARTY-LICENSES.txt'), licensesOf(inputs));
+writeChanged(join(DIST, 'kv/client/THIRD-PARTY-LICENSES.txt'), licensesOf(inputs));
 
 // TypeScript takes the format of a declaration from the nearest package.json, so CommonJS needs its own copy.
-for (const folder of ['client', 'api']) {
-  cpSync(join(DIST, 'kv', folder), join(DIST, 'cjs', folder), {
-    recursive: true,
-    filter: (path) => !/\.(js|txt)$/.test(path),
-  });
+for (const path of readdirSync(join(DIST, 'kv'), { recursive: true, encoding: 'utf8' })) {
+  if (/^(client|api)\b.*\.d\.ts$/.test(path))
+    writeChanged(join(DIST, 'cjs', path), readFileSync(join(DIST, 'kv', path)));
 }
-writeFileSync(join(DIST, 'cjs/package.json'), '{ "type": "commonjs" }\n');
+writeChanged(join(DIST, 'cjs/package.json'), '{ "type": "commonjs" }\n');

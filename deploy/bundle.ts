@@ -2,9 +2,10 @@
  * Bundles the program and its libraries into `dist/kv/lib/`. Loading unbundled modules takes about a third of a node's
  * startup time (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
  */
-import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build, type OutputFile, type Plugin } from 'esbuild';
+import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '..');
 const OUT = join(ROOT, 'dist', 'kv', 'lib');
@@ -61,11 +62,8 @@ const launcher = await build({
   write: false,
 });
 
-/** `npx quorate` may rebuild while nodes are starting from the directory, so this leaves unchanged files alone. */
 function replaceFiles(directory: string, files: readonly Pick<OutputFile, 'path' | 'contents'>[]): void {
-  mkdirSync(directory, { recursive: true });
-  for (const { path, contents } of files)
-    if (!existsSync(path) || !readFileSync(path).equals(contents)) writeFileSync(path, contents);
+  for (const { path, contents } of files) writeChanged(path, contents);
   const made = new Set(files.map(({ path }) => path));
   for (const path of readdirSync(directory).map((name) => join(directory, name)))
     if (!made.has(path)) rmSync(path, { recursive: true, force: true });
