@@ -1,0 +1,106 @@
+/** The CLI's commands for counters, sessions, transactions, watches and locks, against a real cluster. */
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { runInProcess } from '../kv/cli/fake-node.js';
+import { runCli } from '../kv/cli/run-cli.js';
+import { startCluster } from './support/embedded.js';
+import { PROGRAM } from './support/program.js';
+
+const cluster = await startCluster();
+const { client } = cluster;
+afterAll(() => cluster.close());
+
+const env = { QUORATE_ENDPOINTS: cluster.endpoints.join() };
+const quorate = (line: string, stdin = '') => runInProcess(line.split(' '), { env, stdin });
+const lock = (line: string, script: string) => runCli(['lock', ...line.split(' '), '--', 'sh', '-c', script], { env });
+const QUORATE = `'${process.execPath}' '${PROGRAM}'`;
+
+test('incr, touch and del --prefix', async () => {
+  expect((await quorate('incr n/a')).out).toBe('1\n');
+  expect((await quorate('incr n/a -9007199254740996')).out).toBe('-9007199254740995\n');
+  expect(JSON.parse((await quorate('incr n/b 5 --ttl 1h -o json')).out)).toMatchObject({ key: 'n/b', value: '5' });
+  expect((await quorate('touch n/a --ttl 1h')).out).toMatch(/^touched n\/a/);
+  expect((await client.get('n/a'))?.expiresInMs).toBeGreaterThan(0);
+  expect((await quorate('del --prefix n/')).out).toBe('deleted 2 keys\n');
+  expect(await quorate('touch n/a --ttl 1h')).toMatchObject({ exit: 1, err: 'quorate: key not found: n/a\n' });
+});
+
+test.each([
+  'del',
+  'del k --prefix p',
+  'del --prefix=',
+  'incr k 1.5',
+  'touch k',
+  'txn -',
+  'txn /no/such/file',
+  'watch p --key k',
+  'lock l',
+  'lock l --tll 5s -- true',
+  'lock l --ttl 5ms -- true',
+])('%s is a usage error', async (line) => {
+  expect(await quorate(line)).toMatchObject({ exit: 2, out: '' });
+});
+
+test('keeps a session in a file', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-session-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'token');
+  await quorate(`put s v --session ${file}`);
+  expect(readFileSync(file, 'utf8')).not.toBe('');
+  expect((await quorate(`get s --consistency session --session ${file}`)).out).toBe('v');
+});
+
+test('txn prints the branch that ran', async () => {
+  const txn = JSON.stringify({
+    compare: [{ key: 'owner', exists: false }],
+    success: [{ op: 'put', key: 'owner', value: 'ada' }],
+    failure: [{ op: 'get', key: 'owner' }],
+  });
+  expect(await quorate('txn -', txn)).toMatchObject({
+    exit: 0,
+    out: expect.stringMatching(/^succeeded.*put +owner +201/s),
+  });
+  expect(await quorate('txn -', txn)).toMatchObject({ exit: 1, out: expect.stringMatching(/^failed.*200 +\d+ +ada/s) });
+  expect(await quorate('txn -', '{"success":[null]}')).toMatchObject({
+    exit: 2,
+    err: expect.stringContaining('success'),
+  });
+});
+
+test('watch prints initial keys and resumes from a cursor', async () => {
+  const watch = client.watch({ prefix: 'w/' });
+  const { cursor } = (await watch.next()).value!;
+  await watch.return();
+  const { revision } = await client.put('w/a', 'x\ny');
+  expect((await quorate('watch w/ --initial --limit 1')).out).toBe(`put w/a  revision ${revision}  x\\ny\n`);
+  await client.delete('w/a');
+  const lines = (await quorate(`watch w/ --cursor=${cursor} --limit 2 -o json`)).out.trim().split('\n');
+  expect(lines.map((line) => JSON.parse(line))).toMatchObject([
+    { event: 'synced' },
+    { event: 'put', value: 'x\ny' },
+    { event: 'delete', key: 'w/a' },
+  ]);
+});
+
+test('lock waits, passes on the token and the exit code, and releases', async () => {
+  const held = await client.lock('l');
+  const waiting = lock('l', 'echo $QUORATE_FENCING_TOKEN; exit 7');
+  expect(await lock('l --no-wait', 'echo ran')).toMatchObject({ exit: 1, out: '' });
+  await held.release();
+  const { exit, out } = await waiting;
+  expect([exit, BigInt(out) > held.token, await client.get('l')]).toEqual([7, true, null]);
+});
+
+// The output pipes stay open, and these tests time out, if `sleep` survives.
+test('lock kills the command and its children when the lock is lost', async () => {
+  const result = await lock('lost --ttl 3s', `trap '' TERM; ${QUORATE} del lost; sleep 60; true`);
+  expect(result).toMatchObject({ exit: 1, err: expect.stringContaining('lock lost was lost') });
+});
+
+test('lock releases after SIGTERM and after a command that cannot start', async () => {
+  expect((await lock('term', 'sleep 60 & kill $PPID; wait')).exit).toBe(143);
+  expect((await quorate('lock term --no-wait -- /no/such/program')).err).toContain('cannot run /no/such/program');
+  expect(await client.get('term')).toBeNull();
+});

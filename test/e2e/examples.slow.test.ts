@@ -1,0 +1,33 @@
+/** Runs every example. Each must print what it promises and exit by itself. */
+import { execFile } from 'node:child_process';
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { expect, test } from 'vitest';
+
+const EXAMPLES = join(import.meta.dirname, '../../examples');
+const OUTPUT: Record<string, string[]> = {
+  'bank-transfer.js': ['total: 400', 'total: 400', 'total: 400', 'ada has 115', 'insufficient funds'],
+  'express-login.js': ['/login/ada: logged in', '/me: ada', '/logout: logged out', '/me: nobody'],
+  'leader-election.js': [
+    'ada leads',
+    'write by ada: accepted',
+    'ada stops working',
+    'bob leads',
+    'the fencing token rose: true',
+    'write by ada: rejected',
+    'write by bob: accepted',
+    'bob stops working',
+  ],
+  'live-config.js': [
+    '{"rateLimit":100}',
+    '{"rateLimit":200}',
+    '{"rateLimit":200,"maintenance":true}',
+    '{"rateLimit":200}',
+  ],
+};
+
+test.for(readdirSync(EXAMPLES).filter((name) => name.endsWith('.js')))('%s', async (name, { signal }) => {
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, [join(EXAMPLES, name)], { signal });
+  expect({ lines: stdout.trimEnd().split('\n'), stderr }).toEqual({ lines: OUTPUT[name], stderr: '' });
+});
