@@ -23,7 +23,7 @@ const APP = `
     const client = new QuorateClient({ endpoints: ${JSON.stringify(cluster.endpoints)} });
     const prefix = Math.random() + '//é';
     const seen = [];
-    await Promise.all(Array.from({ length: 30 }, (_, i) => client.put(prefix + i, Uint8Array.of(0, 255, i).subarray(1))));
+    await Promise.all([...Array(30)].map((_, i) => client.put(prefix + i, Uint8Array.of(0, 255, i).subarray(1))));
     seen.push((await client.get(prefix + 7, { consistency: 'session' }))?.value.toString('hex'));
     seen.push(await client.incr(prefix + 7).catch((error) => error instanceof QuorateError && error.code));
     for (let i = 0; i < 20; i++) for await (const _ of client.watch({ prefix })) break;

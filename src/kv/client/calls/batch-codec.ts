@@ -1,4 +1,4 @@
-/** Joins calls into a `POST /v1/batch`, and splits its outcome into the attempts that the calls would have had alone. */
+/** Joins calls into a `POST /v1/batch`, and splits its outcome into one attempt per call. */
 import type { OpResult } from '../../api/index.js';
 import { readResults } from '../responses.js';
 import { type Attempt, type Call, type CallResponse, jsonBody } from './call.js';

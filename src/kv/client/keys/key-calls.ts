@@ -1,4 +1,4 @@
-/** Prepares calls on one key. Checking is separate from sending, so that a batch with a wrong argument sends nothing. */
+/** Prepares calls on one key. Checking is separate from sending, so that an invalid batch sends nothing. */
 import {
   CALL_OPTIONS,
   checkOptions,

@@ -117,7 +117,7 @@ export class KeyClient extends AdminClient {
    * Runs any number of independent operations; those on one key run in order. Not atomic: each succeeds or fails on
    * its own, and is reported as by `Promise.allSettled`.
    * @param options the timeout applies per operation
-   * @example const [user, visits] = await client.batch([{ op: 'get', key: 'users/42' }, { op: 'incr', key: 'visits' }]);
+   * @example const [user, hits] = await client.batch([{ op: 'get', key: 'users/42' }, { op: 'incr', key: 'hits' }]);
    */
   batch<const Ops extends readonly BatchOperation[]>(ops: Ops, options: CallOptions = {}): Promise<BatchResults<Ops>> {
     return runBatch(this.#calls, ops, options) as Promise<BatchResults<Ops>>;
