@@ -29,8 +29,8 @@ interface Failure {
   readonly crashed: boolean;
 }
 
-/** Runs the seeds in order and returns the first failure, or null. */
-async function firstFailure(seeds: Iterable<number>, plugins: Plugin[]): Promise<Failure | null> {
+/** Runs the seeds in order and returns the first failure that mentions `text`, or null. */
+async function firstFailure(seeds: Iterable<number>, plugins: Plugin[], text = ''): Promise<Failure | null> {
   const jobs = Array.from(seeds, (seed) => ({ seed, seconds: SECONDS, only: null }));
   let failure: Failure | null = null;
   await runJobs({
@@ -38,7 +38,7 @@ async function firstFailure(seeds: Iterable<number>, plugins: Plugin[]): Promise
     plugins,
     next: () => (failure === null ? jobs.shift() : undefined),
     done: ({ result: { seed, violation } }) => {
-      if (violation !== null) failure = { seed, violation: violation.split('\n')[0]!, crashed: isCrash(violation) };
+      if (violation?.includes(text)) failure = { seed, violation: violation.split('\n')[0]!, crashed: isCrash(violation) };
     },
     lost: ({ seed }, violation) => {
       failure = { seed, violation, crashed: true };
@@ -58,7 +58,7 @@ async function passesUnmutated(seed: number): Promise<boolean> {
 /** Returns the failure that catches the mutant. Throws with the reason if there is none. */
 async function catchMutant(mutant: Mutant, plugin: Plugin): Promise<Failure> {
   const seeds = new Set([mutant.seed, ...Array.from({ length: flags.seeds }, (_, i) => i + 1)]);
-  const failure = await firstFailure(seeds, [plugin]);
+  const failure = await firstFailure(seeds, [plugin], mutant.caughtBy);
   if (failure === null) throw new Error(`survived ${seeds.size} seeds (${mutant.property})`);
   if (failure.crashed) throw new Error(`seed ${failure.seed} only crashed; check the snippet: ${failure.violation}`);
   if (!(await passesUnmutated(failure.seed))) throw new Error(`seed ${failure.seed} also fails without the mutant`);

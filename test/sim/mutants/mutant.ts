@@ -12,6 +12,8 @@ export interface Mutant {
   /** Code that occurs exactly once in the file. A space matches any run of white space. */
   readonly find: string;
   readonly replace: string;
+  /** Text that the violation must contain, if the mutant is meant to test one particular check. */
+  readonly caughtBy?: string;
   /** A seed that has caught the mutant. It is tried first. */
   readonly seed: number;
 }
