@@ -38,7 +38,8 @@ async function firstFailure(seeds: Iterable<number>, plugins: Plugin[], text = '
     plugins,
     next: () => (failure === null ? jobs.shift() : undefined),
     done: ({ result: { seed, violation } }) => {
-      if (violation?.includes(text)) failure = { seed, violation: violation.split('\n')[0]!, crashed: isCrash(violation) };
+      if (violation?.includes(text))
+        failure = { seed, violation: violation.split('\n')[0]!, crashed: isCrash(violation) };
     },
     lost: ({ seed }, violation) => {
       failure = { seed, violation, crashed: true };

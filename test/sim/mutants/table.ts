@@ -247,13 +247,41 @@ export const MUTANTS: readonly Mutant[] = [
 
   // Transactions and locks, as clients see them
   {
- name: 'participant-skips-write', property: 'a transfer changes both accounts or neither', file: 'src/kv/store/txn/participant-commands.ts', find: 'commit?.prepareIndex === prepared.index', replace: 'false', caughtBy: 'add up to', seed: 1 },
+    name: 'participant-skips-write',
+    property: 'a transfer changes both accounts or neither',
+    file: 'src/kv/store/txn/participant-commands.ts',
+    find: 'commit?.prepareIndex === prepared.index',
+    replace: 'false',
+    caughtBy: 'add up to',
+    seed: 1,
+  },
   {
- name: 'read-ignores-lock', property: 'multi-key histories are strictly serializable', file: 'src/kv/replica/local-executor.ts', find: 'txns.holderOf(key)', replace: 'undefined', caughtBy: 'dependency cycle', seed: 1 },
+    name: 'read-ignores-lock',
+    property: 'multi-key histories are strictly serializable',
+    file: 'src/kv/replica/local-executor.ts',
+    find: 'txns.holderOf(key)',
+    replace: 'undefined',
+    caughtBy: 'dependency cycle',
+    seed: 1,
+  },
   {
- name: 'fencing-token-wraps', property: 'fencing tokens only rise', file: 'src/kv/client/coordination/lock.ts', find: 'BigInt(revision)', replace: 'BigInt(revision % 64 + 1)', caughtBy: 'the fencing token of', seed: 1 },
+    name: 'fencing-token-wraps',
+    property: 'fencing tokens only rise',
+    file: 'src/kv/client/coordination/lock.ts',
+    find: 'BigInt(revision)',
+    replace: 'BigInt(revision % 64 + 1)',
+    caughtBy: 'the fencing token of',
+    seed: 1,
+  },
   {
- name: 'lost-lock-writes', property: 'a guarded transaction fails once the lock is lost', file: 'src/kv/client/coordination/transaction.ts', find: 'this.ifValue(lock.key, lock.value)', replace: 'this', caughtBy: 'written with fencing token', seed: 1 },
+    name: 'lost-lock-writes',
+    property: 'a guarded transaction fails once the lock is lost',
+    file: 'src/kv/client/coordination/transaction.ts',
+    find: 'this.ifValue(lock.key, lock.value)',
+    replace: 'this',
+    caughtBy: 'written with fencing token',
+    seed: 1,
+  },
 
   // Expiry
   {

@@ -15,9 +15,11 @@ import type { ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
 import { SimNode } from '../cluster/sim-node.js';
+import { withSpies } from '../common/spy.js';
 import { CHECKOUT, Trace } from '../common/trace.js';
 import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
+import { lostFinishes } from '../faults/client/lost-finishes.js';
 import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
 import { SmallBatches } from '../faults/migration/small-batches.js';
@@ -151,7 +153,8 @@ export class Simulation {
     const lists = new ShortLists(this.#random.fork('short lists'));
     const batches = new SmallBatches(this.#random.fork('small batches'));
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
-    await this.#guarded(() => batches.during(() => lists.during(play)));
+    const finishes = lostFinishes(this.#random.fork('lost finishes'));
+    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [finishes]))));
     workload.close();
     if (this.#violation === null) {
       const verdict = checkLinearizable(registerModel, history.operations());
