@@ -5,7 +5,7 @@ import { parseSlots, type SlotRanges } from '../../../shardctrl/model/slot-range
 import type { ListedKey } from '../../client/index.js';
 
 /** Encodes bytes for JSON: as text if they are valid UTF-8, otherwise as base64. */
-export function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {
+function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return isUtf8(buffer)
     ? { text: buffer.toString('utf8'), encoding: 'utf8' }
