@@ -342,6 +342,7 @@ describe('service errors', () => {
       plan_impossible: 422,
       upgrade_required: 409,
       epoch_pruned: 410,
+      cursor_expired: 410,
       conflict: 409,
       unauthenticated: 401,
       permission_denied: 403,

@@ -217,7 +217,7 @@ describe('the meta row', () => {
     expect(() => decodeMeta(never.fill(0, 1, 5))).toThrow('checksum of the meta row does not match');
     const old = Buffer.from(row);
     old[5] = 1;
-    expect(() => decodeMeta(signed(old))).toThrow("the shard's data has layout 1, expected 2");
+    expect(() => decodeMeta(signed(old))).toThrow('this build does not support data layout 1');
   });
 });
 
