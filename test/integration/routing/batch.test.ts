@@ -143,6 +143,15 @@ it('increments and touches a key over HTTP', async () => {
   expect((await send('GET /v1/kv/n')).status).toBe(404);
 });
 
+it('rejects an increment whose amount is in the body, instead of adding 1', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const incr = async (body: string) => (await call(cluster, 'n1', 'POST /v1/kv/n?op=incr', body)).json();
+  for (const body of ['5', '{"by":5}']) {
+    expect(await incr(body)).toMatchObject({ status: 400, detail: expect.stringContaining('query parameters') });
+  }
+  expect(await incr('{}')).toMatchObject({ value: '1' });
+});
+
 it('deletes a prefix across shards, 1,000 keys at a time', async () => {
   const cluster = await SimCluster.healthy({ nodes: 2, shards: 3 });
   await batch(cluster, 'n1', keys(1_000, 'p/').map(put));

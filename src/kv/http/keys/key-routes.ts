@@ -98,6 +98,7 @@ const update = defineRoute({
     ttl: duration.describe('At most 36500d. Required for touch; incr applies it only when it creates the key'),
   },
   headers: WRITE_HEADERS,
+  body: z.strictObject({}, 'the body must be empty; op, by and ttl are query parameters'),
   responses: () => ({ 200: tagged(json('Updated', updated)) }),
   errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'upgrade_required'],
   parse: parseUpdate,
