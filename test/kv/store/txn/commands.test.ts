@@ -154,6 +154,19 @@ it('uses up the round of a busy freeze, and exports what a finish writes', async
   expect(value(destination)).toBe('1');
 });
 
+it('fails a comparison with a key that expired early because an install advanced the clock', async () => {
+  const destination = await emptyShard();
+  await moveSlots(shard, destination, 1, slots);
+  await destination.run(put('k', 'holder', { ttlMs: 1_000 }));
+  const compare = [{ key: KEY, value: Buffer.from('holder') }];
+  const guarded = () => destination.run({ kind: 'txn', shard: 2, part: { ...part([del('{k}data')]), compare } });
+  expect(await guarded()).toMatchObject({ succeeded: true });
+  shard.nowMs += 5_000;
+  await shard.run(put('a', 'v'));
+  await moveSlots(shard, destination, 2, slotsOf([slotOfKey(Buffer.from('a'))]));
+  expect(await guarded()).toMatchObject({ succeeded: false });
+});
+
 it('replays a transaction whose other key has moved away', async () => {
   const txn = {
     kind: 'txn',
