@@ -78,7 +78,8 @@ export function ttlMsOf(ttl: Duration): number {
   checkType('ttl', ttl, DURATION);
   const ttlMs = typeof ttl === 'number' ? Math.ceil(ttl) : (parseDuration(ttl) ?? 0);
   if (ttlMs > 0 && ttlMs <= DURATION_MS_MAX) return ttlMs;
-  throw clientError('invalid_argument', `the ttl must be a duration from 1ms to 36500d, not ${ttl}`);
+  const given = typeof ttl === 'number' ? ttl : `"${ttl}"; give a number of milliseconds or a string with a unit`;
+  throw clientError('invalid_argument', `the ttl must be a duration from 1ms to 36500d, not ${given}`);
 }
 
 export function checkText(name: string, value: string | undefined, allowed: RegExp, rule: string): void {

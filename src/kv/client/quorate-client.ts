@@ -7,7 +7,6 @@ import { type LockOptions, LockRequest } from './coordination/lock-request.js';
 import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
 import { Watch, type WatchOptions } from './coordination/watch.js';
 import type { WatchEvent } from './coordination/watch-events.js';
-import { LockLost } from './errors.js';
 import { asJson, decodeJson, encodeJson } from './keys/json.js';
 import { KeyClient } from './keys/key-client.js';
 import { UPDATE_OPTIONS, type Updater, update } from './keys/update.js';
@@ -143,14 +142,8 @@ export class QuorateClient extends KeyClient {
    */
   async withLock<T>(name: KeyInput, work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
     checkType('work', work, FUNCTION);
-    const lock = await this.lock(name, options);
-    try {
-      const result = await work(lock);
-      if (!lock.held && lock.signal.reason instanceof LockLost) throw lock.signal.reason;
-      return result;
-    } finally {
-      await lock.release();
-    }
+    const lock = await new LockRequest(this.#context, this, name, options).acquire();
+    return lock.runAndRelease(work);
   }
 
   /**

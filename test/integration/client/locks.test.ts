@@ -92,6 +92,25 @@ test('signals the loss to a disconnected holder before a successor starts', () =
     await expect(work).rejects.toThrow(LockLost);
   }));
 
+test('withLock reports a takeover between two renewals', () =>
+  simulate(async ({ client, other }) => {
+    const takeOver = () => other.delete('l').then(() => other.lock('l'));
+    await expect(client.withLock('l', takeOver)).rejects.toThrow(LockLost);
+    expect(await other.get('l')).not.toBeNull();
+  }));
+
+test('withLock succeeds if the response to its release is lost', () =>
+  simulate(({ client, tap }) => client.withLock('l', () => tap.interceptOnce(loseResponse))));
+
+test('withLock succeeds if the lock expires during a slow release', () =>
+  simulate(async ({ client, tap, sleep }) => {
+    const work = async () => {
+      await sleep(900);
+      tap.interceptOnce((_, forward) => sleep(2_400).then(forward));
+    };
+    await client.withLock('l', work, TTL);
+  }));
+
 test.each([0, 5_000])('still owns the lock %i ms after a renewal with an unknown outcome', (laterMs) =>
   simulate(async ({ client, tap, sleep }) => {
     const lock = await client.lock('l', TTL);
@@ -138,4 +157,10 @@ test('an election reports each leader once, regardless of renewals', () =>
     await ada.release();
     await bob;
     expect([await next(), await next(), await next()]).toEqual(['ada', null, 'bob']);
+  }));
+
+test('an election rejects a key that is not a lock', () =>
+  simulate(async ({ client }) => {
+    await client.putJson('e', { name: 'ada' });
+    await expect(client.election('e').leader()).rejects.toThrow('the value of e is not a lock');
   }));

@@ -12,6 +12,7 @@ test.each<[keyof QuorateClient, unknown[], string]>([
   ['put', ['k', 'v', 60], 'TypeError: options: expected { ttl,'],
   ['put', ['k', 'v', { ttlMs: 5 }], 'TypeError: unknown option ttlMs'],
   ['put', ['k', 'v', { ttl: '5 minutes' }], 'the ttl must be a duration'],
+  ['put', ['k', 'v', { ttl: '30' }], 'not "30"; give a number of milliseconds or a string with a unit'],
   ['put', ['k', 'v', { ttl: Number.NaN }], 'the ttl must be a duration'],
   ['put', ['k', 'v', { ifMatch: null }], 'ifMatch: expected string, got null'],
   ['put', ['k', 'v', { ifMatch: '1', ifNoneMatch: '*' }], 'mutually exclusive'],
@@ -56,6 +57,11 @@ test.each<[keyof QuorateClient, unknown[], string]>([
 
 test('rejects endpoints that are not an array', () => {
   expect(() => new QuorateClient({ endpoints: 'http://a:1' as never })).toThrow('endpoints: expected Array');
+});
+
+test('rejects an async else branch, whose later operations would be dropped', () => {
+  const txn = fixture(() => stored()).client.txn();
+  expect(() => txn.else((async () => {}) as never)).toThrow('else: expected a synchronous function');
 });
 
 test('accepts bytes from another realm', async () => {

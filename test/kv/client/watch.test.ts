@@ -73,3 +73,18 @@ test.each(['return', 'abort', 'close'])('closes the connection on %s', async (ho
   expect(await next.catch(String)).toEqual(how === 'abort' ? 'why' : { done: true });
   expect(sent.map(({ signal }) => signal?.aborted)).toEqual([true]);
 });
+
+test.each([
+  ['watch', 'return'],
+  ['watch', 'throw'],
+  ['observer', 'return'],
+] as const)('closes a waiting %s on %s, as when a stream that reads it is destroyed', async (kind, method) => {
+  const { client, sent } = fixture(() => stream(frame('synced', '0'), 'hang'));
+  const events = kind === 'watch' ? client.watch({ key: 'k' }) : client.election('k').observe();
+  await events.next();
+  const waiting = events.next();
+  const ended = method === 'return' ? events.return() : expect(events.throw('why')).rejects.toBe('why');
+  expect(sent.map(({ signal }) => signal?.aborted)).toEqual([true]);
+  await ended;
+  expect(await waiting).toEqual({ done: true });
+});

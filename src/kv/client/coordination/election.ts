@@ -40,9 +40,13 @@ export class Election {
    * Yields the current leader and then every change. Null means that there is none.
    * @example for await (const leader of election.observe()) console.log(leader);
    */
-  async *observe(options: CallOptions = {}): AsyncGenerator<string | null, void, void> {
+  observe(options: CallOptions = {}): AsyncGenerator<string | null, void, void> {
     checkOptions(options, CALL_OPTIONS);
     const watch = new Watch(this.#context, this.#client, { ...options, key: this.#key, initial: true });
+    return watch.endWith(this.#leaders(watch));
+  }
+
+  async *#leaders(watch: Watch): AsyncGenerator<string | null, void, void> {
     let leader: string | null = null;
     let reported: string | null | undefined;
     for await (const event of watch.events()) {
@@ -55,6 +59,8 @@ export class Election {
   }
 
   #holderOf(value: Buffer): string {
-    return decodeJson<LockValue>(this.#key, value, undefined).holder;
+    const holder = decodeJson<Partial<LockValue> | null>(this.#key, value, undefined)?.holder;
+    if (typeof holder !== 'string') throw new TypeError(`the value of ${this.#key} is not a lock`);
+    return holder;
   }
 }

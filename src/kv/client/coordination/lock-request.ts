@@ -17,7 +17,7 @@ import type { ClientContext } from '../context.js';
 import { clientError, hasCode, isTransient, LockTimeout } from '../errors.js';
 import { asJson } from '../keys/json.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { HeldLock, type Lock, now } from './lock.js';
+import { HeldLock, now } from './lock.js';
 import { Watch } from './watch.js';
 
 export interface LockOptions {
@@ -68,7 +68,7 @@ export class LockRequest {
   }
 
   /** Returns null if the lock is taken. */
-  async tryOnce(signal = this.#options.signal): Promise<Lock | null> {
+  async tryOnce(signal = this.#options.signal): Promise<HeldLock | null> {
     signal?.throwIfAborted();
     this.#context.closed.throwIfAborted();
     const attempt = this.#attempt();
@@ -82,7 +82,7 @@ export class LockRequest {
   }
 
   /** Only the first attempt reports an unavailable cluster. A waiter outlasts outages. */
-  async acquire(): Promise<Lock> {
+  async acquire(): Promise<HeldLock> {
     const { clock, closed } = this.#context;
     const { waitMs, signal } = this.#options;
     const stop = childController(signal, closed);
@@ -96,7 +96,7 @@ export class LockRequest {
     }
   }
 
-  async #wait(signal: AbortSignal): Promise<Lock> {
+  async #wait(signal: AbortSignal): Promise<HeldLock> {
     const { clock, random } = this.#context;
     for (let failures = 0; ; ) {
       try {
@@ -119,7 +119,7 @@ export class LockRequest {
     }
   }
 
-  async #attempt(): Promise<Lock | null> {
+  async #attempt(): Promise<HeldLock | null> {
     const [key, ttlMs] = [this.#key, this.#ttlMs];
     const value = JSON.stringify({ id: this.#context.newId(), holder: this.#options.holder ?? '' } satisfies LockValue);
     const sent = now(this.#context.clock);

@@ -48,6 +48,8 @@ const RENEW_AFTER = 1 / 3;
 const RENEWAL_TIMEOUT = 1 / 4;
 const VALID_FOR = 0.9;
 
+const KEY_CHANGED = 'its key expired or was changed';
+
 export class HeldLock implements Lock {
   readonly key: Buffer;
   readonly value: string;
@@ -61,7 +63,8 @@ export class HeldLock implements Lock {
   #renewed: Instant;
   #expiry: ClientTimer | undefined;
   #renewalError: unknown;
-  #released: Promise<void> | undefined;
+  /** Resolves to true if the release finds that the lock had been lost. */
+  #released: Promise<boolean> | undefined;
 
   constructor(context: ClientContext, client: KeyClient, { key, value, ttlMs, revision, sent }: Acquisition) {
     this.key = key;
@@ -93,11 +96,31 @@ export class HeldLock implements Lock {
     return !this.signal.aborted;
   }
 
-  release(): Promise<void> {
+  /** @throws LockLost if the lock was lost before `work` ended, unless `work` itself throws */
+  async runAndRelease<T>(work: (lock: Lock) => T | Promise<T>): Promise<T> {
+    try {
+      const result = await work(this);
+      if (!this.held && this.signal.reason instanceof LockLost) throw this.signal.reason;
+      if (await this.#release()) throw this.#lossError(KEY_CHANGED);
+      return result;
+    } finally {
+      await this.#release();
+    }
+  }
+
+  async release(): Promise<void> {
+    await this.#release();
+  }
+
+  #release(): Promise<boolean> {
     this.#ended.abort(new DOMException(`lock ${this.key} was released`, 'AbortError'));
     const timeoutMs = Math.min(this.#context.timeoutMs, this.#ttlMs);
     const remove = (ifMatch: string) => this.#client.delete(this.key, { ifMatch, timeoutMs });
-    this.#released ??= this.#writeIfOwned(remove, { timeoutMs }).then(ignore, ignore);
+    this.#released ??= this.#writeIfOwned(remove, { timeoutMs }).then(
+      // A key that expires during a slow release was not lost while it was in use.
+      (deleted) => deleted === null && this.#msUntil(VALID_FOR) > 0,
+      () => false,
+    );
     return this.#released;
   }
 
@@ -112,7 +135,11 @@ export class HeldLock implements Lock {
   }
 
   #lose(reason: string): void {
-    this.#ended.abort(new LockLost(`lock ${this.key} was lost: ${reason}`, { cause: this.#renewalError }));
+    this.#ended.abort(this.#lossError(reason));
+  }
+
+  #lossError(reason: string): LockLost {
+    return new LockLost(`lock ${this.key} was lost: ${reason}`, { cause: this.#renewalError });
   }
 
   #watchExpiry(): void {
@@ -138,7 +165,7 @@ export class HeldLock implements Lock {
     try {
       const stored = await this.#writeIfOwned(put, options);
       this.#renewalError = undefined;
-      if (stored === null) return this.#lose('its key expired or was changed');
+      if (stored === null) return this.#lose(KEY_CHANGED);
       this.#revision = stored.revision;
       this.#renewed = sent;
     } catch (error) {

@@ -151,7 +151,7 @@ export class Transaction<Then extends Results = [], Else extends Results = []> {
    */
   else<More extends Results>(build: (txn: Transaction) => Transaction<More>): Transaction<Then, [...Else, ...More]> {
     const branch = new Transaction(this.#context);
-    build(branch);
+    if (build(branch) instanceof Promise) throw new TypeError('else: expected a synchronous function');
     if (branch.#conditions.length + branch.#failure.length > 0) throw new TypeError('else: expected only operations');
     this.#failure.push(...branch.#success);
     return this as never;

@@ -55,6 +55,7 @@ export class Watch {
   readonly #client: KeyClient;
   readonly #options: WatchOptions;
   readonly #filter: string;
+  readonly #abandoned = new AbortController();
   /** Empty before the first event, and after the cursor has expired. */
   #cursor: string;
   #everConnected = false;
@@ -72,9 +73,28 @@ export class Watch {
   }
 
   /** Ends when the client is closed. Throws the signal's reason when it aborts. */
-  async *events(): AsyncGenerator<WatchEvent, void, void> {
+  events(): AsyncGenerator<WatchEvent, void, void> {
+    return this.endWith(this.#follow());
+  }
+
+  /**
+   * Makes `return()` and `throw()` of a generator that reads this watch end it at once. They would otherwise queue
+   * behind a pending `next()`, and keep the connection open until the next change.
+   */
+  endWith<T>(reader: AsyncGenerator<T, void, void>): AsyncGenerator<T, void, void> {
+    for (const method of ['return', 'throw'] as const) {
+      const end = reader[method].bind(reader);
+      reader[method] = (value: undefined) => {
+        this.#abandoned.abort();
+        return end(value);
+      };
+    }
+    return reader;
+  }
+
+  async *#follow(): AsyncGenerator<WatchEvent, void, void> {
     const { clock, random, closed } = this.#context;
-    const stop = childController(this.#options.signal, closed);
+    const stop = childController(this.#options.signal, closed, this.#abandoned.signal);
     try {
       for (let failures = 0; ; failures++) {
         for await (const event of this.#connection(stop.signal)) {
@@ -85,7 +105,8 @@ export class Watch {
         await sleep(clock, backoffMs(failures, random), stop.signal);
       }
     } catch (error) {
-      if (!closed.aborted) throw error;
+      const abandoned = this.#abandoned.signal.aborted && error === stop.signal.reason;
+      if (!closed.aborted && !abandoned) throw error;
     } finally {
       stop.abort();
     }
