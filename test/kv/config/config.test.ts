@@ -301,6 +301,11 @@ describe('invalid configuration', () => {
       'cors.origins.0: must be an origin like https://console.example.com, without a path, or "*", not "https://x/y"',
     ],
     [
+      'a wildcard within an origin, which would match nothing',
+      `${EXAMPLE}cors: { origins: ["https://*.x"] }\n`,
+      'cors.origins.0: must be an exact origin or "*", not "https://*.x"',
+    ],
+    [
       'unknown log level',
       `${EXAMPLE}log: { level: loud }\n`,
       'log.level: must be one of fatal, error, warn, info, debug, trace, silent, not "loud"',
