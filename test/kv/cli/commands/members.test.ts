@@ -102,6 +102,16 @@ describe('nodes add', () => {
   });
 });
 
+describe('nodes replace', () => {
+  test.each([
+    ['conflict', "see 'quorate nodes list'"],
+    ['upgrade_required', 'a lost node blocks that, so add a node with a new ID and drain the lost one'],
+  ] as const)('says what to do after %s', async (code, hint) => {
+    const { exit, err } = await runAgainst(() => problem(409, code, 'rejected'), ['nodes', 'replace', 'n3']);
+    expect([exit, err]).toEqual([1, `quorate: rejected; ${hint}\n`]);
+  });
+});
+
 describe('nodes drain', () => {
   const args = ['nodes', 'drain', 'n3'];
   const draining = json(202, node('n3', 'draining'));
