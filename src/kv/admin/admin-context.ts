@@ -20,6 +20,7 @@ import type { LoadMeter } from '../load/load-meter.js';
 import type { LoadService } from '../load/load-service.js';
 import type { AddressBook } from '../peers/address-book.js';
 import type { JoinRegistrar } from '../peers/join-registrar.js';
+import type { LossReports } from '../peers/loss-reports.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { Readmission } from '../peers/readmission.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
@@ -37,6 +38,7 @@ export interface AdminContext {
   readonly leaders: LeaderCache;
   readonly controller: ControllerClient;
   readonly liveness: NodeLiveness;
+  readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
   readonly capacity: ClusterCapacity;
   readonly rpc: Rpc;

@@ -10,6 +10,7 @@ import {
   countSlots,
   formatSlots,
   groupLabel,
+  isNewIncarnation,
   rebuildsOf,
   type ShardEntry,
   type ShardMap,
@@ -116,7 +117,7 @@ export class ClusterReporter {
   }
 
   async #poll(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
-    const { self, rpc, liveness, controller, clock } = this.#context;
+    const { self, rpc, liveness, controller, clock, diskSpace } = this.#context;
     this.#lastPollMs = clock.monotonicMs();
     const reportTimeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, timeoutMs - RESPONSE_MARGIN_MS));
     const reports = new Map<NodeId, NodeReport>();
@@ -138,16 +139,17 @@ export class ClusterReporter {
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
     const nodes = map.nodes.map((node): NodeView => {
       const view = nodeView(node, map, liveness, self);
-      if (reports.has(node.id) || view.state === 'suspect' || view.state === 'down') return view;
+      if (reports.has(node.id) || (view.state !== 'healthy' && view.state !== 'draining')) return view;
       // Heartbeats take seconds to reveal what this poll has just seen.
       return { ...view, state: 'suspect', since: new Date(clock.wallMs()).toISOString() };
     });
     const { balance, ...controllerView } = this.#controller(reports);
     const upgrade = upgradeView(this.#context, map, plan !== null);
+    const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: healthOf(map, shards, this.#nodeStates(nodes), controllerView.leader),
+      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), controllerView.leader),
       nodes,
       shards,
       controller: controllerView,
@@ -158,11 +160,14 @@ export class ClusterReporter {
     };
   }
 
-  #nodeStates(nodes: readonly NodeView[]): ReadonlyMap<NodeId, string> {
-    const { self, liveness, diskSpace } = this.#context;
+  #nodeStates(map: ShardMap, nodes: readonly NodeView[]): ReadonlyMap<NodeId, string> {
+    const { self, liveness, diskSpace, losses } = this.#context;
     return new Map(
       nodes.map(({ id, state }) => {
         if (state === 'replacing') return [id, 'being replaced'];
+        if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
+          return [id, `running without its data: run 'quorate nodes replace ${id}'`];
+        }
         if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
         return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
       }),
@@ -271,6 +276,7 @@ function memberView(node: NodeId, report: ReplicaReport | undefined, last: numbe
 function healthOf(
   map: ShardMap,
   shards: readonly ShardView[],
+  fullShards: readonly string[],
   nodes: ReadonlyMap<NodeId, string>,
   controllerLeader: NodeId | null,
 ): string {
@@ -282,6 +288,7 @@ function healthOf(
     if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
   };
   add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
+  add(fullShards, 'rejects writes other than deletions', 'reject writes other than deletions');
   add(inState('degraded'), 'is degraded but still serving', 'are degraded but still serving');
   if (controllerLeader === null) {
     const served = leaderless.length === 0 ? 'keys are served, ' : '';

@@ -195,6 +195,7 @@ export class ClusterNode {
       nowMs: () => clusterClock.nowMs(),
       controller,
       liveness,
+      losses,
       pledge: context.pledge,
       capacity,
       diskSpace: diskGuard,

@@ -111,6 +111,7 @@ export async function openNodeContext(
     self,
     clock,
     maps,
+    event,
     nearlyFull,
     peerNearlyFull: (node) => liveness.lastHeartbeat(node)?.nearlyFull === true,
   });

@@ -8,6 +8,8 @@ import { causesOf, expectRestored, mapOf, replicaIdOf } from './helpers.js';
 const replace = (cluster: SimCluster, id: string, at = 'n1') =>
   cluster.settle(cluster.node(at).admin.replaceNode({ id }, 8_000));
 
+const viewOf = async (cluster: SimCluster) => unwrap(await cluster.settle(cluster.node('n1').admin.cluster({}, 5_000)));
+
 const enableAutoReplace = async (cluster: SimCluster) =>
   unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ auto_replace: true }, 5_000)));
 
@@ -57,6 +59,26 @@ describe('replacing a node', () => {
     await restartWiped(cluster, 'n3');
     await expectRestored(cluster, 'n3');
     expect(mapOf(cluster).nodes[2]!.peer).toBe('n3:7999');
+  });
+
+  it('reports a node as replacing until it returns', async () => {
+    const cluster = await populatedCluster();
+    cluster.kill('n3');
+    unwrap(await replace(cluster, 'n3'));
+    await cluster.scheduler.runFor(20_000);
+    const { nodes, health } = await viewOf(cluster);
+    expect(nodes[2]!.state).toBe('replacing');
+    expect(health).toContain('n3 is being replaced');
+  });
+
+  it('reports a node that runs without its data differently from a stopped one', async () => {
+    const cluster = await populatedCluster();
+    await restartWiped(cluster, 'n3');
+    await cluster.scheduler.runFor(15_000);
+    expect((await viewOf(cluster)).health).toContain("n3 is running without its data: run 'quorate nodes replace n3'");
+    cluster.kill('n3');
+    await cluster.scheduler.runFor(15_000);
+    expect((await viewOf(cluster)).health).toContain('n3 is down');
   });
 
   it('rejects a running or unknown node', async () => {

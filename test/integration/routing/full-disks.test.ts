@@ -26,7 +26,7 @@ it('rejects puts but serves deletes, reads and elections if most disks are nearl
     expect(await cluster.execute(id, put('c', 'v'), { timeoutMs: 500 })).toMatchObject({ kind: 'failed', error });
   }
   const { health } = unwrap(await cluster.settle(cluster.node('n3').admin.cluster({}, 1_000)));
-  expect(health).toBe('n1 is short of disk space; n2 is short of disk space');
+  expect(health).toBe('s1 rejects writes other than deletions; n1 is short of disk space; n2 is short of disk space');
   expect((await cluster.execute('n1', remove('a'))).kind).toBe('deleted');
   const leader = cluster.leaderOf(1)!;
   cluster.kill(leader);
@@ -43,6 +43,16 @@ it('accepts writes if only one disk is nearly full', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 37 });
   await setNearlyFull(cluster, [cluster.leaderOf(1)!]);
   expect((await cluster.put('n1', 'a', 'v')).kind).toBe('stored');
+});
+
+it('logs a nearly full disk once, even if the free space hovers around the limit', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 37 });
+  const warnings = () => cluster.warnings.filter((line) => line.startsWith('n1: disk space is low'));
+  for (const nearlyFull of [true, false, true, false]) await setNearlyFull(cluster, ['n1'], nearlyFull);
+  expect(warnings()).toHaveLength(1);
+  await cluster.scheduler.runFor(30_000);
+  await setNearlyFull(cluster, ['n1']);
+  expect(warnings()).toHaveLength(2);
 });
 
 it('delays a migration to a shard with nearly full disks', async () => {
