@@ -27,9 +27,12 @@ const integer = (min: number, max: number) =>
     .min(min, { error: `must be at least ${min}` })
     .max(max, { error: `must be at most ${max}` });
 
-const origin = z.string().refine((text) => text === '*' || (URL.canParse(text) && new URL(text).origin === text), {
-  error: 'must be an origin like https://console.example.com, without a path, or "*"',
-}).refine((text) => text === '*' || !text.includes('*'), { error: 'must be an exact origin or "*"' });
+const origin = z
+  .string()
+  .refine((text) => text === '*' || (URL.canParse(text) && new URL(text).origin === text), {
+    error: 'must be an origin like https://console.example.com, without a path, or "*"',
+  })
+  .refine((text) => text === '*' || !text.includes('*'), { error: 'must be an exact origin or "*"' });
 
 const hostName = shortText.regex(/^(?:\*|[\w.-]+)$/, {
   error: 'must be a host name like kv.example.com, without a port, or "*"',

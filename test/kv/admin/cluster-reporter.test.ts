@@ -50,8 +50,15 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     ...common,
     controller: caller,
     host: { groups: () => [], unopenedGroups: () => [] },
-    liveness: { state: () => 'healthy', stateSinceMs: () => 0, relaysTo: () => [] },
-    diskSpace: { isNearlyFull: () => false },
+    liveness: {
+      state: () => 'healthy',
+      stateSinceMs: () => 0,
+      relaysTo: () => [],
+      isHealthy: () => true,
+      lastHeartbeat: () => null,
+    },
+    pledge: { supported: 1, level: 1 },
+    diskSpace: { isNearlyFull: () => false, acceptsWrites: () => true },
     controllerNodes: () => ['n1'],
   } as unknown as AdminContext);
   const view = await reporter.report(controller.map, 1_000);
