@@ -47,7 +47,7 @@ it('encodes a map once for all nodes', async () => {
       return map.clusterId;
     },
   };
-  const send = leaderWith({ map: () => counted, retired: () => [] });
+  const send = leaderWith({ map: () => counted, retired: () => [], retiredHistories: () => [] });
   const request = pack({ op: 'map', epoch: null });
   const responses = await Promise.all(map.nodes.map(({ id }) => send(id, request)));
   for (const response of responses) expect(unpack(response)).toEqual({ ok: true, value: { map, retired: [] } });
