@@ -26,3 +26,9 @@ export const fail = (code: ErrorCode, detail: string): Failure => ({ ok: false, 
 /** The error for a feature that is above the cluster's feature level. */
 export const upgradeRequired = (feature: string): Failure =>
   fail('upgrade_required', `to use ${feature}, upgrade every node and run 'quorate upgrade finalize'`);
+
+export const notANumber = (shard: string): ApiError => ({
+  code: 'not_a_number',
+  detail: 'the value is not a decimal 64-bit integer, or would overflow',
+  shard,
+});

@@ -6,7 +6,8 @@
 
 import type { Clock, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import { SlotState, shardName } from '../../shardctrl/index.js';
-import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../api/index.js';
+import type { ApiError, GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../api/index.js';
+import { notANumber } from '../api/result.js';
 import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -336,14 +337,14 @@ export class Router implements AttemptOwner {
       operation.context.session?.observe(positionOf(replica, maps));
     }
     if (operation.finished) return;
+    if (result.kind === 'not_a_number') return this.#reject(operation, notANumber(shardName(attempt.shard)));
     if (isWriteResult(result)) return this.#finish(operation, writeOutcome(result, attempt.shard));
     switch (result.kind) {
       case 'committed':
         operation.context.session?.observe(encodePositions(result.positions, maps));
         return this.#finish(operation, txnOutcome(result));
       case 'txn_invalid':
-        this.#release(operation);
-        return operation.reject(maps.epoch, { code: result.code, detail: result.detail });
+        return this.#reject(operation, { code: result.code, detail: result.detail });
       case 'blocked':
         return this.#onBlocked(attempt, result);
       case 'conflict':
@@ -459,6 +460,11 @@ export class Router implements AttemptOwner {
   #abandon(operation: Operation): void {
     this.#release(operation);
     operation.abandon(this.#options.maps.epoch, 'this node was suspended or paused');
+  }
+
+  #reject(operation: Operation, error: ApiError): void {
+    this.#release(operation);
+    operation.reject(this.#options.maps.epoch, error);
   }
 
   #finish(operation: Operation, outcome: Outcome): void {

@@ -295,6 +295,11 @@ describe('after an attempt that may have been applied', () => {
     expect(error).toMatchObject({ code: 'outcome_unknown', status: 504, idempotencyKey: 'mine' });
   });
 
+  test('not_a_number is not final, because the first attempt may still succeed', async () => {
+    const { client } = fixture(firstLost(problem(409, 'not_a_number')));
+    await expect(client.txn().incr('k').commit()).rejects.toBeInstanceOf(OutcomeUnknown);
+  });
+
   test('412 is final only with an idempotency key', async () => {
     const keyed = fixture(firstLost(problem(412, 'precondition_failed', {}, { etag: '"9"' })));
     await expect(keyed.client.put('k', 'v', { ifMatch: '5' })).rejects.toMatchObject({

@@ -68,11 +68,7 @@ interface CallState {
  * Errors that an idempotency record replays, so they also settle earlier uncertain attempts. Matched by code, because a
  * proxy can produce a 404 of its own.
  */
-const REPLAYED_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'key_not_found',
-  'precondition_failed',
-  'not_a_number',
-]);
+const REPLAYED_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['key_not_found', 'precondition_failed']);
 
 /** Wall time minus monotonic time. Grows when the host is suspended. */
 const wallOffsetMs = (clock: ClientClock): number => clock.wallMs() - clock.monotonicMs();

@@ -1,5 +1,7 @@
 /** Renders the outcome of a request to `/v1/kv/{key}`. */
+
 import type { ApiError, KvOutcome } from '../../api/index.js';
+import { notANumber } from '../../api/result.js';
 import { matchesRevision } from '../server/request-headers.js';
 import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { keyMembers, revisionMembers } from './key-text.js';
@@ -37,7 +39,7 @@ export function errorOf(outcome: Outcome<'failed' | 'missing' | 'not_a_number' |
     case 'missing':
       return { code: 'key_not_found', detail: 'there is no such key', shard };
     case 'not_a_number':
-      return { code: 'not_a_number', detail: 'the value is not a decimal 64-bit integer, or would overflow', shard };
+      return notANumber(shard);
     case 'precondition_failed': {
       const state = outcome.revision === null ? 'does not exist' : `is at revision ${outcome.revision}`;
       return { code: 'precondition_failed', detail: `condition not met: the key ${state}`, shard };

@@ -60,7 +60,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
       const replayed = record.replay(idempotency.fingerprint);
       if (replayed !== null) return replayed;
       const result = execute(state, slot, command);
-      record.save(idempotency.fingerprint, result);
+      if (result.kind !== 'not_a_number') record.save(idempotency.fingerprint, result);
       return result;
     },
   };

@@ -42,12 +42,12 @@ it('applies the TTL of an increment only when it creates the key', () => {
   expect(lookup()).toMatchObject({ record: { expires_ms: 0 } });
 });
 
-it('does not apply a late duplicate of a failed increment', () => {
+it('does not record a failed increment under its idempotency key', () => {
   const keyed = { ...incr(1n), idempotency: token('t', 1) };
   shard.apply(put('k', 'x'));
   shard.apply(keyed);
   shard.apply(put('k', '1'));
-  expect(shard.apply(keyed)).toEqual({ kind: 'not_a_number' });
+  expect(shard.apply(keyed)).toMatchObject({ kind: 'incremented', value: '2' });
 });
 
 it('keeps value and type on touch, and does not revive an expired key', () => {
