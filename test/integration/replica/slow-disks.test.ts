@@ -29,6 +29,8 @@ describe('a write waiting for a slow disk', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const leader = cluster.leaderOf(1)!;
     const by = local ? leader : ['n1', 'n2', 'n3'].find((id) => id !== leader)!;
+    // The entries that initialize the shard must not wait for the slow disk too.
+    await cluster.settle(cluster.send(by, put('first', 'v')));
     const before = cluster.replica(leader, 1).lastIndex;
     slowDown(cluster, 3_500);
     const value = 'x'.repeat(100_000);
