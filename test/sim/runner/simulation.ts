@@ -142,6 +142,7 @@ export class Simulation {
       http,
       // Clients discover the nodes that join later.
       endpoints: nodes.filter((node) => node.isInitialMember).map((node) => `http://${node.id}:80`),
+      servingEndpoints: () => nodes.filter((node) => this.#cluster.mustServe(node)).map(({ id }) => `http://${id}:80`),
       random: this.#random,
       history,
       earlyMs: () => this.#invariants.expiryToleranceMs(),

@@ -18,6 +18,8 @@ export interface WorkloadOptions {
   readonly scheduler: SimScheduler;
   readonly http: SimHttp;
   readonly endpoints: readonly string[];
+  /** The current members, which may include none of the initial ones. */
+  readonly servingEndpoints: () => readonly string[];
   readonly random: SimRandom;
   readonly history: HistoryRecorder;
   readonly trace: Trace;
@@ -182,7 +184,9 @@ export class Workload {
       (name) => this.#client(name),
       () => this.#running,
     );
-    await workloads.finish(this.#clientOf(this.#random.fork('final reads'), this.#options.endpoints, 20_000, true));
+    await workloads.finish(
+      this.#clientOf(this.#random.fork('final reads'), this.#options.servingEndpoints(), 20_000, true),
+    );
     this.#open--;
   }
 
