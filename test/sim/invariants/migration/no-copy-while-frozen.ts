@@ -4,7 +4,7 @@
  */
 import { ShardPortAdapter } from '../../../../src/kv/migration/shard-port-adapter.js';
 import type { MoveId } from '../../../../src/shardctrl/index.js';
-import { beforeCall, withSpies } from '../../common/spy.js';
+import { beforeCall, spyOn, withSpies } from '../../common/spy.js';
 
 export class NoCopyWhileFrozen {
   readonly #failed: (what: string) => void;
@@ -16,8 +16,21 @@ export class NoCopyWhileFrozen {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const port = ShardPortAdapter.prototype;
+    const mayBeFrozen = this.#mayBeFrozen;
     return withSpies(run, [
       beforeCall(port, 'cutOver', ({ move }) => this.onRequest('cut_over', move)),
+      spyOn(
+        port,
+        'cutOver',
+        (cutOver) =>
+          async function (this: ShardPortAdapter, request, ...rest) {
+            const response = await cutOver.call(this, request, ...rest);
+            // Slots with locks are not frozen, and that round can never freeze them later.
+            if (response.kind === 'refused' && response.shard === request.from && response.answer.kind === 'busy')
+              mayBeFrozen.delete(request.move);
+            return response;
+          },
+      ),
       beforeCall(port, 'copy', ({ move }) => this.onRequest('copy', move)),
       beforeCall(port, 'slotCommand', (_shard, command) => {
         if (command.kind === 'thaw') this.onRequest('thaw', command.move);
