@@ -152,6 +152,7 @@ export class ClusterReporter {
       health: healthOf(map, shards, full, this.#nodeStates(map, nodes), controllerView.leader),
       nodes,
       shards,
+      ...(full.length > 0 && { full_shards: full }),
       controller: controllerView,
       balance,
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),

@@ -51,6 +51,7 @@ const cluster = component('Cluster', {
   health: z.string().describe('A one-line summary'),
   nodes: z.array(node),
   shards: z.array(shard),
+  full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
   upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),

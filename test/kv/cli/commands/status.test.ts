@@ -36,6 +36,11 @@ describe('status', () => {
     for (const state of ['degraded', 'creating']) expect(await statusWith(state)).toMatchObject({ exit: 0, err: '' });
   });
 
+  test('exits with 1 if a shard rejects writes for lack of disk space', async () => {
+    const result = await runAgainst(() => json(200, { ...CLUSTER, shards: [], full_shards: ['s1'] }), ['status']);
+    expect(result).toMatchObject({ exit: 1, err: expect.stringContaining('s1 cannot store more data') });
+  });
+
   test('groups missing replicas by cause', async () => {
     const lost = (group: string, reason: string, state = 'blocked') => ({
       group,

@@ -71,7 +71,9 @@ function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
 async function render(colors: Colors, view: ClusterView): Promise<string> {
   const { controller } = view;
   const healthy =
-    view.shards.every((shard) => shard.state === 'ok') && view.nodes.every((node) => node.state === 'healthy');
+    outage(view) === null &&
+    view.shards.every((shard) => shard.state === 'ok') &&
+    view.nodes.every((node) => node.state === 'healthy');
   return [
     healthy ? colors.green(view.health) : colors.yellow(view.health),
     // Older nodes omit this field.
@@ -88,10 +90,11 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
 }
 
 /** Returns an error if some keys cannot be served. A cluster that is only degraded still serves all of them. */
-function outage({ shards }: ClusterView): CliError | null {
+function outage({ shards, full_shards: full }: ClusterView): CliError | null {
   const ids = shards.filter(({ state }) => state === 'no_leader').map(({ id }) => id);
-  if (ids.length === 0) return null;
-  return new CliError(`${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`);
+  if (ids.length > 0)
+    return new CliError(`${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`);
+  return full ? new CliError(`${full.join(', ')} cannot store more data; delete keys or add disk space`) : null;
 }
 
 export const statusCommand = (yargs: Argv<GlobalOptions>) =>
