@@ -213,7 +213,8 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
     const node = connection.peer!.node;
     const before = this.#inbound.get(node);
     this.#inbound.set(node, connection);
-    before?.close('peer reconnected');
+    // Reconnecting is routine when a new node learns its cluster id.
+    before?.close(before.peer?.clusterId === null ? null : 'peer reconnected');
     this.#links.get(node)?.peerDialled();
     this.#listener!.keep(connection.remote);
     const unknown = [...this.#inbound].filter(([id]) => !this.#peers.has(id));
