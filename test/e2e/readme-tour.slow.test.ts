@@ -18,7 +18,8 @@ function tourSteps(): { command: string; expected: string[] }[] {
   const tour = readme.split(/^## /m).find((section) => section.startsWith('A five-minute tour')) ?? '';
   const steps: ReturnType<typeof tourSteps> = [];
   for (const [, block] of tour.matchAll(/^```sh\n(.*?)\n```/gms)) {
-    for (const line of block!.split('\n')) {
+    // An indented line continues the command.
+    for (const line of block!.split(/\n(?! )/)) {
       if (line.startsWith(OUTPUT_MARKER)) steps.at(-1)!.expected.push(line.slice(OUTPUT_MARKER.length));
       else steps.push({ command: line, expected: [] });
     }

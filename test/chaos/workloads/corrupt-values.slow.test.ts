@@ -1,9 +1,11 @@
-/** Tests that workloads report corrupt values instead of throwing. */
+/** Tests that the single-key workloads report corrupt values instead of throwing. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { SimRandom } from '../../support/random.js';
-import { WORKLOADS } from './registry.js';
+import { APPEND } from './append.js';
+import { COUNTER } from './counter.js';
+import { REGISTER } from './register.js';
 
 let writes = 0;
 
@@ -25,25 +27,22 @@ beforeAll(() => new Promise<void>((resolve) => void server.listen(0, '127.0.0.1'
 afterAll(() => void server.close());
 
 describe('a corrupt value', () => {
-  it.each(WORKLOADS.filter(({ name }) => name !== 'list'))(
-    'is reported by $name without crashing a client',
-    async (workload) => {
-      const { port } = server.address() as AddressInfo;
-      const run = workload.start({
-        endpoints: [`http://127.0.0.1:${port}`],
-        prefix: 'x/',
-        random: new SimRandom('1'),
-        now: () => performance.now(),
-        signal: AbortSignal.timeout(500),
-      });
-      try {
-        await run.prepare();
-        await run.run();
-        await run.finish();
-        expect(run.check().map(({ message }) => message)).toContainEqual(expect.stringContaining('half a val'));
-      } finally {
-        run.close();
-      }
-    },
-  );
+  it.each([REGISTER, APPEND, COUNTER])('is reported by $name without crashing a client', async (workload) => {
+    const { port } = server.address() as AddressInfo;
+    const run = workload.start({
+      endpoints: [`http://127.0.0.1:${port}`],
+      prefix: 'x/',
+      random: new SimRandom('1'),
+      now: () => performance.now(),
+      signal: AbortSignal.timeout(500),
+    });
+    try {
+      await run.prepare();
+      await run.run();
+      await run.finish();
+      expect(run.check().map(({ message }) => message)).toContainEqual(expect.stringContaining('half a val'));
+    } finally {
+      run.close();
+    }
+  });
 });

@@ -90,9 +90,10 @@ export class MemoryController {
   }
 
   applyBytes(data: Uint8Array): ControllerResult {
+    // A refused command uses an index too. Ids derive from indexes, and a test pins a digest that was made this way.
+    this.#index++;
     const refusal = this.machine.screen(data);
     if (refusal !== null) return refusal;
-    this.#index++;
     const result = this.machine.apply({ term: term(1), index: index(this.#index), kind: EntryKind.Command, data });
     this.machine.endRound();
     if (result === null) throw new Error('no result');
