@@ -50,5 +50,9 @@ it.skipIf(MISSING)('returns no server error and nothing that the document omits'
   });
   expect(failed, report).toBe(false);
   expect(report).toMatch(/\d{4} generated/);
+  expect(cluster.running).toHaveLength(3);
+  // The fuzzer may have drained a node, which then is never ready again.
+  const members = (await cluster.map()).nodes.map(({ id }) => id);
+  for (const node of cluster.nodes) if (!members.includes(node.id)) await cluster.kill(node);
   await cluster.whenHealthy();
 });

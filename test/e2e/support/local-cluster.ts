@@ -263,7 +263,7 @@ export class LocalCluster {
     return until('a healthy cluster', timeoutMs, async () => {
       for (const node of this.running) {
         const ready = await fetch(`${node.http}/readyz`, { signal: AbortSignal.timeout(PROBE_MS) });
-        if (!ready.ok) return null;
+        if (!ready.ok) throw new Error(`${node.id} is not ready: ${await ready.text()}`);
       }
       const view = await this.clusterView();
       const led = view.shards.every((shard) => shard.leader !== null) && view.controller.leader !== null;
