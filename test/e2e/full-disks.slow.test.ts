@@ -74,8 +74,9 @@ it.skipIf(!MAY_MOUNT)(
   },
 );
 
-describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 200_000 }, () => {
-  const DISK_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 256);
+const DISK_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 256);
+
+describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 800 * DISK_MIB }, () => {
   const VALUE_BYTES = 256 * 1024;
 
   async function send(method: string, key: string, body: Buffer | null = null): Promise<number> {
