@@ -288,7 +288,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'expired-key-readable',
     property: 'an expired key is never read',
     file: 'src/kv/store/kv-state-machine.ts',
-    find: 'isDue(state, row) ? MISSING :',
+    find: 'isDue(state.clockMs, row) && !state.txns.isLocked(key) ? MISSING :',
     replace: '',
     seed: 1,
   },
