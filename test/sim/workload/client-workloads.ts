@@ -28,6 +28,7 @@ export class ClientWorkloads {
   readonly #options: Options;
   readonly #workloads: (readonly [string, ClientWorkload])[];
   #bursts = 0;
+  #lastMs = 0;
 
   constructor(options: Options) {
     this.#options = options;
@@ -40,11 +41,11 @@ export class ClientWorkloads {
   }
 
   #environment(name: string, prefix: string): Environment {
-    const { scheduler, trace, failed } = this.#options;
+    const { trace, failed } = this.#options;
     return {
       prefix,
       rejections: new Set([...REJECTIONS, 'upgrade_required']),
-      now: () => scheduler.nowMs,
+      now: () => this.#now(),
       sleep: (ms) => this.#sleep(ms),
       log: (call) => trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),
       fail: (violation) => failed(`${name}: ${violation}`),
@@ -83,6 +84,12 @@ export class ClientWorkloads {
 
   async finish(client: QuorateClient): Promise<void> {
     for (const [, workload] of this.#workloads) await workload.finish(client);
+  }
+
+  /** Strictly increasing. A call made at the instant of a response would otherwise count as concurrent with it. */
+  #now(): number {
+    this.#lastMs = Math.max(this.#options.scheduler.nowMs, this.#lastMs + 1e-6);
+    return this.#lastMs;
   }
 
   #sleep(ms: number): Promise<void> {
