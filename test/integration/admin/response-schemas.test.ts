@@ -12,7 +12,8 @@ it('returns responses that match the schemas, without undeclared fields', async 
   const responses: [AdminRouteName, unknown][] = [];
   const admin = withMiddleware(cluster.node('n1').admin, async ({ name }, next) => {
     const result = await next();
-    if (result.ok) responses.push([name, JSON.parse(JSON.stringify(result.value))]);
+    if (result.ok)
+      responses.push([name, Buffer.isBuffer(result.value) ? result.value : JSON.parse(JSON.stringify(result.value))]);
     return result;
   });
   const call = async <Input, T>(

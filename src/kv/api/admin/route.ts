@@ -1,7 +1,7 @@
 /** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
 import type * as z from 'zod';
 import type { Result } from '../result.js';
-import type { Infer } from './schemas.js';
+import type { binary, Infer } from './schemas.js';
 
 /**
  * An admin route. The handler receives the fields of `params`, `query` and `body` as one object, so their names must
@@ -13,12 +13,14 @@ export interface Route {
   readonly path: string;
   readonly summary: string;
   readonly params?: z.ZodObject;
-  /** For GET only. Fields may be strings, integers, booleans or `keyBytes`. */
+  /** For GET and uploads only. Fields may be strings, integers, booleans or `keyBytes`. */
   readonly query?: z.ZodObject;
   /** Use `z.strictObject`: a misspelled `dry_run` must not start a plan. If omitted, the body must be empty. */
   readonly body?: z.ZodObject;
-  /** A schema made with `component`. */
-  readonly response: z.ZodObject;
+  /** Replaces `body` with raw bytes, which the client passes and the handler receives as the field `upload`. */
+  readonly upload?: { readonly maxBytes: number };
+  /** A schema made with `component`, or `binary`. */
+  readonly response: z.ZodObject | typeof binary;
   /** 202 if the work continues after the response. Default: 200. */
   readonly status?: 202;
   /** Returns the `Location` header of a 202 response. */
@@ -35,13 +37,14 @@ export type Routes = Readonly<Record<string, Route>>;
 
 type Part<R, Name extends keyof Route> = R extends Record<Name, infer Schema> ? Infer<Schema> : object;
 type RawPart<R, Name extends keyof Route> = R extends Record<Name, infer Schema> ? Fields<z.input<Schema>> : object;
+type Upload<R> = R extends Record<'upload', object> ? { readonly upload: Buffer } : object;
 type Fields<T> = { readonly [K in keyof T]: Readonly<T[K]> };
 
 /** What a client sends. Fields with a default are optional. */
-export type RequestOf<R> = RawPart<R, 'params'> & RawPart<R, 'query'> & RawPart<R, 'body'>;
+export type RequestOf<R> = RawPart<R, 'params'> & RawPart<R, 'query'> & RawPart<R, 'body'> & Upload<R>;
 
 /** What the handler receives: the validated request, with defaults applied. */
-export type InputOf<R> = Part<R, 'params'> & Part<R, 'query'> & Part<R, 'body'>;
+export type InputOf<R> = Part<R, 'params'> & Part<R, 'query'> & Part<R, 'body'> & Upload<R>;
 
 export type ResponseOf<R> = Part<R, 'response'>;
 

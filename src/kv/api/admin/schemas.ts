@@ -33,6 +33,9 @@ export const keyBytes = z
   .custom<Buffer>(Buffer.isBuffer)
   .meta({ type: 'string', minLength: 1, maxLength: KEY_CHARS_MAX, description: 'The key' });
 
+/** A body of raw bytes. */
+export const binary = z.custom<Buffer>(Buffer.isBuffer).meta({ type: 'string', format: 'binary' });
+
 /** An integer within inclusive bounds, with one error message for every kind of invalid value. */
 export const integerIn = (min: number, max = Number.MAX_SAFE_INTEGER) =>
   z.int(`must be an integer from ${min} to ${max}`).min(min).max(max);

@@ -25,7 +25,13 @@ import type { ClientContext } from '../context.js';
 import { hasCode } from '../errors.js';
 import { readView } from '../responses.js';
 import type { CallOptions } from '../types.js';
-import { type AdminOperation, type AdminRequest, type AdminResponse, encodeAdminRequest } from './admin-request.js';
+import {
+  type AdminOperation,
+  type AdminRequest,
+  type AdminResponse,
+  BINARY_TYPE,
+  encodeAdminRequest,
+} from './admin-request.js';
 import type {
   BalanceOptions,
   BalanceSettingsOptions,
@@ -403,6 +409,9 @@ export class AdminClient {
     checkOptions(options, CALL_OPTIONS);
     const call = { ...encodeAdminRequest(operation, input), ...overrides };
     const response = await this.#context.caller.call(call, options);
-    return readView<AdminResponse<Op>>(response, requiredField);
+    const isBinary = requiredField === undefined && response.headers['content-type'] === BINARY_TYPE;
+    return isBinary
+      ? (response.body as unknown as AdminResponse<Op>)
+      : readView<AdminResponse<Op>>(response, requiredField);
   }
 }

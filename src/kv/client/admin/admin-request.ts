@@ -12,10 +12,12 @@ export type AdminOperation = keyof AdminOperations;
 export type AdminRequest<Op extends AdminOperation> = RequestOf<AdminOperations[Op]>;
 export type AdminResponse<Op extends AdminOperation> = ResponseOf<AdminOperations[Op]>;
 
+export const BINARY_TYPE = 'application/octet-stream';
+
 const encode = (value: unknown): string =>
   value instanceof Uint8Array ? encodeBytes(value) : encodeURIComponent(String(value));
 
-/** Fields named in the path go there. The others form the query of a GET, or else the JSON body. */
+/** Fields named in the path go there. The others form the query of a GET or an upload, or else the JSON body. */
 export function encodeAdminRequest(operation: AdminOperation, input: object): Call {
   const [method, template] = operation.split(' ') as [Call['method'], string];
   const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
@@ -25,9 +27,13 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): Ca
     fields.delete(name);
     return encode(value);
   });
-  if (method === 'GET') {
-    const query = [...fields].map(([name, value]) => `${name}=${encode(value)}`);
-    return { method, path, query, headers: {}, safety: 'read' };
+  const query = (): string[] => [...fields].map(([name, value]) => `${name}=${encode(value)}`);
+  if (method === 'GET') return { method, path, query: query(), headers: {}, safety: 'read' };
+  const safety = method === 'POST' ? 'once' : 'repeatable';
+  const upload = fields.get('upload');
+  if (upload instanceof Uint8Array) {
+    fields.delete('upload');
+    return { method, path, query: query(), headers: { 'Content-Type': BINARY_TYPE }, body: upload, safety };
   }
   if (method === 'DELETE' && fields.size === 0) return { method, path, query: [], headers: {}, safety: 'repeatable' };
   // A dry run changes nothing, but it queries every shard.
@@ -37,7 +43,7 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): Ca
     path,
     query: [],
     ...jsonBody(Object.fromEntries(fields)),
-    safety: dryRun ? 'read' : method === 'POST' ? 'once' : 'repeatable',
+    safety: dryRun ? 'read' : safety,
     longRunning: dryRun,
   };
 }

@@ -3,7 +3,7 @@ import type { Route } from '../../api/admin/route.js';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../api/admin/routes.js';
 import type { Result } from '../../api/result.js';
 import { flagParameter, type Query, timeoutParameter } from '../server/query.js';
-import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
+import { bodyResponse, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { openApiDocument } from './openapi.js';
 import { parseInput, queryNames, type RawRequest } from './route-input.js';
 
@@ -11,6 +11,7 @@ export interface Endpoint extends Pick<Route, 'method' | 'path'> {
   /** The accepted query parameters. If omitted, all are accepted: health checkers add their own. */
   readonly queryNames?: ReadonlySet<string>;
   readonly readsBody?: boolean;
+  readonly upload?: Route['upload'];
   readonly longPoll?: boolean;
   handle(request: RawRequest): HttpResponse | Promise<HttpResponse>;
 }
@@ -34,6 +35,7 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
     queryNames: queryNames(route),
     // Also if the route declares no body, so that an option such as {"force":true} is rejected rather than ignored.
     readsBody: route.method !== 'GET',
+    upload: route.upload,
     longPoll: route.longPoll === true,
     async handle(request) {
       const timeout = timeoutParameter(request.query);
@@ -46,6 +48,7 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
 }
 
 function successResponse(route: Route, value: object, epoch: number): HttpResponse {
+  if (Buffer.isBuffer(value)) return bodyResponse(200, 'application/octet-stream', value, epoch);
   const started = route.status === 202 && route.isPreview?.(value) !== true;
   const response = jsonResponse(started ? 202 : 200, serialize(value), epoch);
   if (started && route.location !== undefined) response.headers.push('Location', route.location(value));

@@ -12,19 +12,13 @@ import express, {
 } from 'express';
 import type { AdminService, KvService } from '../../api/index.js';
 import type { ApiOperation } from '../../api/request-observers.js';
-import { fail } from '../../api/result.js';
+import { fail, ok } from '../../api/result.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { parseJson } from '../server/json-input.js';
 import { parseQuery, pathEnd } from '../server/query.js';
 import { requestIdOf } from '../server/request-headers.js';
 import type { Call, Responder } from '../server/responder.js';
-import {
-  type HttpResponse,
-  internalError,
-  methodNotAllowed,
-  noSuchPath,
-  rejectionResponse,
-} from '../server/response.js';
+import { internalError, methodNotAllowed, noSuchPath, rejectionResponse } from '../server/response.js';
 import { createEndpoints, type Endpoint } from './endpoints.js';
 
 interface ExpressAppOptions {
@@ -35,6 +29,8 @@ interface ExpressAppOptions {
 }
 
 const JSON_BYTES_MAX = 65_536;
+/** Limits the partly received bodies of one route. */
+const INFLIGHT_BYTES_MAX = 64 * 1024 * 1024;
 
 export function createExpressApp(options: ExpressAppOptions): Express {
   const { kv, responder } = options;
@@ -92,27 +88,26 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
   };
 }
 
-/** JSON bodies are parsed and released at once, so they need no shared budget. */
-const JSON_LIMITS = { valueBytes: JSON_BYTES_MAX, budget: new BodyBudget(Number.POSITIVE_INFINITY), shard: null };
-
 /**
- * Reads the body as JSON regardless of `Content-Type`, which `curl -d` sets to a form type. `express.json` would honour
- * the header's charset, and rejects an oversized body only after reading all of it.
+ * Reads an upload, or else JSON regardless of `Content-Type`, which `curl -d` sets to a form type. `express.json` would
+ * honour the header's charset, and rejects an oversized body only after reading all of it.
  */
-function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
-  const rejection = (detail: string): HttpResponse => rejectionResponse(fail('invalid_body', detail), kv.epoch());
-  const tooLarge = (): HttpResponse => rejection(`the body is larger than ${JSON_BYTES_MAX} bytes`);
+function readInput({ upload }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
+  const maxBytes = upload?.maxBytes ?? JSON_BYTES_MAX;
+  const budget = new BodyBudget(INFLIGHT_BYTES_MAX);
+  const tooLarge = fail('invalid_body', `the body is larger than ${maxBytes} bytes`);
+  const overloaded = fail('overloaded', 'too many request bodies are in flight');
   return (req, res, next) => {
     const declaredBytes = declaredLength(req);
-    if (declaredBytes !== null && declaredBytes > JSON_BYTES_MAX) {
-      responder.sendBeforeBody(callOf(res, req), tooLarge(), JSON_BYTES_MAX);
+    if (declaredBytes !== null && declaredBytes > maxBytes) {
+      responder.sendBeforeBody(callOf(res, req), rejectionResponse(tooLarge, kv.epoch()), maxBytes);
       return;
     }
     if (expectsContinue(req)) res.writeContinue();
-    readBody(req, declaredBytes, JSON_LIMITS, (result) => {
+    readBody(req, declaredBytes, { valueBytes: maxBytes, budget, shard: null }, (result) => {
       if (result.kind === 'whole') {
-        JSON_LIMITS.budget.release(result.body.length, null);
-        const parsed = parseJson(result.body);
+        budget.release(result.body.length, null);
+        const parsed = upload ? ok(result.body) : parseJson(result.body);
         if (!parsed.ok) {
           responder.send(callOf(res, req), rejectionResponse(parsed, kv.epoch()));
           return;
@@ -120,7 +115,8 @@ function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
         req.body = parsed.value;
         next();
       } else if (result.kind !== 'aborted') {
-        responder.sendAndLinger(callOf(res, req), tooLarge());
+        const failure = result.kind === 'too_large' ? tooLarge : overloaded;
+        responder.sendAndLinger(callOf(res, req), rejectionResponse(failure, kv.epoch()));
       }
     });
   };
@@ -132,7 +128,7 @@ const METHODS = { GET: 'get', POST: 'post', PUT: 'put', DELETE: 'delete' } as co
 function mount(app: Express, path: string, endpoints: readonly Endpoint[], options: ExpressAppOptions): void {
   const route = app.route(path.replace(/\{(\w+)\}/g, ':$1'));
   for (const endpoint of endpoints) {
-    route[METHODS[endpoint.method]](endpoint.readsBody ? [readJson(options)] : [], serve(endpoint, options));
+    route[METHODS[endpoint.method]](endpoint.readsBody ? [readInput(endpoint, options)] : [], serve(endpoint, options));
   }
   const allow = endpoints.map(({ method }) => (method === 'GET' ? 'GET, HEAD' : method)).join(', ');
   route.all(rejectMethod(allow, options));

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { Route } from '../../api/admin/route.js';
 import { ADMIN_ROUTES } from '../../api/admin/routes.js';
-import { components } from '../../api/admin/schemas.js';
+import { binary, components } from '../../api/admin/schemas.js';
 import type { ErrorCode } from '../../api/errors.js';
 import { dataOperations } from '../data/openapi.js';
 import {
@@ -61,9 +61,12 @@ function errorCodes(route: Route): ErrorCode[] {
   return ['invalid_body', 'not_found', 'conflict', 'upgrade_required', 'plan_impossible', 'outcome_unknown'];
 }
 
+const bytes = (description: string): object => json(description, binary, 'application/octet-stream');
+
 function adminOperation([operationId, route]: [string, Route]): Operation {
-  const { method, path, summary, params, query, body, response, status = 200, errors = {} } = route;
-  const responses: Record<string, object> = { [status]: json(status === 202 ? 'Started' : 'Success', response) };
+  const { method, path, summary, params, query, body, upload, response, status = 200, errors = {} } = route;
+  const success = response === binary ? bytes('Success') : json(status === 202 ? 'Started' : 'Success', response);
+  const responses: Record<string, object> = { [status]: success };
   if (route.isPreview !== undefined) responses[200] = json('A preview; nothing was started', response);
   for (const [code, description] of Object.entries(errors)) responses[code] = problem(description);
   return {
@@ -76,7 +79,9 @@ function adminOperation([operationId, route]: [string, Route]): Operation {
       ...parameters('path', params?.shape),
       ...parameters('query', { ...query?.shape, ...(hasKeyParameter(route) ? { enc } : {}), timeout }),
     ],
-    requestBody: body && { ...json('Unknown fields are rejected', body), required: !body.safeParse({}).success },
+    requestBody: upload
+      ? bytes(`At most ${upload.maxBytes} bytes`)
+      : body && { ...json('Unknown fields are rejected', body), required: !body.safeParse({}).success },
     responses: { ...problems(errorCodes(route)), ...responses },
   };
 }

@@ -11,7 +11,7 @@ import { encodingParameter, flagParameter, parseInteger, type Query, textParamet
 export interface RawRequest {
   readonly params: object;
   readonly query: Query;
-  /** The parsed JSON, or `{}` if there is no body. */
+  /** The bytes of an upload, the parsed JSON, or `{}` if there is no body. */
   readonly body: unknown;
 }
 
@@ -35,7 +35,9 @@ export function parseInput(route: Route, request: RawRequest): Result<object> {
   if (!query.ok) return query;
   const params = validate(route.params ?? NO_FIELDS, request.params, 'invalid_argument');
   if (!params.ok) return params;
-  const body = validate(route.body ?? NO_FIELDS, request.body, 'invalid_body');
+  const body = route.upload
+    ? ok({ upload: request.body })
+    : validate(route.body ?? NO_FIELDS, request.body, 'invalid_body');
   return body.ok ? ok({ ...params.value, ...query.value, ...body.value }) : body;
 }
 

@@ -45,10 +45,13 @@ export function epochText(epoch: number): string {
   return lastEpochText;
 }
 
-export function jsonResponse(status: number, body: string | Buffer, epoch: number): HttpResponse {
+export const jsonResponse = (status: number, body: string | Buffer, epoch: number): HttpResponse =>
+  bodyResponse(status, 'application/json; charset=utf-8', body, epoch);
+
+export function bodyResponse(status: number, contentType: string, body: string | Buffer, epoch: number): HttpResponse {
   const headers = [
     'Content-Type',
-    'application/json; charset=utf-8',
+    contentType,
     'Content-Length',
     String(Buffer.byteLength(body)),
     'X-Quorate-Epoch',
