@@ -92,10 +92,16 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
 }
 
 function placeNew(map: ShardMap, created: readonly GroupId[], spec: Required<ReshardSpec>): Placement {
-  const { excludeNodes, downNodes: down } = spec;
+  const { excludeNodes } = spec;
+  // A node that is being replaced cannot start a replica, even if the proposer does not see it as down.
+  const down = [...spec.downNodes, ...(map.replacing ?? [])];
   const nodes = activeNodes(map).filter((node) => !excludeNodes.includes(node.id));
   const desiredReplicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.replicas));
-  const replicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.members.length));
+  // A shard that is rebuilding a replica is smaller only for the moment.
+  const sizes = map.shards.map(({ members, replicas, rebuilds = [] }) =>
+    rebuilds.length === 0 ? members.length : Math.min(replicas, nodes.length),
+  );
+  const replicas = spec.replicas ?? Math.max(...sizes);
   const placed = placeShards({ nodes, existing: map.shards, newShards: created, replicas, desiredReplicas, down });
   if (excludeNodes.length === 0) return placed;
   return placed.ok

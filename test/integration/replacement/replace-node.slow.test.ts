@@ -1,6 +1,6 @@
 /** A node that has lost its disk returns under its id. */
 import { describe, expect, it } from 'vitest';
-import { hasAnyReplica, incarnationOf, isReplacing } from '../../../src/shardctrl/index.js';
+import { draftReshard, hasAnyReplica, incarnationOf, isReplacing } from '../../../src/shardctrl/index.js';
 import { errorOf, get, type SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { populatedCluster } from '../verify/verify-helpers.js';
 import { causesOf, expectRestored, mapOf, replicaIdOf } from './helpers.js';
@@ -100,6 +100,19 @@ describe('replacing a node', () => {
     expect(isReplacing(mapOf(cluster), wiped)).toBe(false);
     await cluster.start(down);
     await expectRestored(cluster, wiped);
+  });
+
+  it.each([
+    [null, ['n1', 'n2', 'n3']],
+    [2, ['n1', 'n2']],
+  ])('gives new shards a majority without the node, with replicas: %s', async (replicas, nodes) => {
+    const cluster = await populatedCluster();
+    cluster.kill('n3');
+    unwrap(await replace(cluster, 'n3'));
+    await cluster.until(() => !hasAnyReplica(mapOf(cluster), 'n3'), 'the removal of its replicas');
+    // A proposer that has just started does not know yet which nodes are down.
+    const drafted = draftReshard(mapOf(cluster), 3, { shards: 3, replicas, downNodes: [] });
+    expect(drafted.ok && drafted.draft.newShards[0]!.members.map(({ node }) => node).sort()).toEqual(nodes);
   });
 
   it('survives restarts of the controller leader during a reshard', async () => {
