@@ -38,6 +38,8 @@ const hostName = shortText.regex(/^(?:\*|[\w.-]+)$/, {
   error: 'must be a host name like kv.example.com, without a port, or "*"',
 });
 
+const tokenFile = z.string().min(1, { error: 'must be a file path' });
+
 const addressPair = z.strictObject({ http: address.optional(), peer: address.optional() });
 
 /** Applied to the file's content after environment variables and flags are merged into it. */
@@ -73,6 +75,13 @@ export const configSchema = z.strictObject({
     })
     .prefault({}),
   http: z.strictObject({ allowed_hosts: z.array(hostName).prefault([]) }).prefault({}),
+  auth: z
+    .strictObject({
+      root_token_file: tokenFile,
+      monitor_token_file: tokenFile.optional(),
+      cache_ms: integer(2_000, 604_800_000).default(300_000),
+    })
+    .optional(),
   watch: z
     .strictObject({
       retention_ms: integer(1_000, 604_800_000).default(600_000),

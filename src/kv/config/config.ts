@@ -31,6 +31,12 @@ export interface BootstrapConfig {
   readonly replicas: number | null;
 }
 
+export interface AuthConfig {
+  readonly rootTokenFile: string;
+  readonly monitorTokenFile: string | null;
+  readonly cacheMs: number;
+}
+
 export interface NodeConfig {
   readonly id: string;
   readonly dataDir: string;
@@ -48,6 +54,8 @@ export interface NodeConfig {
   };
   readonly limits: { readonly valueBytes: number; readonly inflightBytes: number; readonly watchers: number };
   readonly http: { readonly allowedHosts: readonly string[] };
+  /** Null if requests need no token. */
+  readonly auth: AuthConfig | null;
   readonly watch: { readonly retentionMs: number; readonly historyBytes: number };
   readonly cors: { readonly origins: readonly string[] };
   readonly log: { readonly level: LogLevel };
@@ -130,6 +138,12 @@ function overlay(tree: Fields, { file, env, flags }: ConfigSources): Overlay {
   return { sources, error: null };
 }
 
+function authOf({ auth }: CheckedConfig): AuthConfig | null {
+  if (auth === undefined) return null;
+  const { root_token_file: rootTokenFile, monitor_token_file: monitorTokenFile = null, cache_ms: cacheMs } = auth;
+  return { rootTokenFile, monitorTokenFile, cacheMs };
+}
+
 function toNodeConfig(checked: CheckedConfig): NodeConfig {
   const listen = { http: checked.listen.http ?? '127.0.0.1:7001', peer: checked.listen.peer ?? '127.0.0.1:7101' };
   const { raft, limits } = checked;
@@ -152,6 +166,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     },
     limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes, watchers: limits.watchers },
     http: { allowedHosts: checked.http.allowed_hosts },
+    auth: authOf(checked),
     watch: { retentionMs: checked.watch.retention_ms, historyBytes: checked.watch.history_bytes },
     cors: checked.cors,
     log: checked.log,

@@ -66,6 +66,7 @@ describe('valid configuration', () => {
         limits: { valueBytes: 1_048_576, inflightBytes: 67_108_864, watchers: 4_096 },
         watch: { retentionMs: 600_000, historyBytes: 268_435_456 },
         http: { allowedHosts: [] },
+        auth: null,
         cors: { origins: [] },
         log: { level: 'info' },
       },

@@ -74,6 +74,7 @@ export const balanceRoutes = {
     method: 'GET',
     path: '/v1/cluster/hot',
     summary: 'List the most requested slots and keys, hottest first',
+    permission: 'monitor',
     query: z.object({ limit: integerIn(1, 1_000).default(10).describe('Maximum number of slots, and of keys') }),
     response: hot,
   },
@@ -81,12 +82,15 @@ export const balanceRoutes = {
     method: 'GET',
     path: '/v1/admin/balance',
     summary: 'Get the load of each shard and the proposed rebalancing plan',
+    permission: 'monitor',
     response: balance,
   },
   startBalance: {
     method: 'POST',
     path: '/v1/admin/balance',
     summary: 'Start a plan that moves slots off overloaded shards, if there are any',
+    permission: 'admin',
+    audit: 'body',
     body: planRequest,
     ...startsPlan,
   },
@@ -94,6 +98,8 @@ export const balanceRoutes = {
     method: 'PUT',
     path: '/v1/admin/balance',
     summary: 'Change the rebalancing settings; omitted fields keep their value',
+    permission: 'admin',
+    audit: 'body',
     body: z
       .strictObject(settings.shape)
       .partial()

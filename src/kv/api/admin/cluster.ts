@@ -91,12 +91,14 @@ export const clusterRoutes = {
     method: 'GET',
     path: '/v1/cluster',
     summary: 'Get the status of the nodes, shards and controller',
+    permission: 'monitor',
     response: cluster,
   },
   map: {
     method: 'GET',
     path: '/v1/cluster/map',
     summary: 'Get the shard map',
+    permission: 'monitor',
     query: z
       .object({
         epoch: integerIn(0).optional().describe('Return the map of this epoch'),
@@ -114,6 +116,7 @@ export const clusterRoutes = {
     method: 'GET',
     path: '/v1/cluster/locate',
     summary: 'Find the slot, shard and leader of a key',
+    permission: 'monitor',
     query: z.object({ key: keyBytes }),
     response: location,
   },

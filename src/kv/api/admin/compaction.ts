@@ -24,6 +24,8 @@ export const compactionRoutes = {
     method: 'POST',
     path: '/v1/admin/compact',
     summary: 'Start freeing the disk space of deleted, overwritten and expired data',
+    permission: 'admin',
+    audit: 'body',
     body: z.strictObject({
       node: nodeId.optional().describe('Only this node'),
       shard: shardId.optional().describe('Only the replicas of this shard'),
@@ -36,6 +38,7 @@ export const compactionRoutes = {
     method: 'GET',
     path: '/v1/admin/compact',
     summary: 'Get the disk usage of the nodes and the progress of their compactions',
+    permission: 'monitor',
     response: compaction,
   },
 } as const satisfies Routes;

@@ -1,5 +1,6 @@
 /** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
 import type * as z from 'zod';
+import type { Permission } from '../access.js';
 import type { Result } from '../result.js';
 import type { binary, Infer } from './schemas.js';
 
@@ -12,6 +13,12 @@ export interface Route {
   /** Path parameters are written `{name}`. */
   readonly path: string;
   readonly summary: string;
+  readonly permission: Permission;
+  /**
+   * Requests that need the `admin` permission are audited, by default without their body. Use `body` if it is small and
+   * holds no values or secrets, and `none` for the repeated steps of an operation whose start is audited.
+   */
+  readonly audit?: 'body' | 'none';
   readonly params?: z.ZodObject;
   /** For GET and uploads only. Fields may be strings, integers, booleans or `keyBytes`. */
   readonly query?: z.ZodObject;

@@ -25,12 +25,15 @@ export const settingsRoutes = {
     method: 'GET',
     path: '/v1/admin/settings',
     summary: 'Get the cluster settings',
+    permission: 'monitor',
     response: settings,
   },
   changeSettings: {
     method: 'PUT',
     path: '/v1/admin/settings',
     summary: 'Change the cluster settings; omitted ones keep their value',
+    permission: 'admin',
+    audit: 'body',
     body: z
       .strictObject(settings.shape)
       .partial()
