@@ -40,6 +40,8 @@ const hostName = shortText.regex(/^(?:\*|[\w.-]+)$/, {
 
 const tokenFile = z.string().min(1, { error: 'must be a file path' });
 
+const pemFile = z.string().min(1, { error: 'must be a file path' });
+
 const addressPair = z.strictObject({ http: address.optional(), peer: address.optional() });
 
 /** Applied to the file's content after environment variables and flags are merged into it. */
@@ -60,6 +62,16 @@ export const configSchema = z.strictObject({
     .array(address)
     .max(MAX_JOIN_ADDRESSES, { error: `must have at most ${MAX_JOIN_ADDRESSES} addresses` })
     .prefault([]),
+  tls: z
+    .strictObject({
+      cert_file: pemFile,
+      key_file: pemFile,
+      ca_file: pemFile,
+      api_cert_file: pemFile.optional(),
+      api_key_file: pemFile.optional(),
+    })
+    .optional(),
+  insecure: z.boolean().default(false),
   raft: z
     .strictObject({
       heartbeat_ms: integer(5, 60_000).default(100),
@@ -195,6 +207,9 @@ export function checkCombinations(
   }
   if (config.limits.inflight_bytes < config.limits.value_bytes * 2) {
     return 'limits.inflight_bytes: must be at least twice limits.value_bytes';
+  }
+  if ((config.tls?.api_cert_file === undefined) !== (config.tls?.api_key_file === undefined)) {
+    return 'tls.api_key_file: must be set together with tls.api_cert_file';
   }
   if (listen.http === listen.peer) return `listen.peer: is the same address as listen.http (${listen.http})`;
   if (isWildcard(advertise.http))

@@ -4,7 +4,7 @@
  */
 
 /** As text, a list is `a,b` and a map is `k=v,k=v`. */
-export type SettingKind = 'text' | 'integer' | 'list' | 'map';
+export type SettingKind = 'text' | 'integer' | 'boolean' | 'list' | 'map';
 
 export interface Setting {
   /** Dotted path in the file. */
@@ -37,6 +37,12 @@ export const SETTINGS: readonly Setting[] = [
     kind: 'list',
     describe: 'Comma-separated peer addresses of a cluster to join',
   },
+  { path: 'tls.cert_file', kind: 'text', describe: "This node's PEM certificate; {id} stands for the node ID" },
+  { path: 'tls.key_file', kind: 'text', describe: 'Private key of tls.cert_file' },
+  { path: 'tls.ca_file', kind: 'text', describe: 'CA certificates that peers are verified against' },
+  { path: 'tls.api_cert_file', kind: 'text', describe: 'Certificate shown to clients (default: tls.cert_file)' },
+  { path: 'tls.api_key_file', kind: 'text', describe: 'Private key of tls.api_cert_file' },
+  { path: 'insecure', kind: 'boolean', describe: 'Allow listening beyond loopback without TLS and authentication' },
   { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'Heartbeat interval' },
   { path: 'raft.election_timeout_ms', kind: 'integer', describe: 'Election timeout' },
   { path: 'raft.snapshot_log_bytes', kind: 'integer', describe: 'Log retained for a lagging replica' },
@@ -61,6 +67,8 @@ export const flagName = (path: string): string => path.replaceAll(/[._]/g, '-');
 /** `QUORATE_*` variables that are not node settings. */
 const OTHER_VARIABLES = new Set([
   'QUORATE_ENDPOINTS',
+  'QUORATE_CA',
+  'QUORATE_TOKEN',
   'QUORATE_CONFIG',
   'QUORATE_OUTPUT',
   'QUORATE_DEV_CHILD',
@@ -100,6 +108,10 @@ export function parseSettingText(kind: SettingKind, text: string): ParsedText {
       return /^-?[0-9]+$/.test(text.trim())
         ? { ok: true, value: Number(text) }
         : { ok: false, error: `must be an integer, not ${JSON.stringify(text)}` };
+    case 'boolean':
+      return /^(?:true|false|1|0)$/.test(text)
+        ? { ok: true, value: text === 'true' || text === '1' }
+        : { ok: false, error: `must be true or false, not ${JSON.stringify(text)}` };
     case 'list':
       return { ok: true, value: splitList(text) };
     case 'map': {

@@ -37,6 +37,9 @@ export interface AuthConfig {
   readonly cacheMs: number;
 }
 
+/** File paths by setting name, with `{id}` replaced. */
+export type TlsFiles = Readonly<NonNullable<CheckedConfig['tls']>>;
+
 export interface NodeConfig {
   readonly id: string;
   readonly dataDir: string;
@@ -47,6 +50,8 @@ export interface NodeConfig {
   readonly bootstrap: BootstrapConfig | null;
   /** Peer addresses of a running cluster. Empty if `bootstrap` is set. */
   readonly join: readonly string[];
+  /** Null without TLS. */
+  readonly tls: TlsFiles | null;
   readonly raft: {
     readonly heartbeatMs: number;
     readonly electionTimeoutMs: number;
@@ -144,6 +149,12 @@ function authOf({ auth }: CheckedConfig): AuthConfig | null {
   return { rootTokenFile, monitorTokenFile, cacheMs };
 }
 
+function tlsFilesOf({ id, tls }: CheckedConfig): TlsFiles | null {
+  if (tls === undefined) return null;
+  const files = Object.entries(tls).map(([name, file]) => [name, file?.replaceAll('{id}', id)]);
+  return Object.fromEntries(files) as TlsFiles;
+}
+
 function toNodeConfig(checked: CheckedConfig): NodeConfig {
   const listen = { http: checked.listen.http ?? '127.0.0.1:7001', peer: checked.listen.peer ?? '127.0.0.1:7101' };
   const { raft, limits } = checked;
@@ -159,6 +170,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
         ? null
         : { nodes: bootstrap.nodes, shards: bootstrap.shards, replicas: bootstrap.replicas ?? null },
     join: checked.join,
+    tls: tlsFilesOf(checked),
     raft: {
       heartbeatMs: raft.heartbeat_ms,
       electionTimeoutMs: raft.election_timeout_ms,
@@ -175,9 +187,9 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
 
 /** Returns the effective configuration under the file's field names. */
 function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
-  const { listen, advertise } = config;
+  const { listen, advertise, tls } = config;
   const bootstrap = config.bootstrap === null ? {} : { ...config.bootstrap, replicas: replicasOf(config.bootstrap) };
-  return { ...checked, listen, advertise, bootstrap };
+  return { ...checked, listen, advertise, bootstrap, tls };
 }
 
 /** Returns the validated configuration, or a one-line error that names the field. Never throws. */

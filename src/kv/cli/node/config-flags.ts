@@ -8,8 +8,9 @@ import { CliError } from '../common/errors.js';
 
 export function withConfigFlags<T>(yargs: Argv<T>): Argv<T & { config: string | undefined }> {
   const withFile = yargs.option('config', valueOption('YAML configuration file (env: QUORATE_CONFIG)'));
-  for (const { path, describe } of SETTINGS) {
-    withFile.option(flagName(path), { type: 'string', requiresArg: true, describe, group: 'Settings:' });
+  for (const { path, kind, describe } of SETTINGS) {
+    const option = kind === 'boolean' ? { type: kind, describe } : valueOption(describe);
+    withFile.option(flagName(path), { ...option, group: 'Settings:' });
   }
   return withFile;
 }
@@ -18,7 +19,7 @@ function configSources(args: object, env: NodeJS.ProcessEnv): ConfigSources {
   const given = new Map<string, unknown>(Object.entries(args));
   const text = (name: string): string | undefined => {
     const value = given.get(name);
-    return typeof value === 'string' ? value : undefined;
+    return value === undefined ? undefined : String(value);
   };
   return {
     file: text('config') ?? env['QUORATE_CONFIG'],
