@@ -78,7 +78,7 @@ const REPEATED: readonly string[] = [
   ...SETTINGS.filter(({ kind }) => kind === 'list' || kind === 'map').map(({ path }) => flagName(path)),
 ];
 /** For these the last value counts, so that a command line can override a shell alias. */
-const OVERRIDABLE: readonly string[] = ['endpoints', 'output', 'timeout'];
+const OVERRIDABLE: readonly string[] = ['endpoints', 'ca', 'token-file', 'output', 'timeout'];
 
 function version(): string {
   const file = new URL('../../../package.json', import.meta.url);

@@ -1,12 +1,12 @@
 /** Checks the client's options and wires the parts that all its methods share. */
-import { BOOLEAN, checkOptions, checkType, FUNCTION, NUMBER, type OptionTypes } from './arguments.js';
+import { BOOLEAN, BYTES, checkOptions, checkType, FUNCTION, NUMBER, type OptionTypes, STRING } from './arguments.js';
 import { Coalescer } from './calls/coalescer.js';
 import { Dispatcher } from './calls/dispatcher.js';
 import { LeaderDirectory } from './calls/leader-directory.js';
 import { checkTimeout, RetryingCaller } from './calls/retrying-caller.js';
 import { Session } from './calls/session.js';
 import { type ClientClock, type ClientRandom, idGenerator, systemClock, systemRandom } from './system-ports.js';
-import { createAxiosSend } from './transport/axios-send.js';
+import { type AxiosSend, createAxiosSend } from './transport/axios-send.js';
 import type { QuorateClientOptions } from './types.js';
 
 export interface ClientContext {
@@ -27,6 +27,8 @@ export interface ClientContext {
 const TIMEOUT_MS_DEFAULT = 10_000;
 const CLIENT_OPTIONS: OptionTypes<QuorateClientOptions> = {
   endpoints: ['Array'],
+  ca: BYTES,
+  token: STRING,
   timeoutMs: NUMBER,
   direct: BOOLEAN,
   coalesce: BOOLEAN,
@@ -43,6 +45,18 @@ function checkEndpoint(endpoint: string): string {
   return endpoint.replace(/\/+$/, '');
 }
 
+function createTransport({ send, ca, token }: QuorateClientOptions): AxiosSend {
+  if (send !== undefined && ca !== undefined) throw new TypeError('ca: cannot be combined with send');
+  const transport = send === undefined ? createAxiosSend(ca) : { send, close() {} };
+  if (token === undefined) return transport;
+  if (!/^[!-~]+$/.test(token.trim())) throw new RangeError('token: must be one word of visible ASCII characters');
+  const authorization = `Bearer ${token.trim()}`;
+  return {
+    send: (request) => transport.send({ ...request, headers: { Authorization: authorization, ...request.headers } }),
+    close: transport.close,
+  };
+}
+
 export function createContext(options: QuorateClientOptions): ClientContext {
   checkOptions(options, CLIENT_OPTIONS);
   checkType('endpoints', options.endpoints, CLIENT_OPTIONS.endpoints);
@@ -55,7 +69,7 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     random: () => random.next(),
     direct,
   });
-  const transport = options.send === undefined ? createAxiosSend() : { send: options.send, close() {} };
+  const transport = createTransport(options);
   const session = new Session();
   const dispatcher = new Dispatcher(transport.send, directory, session);
   const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;

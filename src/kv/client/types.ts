@@ -7,6 +7,10 @@ import type { HttpSend } from './transport/http-send.js';
 export interface QuorateClientOptions {
   /** Base URLs of one or more nodes, such as `http://127.0.0.1:7001`. Other nodes are discovered. */
   readonly endpoints: readonly string[];
+  /** PEM certificates of the CAs to trust for `https` endpoints, instead of the public ones. Not for browsers. */
+  readonly ca?: string | Uint8Array | undefined;
+  /** The bearer token to send with every request. Surrounding white space is ignored. */
+  readonly token?: string | undefined;
   /** Deadline per call, including retries. Default 10 s. At most 300 s, since idempotency records last 10 minutes. */
   readonly timeoutMs?: number;
   /** Fail early after two rounds of failed connections to all known nodes. For interactive tools. Default false. */

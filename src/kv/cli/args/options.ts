@@ -7,12 +7,14 @@ import { parseByteSize, parseDuration } from './values.js';
 
 export interface GlobalOptions {
   endpoints: string;
+  ca: string | undefined;
+  'token-file': string | undefined;
   output: OutputFormat;
   timeout: string;
   session: string | undefined;
 }
 
-const DEFAULT_ENDPOINTS = 'http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003';
+const DEFAULT_ENDPOINTS = '127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003';
 const FORMATS: readonly OutputFormat[] = ['table', 'json', 'yaml'];
 
 function defaultFormat(env: NodeJS.ProcessEnv): OutputFormat {
@@ -32,6 +34,8 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
       describe: 'Comma-separated node URLs (env: QUORATE_ENDPOINTS)',
       default: endpoints === undefined || endpoints === '' ? DEFAULT_ENDPOINTS : endpoints,
     })
+    .option('ca', valueOption('CA certificate file of a cluster with TLS (env: QUORATE_CA)'))
+    .option('token-file', valueOption('File with an access token (or set QUORATE_TOKEN to the token)'))
     .option('output', {
       alias: 'o',
       choices: FORMATS,
@@ -46,7 +50,7 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
       default: '10s',
     })
     .option('session', valueOption('File that carries a session token between commands'))
-    .group(['endpoints', 'output', 'timeout', 'session', 'help', 'version'], 'Global options:');
+    .group(['endpoints', 'ca', 'token-file', 'output', 'timeout', 'session', 'help', 'version'], 'Global options:');
 }
 
 /** Hides options from subcommands. Otherwise `reshard cancel --dry-run` would be accepted and really cancel. */

@@ -36,13 +36,13 @@ export function parseInteger(flag: string, text: string, min: number, max: numbe
   return value;
 }
 
-/** Parses comma-separated URLs. A bare `host:port` means HTTP. */
-export function parseEndpoints(text: string): string[] {
+/** Parses comma-separated URLs. A bare `host:port` gets `scheme`. */
+export function parseEndpoints(text: string, scheme: 'http' | 'https'): string[] {
   const endpoints = text
     .split(',')
     .map((item) => item.trim())
     .filter((item) => item !== '')
-    .map((item) => (item.includes('://') ? item : `http://${item}`));
+    .map((item) => (item.includes('://') ? item : `${scheme}://${item}`));
   if (endpoints.length === 0) throw new UsageError('--endpoints: must not be empty');
   for (const endpoint of endpoints) {
     if (!/^https?:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint)) {

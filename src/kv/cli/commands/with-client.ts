@@ -1,8 +1,9 @@
 /** Provides a client for the duration of a command. Imports it lazily, to keep `--help` and usage errors fast. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { QuorateClient } from '../../client/index.js';
+import { connectionOptions } from '../args/connection.js';
 import type { GlobalOptions } from '../args/options.js';
-import { parseDuration, parseEndpoints } from '../args/values.js';
+import { parseDuration } from '../args/values.js';
 
 const TIMEOUT_MS_MAX = 300_000;
 
@@ -24,11 +25,11 @@ async function inSession<T>(
 }
 
 export async function withClient<T>(globals: GlobalOptions, use: (client: QuorateClient) => Promise<T>): Promise<T> {
-  const endpoints = parseEndpoints(globals.endpoints);
+  const connection = connectionOptions(globals, process.env);
   const timeoutMs = Math.min(TIMEOUT_MS_MAX, parseDuration('--timeout', globals.timeout));
   const { QuorateClient } = await import('../../client/index.js');
   // Fetching the shard map does not pay off for a few requests: any node forwards them.
-  const client = new QuorateClient({ endpoints, timeoutMs, failFast: true, direct: false });
+  const client = new QuorateClient({ ...connection, timeoutMs, failFast: true, direct: false });
   try {
     return await (globals.session === undefined ? use(client) : inSession(client, globals.session, use));
   } finally {

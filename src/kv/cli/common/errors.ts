@@ -25,9 +25,12 @@ export class UsageError extends CliError {
 function hintOf(error: QuorateError): string {
   switch (error.code) {
     case 'unavailable':
+      if (error.status === 0 && !error.retryable) return 'check --endpoints and --ca (or QUORATE_CA)';
       return error.status === 0
         ? "check --endpoints, or start a cluster with 'quorate dev'"
         : "retry, or see 'quorate status'";
+    case 'unauthenticated':
+      return 'pass a valid token with --token-file or QUORATE_TOKEN';
     case 'no_leader':
     case 'slot_moving':
       return "nothing was changed; retry, or see 'quorate status'";

@@ -1,6 +1,6 @@
 /** Classifies one attempt by whether the request may have been applied, which decides whether a retry is safe. */
 import { type Problem, readProblem, unexpectedResponse } from '../errors.js';
-import { type HttpResponse, NotSent } from '../transport/http-send.js';
+import { type HttpResponse, NotSent, TlsFailure } from '../transport/http-send.js';
 import type { Attempt } from './call.js';
 
 export type AttemptOutcome =
@@ -45,7 +45,7 @@ export function classifyAttempt(attempt: Attempt): AttemptOutcome {
       code: 'unavailable',
       status: 0,
       detail: `request to ${base} failed: ${cause}`,
-      retryable: true,
+      retryable: !(error instanceof TlsFailure),
     };
     return error instanceof NotSent
       ? { kind: 'definite', problem, retryAfterMs: null }

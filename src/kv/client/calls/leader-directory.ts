@@ -41,7 +41,7 @@ const UNOWNED = 0xffff;
 
 export class LeaderDirectory {
   readonly #options: DirectoryOptions;
-  /** Discovered nodes use the scheme of the first endpoint. */
+  /** Discovered nodes use HTTPS if any endpoint does, so that discovery never exposes a token. */
   readonly #scheme: string;
   readonly #penalties = new Map<string, Penalty>();
   /** Leader node by shard. */
@@ -57,7 +57,7 @@ export class LeaderDirectory {
   constructor(options: DirectoryOptions) {
     this.#options = options;
     this.#candidates = options.endpoints;
-    this.#scheme = options.endpoints[0]?.startsWith('https:') ? 'https://' : 'http://';
+    this.#scheme = options.endpoints.some((base) => base.startsWith('https:')) ? 'https://' : 'http://';
     this.#nextIndex = Math.floor(options.random() * options.endpoints.length);
   }
 

@@ -8,6 +8,7 @@ import type { ErrorCode } from '../../api/index.js';
 import { abortable, sleep } from '../abort.js';
 import { OutcomeUnknown, type Problem, QuorateError } from '../errors.js';
 import type { ClientClock, ClientRandom } from '../system-ports.js';
+import { TlsFailure } from '../transport/http-send.js';
 import type { CallOptions } from '../types.js';
 import { classifyAttempt } from './attempt-outcome.js';
 import { backoffMs } from './backoff.js';
@@ -60,6 +61,8 @@ interface CallState {
   timeouts: number;
   /** Consecutive failures to connect. */
   connectFailures: number;
+  /** Nodes with which TLS failed. One misconfigured node must not fail the call. */
+  untrusted: Set<string> | null;
   /** Longest time to a response. */
   slowestMs: number;
 }
@@ -110,6 +113,7 @@ export class RetryingCaller {
       attempts: 0,
       timeouts: 0,
       connectFailures: 0,
+      untrusted: null,
       slowestMs: 0,
     };
     for (;;) {
@@ -193,6 +197,10 @@ export class RetryingCaller {
   #allUnreachable(state: CallState, attempt: Attempt): boolean {
     const { failFast, directory } = this.#ports;
     state.connectFailures = attempt.kind === 'failure' ? state.connectFailures + 1 : 0;
+    if (attempt.kind === 'failure' && attempt.error instanceof TlsFailure) {
+      state.untrusted ??= new Set();
+      if (state.untrusted.add(attempt.base).size >= directory.size) return true;
+    }
     return failFast && state.connectFailures >= 2 * directory.size;
   }
 

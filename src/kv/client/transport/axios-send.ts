@@ -3,7 +3,7 @@
 import axios, { type AxiosResponse } from 'axios';
 import { onAbort } from '../abort.js';
 import { toBuffer } from '../arguments.js';
-import { type HttpResponse, type HttpSend, NotSent } from './http-send.js';
+import { type HttpResponse, type HttpSend, NotSent, TlsFailure } from './http-send.js';
 import { createPlatform } from './node.js';
 
 export interface AxiosSend {
@@ -36,8 +36,9 @@ function toError(error: unknown, waitedMs: number, maybeSent: boolean): Error {
   return maybeSent ? new Error(why) : new NotSent(why);
 }
 
-export function createAxiosSend(): AxiosSend {
-  const platform = createPlatform();
+/** @param ca PEM certificates of the CAs to trust instead of the public ones */
+export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
+  const platform = createPlatform(ca && toBuffer(ca).toString());
   const instance = axios.create({
     ...platform.defaults,
     // The retry loop interprets status codes.
@@ -75,6 +76,8 @@ export function createAxiosSend(): AxiosSend {
       streaming = true;
       return { status, headers, body: Buffer.alloc(0), stream: platform.chunksOf(data) };
     } catch (error) {
+      const tlsProblem = !connected && axios.isAxiosError(error) ? platform.explainTlsError(error) : null;
+      if (tlsProblem !== null) throw new TlsFailure(tlsProblem);
       throw toError(error, connected ? timeoutMs : connectMs, connected);
     } finally {
       clearTimeout(requestTimer);

@@ -1,7 +1,8 @@
 /** Configures axios for browsers and other runtimes with `fetch`. Replaces node.ts in the browser build. */
 import type { Platform } from './platform.js';
 
-export function createPlatform(): Platform {
+export function createPlatform(ca: string | undefined): Platform {
+  if (ca !== undefined) throw new TypeError("ca: not supported here; add the CA to the browser's trust store");
   return {
     defaults: {
       adapter: 'fetch',
@@ -14,6 +15,8 @@ export function createPlatform(): Platform {
       onConnect();
       return {};
     },
+    // Nor does it reveal why a connection failed.
+    explainTlsError: () => null,
     // Safari's streams are not async iterable.
     async *chunksOf(body) {
       const reader = (body as ReadableStream<Uint8Array>).getReader();

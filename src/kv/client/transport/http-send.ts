@@ -33,5 +33,10 @@ export type HttpSend = (request: HttpRequest) => Promise<HttpResponse>;
 
 /** No connection was established, so the request was not applied. */
 export class NotSent extends Error {
-  override readonly name = 'NotSent';
+  override readonly name: string = 'NotSent';
+}
+
+/** The server's certificate is not trusted, or the server does not use TLS. A retry there would fail the same way. */
+export class TlsFailure extends NotSent {
+  override readonly name = 'TlsFailure';
 }

@@ -8,7 +8,7 @@ import {
 } from 'node:http';
 import { Agent as HttpsAgent, request as requestHttps } from 'node:https';
 import type { Socket } from 'node:net';
-import { TLSSocket } from 'node:tls';
+import { createSecureContext, TLSSocket } from 'node:tls';
 import type { Platform } from './platform.js';
 
 /**
@@ -26,11 +26,23 @@ function watchSocket(socket: Socket, onConnect: () => void): void {
   });
 }
 
-export function createPlatform(): Platform {
+const explainTlsError: Platform['explainTlsError'] = ({ message, request }) => {
+  if (/wrong version number|packet length too long/.test(message)) return 'the server does not use TLS; use http://';
+  const socket = (request as ClientRequest | undefined)?.socket;
+  const untrusted = socket instanceof TLSSocket && socket.authorizationError;
+  return untrusted ? `the server's certificate is not trusted: ${message.split(';')[0]}` : null;
+};
+
+export function createPlatform(ca: string | undefined): Platform {
+  if (ca?.includes('CERTIFICATE-----') === false) {
+    throw new RangeError('ca: must be the contents of a PEM certificate file');
+  }
+  // Given `ca` itself, an agent would parse it for every connection and hash it for every request.
+  const trust = ca === undefined ? {} : { secureContext: createSecureContext({ ca }) };
   const pool = { keepAlive: true, maxSockets: 256 };
-  const pooled = { httpAgent: new HttpAgent(pool), httpsAgent: new HttpsAgent(pool) };
+  const pooled = { httpAgent: new HttpAgent(pool), httpsAgent: new HttpsAgent({ ...pool, ...trust }) };
   // Streams stay open, so they would exhaust the pool.
-  const unpooled = { httpAgent: new HttpAgent(), httpsAgent: new HttpsAgent() };
+  const unpooled = { httpAgent: new HttpAgent(), httpsAgent: new HttpsAgent(trust) };
   return {
     defaults: {
       adapter: 'http',
@@ -49,6 +61,7 @@ export function createPlatform(): Platform {
         },
       },
     }),
+    explainTlsError,
     // A stream that is aborted before it is read must not raise an unhandled error.
     chunksOf: (body) => (body as IncomingMessage).on('error', () => {}),
     close() {
