@@ -23,6 +23,8 @@ export {
 export type { ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export type { PinnedRecords } from './commands/list.js';
+export { decodeStoredItem, joinRecords, RecordTally, type StoredItem, splitRecords } from './format/backup-page.js';
+export { DecodeError } from './format/byte-reader.js';
 export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { CorruptStateError } from './format/corrupt-state-error.js';
 export { decodeEvents, type HistoryEvent } from './format/event-codec.js';

@@ -1,0 +1,17 @@
+/** Reads the secret from which a backup's encryption key is derived. */
+import { readFile } from 'node:fs/promises';
+import { BackupError } from './target.js';
+
+const SECRET_BYTES_MIN = 32;
+
+/** Ignores a final line break, which editors and secret stores add and drop. */
+export async function readKeyFile(path: string): Promise<Buffer> {
+  const text = await readFile(path, 'latin1').catch((error: Error) => {
+    throw new BackupError(`cannot read the key file: ${error.message}`);
+  });
+  if (text.length < SECRET_BYTES_MIN) {
+    const hint = "create one with 'head -c 32 /dev/urandom | base64'";
+    throw new BackupError(`key file ${path} has fewer than ${SECRET_BYTES_MIN} bytes; ${hint}`);
+  }
+  return Buffer.from(text.replace(/\r?\n$/, ''), 'latin1');
+}

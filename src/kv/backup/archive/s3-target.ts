@@ -1,0 +1,94 @@
+/** Stores a backup in S3 or compatible storage, configured by the standard `AWS_*` variables. */
+import http from 'node:http';
+import https from 'node:https';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client, type ClientOptions, S3Error } from 'minio';
+import { BackupError, type Target } from './target.js';
+
+const IDLE_TIMEOUT_MS = 30_000;
+const RETRY_DELAYS_MS = [100, 400, 1_600, 3_200];
+
+export class S3Target implements Target {
+  readonly location: string;
+  readonly #client: Client;
+  readonly #bucket: string;
+  readonly #prefix: string;
+
+  constructor(url: string, env: NodeJS.ProcessEnv) {
+    const [bucket = '', ...path] = url.slice('s3://'.length).split('/');
+    if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) throw new BackupError(`${url} has no valid bucket name`);
+    this.location = url;
+    this.#bucket = bucket;
+    this.#prefix = path.map((segment) => segment && `${segment}/`).join('');
+    // The library does not retry a broken connection or download, so `#request` does all the retrying.
+    this.#client = new Client({ ...endpointOf(env), ...credentialsOf(env), retryOptions: { disableRetry: true } });
+  }
+
+  async put(name: string, bytes: Buffer): Promise<void> {
+    await this.#request('write', name, (key) => this.#client.putObject(this.#bucket, key, bytes));
+  }
+
+  get(name: string): Promise<Buffer | null> {
+    return this.#request('read', name, async (key) => {
+      try {
+        return Buffer.concat(await (await this.#client.getObject(this.#bucket, key)).toArray());
+      } catch (error) {
+        if (error instanceof S3Error && error.code === 'NoSuchKey') return null;
+        throw error;
+      }
+    });
+  }
+
+  remove(name: string): Promise<void> {
+    return this.#request('delete', name, (key) => this.#client.removeObject(this.#bucket, key));
+  }
+
+  /** Retries network errors, throttling and 5xx responses. An `S3Error` is a definite rejection. */
+  async #request<T>(verb: string, name: string, send: (key: string) => Promise<T>): Promise<T> {
+    const key = this.#prefix + name;
+    for (let attempt = 0; ; attempt++) {
+      try {
+        return await send(key);
+      } catch (error) {
+        const { message, code } = error as NodeJS.ErrnoException;
+        if (error instanceof S3Error || attempt === RETRY_DELAYS_MS.length) {
+          throw new BackupError(`cannot ${verb} s3://${this.#bucket}/${key}: ${message || code}`);
+        }
+        await sleep(RETRY_DELAYS_MS[attempt]);
+      }
+    }
+  }
+}
+
+function endpointOf(env: NodeJS.ProcessEnv): ClientOptions {
+  const text = env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL'] || 'https://s3.amazonaws.com';
+  if (!/^https?:\/\/[^/@]+\/?$/.test(text) || !URL.canParse(text)) {
+    throw new BackupError('AWS_ENDPOINT_URL must have the form http[s]://host[:port]');
+  }
+  const { protocol, hostname, port } = new URL(text);
+  const useSSL = protocol === 'https:';
+  return {
+    endPoint: hostname,
+    port: Number(port),
+    useSSL,
+    // Without a region, the library looks up the bucket's.
+    region: env['AWS_REGION'] || env['AWS_DEFAULT_REGION'] || '',
+    transport: { request: withIdleTimeout(useSSL ? https.request : http.request) },
+  };
+}
+
+function withIdleTimeout(send: typeof http.request): typeof http.request {
+  return ((options: http.RequestOptions, onResponse: (response: http.IncomingMessage) => void) => {
+    const request = send({ ...options, timeout: IDLE_TIMEOUT_MS }, onResponse);
+    return request.on('timeout', () => request.destroy(new Error(`no response for ${IDLE_TIMEOUT_MS} ms`)));
+  }) as typeof http.request;
+}
+
+/** Without credentials, requests are anonymous. */
+function credentialsOf(env: NodeJS.ProcessEnv): Partial<ClientOptions> {
+  const { AWS_ACCESS_KEY_ID: accessKey = '', AWS_SECRET_ACCESS_KEY: secretKey = '' } = env;
+  if ((accessKey === '') !== (secretKey === '')) {
+    throw new BackupError('set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY');
+  }
+  return { accessKey, secretKey, sessionToken: env['AWS_SESSION_TOKEN'] ?? '' };
+}

@@ -1,0 +1,13 @@
+/** The arguments that name a backup and its key. */
+import type { Argv } from 'yargs';
+import { readKeyFile } from '../../../backup/archive/key-file.js';
+import { valueOption } from '../../args/options.js';
+
+export const withTarget = <Options>(command: Argv<Options>) =>
+  command
+    .positional('target', { type: 'string', demandOption: true, describe: 'A directory, or s3://bucket/path' })
+    .option('key-file', valueOption('File with the encryption key: at least 32 random bytes'));
+
+/** Returns null without `--key-file`. */
+export const secretOf = async ({ keyFile }: { readonly keyFile: string | undefined }): Promise<Buffer | null> =>
+  keyFile === undefined ? null : readKeyFile(keyFile);
