@@ -9,7 +9,7 @@ import { isFinished, type PlanId, type PlanState } from './model/plan.js';
 import { type ShardPort, ShardUnavailable } from './model/shard-port.js';
 import type { ControllerCommand } from './state/commands/registry.js';
 import type { ControllerResult } from './state/commands/result.js';
-import type { ControllerPort, DriverEvents } from './state/driver-ports.js';
+import type { ControllerPort, DriverEvents, DriverTracer } from './state/driver-ports.js';
 
 /** Unwinds a task whose scope has ended. */
 class ScopeEnded extends Error {
@@ -42,6 +42,7 @@ export interface DriverOptions {
   readonly shards: ShardPort;
   readonly controller: ControllerPort;
   readonly event: DriverEvents;
+  readonly tracer?: DriverTracer | undefined;
   readonly settings?: Partial<DriverSettings>;
 }
 
@@ -50,6 +51,7 @@ export class LeaderScope {
   readonly shards: ShardPort;
   readonly controller: ControllerPort;
   readonly event: DriverEvents;
+  readonly tracer: DriverTracer | undefined;
   readonly settings: DriverSettings;
   #ended = false;
   #unsubscribe: (() => void) | null = null;
@@ -60,6 +62,7 @@ export class LeaderScope {
     this.shards = options.shards;
     this.controller = options.controller;
     this.event = options.event;
+    this.tracer = options.tracer;
     this.settings = { ...DRIVER_DEFAULTS, ...options.settings };
   }
 

@@ -19,6 +19,7 @@ const LAYERS = {
 const ADAPTERS = [
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
+  /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
   /^src\/kv\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
   /^src\/kv\/(store\/engine|http|embedded|cli)\//,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,

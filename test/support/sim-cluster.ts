@@ -22,6 +22,7 @@ import { SimRandom } from './random.js';
 import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
 import { SimTransport } from './transport/sim-transport.js';
+import type { Tracer } from '../../src/kv/api/tracing.js';
 
 const MIB = 1024 * 1024;
 const RAFT: RaftSettings = {
@@ -55,6 +56,8 @@ export interface Machine {
   readonly joins: readonly string[] | null;
   /** Used from the next start. Default: no limits. */
   budget?: Budget;
+  /** Used from the next start. */
+  tracer?: Tracer;
   /** Wall clock error. */
   wallOffsetMs: number;
   clock: SimClock | null;
@@ -205,6 +208,7 @@ export class SimCluster {
         log,
         transport,
         engines: machine.engines,
+        tracer: machine.tracer,
         busyMs: () => 0,
         nearlyFull: () => machine.disk.nearlyFull,
         shortOfSpace: () => machine.disk.nearlyFull,

@@ -1,5 +1,6 @@
 /** Requests that read, write and list keys, and their outcomes. */
 import type { ApiError } from './result.js';
+import type { Span } from './tracing.js';
 
 /** The precondition of a write, from `If-Match` or `If-None-Match` (RFC 9110 section 13). */
 export type Condition =
@@ -106,6 +107,8 @@ export interface RequestContext {
   readonly requestId: string;
   /** Without it, session reads are linearizable. */
   readonly session?: Session;
+  /** Set if the request is traced. */
+  span?: Span | undefined;
 }
 
 export type KvWrite = WriteCommand & { readonly key: Buffer };

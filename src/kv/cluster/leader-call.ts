@@ -5,6 +5,7 @@ import { ERROR_BACKOFF_MS, type Rpc } from '../rpc/rpc.js';
 import { defineMethod, type Method, type RpcMethod } from '../rpc/typed-rpc.js';
 import { delay, timedOut } from '../rpc/waiting.js';
 import type { LeaderCache } from './leader-cache.js';
+import type { Span } from '../api/tracing.js';
 
 /** A result, or a redirect. `unknown` is true if the request may have been applied nevertheless. */
 export type LeaderResponse<T> =
@@ -49,6 +50,7 @@ interface LeaderCall<Request, T> {
   readonly attemptMs: number;
   readonly attemptGrowth: number;
   readonly retryDelayMs: number;
+  readonly span?: Span | undefined;
 }
 
 type LeaderCallResult<T> =
@@ -72,7 +74,7 @@ export async function callLeader<Request, T>(
     const to = leaders.candidate(group, call.members(), attempt);
     let delayMs = retryDelayMs;
     if (to !== null) {
-      const result = await rpc.request(to, method, call.request(timeoutMs), timeoutMs);
+      const result = await rpc.request(to, method, call.request(timeoutMs), timeoutMs, call.span);
       const response = result.kind === 'reply' ? result.value : null;
       if (response?.ok) return { kind: 'ok', value: response.value };
       leaders.invalidate(group, to);

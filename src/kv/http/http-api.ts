@@ -18,6 +18,8 @@ import { requestIdOf } from './server/request-headers.js';
 import { type Call, Responder } from './server/responder.js';
 import { problemResponse } from './server/response.js';
 import { UnreadResponses } from './server/unread-responses.js';
+import type { Tracer } from '../api/tracing.js';
+import { traceRequest } from './server/request-span.js';
 
 export interface HttpApiOptions {
   readonly kv: KvService;
@@ -35,6 +37,7 @@ export interface HttpApiOptions {
   };
   readonly log: RequestLog;
   readonly metrics: ApiMetrics;
+  readonly tracer?: Tracer | undefined;
   /** Serves `/metrics`. If omitted, that path returns 404. */
   readonly prometheus?: (req: IncomingMessage, res: ServerResponse) => void;
 }
@@ -123,6 +126,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       return;
     }
     const target = originForm(req.url ?? '');
+    if (options.tracer !== undefined && target.startsWith('/v1/')) {
+      traceRequest(options.tracer, req, res, resourceOf(target)?.get(req.method ?? '')?.route.path);
+    }
     const denial = guard.check(req.headers, target);
     if (denial !== null) {
       rejectUnread(req, res, { code: 'permission_denied', detail: denial });

@@ -160,6 +160,7 @@ export class ClusterNode {
       capacity,
       duplicates,
       losses,
+      tracer: ports.tracer,
       event,
       failed,
     });

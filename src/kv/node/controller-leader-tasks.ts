@@ -29,6 +29,7 @@ import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import { readBarrier } from '../rpc/waiting.js';
 import type { BootstrapSpec } from './node-options.js';
+import type { Tracer } from '../api/tracing.js';
 
 const TICK_MS = 100;
 const READ_BARRIER_TIMEOUT_MS = 2_000;
@@ -54,6 +55,7 @@ interface ControllerLeaderTasksOptions {
   readonly initialVoters: () => readonly NodeId[];
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly losses: LossReports;
+  readonly tracer: Tracer | undefined;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
@@ -215,7 +217,7 @@ export class ControllerLeaderTasks {
       onChange: (listener) => controllerMachineOf(replica).onChange(listener),
     };
     this.#driverTerm = replica.term;
-    this.#plans = new PlanDriver({ clock, shards, controller, event });
+    this.#plans = new PlanDriver({ clock, shards, controller, event, tracer: this.#options.tracer });
     this.#plans.start();
     this.#stopUpgrades = startUpgradeDriver({ clock, shards, controller, event });
     const healthy = (node: NodeId): boolean => node === self.id || liveness.isReachable(node);

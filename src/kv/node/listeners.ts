@@ -11,6 +11,7 @@ import type { NodeLogger } from '../telemetry/logger.js';
 import type { Telemetry } from '../telemetry/telemetry.js';
 import type { ClusterNode } from './cluster-node.js';
 import { systemClock, systemRandom } from './system-ports.js';
+import type { Tracer } from '../api/tracing.js';
 
 export function listenPeers(
   config: NodeConfig,
@@ -39,6 +40,7 @@ export async function listenHttp(
   budget: Budget,
   node: ClusterNode,
   telemetry: Telemetry,
+  tracer: Tracer | undefined,
   log: NodeLogger,
 ): Promise<HttpApi & { url: string }> {
   const { host, port } = addressOf(config.listen.http);
@@ -55,6 +57,7 @@ export async function listenHttp(
     },
     log,
     metrics: telemetry.requests,
+    tracer,
     prometheus: telemetry.prometheus,
   });
   await new Promise<void>((resolve, reject) => {

@@ -62,14 +62,14 @@ export interface NodeContext {
  */
 export async function openNodeContext(
   setup: NodeSetup,
-  { clock, random, log, transport, engines, nearlyFull }: NodePorts,
+  { clock, random, log, transport, engines, nearlyFull, tracer }: NodePorts,
   { event, fatal, savePledge, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
   const self = setup.self.id;
   const failed = (error: unknown): void =>
     event('error', 'a background task failed', { error: error instanceof Error ? error.stack : String(error) });
-  const rpc = new Rpc(transport, clock, random, failed);
+  const rpc = new Rpc(transport, clock, random, failed, { tracer, level: () => maps.level });
   const pledge = new LevelPledge(setup.supportedLevel ?? NEWEST_LEVEL, setup.pledgedLevel, savePledge);
   rpc.serve(pledgeMethod, ({ level }) => {
     pledge.raise(level);

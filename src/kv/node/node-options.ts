@@ -16,6 +16,7 @@ import type { MembershipStore } from '../peers/peer-manager.js';
 import type { Budget } from '../resources/budget.js';
 import type { JournalSize } from '../store/index.js';
 import type { RetentionSettings } from '../watch/retention.js';
+import type { Tracer } from '../api/tracing.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {
@@ -30,6 +31,8 @@ export interface NodePorts {
   readonly nearlyFull: () => boolean;
   /** True from somewhat before the disk is nearly full. */
   readonly shortOfSpace: () => boolean;
+  /** Undefined if tracing is off. */
+  readonly tracer?: Tracer | undefined;
 }
 
 export interface BootstrapSpec {

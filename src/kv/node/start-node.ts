@@ -23,6 +23,7 @@ import { listenHttp, listenPeers } from './listeners.js';
 import type { NodeSetup } from './node-options.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
+import { startTracing } from '../telemetry/traces/start-tracing.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */
@@ -81,6 +82,8 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   const budget = new Budget(readResources(options.nodesInProcess ?? 1));
   const clock = createNodeClock();
   lifecycle.onStop(clock.close);
+  const tracing = await startTracing(config.id, log);
+  lifecycle.onStop(() => tracing?.close());
   const opened = await openDataDir(config, event);
   const { wal } = opened;
   let { identity } = opened;
@@ -116,6 +119,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
       busyMs: systemBusyMs,
       nearlyFull: () => isNearlyFull(logDirectory),
       shortOfSpace: () => isShortOfSpace(logDirectory),
+      tracer: tracing?.tracer,
     },
     {
       event,
@@ -141,7 +145,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   telemetry.observe(node, wal);
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
 
-  const http = options.http === false ? null : await listenHttp(config, budget, node, telemetry, log);
+  const http = options.http === false ? null : await listenHttp(config, budget, node, telemetry, tracing?.tracer, log);
   lifecycle.onStop((graceful) => http?.close(graceful ? SHUTDOWN_GRACE_MS : 0));
 
   const { host, maps } = node;

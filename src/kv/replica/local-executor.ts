@@ -25,11 +25,15 @@ import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
+import type { Span } from '../api/tracing.js';
+import { withCommitSpan } from './commit-span.js';
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
 export type Rejection = ProposalRejection | 'no_replica' | 'too_stale' | 'clock_unsynced' | 'locked';
 
 export interface KeyWriteWaiter extends ProposalWaiter {
+  /** Set if the write is traced. */
+  readonly span?: Span | undefined;
   applied(result: KvResult): void;
   rejected(reason: Rejection): void;
 }
@@ -104,7 +108,7 @@ export class LocalExecutor {
     if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');
     const entry = buffer === 'owned' ? command : Buffer.from(command);
     stampCommand(entry, clock.next(machine.clockMs));
-    replica.propose(entry, waiter);
+    replica.propose(entry, waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter));
   }
 
   /** Counts a write as load. Call from `applied`, so that rejected attempts and their retries are not counted. */

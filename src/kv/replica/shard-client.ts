@@ -4,6 +4,7 @@ import { ShardUnavailable, type SlotResponse } from '../../shardctrl/index.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../cluster/leader-call.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { shardMethods } from './shard-methods.js';
+import type { Span } from '../api/tracing.js';
 
 const RETRY_DELAY_MS = 25;
 const PAGE_ATTEMPT_MS = 1_000;
@@ -36,6 +37,7 @@ export class ShardClient {
     request: NoInfer<Request> | ((attemptMs: number) => NoInfer<Request>),
     timeoutMs: number,
     attemptMs = timeoutMs,
+    span?: Span,
   ): Promise<T> {
     const result = await callLeader(this.#options, {
       group: shard,
@@ -47,6 +49,7 @@ export class ShardClient {
       attemptMs,
       attemptGrowth: 2,
       retryDelayMs: RETRY_DELAY_MS,
+      span,
     });
     if (result.kind === 'ok') return result.value;
     const cause = result.kind === 'unavailable' && result.lastError !== null ? ` (${result.lastError})` : '';

@@ -6,6 +6,7 @@ import type { GroupId, NodeId, Replica } from '../../raft/index.js';
 import type { KeyReadWaiter, KeyWriteWaiter, Rejection } from '../replica/local-executor.js';
 import type { KvResult } from '../store/index.js';
 import type { Operation } from './operation.js';
+import type { Span } from '../api/tracing.js';
 
 /** Receives the outcome of an attempt. Implemented by the router. */
 export interface AttemptOwner {
@@ -39,6 +40,10 @@ export class Attempt implements KeyWriteWaiter, KeyReadWaiter {
   /** False once a later attempt has started. */
   get current(): boolean {
     return this.operation.attempt === this.number;
+  }
+
+  get span(): Span | undefined {
+    return this.operation.context.span;
   }
 
   applied(result: KvResult): void {

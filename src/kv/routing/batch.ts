@@ -56,7 +56,7 @@ export async function runBatch(
 ): Promise<KvOutcome[]> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
-  const batch: SharedBatch = { bundler: new Bundler(rpc, maps), overflow: null };
+  const batch: SharedBatch = { bundler: new Bundler(rpc, maps, context.span), overflow: null };
   let readBytes = 0;
 
   function withinLimit(outcome: KvOutcome): KvOutcome {

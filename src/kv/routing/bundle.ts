@@ -9,6 +9,7 @@ import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { CallResult, Handler, Reply, Rpc } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
 import { UNKNOWN_REPLY } from './forward-codec.js';
+import type { Span } from '../api/tracing.js';
 
 /** A batch stops reading once its values reach this size. */
 export const BATCH_READ_BYTES = 4 * 1_048_576;
@@ -38,8 +39,8 @@ function decodeParts(bytes: Buffer): Buffer[] {
 }
 
 /** Returns a handler that runs each part and replies once all have. `isFull` tells a read to skip its lookup. */
-export function bundleHandler(run: (part: Buffer, reply: Reply, isFull: () => boolean) => void): Handler {
-  return (_from, body, reply) => {
+export function bundleHandler(run: (part: Buffer, reply: Reply, span: Span | undefined, isFull: () => boolean) => void): Handler {
+  return (_from, body, reply, span) => {
     const parts = decodeParts(body);
     if (parts.length === 0) return reply(new Error('invalid request'));
     const replies: Uint8Array[] = parts.map(() => UNKNOWN_REPLY);
@@ -52,7 +53,7 @@ export function bundleHandler(run: (part: Buffer, reply: Reply, isFull: () => bo
         replyBytes += replies[i]!.length;
         if (--pending === 0) reply(encodeParts(replies));
       };
-      run(part, collect, isFull);
+      run(part, collect, span, isFull);
     }
   };
 }
@@ -71,16 +72,18 @@ interface ForwardedCall {
 export class Bundler {
   readonly #rpc: Pick<Rpc, 'call'>;
   readonly #maps: Pick<ShardMapCache, 'level'>;
+  readonly #span: Span | undefined;
   readonly #bundles = new Map<string, ForwardedCall[]>();
 
-  constructor(rpc: Pick<Rpc, 'call'>, maps: Pick<ShardMapCache, 'level'>) {
+  constructor(rpc: Pick<Rpc, 'call'>, maps: Pick<ShardMapCache, 'level'>, span?: Span) {
     this.#rpc = rpc;
     this.#maps = maps;
+    this.#span = span;
   }
 
   add(call: ForwardedCall): void {
     const { to, shard, method, body, timeoutMs, done } = call;
-    if (this.#maps.level < BUNDLE_LEVEL) return this.#rpc.call(to, method, body, timeoutMs, done);
+    if (this.#maps.level < BUNDLE_LEVEL) return this.#rpc.call(to, method, body, timeoutMs, done, this.#span);
     if (this.#bundles.size === 0) void Promise.resolve().then(() => this.#flush());
     const name = `${to} ${shard} ${method}`;
     const bundle = this.#bundles.get(name);
@@ -92,12 +95,13 @@ export class Bundler {
     for (const calls of this.#bundles.values()) {
       const { to, method, timeoutMs } = calls[0]!;
       const bundleMethod = method === Method.Write ? Method.WriteBundle : Method.GetBundle;
-      this.#rpc.call(to, bundleMethod, encodeParts(calls.map(({ body }) => body)), timeoutMs, (result) => {
+      const complete = (result: CallResult): void => {
         const replies = result.kind === 'reply' ? decodeParts(result.body) : null;
         for (const [i, { done }] of calls.entries()) {
           done(replies === null ? result : { kind: 'reply', body: replies[i] ?? UNKNOWN_REPLY });
         }
-      });
+      };
+      this.#rpc.call(to, bundleMethod, encodeParts(calls.map(({ body }) => body)), timeoutMs, complete, this.#span);
     }
     this.#bundles.clear();
   }

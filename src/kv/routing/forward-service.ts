@@ -21,6 +21,7 @@ import {
   encodeResultReply,
   UNKNOWN_REPLY,
 } from './forward-codec.js';
+import type { Span } from '../api/tracing.js';
 
 export interface ForwardServiceOptions {
   readonly host: ReplicaHost;
@@ -36,13 +37,13 @@ export class ForwardService {
 
   constructor(options: ForwardServiceOptions) {
     this.#options = options;
-    options.rpc.handle(Method.Write, (_from, body, reply) => this.#write(body, reply));
+    options.rpc.handle(Method.Write, (_from, body, reply, span) => this.#write(body, reply, span));
     options.rpc.handle(Method.Get, (_from, body, reply) => this.#get(body, reply));
     options.rpc.handle(Method.WriteBundle, bundleHandler(this.#write.bind(this)));
-    options.rpc.handle(Method.GetBundle, bundleHandler(this.#get.bind(this)));
+    options.rpc.handle(Method.GetBundle, bundleHandler((body, reply, _span, isFull) => this.#get(body, reply, isFull)));
   }
 
-  #write(body: Buffer, reply: Reply): void {
+  #write(body: Buffer, reply: Reply, span: Span | undefined): void {
     const request = decodeWriteRequest(body);
     if (request === null) return reply(new Error('invalid request'));
     this.received++;
@@ -56,6 +57,7 @@ export class ForwardService {
     // Copy now, so that the waiter does not retain the receive buffer, which other frames share.
     const command = Buffer.from(request.command);
     executor.write(replica, slot, command, 'owned', {
+      span,
       applied: (result) => {
         executor.recordWrite(slot, command, result);
         reply(encodeResultReply(machine.clockMs, encodeResult(result), positionOf(replica, maps)));

@@ -208,10 +208,10 @@ export class ListService {
 
   async #fetchPage(request: PageRead, round: Round): Promise<PageResponse | null> {
     const { clock, host, rpc, maps, leaders, self } = this.#options;
-    const { attempt, attemptMs, deadlineMs } = round;
+    const { context, attempt, attemptMs, deadlineMs } = round;
     const readFrom = async (node: NodeId): Promise<PageResponse | null> => {
       const timeoutMs = Math.max(1, Math.min(attemptMs, deadlineMs - clock.monotonicMs()));
-      const result = await rpc.request(node, listMethod, { ...request, timeout_ms: timeoutMs }, timeoutMs);
+      const result = await rpc.request(node, listMethod, { ...request, timeout_ms: timeoutMs }, timeoutMs, context.span);
       if (result.kind === 'error') round.retryDelayMs = ERROR_BACKOFF_MS;
       return result.kind === 'reply' ? result.value : null;
     };

@@ -253,7 +253,7 @@ export class Router implements AttemptOwner {
     const { batch, shard, deadlineMs } = operation;
     const timeoutMs = deadlineMs - attempt.sentMs + CALL_GRACE_MS;
     const done = (result: CallResult): void => this.#onCallResult(attempt, result);
-    if (batch === undefined) this.#options.rpc.call(to, method, body, timeoutMs, done);
+    if (batch === undefined) this.#options.rpc.call(to, method, body, timeoutMs, done, attempt.span);
     else batch.bundler.add({ to, shard, method, body, timeoutMs, done });
   }
 

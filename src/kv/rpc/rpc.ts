@@ -11,6 +11,8 @@
 import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../raft/index.js';
 import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
 import { withTimeout } from './waiting.js';
+import type { Span } from '../api/tracing.js';
+import { type RpcTracing, unwrapRequest, wrapRequest } from './traced-call.js';
 
 const VERSION = 1;
 const Kind = { Request: 0, Reply: 1, Error: 2 } as const;
@@ -36,6 +38,7 @@ type CallFailure =
   | { readonly kind: 'error'; readonly message: string };
 
 export type CallResult = { readonly kind: 'reply'; readonly body: Buffer } | CallFailure;
+type Done = (result: CallResult) => void;
 type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallFailure;
 
 /** Sends a call through a third node. Returns null if the direct link should be used. */
@@ -43,11 +46,11 @@ type Relay = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) =
 
 /** Completes a request. An `Error` is sent as an error reply. */
 export type Reply = (response: Uint8Array | Error) => void;
-export type Handler = (from: NodeId, body: Buffer, reply: Reply) => void;
+export type Handler = (from: NodeId, body: Buffer, reply: Reply, span?: Span) => void;
 
 interface TypedHandler<Request = unknown, Response = unknown> {
   readonly method: RpcMethod<Request, Response>;
-  run(request: Request, from: NodeId): Response | Promise<Response>;
+  run(request: Request, from: NodeId, span?: Span): Response | Promise<Response>;
   encode(response: Response): Uint8Array;
 }
 
@@ -61,7 +64,7 @@ interface EarlyRequest {
 interface PendingCall {
   readonly to: NodeId;
   readonly deadlineMs: number;
-  done: (result: CallResult) => void;
+  done: Done;
 }
 
 const UNSENT: CallFailure = { kind: 'unsent' };
@@ -72,6 +75,7 @@ export class Rpc {
   readonly #transport: Transport;
   readonly #clock: Clock;
   readonly #onError: (error: unknown) => void;
+  readonly #tracing: RpcTracing;
   readonly #handlers = new Map<number, Handler>();
   readonly #typedHandlers = new Map<Method, TypedHandler[]>();
   readonly #calls = new Map<number, PendingCall>();
@@ -88,11 +92,13 @@ export class Rpc {
   #closed = false;
 
   /** @param onError receives the exceptions thrown by this node's handlers */
-  constructor(transport: Transport, clock: Clock, random: Random, onError: (error: unknown) => void) {
+  constructor(transport: Transport, clock: Clock, random: Random, onError: (error: unknown) => void, tracing: RpcTracing = { level: () => 0 }) {
     this.#session = Math.floor(random.next() * 2 ** 32) >>> 0;
     this.#transport = transport;
     this.#clock = clock;
     this.#onError = onError;
+    this.#tracing = tracing;
+    this.handle(Method.Traced, (from, body, reply) => this.#dispatchTraced(from, body, reply));
     transport.onFrame(Channel.Rpc, (from, frame) => this.#onFrame(from, frame));
     transport.onPeer((peer, event) => {
       if (event.kind === 'up') {
@@ -114,12 +120,12 @@ export class Rpc {
   /** Registers the handler of a typed method. Pass `encode` to cache the encoding of large responses. */
   serve<Request, Response>(
     method: RpcMethod<Request, Response>,
-    run: NoInfer<(request: Request, from: NodeId) => Response | Promise<Response>>,
+    run: NoInfer<(request: Request, from: NodeId, span?: Span) => Response | Promise<Response>>,
     encode: NoInfer<(response: Response) => Uint8Array> = pack,
   ): void {
     const handlers = [...(this.#typedHandlers.get(method.id) ?? []), { method, run, encode } as TypedHandler];
     this.#typedHandlers.set(method.id, handlers);
-    this.handle(method.id, (from, body, reply) => void this.#runTyped(handlers, from, body, reply));
+    this.handle(method.id, (...request) => void this.#runTyped(handlers, ...request));
   }
 
   /** Calls a typed method. A request to this node goes straight to the handler, without encoding or validation. */
@@ -128,9 +134,10 @@ export class Rpc {
     method: RpcMethod<Request, Response>,
     request: NoInfer<Request>,
     timeoutMs: number,
+    span?: Span,
   ): Promise<RpcResult<Response>> {
-    if (to === this.self) return withTimeout(this.#clock, this.#runLocal(method, request), timeoutMs, LOST);
-    const result = await new Promise<CallResult>((done) => this.call(to, method.id, pack(request), timeoutMs, done));
+    if (to === this.self) return withTimeout(this.#clock, this.#runLocal(method, request, span), timeoutMs, LOST);
+    const result = await new Promise<CallResult>((done) => this.call(to, method.id, pack(request), timeoutMs, done, span));
     if (result.kind !== 'reply') return result;
     const parsed = method.response.safeParse(unpack(result.body));
     return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
@@ -151,8 +158,9 @@ export class Rpc {
     });
   }
 
-  /** Sends raw bytes to a peer. Calls `done` exactly once, never synchronously. */
-  call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: (result: CallResult) => void): void {
+  /** Sends raw bytes to a peer. Calls `done` exactly once, never synchronously. `span` traces the call. */
+  call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done, span?: Span): void {
+    if (span !== undefined) return this.#callTraced(to, method, body, timeoutMs, done, span);
     const relayed = this.#relay(to, method, body, timeoutMs);
     if (relayed === null) this.#call(to, method, body, timeoutMs, done);
     else void relayed.then(done);
@@ -177,7 +185,15 @@ export class Rpc {
     for (const call of calls) call.done(LOST);
   }
 
-  #call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: (result: CallResult) => void): void {
+  #callTraced(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done, parent: Span): void {
+    const request = wrapRequest(this.#tracing, parent, to, method, body);
+    this.call(to, request.method, request.body, timeoutMs, (result) => {
+      request.span.end(result.kind === 'reply' ? {} : { 'error.type': result.kind });
+      done(result);
+    });
+  }
+
+  #call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done): void {
     const id = this.#nextId;
     this.#nextId = (this.#nextId + 1) >>> 0;
     if (this.#closed || !this.#send(to, encodeFrame(Kind.Request, method, this.#session, id, body))) {
@@ -216,26 +232,37 @@ export class Rpc {
     done(kind === Kind.Reply ? { kind: 'reply', body } : { kind: 'error', message: body.toString() });
   }
 
-  #dispatch(from: NodeId, method: number, body: Buffer, reply: Reply): void {
+  #dispatchTraced(from: NodeId, envelope: Buffer, reply: Reply): void {
+    const request = unwrapRequest(this.#tracing, from, envelope);
+    if (request === null) return reply(new Error('invalid request'));
+    const { method, body, span } = request;
+    const endAndReply: Reply = (response) => {
+      span?.end(response instanceof Error ? { 'error.type': 'error' } : {});
+      reply(response);
+    };
+    this.#dispatch(from, method, body, endAndReply, span);
+  }
+
+  #dispatch(from: NodeId, method: number, body: Buffer, reply: Reply, span?: Span): void {
     const handler = this.#handlers.get(method);
     if (handler === undefined) {
       if (!METHODS.has(method)) return reply(new Error(`unknown method ${method}`));
       return this.#queueEarly({ from, method, body, reply });
     }
     try {
-      handler(from, body, reply);
+      handler(from, body, reply, span);
     } catch (error) {
       reply(new Error(this.#reportFailure(error)));
     }
   }
 
   /** Runs the first of the handlers whose schema accepts the request. */
-  async #runTyped(handlers: readonly TypedHandler[], from: NodeId, body: Buffer, reply: Reply): Promise<void> {
+  async #runTyped(handlers: readonly TypedHandler[], ...[from, body, reply, span]: Parameters<Handler>): Promise<void> {
     try {
       const request = unpack(body);
       for (const { method, run, encode } of handlers) {
         const parsed = method.request.safeParse(request);
-        if (parsed.success) return reply(encode(await run(parsed.data, from)));
+        if (parsed.success) return reply(encode(await run(parsed.data, from, span)));
       }
       reply(new Error('invalid request'));
     } catch (error) {
@@ -243,11 +270,11 @@ export class Rpc {
     }
   }
 
-  async #runLocal<Response>(method: RpcMethod<unknown, Response>, request: unknown): Promise<RpcResult<Response>> {
+  async #runLocal<Response>(method: RpcMethod<unknown, Response>, request: unknown, span?: Span): Promise<RpcResult<Response>> {
     const handler = this.#typedHandlers.get(method.id)?.find((candidate) => candidate.method === method);
     if (handler === undefined) return UNSENT;
     try {
-      return { kind: 'reply', value: (await handler.run(request, this.self)) as Response };
+      return { kind: 'reply', value: (await handler.run(request, this.self, span)) as Response };
     } catch (error) {
       return { kind: 'error', message: this.#reportFailure(error) };
     }

@@ -29,6 +29,7 @@ export const Method = {
   GetBundle: 27,
   Txn: 28,
   Watch: 30,
+  Traced: 50,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -11,6 +11,7 @@ import type { TxnId, TxnPart } from '../store/index.js';
 import type { Proposed } from './participant.js';
 import { split } from './split.js';
 import { type CommitServices, isBlocked, type Locking, type Transaction, TwoPhaseCommit } from './two-phase-commit.js';
+import { inSpan, type Span } from '../api/tracing.js';
 
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
@@ -50,10 +51,10 @@ export class Coordinator {
       failed(error);
       waiter.unknown();
     };
-    this.#run(home, txn).then(respond, onError).catch(failed);
+    inSpan(waiter.span?.child('txn'), (span) => this.#run(home, txn, span)).then(respond, onError).catch(failed);
   }
 
-  async #run(home: Replica, txn: TxnPart): Promise<Proposed> {
+  async #run(home: Replica, txn: TxnPart, span: Span | undefined): Promise<Proposed> {
     const { clock, maps, participant, count } = this.#options;
     const machine = kvMachineOf(home);
     const ownerOf = (slot: number) => (machine.serves(slot) ? home.group : maps.ownerOf(slot) || home.group);
@@ -62,8 +63,8 @@ export class Coordinator {
     const isTooOld = (): boolean => clock.wallMs() - arrivedMs > MAX_REQUEST_AGE_MS;
     const isLocal = parts.length === 1;
     const result = await (isLocal
-      ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true)
-      : this.#runAcrossShards({ home, txn, parts, isTooOld }));
+      ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true, span)
+      : this.#runAcrossShards({ home, txn, parts, isTooOld, span }));
     if (isLocal) count('single', outcomeOf(result));
     if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
     return result;

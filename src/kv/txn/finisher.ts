@@ -4,6 +4,8 @@ import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { Decision, TxnId } from '../store/index.js';
 import type { Command } from './participant.js';
 import type { RemoteShards } from './txn-rpc.js';
+import { inSpan, type Span } from '../api/tracing.js';
+import { shardName } from '../../shardctrl/index.js';
 
 interface FinisherOptions {
   readonly remote: RemoteShards;
@@ -34,7 +36,7 @@ export class Finisher {
   }
 
   /** Sends the decision to the participants that lack it. Returns true once all have confirmed it or have retired. */
-  commit(id: TxnId, decision: Decision): boolean {
+  commit(id: TxnId, decision: Decision, span?: Span): boolean {
     const { remote, maps, failed } = this.#options;
     const deliveries = this.#deliveries.get(decision) ?? new Map<GroupId, Delivery>();
     this.#deliveries.set(decision, deliveries);
@@ -44,9 +46,9 @@ export class Finisher {
     for (const [shard] of missing) {
       if (deliveries.has(shard)) continue;
       deliveries.set(shard, 'sending');
-      remote
-        .send(shard, finishCommand(id, decision, shard))
-        .then(({ kind }) => (kind === 'ok' ? deliveries.set(shard, 'confirmed') : deliveries.delete(shard)), failed);
+      const phase = span?.child('txn finish', { 'quorate.shard': shardName(shard) });
+      const sent = inSpan(phase, () => remote.send(shard, finishCommand(id, decision, shard), false, phase));
+      sent.then(({ kind }) => (kind === 'ok' ? deliveries.set(shard, 'confirmed') : deliveries.delete(shard)), failed);
     }
     return missing.length === 0;
   }

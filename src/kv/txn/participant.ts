@@ -4,6 +4,7 @@ import type { LocalExecutor, Rejection } from '../replica/local-executor.js';
 import type { LockQueues, LockRequest } from '../replica/lock-queue.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { encodeCommand, type KvCommand, type KvResult, keysOf, LOCKED } from '../store/index.js';
+import type { Span } from '../api/tracing.js';
 
 /** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
 const UNFINISHED_BYTES_MAX = 32 * 1024 * 1024;
@@ -30,16 +31,17 @@ export class Participant {
     replica: Replica,
     command: Command<'txn' | 'txn_begin' | 'txn_prepare'>,
     mayWait: boolean,
+    span?: Span,
   ): Promise<Proposed> {
     const { txns } = kvMachineOf(replica);
     // A repeated prepare must not wait for its own locks.
-    if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command);
+    if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command, span);
     const takesLocks = command.kind !== 'txn';
     if (takesLocks && txns.bytes > UNFINISHED_BYTES_MAX) return { kind: 'rejected', reason: 'overloaded' };
     const queue = this.#queues.of(replica);
     const keys = keysOf(command.part);
     const propose = async (request: LockRequest): Promise<Proposed> => {
-      const result = await this.#propose(replica, command);
+      const result = await this.#propose(replica, command, span);
       queue.settled(request);
       if (result.kind !== 'blocked' && result.kind !== 'rejected') this.#executor.recordKeys(keys);
       return result;
@@ -59,14 +61,15 @@ export class Participant {
   }
 
   /** Proposes a command that unlocks the keys of its transaction. */
-  release(replica: Replica, command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>): Promise<Proposed> {
+  release(replica: Replica, command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>, span?: Span): Promise<Proposed> {
     const prepared = kvMachineOf(replica).txns.prepared(command.id);
-    return this.#queues.of(replica).release(prepared, this.#propose(replica, command));
+    return this.#queues.of(replica).release(prepared, this.#propose(replica, command, span));
   }
 
-  #propose(replica: Replica, command: KvCommand): Promise<Proposed> {
+  #propose(replica: Replica, command: KvCommand, span: Span | undefined): Promise<Proposed> {
     return new Promise((resolve) => {
       this.#executor.propose(replica, encodeCommand(command, 0), 'owned', {
+        span,
         applied: resolve,
         rejected: (reason) => resolve({ kind: 'rejected', reason }),
         unknown: () => resolve({ kind: 'unknown' }),

@@ -4,12 +4,13 @@
  */
 
 import type { GroupId, Replica } from '../../raft/index.js';
-import type { LogPosition } from '../../shardctrl/index.js';
+import { type LogPosition, shardName } from '../../shardctrl/index.js';
 import { type Blocked, commitRevision, conclude, type TxnId, type TxnPart, type Vote } from '../store/index.js';
 import type { Finisher } from './finisher.js';
 import type { Participant, Proposed } from './participant.js';
 import { emptyPart, type ShardPart } from './split.js';
 import type { RemoteShards } from './txn-rpc.js';
+import { inSpan, type Span } from '../api/tracing.js';
 
 /**
  * `parallel` locks all shards at once and fails on any conflict. `ordered` locks them in ascending order, which rules
@@ -28,6 +29,7 @@ export interface Transaction {
   readonly txn: TxnPart;
   /** In ascending order of shard. */
   readonly parts: readonly ShardPart[];
+  readonly span: Span | undefined;
   /** True if the request may have outlived the idempotency record of a duplicate. */
   isTooOld(): boolean;
 }
@@ -60,7 +62,7 @@ export class TwoPhaseCommit {
     const at = parts.findIndex(({ shard }) => shard === home.group);
     const part = this.#isOrdered && at > 0 ? emptyPart(txn) : parts[at]!.part;
     const command = { kind: 'txn_begin', home: home.group, part } as const;
-    const result = await this.#services.participant.acquire(home, command, this.#isOrdered);
+    const result = await this.#phase('begin', home.group, (span) => this.#services.participant.acquire(home, command, this.#isOrdered, span));
     if (result.kind === 'begun' && result.vote !== null) this.#votes.set(home.group, result.vote);
     return beforeDecision(result);
   }
@@ -90,7 +92,7 @@ export class TwoPhaseCommit {
     const command = { kind: 'txn_prepare', id, part } as const;
     const isHome = shard === home.group;
     const mayWait = this.#isOrdered;
-    const result = await (isHome ? participant.acquire(home, command, mayWait) : remote.send(shard, command, mayWait));
+    const result = await this.#phase('prepare', shard, (span) => isHome ? participant.acquire(home, command, mayWait, span) : remote.send(shard, command, mayWait, span));
     if (result.kind === 'voted') this.#votes.set(shard, result);
     if (!isHome && (result.kind === 'voted' || isBlocked(result, 'unreachable'))) this.#locked.push(shard);
     return result.kind === 'blocked' ? { ...result, shard } : beforeDecision(result);
@@ -107,10 +109,11 @@ export class TwoPhaseCommit {
 
     const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants };
     const recorded = txn.idempotency === null ? null : result;
-    const outcome = await participant.release(home, { kind: 'txn_decide', id, decision, result: recorded });
+    const command = { kind: 'txn_decide', id, decision, result: recorded } as const;
+    const outcome = await this.#phase('decide', home.group, (span) => participant.release(home, command, span));
     if (outcome.kind === 'unknown') return outcome;
     if (outcome.kind === 'resolved' && outcome.decision !== null) {
-      finisher.commit(id, outcome.decision);
+      finisher.commit(id, outcome.decision, this.#transaction.span);
       return result;
     }
     await this.#abort(id);
@@ -121,8 +124,13 @@ export class TwoPhaseCommit {
   async #abort(id: TxnId): Promise<boolean> {
     const { participant, finisher } = this.#services;
     for (const shard of this.#locked) finisher.abort(id, shard);
-    const outcome = await participant.release(this.#transaction.home, { kind: 'txn_resolve', id });
+    const { home } = this.#transaction;
+    const outcome = await this.#phase('abort', home.group, (span) => participant.release(home, { kind: 'txn_resolve', id }, span));
     return outcome.kind === 'resolved' && outcome.wasPending;
+  }
+
+  #phase(name: string, shard: GroupId, run: (span: Span | undefined) => Promise<Proposed>): Promise<Proposed> {
+    return inSpan(this.#transaction.span?.child(`txn ${name}`, { 'quorate.shard': shardName(shard) }), run);
   }
 }
 

@@ -18,6 +18,7 @@ import {
   type TxnId,
 } from '../store/index.js';
 import type { Command, Participant, Proposed } from './participant.js';
+import type { Span } from '../api/tracing.js';
 
 /** Covers a lock wait and a commit, or an election. Locks on other shards are held for this long. */
 const CALL_MS = 2_000;
@@ -48,10 +49,11 @@ export class RemoteShards {
     shard: GroupId,
     command: Command<'txn_prepare' | 'txn_finish' | 'txn_resolve'>,
     wait = false,
+    span?: Span,
   ): Promise<KvResult> {
     const request = { shard, command: encodeCommand(command, 0), wait };
     const timeoutMs = CALL_MS + Math.floor(request.command.length / BYTES_PER_MS);
-    const reply = await this.#track(shard, this.#client.call(shard, txnMethod, request, timeoutMs));
+    const reply = await this.#track(shard, this.#client.call(shard, txnMethod, request, timeoutMs, timeoutMs, span));
     const result = reply === null ? UNREACHABLE : decodeResult(reply);
     return result.kind === 'undecodable' ? UNREACHABLE : result;
   }
@@ -87,10 +89,10 @@ interface ServerOptions {
 }
 
 export function serveTxnCommands(options: ServerOptions): void {
-  options.rpc.serve(txnMethod, async ({ shard, command, wait }) => {
+  options.rpc.serve(txnMethod, async ({ shard, command, wait }, _from, span) => {
     const replica = shard === CONTROLLER_GROUP ? undefined : options.host.get(shard);
     // Copied, so that a waiting command does not retain the receive buffer.
-    const result = replica?.isReadyLeader ? replyTo(await execute(options, replica, Buffer.from(command), wait)) : null;
+    const result = replica?.isReadyLeader ? replyTo(await execute(options, replica, Buffer.from(command), wait, span)) : null;
     return result === null
       ? { ok: false, leader: replica?.leaderNode ?? null }
       : { ok: true, value: encodeResult(result) };
@@ -102,16 +104,17 @@ async function execute(
   replica: Replica,
   data: Buffer,
   wait: boolean,
+  span: Span | undefined,
 ): Promise<Proposed> {
   const decoded = decodeCommand(data);
   const command = 'command' in decoded ? decoded.command : null;
   switch (command?.kind) {
     case 'txn_prepare':
-      return participant.acquire(replica, command, wait);
+      return participant.acquire(replica, command, wait, span);
     case 'txn_finish':
-      return participant.release(replica, command);
+      return participant.release(replica, command, span);
     case 'txn_resolve':
-      return isRunning(command.id) ? LOCKED : participant.release(replica, command);
+      return isRunning(command.id) ? LOCKED : participant.release(replica, command, span);
     default:
       throw new Error('invalid transaction command');
   }

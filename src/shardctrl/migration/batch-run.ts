@@ -26,7 +26,7 @@ import type {
   SlotResponse,
   SlotTotals,
 } from '../model/shard-port.js';
-import { formatSlots } from '../model/slot-ranges.js';
+import { BatchTrace } from './batch-trace.js';
 import type { CutoverLock } from './cutover-lock.js';
 
 type BatchOutcome =
@@ -79,6 +79,7 @@ export class BatchRun implements StallListener {
   readonly #scope: LeaderScope;
   readonly #lock: CutoverLock;
   readonly #batch: Batch;
+  readonly #trace: BatchTrace;
   /** The reason to abort, if an earlier run may have frozen this batch. Otherwise null. */
   readonly #inherited: string | null;
   readonly #onStalled: () => void;
@@ -94,6 +95,7 @@ export class BatchRun implements StallListener {
     this.#scope = scope;
     this.#lock = lock;
     this.#batch = batch;
+    this.#trace = new BatchTrace(scope, batch);
     this.#inherited = inherited;
     this.#onStalled = onStalled;
   }
@@ -110,13 +112,17 @@ export class BatchRun implements StallListener {
   }
 
   /** Resolves when the batch is no longer in flight or another driver has advanced it. */
-  async run(): Promise<void> {
+  run(): Promise<void> {
+    return this.#trace.endWith(this.#run());
+  }
+
+  async #run(): Promise<void> {
     const { phase } = this.#batch;
     if (phase === 'published') return this.#cleanUp();
     const outcome = await this.#migrateOrAbort(phase);
     if (outcome.kind === 'ended') return;
     if (outcome.kind === 'published') return this.#cleanUp();
-    if ((await this.#rollBack(outcome.reason)) === 'published') await this.#cleanUp();
+    if ((await this.#trace.step('rollback', this.#rollBack(outcome.reason))) === 'published') await this.#cleanUp();
   }
 
   // Copy and cutover
@@ -175,7 +181,7 @@ export class BatchRun implements StallListener {
     if (aborted !== null) return aborted;
     const outcome = await this.#cutOverUnderLock(round, copied.mark);
     // Thaw outside the lock: it needs the destination, which may be unreachable for a long time.
-    return outcome.kind === 'needs_thaw' ? this.#thaw(round, outcome.receipt, outcome.cursor) : outcome;
+    return outcome.kind === 'needs_thaw' ? this.#trace.step('thaw', this.#thaw(round, outcome.receipt, outcome.cursor)) : outcome;
   }
 
   async #cutOverUnderLock(round: number, since: ChangeCursor): Promise<RoundOutcome | NeedsThaw> {
@@ -234,7 +240,7 @@ export class BatchRun implements StallListener {
     const { cutoverThreshold, dirtyKeysMax } = this.#scope.settings;
     let cursor = since;
     for (let pass = 1; ; pass++) {
-      const copied = await this.#copy(cursor, limit);
+      const copied = await this.#trace.step('copy', this.#copy(cursor, limit));
       if (copied === null || copied.kind === 'abort') return copied;
       if (copied.left > dirtyKeysMax)
         return abort(`${copied.left} keys changed during the copy; the limit is ${dirtyKeysMax}`);
@@ -304,7 +310,7 @@ export class BatchRun implements StallListener {
     this.#frozenSinceMs = this.#nowMs;
     // Retry until there is a response: only a round known to be frozen can be thawed.
     const timeoutMs = Math.min(CUTOVER_TIMEOUT_FACTOR * maxPauseMs, this.#scope.settings.callTimeoutMs);
-    const response = await this.#scope.retry(this, call, this.#untilPlanEnds, timeoutMs);
+    const response = await this.#trace.step('cutover', this.#scope.retry(this, call, this.#untilPlanEnds, timeoutMs));
     // Cancelling the plan rolls back even a frozen batch, unless it is already installed.
     if (response === null) return PLAN_ENDING;
     switch (response.kind) {
@@ -318,7 +324,7 @@ export class BatchRun implements StallListener {
       case 'refused': {
         if (response.shard === from && response.answer.kind === 'busy') {
           this.#frozenSinceMs = null;
-          this.#event('info', 'cutover deferred: a transaction holds locks in the slots', { round });
+          this.#trace.event('info', 'cutover deferred: a transaction holds locks in the slots', { round });
           return { kind: 'locked', cursor: since };
         }
         const step = response.shard === from ? 'Freeze' : 'Install';
@@ -332,7 +338,7 @@ export class BatchRun implements StallListener {
     if (++this.#mismatches >= this.#scope.settings.copiesMax)
       return abort(`digests of ${shardName(from)} and ${shardName(to)} differ after every copy`);
     const digests = { source: frozen.digest, destination: digest };
-    this.#event('error', 'digests differ after a copy; copying again', digests);
+    this.#trace.event('error', 'digests differ after a copy; copying again', digests);
     return { kind: 'needs_thaw', receipt: frozen, cursor: null };
   }
 
@@ -346,7 +352,7 @@ export class BatchRun implements StallListener {
     if (thawed?.kind !== 'thawed') return abort(`${shardName(from)} rejected Thaw: ${thawed?.kind}`);
     const pauseMs = this.#pauseNowMs();
     this.#endPause(pauseMs);
-    this.#event('info', 'cutover incomplete; slots thawed, will retry', {
+    this.#trace.event('info', 'cutover incomplete; slots thawed, will retry', {
       round,
       pause_ms: pauseMs,
     });
@@ -366,7 +372,7 @@ export class BatchRun implements StallListener {
       freeze_clock_ms: frozen.clock_ms,
       pause_ms: this.#pauseMs(),
     };
-    const result = await this.#scope.propose({ kind: 'publish', move: this.#batch.move, receipt });
+    const result = await this.#trace.step('publish', this.#scope.propose({ kind: 'publish', move: this.#batch.move, receipt }));
     return { kind: result.kind === 'published' ? 'published' : 'ended' };
   }
 
@@ -393,7 +399,7 @@ export class BatchRun implements StallListener {
     const { from, to, move } = this.#batch;
     const cancelled = await this.#scope.propose({ kind: 'cancel_batch', move, reason: reason.slice(0, 1_000) });
     if (cancelled.kind !== 'ok') return 'ended';
-    this.#event('warn', 'rolling back batch', { reason });
+    this.#trace.event('warn', 'rolling back batch', { reason });
     // Slots that are not frozen cannot be installed, so the source can stop tracking dirty keys without waiting for a
     // destination that may be unreachable.
     if (this.#isSourceServing) await this.#sendUntil(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
@@ -430,7 +436,7 @@ export class BatchRun implements StallListener {
     const { from, move } = this.#batch;
     const pauseMs = this.#pauseMs();
     await this.#sendUntil(this.#deleteCommand(), from, ['ok', 'ended']);
-    await this.#waitForPurge();
+    await this.#trace.step('purge', this.#waitForPurge());
     await this.#scope.propose({ kind: 'batch_done', move, pause_ms: pauseMs });
   }
 
@@ -478,7 +484,7 @@ export class BatchRun implements StallListener {
       if (response === null) return null;
       if (expected === null ? response.kind !== 'busy' : expected.includes(response.kind)) return response;
       if (response.kind !== 'busy') {
-        this.#event(
+        this.#trace.event(
           'error',
           `unexpected response ${response.kind} to ${command.kind} from ${shardName(shard)}; will retry`,
           {},
@@ -487,11 +493,5 @@ export class BatchRun implements StallListener {
       this.setStalled(true);
       await this.#scope.sleep(this.#scope.backoffMs(attempt));
     }
-  }
-
-  #event(level: 'info' | 'warn' | 'error', text: string, fields: Readonly<Record<string, unknown>>): void {
-    const { plan, move, from, to, slots } = this.#batch;
-    const where = { plan, move, from: shardName(from), to: shardName(to), slots: formatSlots(slots) };
-    this.#scope.event(level, text, { ...where, ...fields });
   }
 }

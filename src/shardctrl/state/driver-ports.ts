@@ -45,3 +45,15 @@ export type DriverEvents = (
   text: string,
   fields: Readonly<Record<string, unknown>>,
 ) => void;
+
+export interface DriverSpan {
+  readonly traceId: string;
+  child(name: string): DriverSpan;
+  /** Ends the span when `work` settles. */
+  endWith(work: Promise<unknown>): void;
+}
+
+export interface DriverTracer {
+  /** Starts a trace. Returns undefined if it is not sampled. */
+  start(name: string, attributes: Readonly<Record<string, string | number>>): DriverSpan | undefined;
+}

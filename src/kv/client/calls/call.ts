@@ -1,6 +1,7 @@
 /** A call to the cluster, and the attempts that are made for it. */
 import type { BatchOp, OpResult } from '../../api/index.js';
 import type { HttpRequest, HttpResponse } from '../transport/http-send.js';
+import type { ActiveTrace } from './active-trace.js';
 
 /**
  * Why a call can be retried after an attempt that may have been applied.
@@ -39,6 +40,8 @@ export interface AttemptPlan extends Pick<HttpRequest, 'timeoutMs' | 'signal'> {
   readonly connectMs: number;
   /** Determines `?timeout=`, which must be identical for all attempts with one idempotency key. */
   readonly nominalMs: number;
+  /** The application's span when the call began. */
+  readonly trace: ActiveTrace | undefined;
 }
 
 export type Attempt =

@@ -99,8 +99,10 @@ export class Coalescer {
   #enqueue(waiting: Waiting): boolean {
     const shard = this.#directory.shardOf(waiting.call.slot!);
     if (shard === undefined) return false;
-    // Reads do not wait for the disk, and one request has one timeout.
-    const name = `${shard} ${waiting.call.safety} ${waiting.plan.nominalMs}`;
+    const { nominalMs, trace } = waiting.plan;
+    // Reads do not wait for the disk. One request has one timeout, one sampling decision and one parent span.
+    const parent = trace?.isSampled ? trace.headers.traceparent : trace?.isSampled;
+    const name = `${shard} ${waiting.call.safety} ${nominalMs} ${parent}`;
     const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, linger: null };
     this.#queues.set(name, queue);
     const length = queue.waiting.push(waiting);
@@ -168,7 +170,7 @@ export class Coalescer {
     const all = operations.flat();
     if (all.length === 1) return this.#sendAlone(all[0]!);
     const timeoutMs = Math.min(...all.map((waiting) => this.#remainingMs(waiting)));
-    const plan = { avoid: null, timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs };
+    const plan = { avoid: null, timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs, trace: all[0]!.plan.trace };
     const attempt = await this.#dispatcher.attempt(batchCall(operations.map(([first]) => first!.call)), plan);
     if (classifyAttempt(attempt).kind === 'rejected') {
       // Nothing was applied, and the cause may lie with the node or with just one of the calls.

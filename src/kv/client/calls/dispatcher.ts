@@ -29,8 +29,9 @@ export class Dispatcher {
   }
 
   /** Never rejects. */
-  async attempt(call: Call, { avoid, nominalMs, timeoutMs, connectMs, signal }: AttemptPlan): Promise<Attempt> {
-    const { method, headers = {}, body, stream, slot = null } = call;
+  async attempt(call: Call, { avoid, nominalMs, timeoutMs, connectMs, signal, trace }: AttemptPlan): Promise<Attempt> {
+    const { method, body, stream, slot = null } = call;
+    const headers: Record<string, string> = { ...call.headers, ...trace?.headers };
     const directory = this.#directory;
     const base = directory.pick(slot, avoid);
     const url = base + targetOf(call, nominalMs);

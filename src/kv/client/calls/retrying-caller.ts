@@ -15,6 +15,7 @@ import { backoffMs } from './backoff.js';
 import type { Attempt, Call, CallResponse } from './call.js';
 import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
+import { activeTrace } from './active-trace.js';
 
 export interface CallerPorts {
   readonly sender: Pick<Dispatcher, 'attempt'>;
@@ -116,6 +117,7 @@ export class RetryingCaller {
       untrusted: null,
       slowestMs: 0,
     };
+    const trace = activeTrace();
     for (;;) {
       const remainingMs = state.deadlineMs - clock.monotonicMs();
       const scale = 2 ** Math.floor(state.timeouts / directory.size);
@@ -125,6 +127,7 @@ export class RetryingCaller {
       const plan = {
         avoid: state.avoid,
         signal,
+        trace,
         nominalMs: useAllTime ? remainingMs : Math.min(attemptMs, timeoutMs),
         timeoutMs: useAllTime ? remainingMs : Math.min(remainingMs, attemptMs * scale),
         connectMs: Math.min(remainingMs, shareMs * scale),

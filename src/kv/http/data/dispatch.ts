@@ -65,6 +65,7 @@ export function accept(
     noForward: noForward.value,
     requestId: requestIdOf(headers),
     session: session.value,
+    span: undefined,
   };
   const head = { target, query: query.value, headers, context, valueBytes };
   if (typeof route.body === 'object') return { ok: true, route, head, input: undefined };

@@ -11,6 +11,7 @@ import { requestIdOf } from '../server/request-headers.js';
 import type { Call, Responder } from '../server/responder.js';
 import { EMPTY_BODY, type HttpResponse, internalError, type Rejection, rejectionResponse } from '../server/response.js';
 import { type Accepted, accept, bodyBytesMax, bodyTooLarge, dispatch, type Resource } from './dispatch.js';
+import { spanOf } from '../server/request-span.js';
 
 export class DataListener {
   readonly #kv: KvService;
@@ -36,6 +37,7 @@ export class DataListener {
       this.#reject({ req, res, operation: 'invalid', requestId: requestIdOf(req.headers), startMs }, request);
       return;
     }
+    request.head.context.span = spanOf(req);
     const call: Call = { req, res, operation: request.route.name, requestId: request.head.context.requestId, startMs };
     if (request.route.body === undefined) this.#run(call, request, EMPTY_BODY, null);
     else this.#readAndRun(call, request);

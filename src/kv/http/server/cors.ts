@@ -22,6 +22,8 @@ const ALLOWED_HEADERS = [
   'If-Match',
   'If-None-Match',
   'Last-Event-ID',
+  'traceparent',
+  'tracestate',
   'X-Quorate-No-Forward',
   'X-Quorate-Session',
   'X-Request-Id',

@@ -12,6 +12,7 @@ import { requestIdOf } from './request-headers.js';
 import type { HttpResponse, ResponseStream } from './response.js';
 import { writeStream } from './response-stream.js';
 import { LARGE_BYTES, type UnreadResponses } from './unread-responses.js';
+import { traceIdOf } from './request-span.js';
 
 const SLOW_MS = 1_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
@@ -129,7 +130,7 @@ export class Responder {
 
   logFailure(call: Call, error: unknown): void {
     this.#log.error(
-      { err: error, request_id: call.requestId, method: call.req.method, url: call.req.url },
+      { err: error, request_id: call.requestId, trace_id: traceIdOf(call.req), method: call.req.method, url: call.req.url },
       'request failed',
     );
   }
@@ -162,7 +163,7 @@ export class Responder {
     const slow = tookMs > SLOW_MS && call.longPoll !== true;
     if (!slow && status !== 500 && !this.#log.isLevelEnabled('debug')) return;
     const fields = {
-      request_id: call.requestId,
+      request_id: call.requestId, trace_id: traceIdOf(call.req),
       method: call.req.method,
       url: call.req.url,
       status,

@@ -1,0 +1,53 @@
+/** Exports spans by OTLP. The SDK reads the endpoint, headers, sampler and queue size from `OTEL_*` variables. */
+import { callWithTimeout, ExportResultCode } from '@opentelemetry/core';
+import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
+import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
+import { defaultResource, detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
+import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-node';
+import type { Tracer } from '../../api/tracing.js';
+import type { NodeLogger } from '../logger.js';
+import { createOtelTracer } from './otel-tracer.js';
+
+/** An unreachable collector delays a shutdown by at most this long. */
+const FLUSH_TIMEOUT_MS = 2_000;
+const EXPORTERS = { 'http/protobuf': ProtobufExporter, 'http/json': JsonExporter };
+
+export interface Tracing {
+  readonly tracer: Tracer;
+  /** Exports the remaining spans. Never rejects. */
+  close(): Promise<void>;
+}
+
+/** Logs the beginning and the end of an outage, which the SDK would keep silent. */
+function loggingFailures(exporter: SpanExporter, log: NodeLogger): SpanExporter {
+  let wasFailing = false;
+  return {
+    export: (spans, done) =>
+      exporter.export(spans, (result) => {
+        const isFailing = result.code === ExportResultCode.FAILED;
+        if (isFailing && !wasFailing) log.warn({ err: result.error }, 'trace export failed; dropping spans');
+        if (wasFailing && !isFailing) log.info({}, 'trace export resumed');
+        wasFailing = isFailing;
+        done(result);
+      }),
+    shutdown: () => exporter.shutdown(),
+  };
+}
+
+export function exportTraces(nodeId: string, protocol: keyof typeof EXPORTERS, log: NodeLogger): Tracing {
+  // Not registered globally: the process may hold other nodes, or an application with its own provider.
+  const provider = new BasicTracerProvider({
+    resource: defaultResource()
+      .merge(resourceFromAttributes({ 'service.name': 'quorate', 'service.instance.id': nodeId }))
+      .merge(detectResources({ detectors: [envDetector] })),
+    spanProcessors: [new BatchSpanProcessor(loggingFailures(new EXPORTERS[protocol](), log))],
+  });
+  log.info({ protocol }, 'exporting traces');
+  return {
+    tracer: createOtelTracer(provider),
+    close: () =>
+      callWithTimeout(provider.shutdown(), FLUSH_TIMEOUT_MS).catch((error: unknown) =>
+        log.warn({ err: error }, 'the last spans were not exported'),
+      ),
+  };
+}

@@ -1,0 +1,20 @@
+/** Decides from the standard `OTEL_*` variables whether to export traces, and loads the SDK only in that case. */
+import type { NodeLogger } from '../logger.js';
+import type { Tracing } from './otlp-export.js';
+
+/** The specification treats an empty variable as unset, and enumerations as case-insensitive. */
+const variable = (name: string): string | undefined => process.env[`OTEL_${name}`]?.trim().toLowerCase() || undefined;
+const otlpVariable = (name: string) => variable(`EXPORTER_OTLP_TRACES_${name}`) ?? variable(`EXPORTER_OTLP_${name}`);
+
+/** Returns undefined if tracing is off. Unsupported values only cause a warning, since platforms inject them. */
+export async function startTracing(nodeId: string, log: NodeLogger): Promise<Tracing | undefined> {
+  const exporter = variable('TRACES_EXPORTER') ?? (otlpVariable('ENDPOINT') === undefined ? 'none' : 'otlp');
+  if (exporter === 'none' || variable('SDK_DISABLED') === 'true') return undefined;
+  const protocol = otlpVariable('PROTOCOL') ?? 'http/protobuf';
+  if (exporter !== 'otlp' || (protocol !== 'http/protobuf' && protocol !== 'http/json')) {
+    log.warn({ exporter, protocol }, 'tracing is off: use the otlp exporter with http/protobuf or http/json');
+    return undefined;
+  }
+  const { exportTraces } = await import('./otlp-export.js');
+  return exportTraces(nodeId, protocol, log);
+}
