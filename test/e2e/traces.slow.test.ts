@@ -38,7 +38,7 @@ test('one trace spans two nodes, and is exported at shutdown', async () => {
   const traced = (work: () => Promise<unknown>) =>
     application.getTracer('test').startActiveSpan('work', (span) => work().then(() => span.spanContext()));
   const write = await traced(() => client.put(keys[0], 'secret'));
-  const txn = await traced(() => client.txn({ success: keys.map((key) => ({ op: 'put', key, value: 'secret' })) }));
+  const txn = await traced(() => client.txn().put(keys[0], 'secret').put(keys[1], 'secret').commit());
   const admin = await traced(() => client.cluster());
   // Waits for the locks, and thus for the last phase.
   for (const key of keys) await client.put(key, 'untraced');

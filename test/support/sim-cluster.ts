@@ -2,6 +2,8 @@
  * A cluster of production nodes on simulated ports, for scripted integration tests. The test starts, kills and
  * partitions nodes itself, and time advances only while it waits.
  */
+
+import type { Tracer } from '../../src/kv/api/tracing.js';
 import {
   type ApiError,
   ClusterNode,
@@ -22,7 +24,6 @@ import { SimRandom } from './random.js';
 import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
 import { SimTransport } from './transport/sim-transport.js';
-import type { Tracer } from '../../src/kv/api/tracing.js';
 
 const MIB = 1024 * 1024;
 const RAFT: RaftSettings = {

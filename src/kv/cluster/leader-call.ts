@@ -1,11 +1,11 @@
 /** Calls the leader of a Raft group, following redirects and retrying until a deadline. */
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
+import type { Span } from '../api/tracing.js';
 import { ERROR_BACKOFF_MS, type Rpc } from '../rpc/rpc.js';
 import { defineMethod, type Method, type RpcMethod } from '../rpc/typed-rpc.js';
 import { delay, timedOut } from '../rpc/waiting.js';
 import type { LeaderCache } from './leader-cache.js';
-import type { Span } from '../api/tracing.js';
 
 /** A result, or a redirect. `unknown` is true if the request may have been applied nevertheless. */
 export type LeaderResponse<T> =

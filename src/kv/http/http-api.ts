@@ -5,6 +5,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AdminService, ApiError, KvService } from '../api/index.js';
 import type { ApiMetrics, RequestLog } from '../api/request-observers.js';
+import type { Tracer } from '../api/tracing.js';
 import { createExpressApp } from './admin/express-app.js';
 import { resourceOf } from './data/dispatch.js';
 import { DataListener } from './data/listener.js';
@@ -15,11 +16,10 @@ import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
 import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
 import { requestIdOf } from './server/request-headers.js';
+import { traceRequest } from './server/request-span.js';
 import { type Call, Responder } from './server/responder.js';
 import { problemResponse } from './server/response.js';
 import { UnreadResponses } from './server/unread-responses.js';
-import type { Tracer } from '../api/tracing.js';
-import { traceRequest } from './server/request-span.js';
 
 export interface HttpApiOptions {
   readonly kv: KvService;

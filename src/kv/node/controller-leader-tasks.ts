@@ -20,6 +20,7 @@ import {
   type ShardPort,
   startUpgradeDriver,
 } from '../../shardctrl/index.js';
+import type { Tracer } from '../api/tracing.js';
 import { controllerMachineOf, proposeToController } from '../cluster/controller-service.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { describeBalance } from '../load/balance-view.js';
@@ -29,7 +30,6 @@ import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import { readBarrier } from '../rpc/waiting.js';
 import type { BootstrapSpec } from './node-options.js';
-import type { Tracer } from '../api/tracing.js';
 
 const TICK_MS = 100;
 const READ_BARRIER_TIMEOUT_MS = 2_000;

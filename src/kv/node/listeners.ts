@@ -3,6 +3,7 @@ import { lookup } from 'node:dns/promises';
 import type { AddressInfo } from 'node:net';
 import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
 import { parseAddress } from '../../raft/transport/address.js';
+import type { Tracer } from '../api/tracing.js';
 import type { NodeConfig } from '../config/config.js';
 import { createHttpApi, type HttpApi } from '../http/http-api.js';
 import type { Budget } from '../resources/budget.js';
@@ -11,7 +12,6 @@ import type { NodeLogger } from '../telemetry/logger.js';
 import type { Telemetry } from '../telemetry/telemetry.js';
 import type { ClusterNode } from './cluster-node.js';
 import { systemClock, systemRandom } from './system-ports.js';
-import type { Tracer } from '../api/tracing.js';
 
 export function listenPeers(
   config: NodeConfig,

@@ -12,11 +12,11 @@ import type {
   Transport,
 } from '../../raft/index.js';
 import type { NodeEntry } from '../../shardctrl/index.js';
+import type { Tracer } from '../api/tracing.js';
 import type { MembershipStore } from '../peers/peer-manager.js';
 import type { Budget } from '../resources/budget.js';
 import type { JournalSize } from '../store/index.js';
 import type { RetentionSettings } from '../watch/retention.js';
-import type { Tracer } from '../api/tracing.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {

@@ -15,6 +15,7 @@ import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js
 import { createStdoutLogger, type NodeLogger } from '../telemetry/logger.js';
 import { ReadinessLogger } from '../telemetry/readiness-logger.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
+import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
@@ -23,7 +24,6 @@ import { listenHttp, listenPeers } from './listeners.js';
 import type { NodeSetup } from './node-options.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
-import { startTracing } from '../telemetry/traces/start-tracing.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */

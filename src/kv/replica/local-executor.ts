@@ -5,6 +5,7 @@
  */
 
 import type { Clock, GroupId, ProposalRejection, ProposalWaiter, ReadWaiter, Replica } from '../../raft/index.js';
+import type { Span } from '../api/tracing.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import {
@@ -21,12 +22,11 @@ import {
   type TxnPart,
   writeTarget,
 } from '../store/index.js';
+import { withCommitSpan } from './commit-span.js';
 import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
-import type { Span } from '../api/tracing.js';
-import { withCommitSpan } from './commit-span.js';
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
 export type Rejection = ProposalRejection | 'no_replica' | 'too_stale' | 'clock_unsynced' | 'locked';

@@ -1,10 +1,10 @@
 /** Sends idempotent requests to the leader of a shard, whether that is this node or a peer. */
 import type { GroupId } from '../../raft/index.js';
 import { ShardUnavailable, type SlotResponse } from '../../shardctrl/index.js';
+import type { Span } from '../api/tracing.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../cluster/leader-call.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { shardMethods } from './shard-methods.js';
-import type { Span } from '../api/tracing.js';
 
 const RETRY_DELAY_MS = 25;
 const PAGE_ATTEMPT_MS = 1_000;

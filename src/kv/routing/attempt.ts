@@ -3,10 +3,10 @@
  * superseded attempt no longer triggers retries, but its result can still complete the operation.
  */
 import type { GroupId, NodeId, Replica } from '../../raft/index.js';
+import type { Span } from '../api/tracing.js';
 import type { KeyReadWaiter, KeyWriteWaiter, Rejection } from '../replica/local-executor.js';
 import type { KvResult } from '../store/index.js';
 import type { Operation } from './operation.js';
-import type { Span } from '../api/tracing.js';
 
 /** Receives the outcome of an attempt. Implemented by the router. */
 export interface AttemptOwner {

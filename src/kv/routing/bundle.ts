@@ -5,11 +5,11 @@
  *   request, reply := (length:u32le part)+
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
+import type { Span } from '../api/tracing.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { CallResult, Handler, Reply, Rpc } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
 import { UNKNOWN_REPLY } from './forward-codec.js';
-import type { Span } from '../api/tracing.js';
 
 /** A batch stops reading once its values reach this size. */
 export const BATCH_READ_BYTES = 4 * 1_048_576;
@@ -39,7 +39,9 @@ function decodeParts(bytes: Buffer): Buffer[] {
 }
 
 /** Returns a handler that runs each part and replies once all have. `isFull` tells a read to skip its lookup. */
-export function bundleHandler(run: (part: Buffer, reply: Reply, span: Span | undefined, isFull: () => boolean) => void): Handler {
+export function bundleHandler(
+  run: (part: Buffer, reply: Reply, span: Span | undefined, isFull: () => boolean) => void,
+): Handler {
   return (_from, body, reply, span) => {
     const parts = decodeParts(body);
     if (parts.length === 0) return reply(new Error('invalid request'));

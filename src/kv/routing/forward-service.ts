@@ -5,6 +5,7 @@
 
 import type { ReplicaHost } from '../../raft/index.js';
 import { slotOfKey } from '../../shardctrl/index.js';
+import type { Span } from '../api/tracing.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LocalExecutor } from '../replica/local-executor.js';
 import { positionOf } from '../replica/session-position.js';
@@ -21,7 +22,6 @@ import {
   encodeResultReply,
   UNKNOWN_REPLY,
 } from './forward-codec.js';
-import type { Span } from '../api/tracing.js';
 
 export interface ForwardServiceOptions {
   readonly host: ReplicaHost;
@@ -40,7 +40,10 @@ export class ForwardService {
     options.rpc.handle(Method.Write, (_from, body, reply, span) => this.#write(body, reply, span));
     options.rpc.handle(Method.Get, (_from, body, reply) => this.#get(body, reply));
     options.rpc.handle(Method.WriteBundle, bundleHandler(this.#write.bind(this)));
-    options.rpc.handle(Method.GetBundle, bundleHandler((body, reply, _span, isFull) => this.#get(body, reply, isFull)));
+    options.rpc.handle(
+      Method.GetBundle,
+      bundleHandler((body, reply, _span, isFull) => this.#get(body, reply, isFull)),
+    );
   }
 
   #write(body: Buffer, reply: Reply, span: Span | undefined): void {

@@ -211,7 +211,13 @@ export class ListService {
     const { context, attempt, attemptMs, deadlineMs } = round;
     const readFrom = async (node: NodeId): Promise<PageResponse | null> => {
       const timeoutMs = Math.max(1, Math.min(attemptMs, deadlineMs - clock.monotonicMs()));
-      const result = await rpc.request(node, listMethod, { ...request, timeout_ms: timeoutMs }, timeoutMs, context.span);
+      const result = await rpc.request(
+        node,
+        listMethod,
+        { ...request, timeout_ms: timeoutMs },
+        timeoutMs,
+        context.span,
+      );
       if (result.kind === 'error') round.retryDelayMs = ERROR_BACKOFF_MS;
       return result.kind === 'reply' ? result.value : null;
     };

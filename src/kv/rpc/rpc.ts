@@ -9,10 +9,10 @@
  * id. Frames of an unknown kind are ignored: to a node that predates error frames, an error looks like a timeout.
  */
 import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../raft/index.js';
-import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
-import { withTimeout } from './waiting.js';
 import type { Span } from '../api/tracing.js';
 import { type RpcTracing, unwrapRequest, wrapRequest } from './traced-call.js';
+import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
+import { withTimeout } from './waiting.js';
 
 const VERSION = 1;
 const Kind = { Request: 0, Reply: 1, Error: 2 } as const;
@@ -92,7 +92,13 @@ export class Rpc {
   #closed = false;
 
   /** @param onError receives the exceptions thrown by this node's handlers */
-  constructor(transport: Transport, clock: Clock, random: Random, onError: (error: unknown) => void, tracing: RpcTracing = { level: () => 0 }) {
+  constructor(
+    transport: Transport,
+    clock: Clock,
+    random: Random,
+    onError: (error: unknown) => void,
+    tracing: RpcTracing = { level: () => 0 },
+  ) {
     this.#session = Math.floor(random.next() * 2 ** 32) >>> 0;
     this.#transport = transport;
     this.#clock = clock;
@@ -137,7 +143,9 @@ export class Rpc {
     span?: Span,
   ): Promise<RpcResult<Response>> {
     if (to === this.self) return withTimeout(this.#clock, this.#runLocal(method, request, span), timeoutMs, LOST);
-    const result = await new Promise<CallResult>((done) => this.call(to, method.id, pack(request), timeoutMs, done, span));
+    const result = await new Promise<CallResult>((done) =>
+      this.call(to, method.id, pack(request), timeoutMs, done, span),
+    );
     if (result.kind !== 'reply') return result;
     const parsed = method.response.safeParse(unpack(result.body));
     return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
@@ -270,7 +278,11 @@ export class Rpc {
     }
   }
 
-  async #runLocal<Response>(method: RpcMethod<unknown, Response>, request: unknown, span?: Span): Promise<RpcResult<Response>> {
+  async #runLocal<Response>(
+    method: RpcMethod<unknown, Response>,
+    request: unknown,
+    span?: Span,
+  ): Promise<RpcResult<Response>> {
     const handler = this.#typedHandlers.get(method.id)?.find((candidate) => candidate.method === method);
     if (handler === undefined) return UNSENT;
     try {

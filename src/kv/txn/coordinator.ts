@@ -3,6 +3,7 @@
  * two-phase commit. The router that sent it retries a result of `blocked`. See docs/design/transactions.md.
  */
 import type { Clock, Replica } from '../../raft/index.js';
+import { inSpan, type Span } from '../api/tracing.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { KeyWriteWaiter } from '../replica/local-executor.js';
 import { kvMachineOf } from '../replica/state-access.js';
@@ -11,7 +12,6 @@ import type { TxnId, TxnPart } from '../store/index.js';
 import type { Proposed } from './participant.js';
 import { split } from './split.js';
 import { type CommitServices, isBlocked, type Locking, type Transaction, TwoPhaseCommit } from './two-phase-commit.js';
-import { inSpan, type Span } from '../api/tracing.js';
 
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
@@ -51,7 +51,9 @@ export class Coordinator {
       failed(error);
       waiter.unknown();
     };
-    inSpan(waiter.span?.child('txn'), (span) => this.#run(home, txn, span)).then(respond, onError).catch(failed);
+    inSpan(waiter.span?.child('txn'), (span) => this.#run(home, txn, span))
+      .then(respond, onError)
+      .catch(failed);
   }
 
   async #run(home: Replica, txn: TxnPart, span: Span | undefined): Promise<Proposed> {

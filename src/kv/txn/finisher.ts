@@ -1,11 +1,11 @@
 /** Tells participants the outcome of a transaction, and tracks which decisions all of them have applied. */
 import type { GroupId } from '../../raft/index.js';
+import { shardName } from '../../shardctrl/index.js';
+import { inSpan, type Span } from '../api/tracing.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { Decision, TxnId } from '../store/index.js';
 import type { Command } from './participant.js';
 import type { RemoteShards } from './txn-rpc.js';
-import { inSpan, type Span } from '../api/tracing.js';
-import { shardName } from '../../shardctrl/index.js';
 
 interface FinisherOptions {
   readonly remote: RemoteShards;

@@ -1,10 +1,10 @@
 /** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
 import type { Replica } from '../../raft/index.js';
+import type { Span } from '../api/tracing.js';
 import type { LocalExecutor, Rejection } from '../replica/local-executor.js';
 import type { LockQueues, LockRequest } from '../replica/lock-queue.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { encodeCommand, type KvCommand, type KvResult, keysOf, LOCKED } from '../store/index.js';
-import type { Span } from '../api/tracing.js';
 
 /** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
 const UNFINISHED_BYTES_MAX = 32 * 1024 * 1024;
@@ -61,7 +61,11 @@ export class Participant {
   }
 
   /** Proposes a command that unlocks the keys of its transaction. */
-  release(replica: Replica, command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>, span?: Span): Promise<Proposed> {
+  release(
+    replica: Replica,
+    command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>,
+    span?: Span,
+  ): Promise<Proposed> {
     const prepared = kvMachineOf(replica).txns.prepared(command.id);
     return this.#queues.of(replica).release(prepared, this.#propose(replica, command, span));
   }

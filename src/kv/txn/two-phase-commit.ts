@@ -5,12 +5,12 @@
 
 import type { GroupId, Replica } from '../../raft/index.js';
 import { type LogPosition, shardName } from '../../shardctrl/index.js';
+import { inSpan, type Span } from '../api/tracing.js';
 import { type Blocked, commitRevision, conclude, type TxnId, type TxnPart, type Vote } from '../store/index.js';
 import type { Finisher } from './finisher.js';
 import type { Participant, Proposed } from './participant.js';
 import { emptyPart, type ShardPart } from './split.js';
 import type { RemoteShards } from './txn-rpc.js';
-import { inSpan, type Span } from '../api/tracing.js';
 
 /**
  * `parallel` locks all shards at once and fails on any conflict. `ordered` locks them in ascending order, which rules
@@ -62,7 +62,9 @@ export class TwoPhaseCommit {
     const at = parts.findIndex(({ shard }) => shard === home.group);
     const part = this.#isOrdered && at > 0 ? emptyPart(txn) : parts[at]!.part;
     const command = { kind: 'txn_begin', home: home.group, part } as const;
-    const result = await this.#phase('begin', home.group, (span) => this.#services.participant.acquire(home, command, this.#isOrdered, span));
+    const result = await this.#phase('begin', home.group, (span) =>
+      this.#services.participant.acquire(home, command, this.#isOrdered, span),
+    );
     if (result.kind === 'begun' && result.vote !== null) this.#votes.set(home.group, result.vote);
     return beforeDecision(result);
   }
@@ -92,7 +94,9 @@ export class TwoPhaseCommit {
     const command = { kind: 'txn_prepare', id, part } as const;
     const isHome = shard === home.group;
     const mayWait = this.#isOrdered;
-    const result = await this.#phase('prepare', shard, (span) => isHome ? participant.acquire(home, command, mayWait, span) : remote.send(shard, command, mayWait, span));
+    const result = await this.#phase('prepare', shard, (span) =>
+      isHome ? participant.acquire(home, command, mayWait, span) : remote.send(shard, command, mayWait, span),
+    );
     if (result.kind === 'voted') this.#votes.set(shard, result);
     if (!isHome && (result.kind === 'voted' || isBlocked(result, 'unreachable'))) this.#locked.push(shard);
     return result.kind === 'blocked' ? { ...result, shard } : beforeDecision(result);
@@ -125,7 +129,9 @@ export class TwoPhaseCommit {
     const { participant, finisher } = this.#services;
     for (const shard of this.#locked) finisher.abort(id, shard);
     const { home } = this.#transaction;
-    const outcome = await this.#phase('abort', home.group, (span) => participant.release(home, { kind: 'txn_resolve', id }, span));
+    const outcome = await this.#phase('abort', home.group, (span) =>
+      participant.release(home, { kind: 'txn_resolve', id }, span),
+    );
     return outcome.kind === 'resolved' && outcome.wasPending;
   }
 

@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import type { GroupId, Replica, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP, ShardUnavailable } from '../../shardctrl/index.js';
+import type { Span } from '../api/tracing.js';
 import { defineLeaderMethod } from '../cluster/leader-call.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import { shardMethods } from '../replica/shard-methods.js';
@@ -18,7 +19,6 @@ import {
   type TxnId,
 } from '../store/index.js';
 import type { Command, Participant, Proposed } from './participant.js';
-import type { Span } from '../api/tracing.js';
 
 /** Covers a lock wait and a commit, or an election. Locks on other shards are held for this long. */
 const CALL_MS = 2_000;
@@ -92,7 +92,9 @@ export function serveTxnCommands(options: ServerOptions): void {
   options.rpc.serve(txnMethod, async ({ shard, command, wait }, _from, span) => {
     const replica = shard === CONTROLLER_GROUP ? undefined : options.host.get(shard);
     // Copied, so that a waiting command does not retain the receive buffer.
-    const result = replica?.isReadyLeader ? replyTo(await execute(options, replica, Buffer.from(command), wait, span)) : null;
+    const result = replica?.isReadyLeader
+      ? replyTo(await execute(options, replica, Buffer.from(command), wait, span))
+      : null;
     return result === null
       ? { ok: false, leader: replica?.leaderNode ?? null }
       : { ok: true, value: encodeResult(result) };

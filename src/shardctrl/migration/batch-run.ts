@@ -181,7 +181,9 @@ export class BatchRun implements StallListener {
     if (aborted !== null) return aborted;
     const outcome = await this.#cutOverUnderLock(round, copied.mark);
     // Thaw outside the lock: it needs the destination, which may be unreachable for a long time.
-    return outcome.kind === 'needs_thaw' ? this.#trace.step('thaw', this.#thaw(round, outcome.receipt, outcome.cursor)) : outcome;
+    return outcome.kind === 'needs_thaw'
+      ? this.#trace.step('thaw', this.#thaw(round, outcome.receipt, outcome.cursor))
+      : outcome;
   }
 
   async #cutOverUnderLock(round: number, since: ChangeCursor): Promise<RoundOutcome | NeedsThaw> {
@@ -372,7 +374,10 @@ export class BatchRun implements StallListener {
       freeze_clock_ms: frozen.clock_ms,
       pause_ms: this.#pauseMs(),
     };
-    const result = await this.#trace.step('publish', this.#scope.propose({ kind: 'publish', move: this.#batch.move, receipt }));
+    const result = await this.#trace.step(
+      'publish',
+      this.#scope.propose({ kind: 'publish', move: this.#batch.move, receipt }),
+    );
     return { kind: result.kind === 'published' ? 'published' : 'ended' };
   }
 

@@ -10,12 +10,12 @@ import { OutcomeUnknown, type Problem, QuorateError } from '../errors.js';
 import type { ClientClock, ClientRandom } from '../system-ports.js';
 import { TlsFailure } from '../transport/http-send.js';
 import type { CallOptions } from '../types.js';
+import { activeTrace } from './active-trace.js';
 import { classifyAttempt } from './attempt-outcome.js';
 import { backoffMs } from './backoff.js';
 import type { Attempt, Call, CallResponse } from './call.js';
 import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
-import { activeTrace } from './active-trace.js';
 
 export interface CallerPorts {
   readonly sender: Pick<Dispatcher, 'attempt'>;

@@ -8,10 +8,10 @@ import type { KvService } from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody, type Shard } from '../server/body-reader.js';
 import { requestIdOf } from '../server/request-headers.js';
+import { spanOf } from '../server/request-span.js';
 import type { Call, Responder } from '../server/responder.js';
 import { EMPTY_BODY, type HttpResponse, internalError, type Rejection, rejectionResponse } from '../server/response.js';
 import { type Accepted, accept, bodyBytesMax, bodyTooLarge, dispatch, type Resource } from './dispatch.js';
-import { spanOf } from '../server/request-span.js';
 
 export class DataListener {
   readonly #kv: KvService;

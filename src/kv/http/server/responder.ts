@@ -9,10 +9,10 @@ import type { ApiMetrics, ApiOperation, RequestLog } from '../../api/request-obs
 import { declaredLength, expectsContinue } from './body-reader.js';
 import type { CorsPolicy } from './cors.js';
 import { requestIdOf } from './request-headers.js';
+import { traceIdOf } from './request-span.js';
 import type { HttpResponse, ResponseStream } from './response.js';
 import { writeStream } from './response-stream.js';
 import { LARGE_BYTES, type UnreadResponses } from './unread-responses.js';
-import { traceIdOf } from './request-span.js';
 
 const SLOW_MS = 1_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
@@ -130,7 +130,13 @@ export class Responder {
 
   logFailure(call: Call, error: unknown): void {
     this.#log.error(
-      { err: error, request_id: call.requestId, trace_id: traceIdOf(call.req), method: call.req.method, url: call.req.url },
+      {
+        err: error,
+        request_id: call.requestId,
+        trace_id: traceIdOf(call.req),
+        method: call.req.method,
+        url: call.req.url,
+      },
       'request failed',
     );
   }
@@ -163,7 +169,8 @@ export class Responder {
     const slow = tookMs > SLOW_MS && call.longPoll !== true;
     if (!slow && status !== 500 && !this.#log.isLevelEnabled('debug')) return;
     const fields = {
-      request_id: call.requestId, trace_id: traceIdOf(call.req),
+      request_id: call.requestId,
+      trace_id: traceIdOf(call.req),
       method: call.req.method,
       url: call.req.url,
       status,
