@@ -125,14 +125,15 @@ const slotsIn = (map: ShardMap, id: GroupId): SlotRanges => shardOf(map, id)?.sl
 /** Checks the weights and the placement of new shards at the start of a reshard. */
 export function checkReshardStart({ before, after, request }: Reshard): string | null {
   const wanted = new Map([...before.shards.map(({ id, weight }) => [id, weight] as const), ...request.weights]);
+  const downNodes = [...request.downNodes, ...(before.replacing ?? [])];
   for (const { id, weight, members } of after.shards) {
     const expected = wanted.get(id) ?? 1;
     if (weight !== expected) return `${shardName(id)} has weight ${weight}, not ${expected}`;
     if (shardOf(before, id) !== undefined) continue;
     const violation = members.find(({ node }) => request.excludeNodes.includes(node));
     if (violation !== undefined) return `${shardName(id)} is placed on ${violation.node}, which is excluded`;
-    const unavailable = [...request.excludeNodes, ...request.downNodes, ...before.draining];
-    const down = members.find(({ node }) => request.downNodes.includes(node));
+    const unavailable = [...request.excludeNodes, ...downNodes, ...before.draining];
+    const down = members.find(({ node }) => downNodes.includes(node));
     const spare = before.nodes.find(
       (one) => !unavailable.includes(one.id) && members.every(({ node }) => node !== one.id),
     );
