@@ -11,7 +11,7 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
-    'api client config resources store rpc cluster peers replica compaction load routing txn watch migration verify backup admin telemetry http node embedded cli',
+    'api client config resources store rpc cluster peers replica compaction load routing txn watch transfer migration verify backup admin telemetry http node embedded cli',
   'src/kv/store': 'engine format state commands txn migration verify',
 };
 

@@ -71,7 +71,7 @@ export interface Machine {
 }
 
 export class SimCluster {
-  readonly scheduler = new SimScheduler();
+  readonly scheduler: SimScheduler;
   readonly random: SimRandom;
   readonly network: SimNetwork;
   readonly machines = new Map<string, Machine>();
@@ -90,12 +90,15 @@ export class SimCluster {
     readonly nodes: number;
     readonly shards: number;
     readonly seed?: number;
+    /** Lets several clusters share simulated time. */
+    readonly scheduler?: SimScheduler;
     /** The feature level that the initial members support. Default: the newest. */
     readonly level?: number;
     /** null: one per node, up to three. */
     readonly replicas?: number | null;
     readonly raft?: Partial<RaftSettings>;
   }) {
+    this.scheduler = options.scheduler ?? new SimScheduler();
     this.raft = { ...RAFT, ...options.raft };
     this.random = new SimRandom(options.seed ?? 1);
     this.network = new SimNetwork(this.scheduler, this.random);

@@ -13,3 +13,11 @@ export function decodeBase64(text: string): Buffer | null {
     ? bytes
     : null;
 }
+
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
+/** Decodes a key or value given in JSON. Returns null where `Buffer.from` would silently drop or replace characters. */
+export function decodeText(text: string, encoding: 'utf8' | 'base64' = 'utf8'): Buffer | null {
+  if (encoding !== 'base64') return LONE_SURROGATE.test(text) ? null : Buffer.from(text);
+  return decodeBase64(text);
+}

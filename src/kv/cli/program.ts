@@ -37,6 +37,8 @@ import { configCommand, nodeCommand } from './commands/node.js';
 import { balanceCommand } from './commands/reshard/balance.js';
 import { moveCommand } from './commands/reshard/move.js';
 import { reshardCommand } from './commands/reshard/reshard.js';
+import { exportCommand } from './commands/transfer/export.js';
+import { importCommand } from './commands/transfer/import.js';
 import { describeError, ExitCode, UsageError } from './common/errors.js';
 import { info } from './common/output.js';
 
@@ -53,6 +55,8 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   watchCommand,
   txnCommand,
   lockCommand,
+  exportCommand,
+  importCommand,
   statusCommand,
   mapCommand,
   locateCommand,

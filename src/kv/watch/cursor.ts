@@ -32,6 +32,24 @@ export interface Cursor {
 /** The cursor of the events before `synced`. Resuming from it restarts the initial state. */
 export const UNSYNCED: Cursor = { newestShard: 0, positions: [] };
 
+const bodyOf = (text: string): string => text.slice(text.indexOf('.') + 1);
+
+function parseBody(body: string): Cursor {
+  const [head, ...parts] = body.split('.').map((part) => part.split('-').map((n) => Number.parseInt(n, RADIX)));
+  if (parts.length === 0) return UNSYNCED;
+  const positions = new Map(parts.map(([shard, index, skip = 0]) => [shard!, { index: index!, skip }]));
+  return { newestShard: Math.max(head![0]!, ...positions.keys()), positions: [...positions] };
+}
+
+/** Compares two encoded cursors of one prefix: true if every change before `target` is also before `cursor`. */
+export function hasReached(cursor: string, target: string): boolean {
+  const { newestShard, positions } = parseBody(bodyOf(cursor));
+  const read = new Map(positions);
+  return parseBody(bodyOf(target)).positions.every(([shard, position]) =>
+    read.has(shard) ? !isAfter(position, read.get(shard)!) : shard <= newestShard,
+  );
+}
+
 export class CursorCodec {
   readonly #seed: number;
 
@@ -49,12 +67,8 @@ export class CursorCodec {
 
   /** Returns null if the text is not a cursor of this watch. */
   decode(text: string): Cursor | null {
-    const body = text.slice(text.indexOf('.') + 1);
-    if (!BODY.test(body) || text !== this.#withChecksum(body)) return null;
-    const [head, ...parts] = body.split('.').map((part) => part.split('-').map((n) => Number.parseInt(n, RADIX)));
-    if (parts.length === 0) return UNSYNCED;
-    const positions = new Map(parts.map(([shard, index, skip = 0]) => [shard!, { index: index!, skip }]));
-    return { newestShard: Math.max(head![0]!, ...positions.keys()), positions: [...positions] };
+    const body = bodyOf(text);
+    return BODY.test(body) && text === this.#withChecksum(body) ? parseBody(body) : null;
   }
 
   #withChecksum(body: string): string {

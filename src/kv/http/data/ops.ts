@@ -1,5 +1,5 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
-import { decodeBase64 } from '../../api/base64.js';
+import { decodeText } from '../../api/base64.js';
 import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { parseInt64 } from '../../api/counter.js';
 import { formatDuration, parseDuration } from '../../api/duration.js';
@@ -15,14 +15,6 @@ import { problemJson } from '../server/response.js';
 
 type Encoding = 'utf8' | 'base64' | undefined;
 type WriteOp = Exclude<BatchOp, { op: 'get' }>;
-
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
-/** Returns null where `Buffer.from` would silently drop or replace characters. */
-function decodeText(text: string, encoding: Encoding): Buffer | null {
-  if (encoding !== 'base64') return LONE_SURROGATE.test(text) ? null : Buffer.from(text);
-  return decodeBase64(text);
-}
 
 /** @param at the position of the object in the body, such as `ops[3]` */
 export function parseKey(fields: { key: string; key_encoding?: Encoding }, at: string): Result<Buffer> {

@@ -1,0 +1,63 @@
+/** One step of a mirror's full copy: compares the next keys of both clusters. */
+import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { prefixSuccessor } from '../../api/key-range.js';
+import type { ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
+import { type Change, ChangeSet } from './change-set.js';
+import { isCheckpointKey } from './checkpoint.js';
+
+const PAGE_KEYS = 1_000;
+/** The two pages are read at different times, and expiries arrive as remaining durations. */
+const EXPIRY_TOLERANCE_MS = 1_000;
+
+function isCopyOf(original: ListedKey, copy: ListedKey | undefined): boolean {
+  if (copy === undefined || copy.contentType !== original.contentType) return false;
+  const [expected, actual] = [original.expiresInMs, copy.expiresInMs];
+  const expiresAlike =
+    expected === null || actual === null ? expected === actual : Math.abs(expected - actual) <= EXPIRY_TOLERANCE_MS;
+  return expiresAlike && original.value!.equals(copy.value!);
+}
+
+/** Skips pages without items, which a range of expired keys can cause. */
+async function firstPage(client: QuorateClient, prefix: Buffer, start: Buffer): Promise<ListedPage> {
+  const range = { prefix, start, limit: PAGE_KEYS };
+  let page = await client.listPage(range);
+  while (page.items.length === 0 && page.cursor !== null)
+    page = await client.listPage({ ...range, cursor: page.cursor });
+  return page;
+}
+
+function inSets(changes: readonly Change[]): ChangeSet[] {
+  const sets: ChangeSet[] = [];
+  for (const change of changes) {
+    if (sets.at(-1)?.isFull !== false) sets.push(new ChangeSet());
+    sets.at(-1)!.add(change);
+  }
+  return sets;
+}
+
+/**
+ * Returns the changes that make the destination equal the source from `start` up to `next`.
+ * `next` is null at the end of the prefix.
+ */
+export async function comparePage(
+  { source, destination, prefix }: { source: QuorateClient; destination: QuorateClient; prefix: Buffer },
+  start: Buffer,
+): Promise<{ readonly changes: readonly ChangeSet[]; readonly next: Buffer | null }> {
+  const pages = await Promise.all([firstPage(source, prefix, start), firstPage(destination, prefix, start)]);
+  // Beyond the end of the shorter page, a key that seems to be missing may be on the next one.
+  const [last] = pages
+    .flatMap(({ items, cursor }) => (cursor === null ? [] : [items.at(-1)!.key]))
+    .sort(Buffer.compare);
+  const isCompared = ({ key }: ListedKey) => !isCheckpointKey(key) && (last === undefined || key.compare(last) <= 0);
+  const byKey = ({ items }: ListedPage) =>
+    new Map(items.filter(isCompared).map((item) => [item.key.toString('latin1'), item]));
+  const [originals, copies] = [byKey(pages[0]), byKey(pages[1])];
+  const changes: Change[] = [];
+  for (const [name, item] of originals) if (!isCopyOf(item, copies.get(name))) changes.push(item);
+  for (const [name, { key }] of copies) if (!originals.has(name)) changes.push({ key, value: null });
+  return { changes: inSets(changes), next: last === undefined ? null : keyAfter(last) };
+}
+
+/** Returns the smallest valid key above `key`, or null if there is none. */
+const keyAfter = (key: Buffer): Buffer | null =>
+  key.length < KEY_BYTES_MAX ? Buffer.concat([key, Buffer.of(0)]) : prefixSuccessor(key);
