@@ -257,6 +257,10 @@ class ChaosRun {
         extra: run.extraLines?.().length ?? 0,
       })),
       findings: this.#findings.slice(0, MAX_SHOWN),
+      planned: [
+        ...this.#plan.nemeses.map(({ name }) => name),
+        ...(['reshard', 'members'] as const).filter((lane) => this.#options[lane]),
+      ],
       skipped: this.#plan.skipped,
       interrupted: interrupt.aborted,
     };

@@ -64,12 +64,12 @@ export class Journal {
     return this.#now();
   }
 
-  begin(nemesis: string, what: string, lane: FaultSpan['lane']): FaultSpan {
+  begin(nemesis: string, what: string, lane: FaultSpan['lane'], beganMs = this.#now()): FaultSpan {
     const span: FaultSpan = {
       nemesis,
       what,
       lane,
-      beganMs: this.#now(),
+      beganMs,
       healedMs: null,
       recoveredMs: null,
       ended: '',

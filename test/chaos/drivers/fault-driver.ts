@@ -38,12 +38,16 @@ export async function runFaults(options: FaultDriverOptions): Promise<void> {
 
 async function runFault(nemesis: Nemesis, random: SimRandom, options: FaultDriverOptions): Promise<void> {
   const { testbed, journal, probe, limitMs, signal } = options;
-  const fault = await testbed.runExclusive(() => nemesis.inject(testbed, random));
+  // An outage can begin while the fault is still being injected.
+  const { beganMs, fault } = await testbed.runExclusive(async () => ({
+    beganMs: journal.now(),
+    fault: await nemesis.inject(testbed, random),
+  }));
   if (fault === null) {
     await sleep(NO_VICTIM_MS, signal);
     return;
   }
-  const span = journal.begin(nemesis.name, fault.what, 'faults');
+  const span = journal.begin(nemesis.name, fault.what, 'faults', beganMs);
   try {
     await sleep(random.between(HOLD_MS.min, HOLD_MS.max), signal);
   } finally {

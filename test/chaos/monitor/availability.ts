@@ -64,20 +64,35 @@ export function availabilityOf(samples: readonly Sample[], runMs: number): Shard
     return {
       shard,
       share: probed.length === 0 ? 1 : probed.filter((each) => each === true).length / probed.length,
-      longestGapMs: largest(own.map(({ fromMs, toMs }) => toMs - fromMs)),
+      longestGapMs: largest(own.map(lengthOf)),
       seconds,
     };
   });
 }
 
-/** The longest gap on any shard that overlaps the fault or its recovery. */
-export function longestGapOf(fault: FaultSpan, gaps: readonly Gap[], endMs: number): Gap | null {
-  const healedMs = fault.healedMs ?? endMs;
-  const untilMs = healedMs + (fault.recoveredMs ?? (fault.lane === 'faults' ? endMs - healedMs : 0));
-  let longest: Gap | null = null;
+/** A gap starts at the last successful probe, which precedes its cause. */
+const ONSET_MS = 1_000;
+
+/**
+ * Attributes a gap to one of the spans that were active when it began: an injected fault if there was one, or else the
+ * latest reshard or membership operation.
+ */
+function causeOf(gap: Gap, spans: readonly FaultSpan[]): FaultSpan | undefined {
+  const active = spans.filter(({ beganMs, healedMs, recoveredMs }) => {
+    const hasEnded = healedMs !== null && healedMs + (recoveredMs ?? 0) < gap.fromMs;
+    return !hasEnded && beganMs <= Math.min(gap.toMs, gap.fromMs + ONSET_MS);
+  });
+  return active.findLast(({ lane }) => lane === 'faults') ?? active.at(-1);
+}
+
+export const lengthOf = (gap: Gap | null | undefined): number => (gap ? gap.toMs - gap.fromMs : 0);
+
+/** Returns the longest gap that each span caused. `spans` must be in the order in which they began. */
+export function longestGapsByCause(spans: readonly FaultSpan[], gaps: readonly Gap[]): Map<FaultSpan, Gap> {
+  const longest = new Map<FaultSpan, Gap>();
   for (const gap of gaps) {
-    if (gap.toMs < fault.beganMs || gap.fromMs > untilMs) continue;
-    if (longest === null || gap.toMs - gap.fromMs > longest.toMs - longest.fromMs) longest = gap;
+    const cause = causeOf(gap, spans);
+    if (cause !== undefined && lengthOf(gap) > lengthOf(longest.get(cause))) longest.set(cause, gap);
   }
   return longest;
 }

@@ -26,6 +26,10 @@ export interface MonitoredShard {
   readonly slots: string;
 }
 
+type GroupState = Pick<ClusterView['shards'][number], 'id' | 'leader' | 'term'>;
+
+const groupsOf = (view: ClusterView): GroupState[] => [{ id: 'controller', ...view.controller }, ...view.shards];
+
 export class ClusterMonitor {
   readonly #endpoints: readonly string[];
   readonly #journal: Journal;
@@ -80,12 +84,19 @@ export class ClusterMonitor {
   }
 
   async #poll(): Promise<void> {
-    await Promise.all(
+    const views = await Promise.all(
       this.#endpoints.map(async (endpoint) => {
         const view = await viewOf(endpoint);
         if (view !== null) this.#update(view);
+        return view;
       }),
     );
+    // A leader that no node confirms is dead or cut off, or its shard has retired.
+    const reports = views.flatMap((view) => (view === null ? [] : groupsOf(view)));
+    for (const [group, known] of this.#terms) {
+      const confirms = ({ id, leader, term }: GroupState) => id === group && leader !== null && term === known.term;
+      if (known.leader !== null && !reports.some(confirms)) this.#setLeader(group, null, known.term);
+    }
   }
 
   #update(view: ClusterView): void {
@@ -97,8 +108,7 @@ export class ClusterMonitor {
       this.#shards = view.shards.filter((shard) => shard.slot_count > 0).map(({ id, slots }) => ({ id, slots }));
       this.#journal.epochs.push({ atMs, epoch: view.epoch, shards: this.#shards.map(({ id }) => id) });
     }
-    this.#recordLeader('controller', view.controller.leader, view.controller.term);
-    for (const { id, leader, term } of view.shards) this.#recordLeader(id, leader, term);
+    for (const { id, leader, term } of groupsOf(view)) this.#recordLeader(id, leader, term);
   }
 
   #recordLeader(group: string, leader: string | null, term: number | null): void {
@@ -106,6 +116,10 @@ export class ClusterMonitor {
     // Keep a known leader when another node reports none for the same term.
     if (term === null || term < known.term || (term === known.term && leader === null)) return;
     if (term === known.term && leader === known.leader) return;
+    this.#setLeader(group, leader, term);
+  }
+
+  #setLeader(group: string, leader: string | null, term: number): void {
     this.#terms.set(group, { leader, term });
     this.#journal.leaders.push({ atMs: this.#journal.now(), group, leader, term });
   }

@@ -65,6 +65,7 @@ export const RECORD: RunRecord = {
     { name: 'register', operations: parseDiagram('a: [put k v → stored 1] [get k → v 1] [put k w → ?'), extra: 0 },
   ],
   findings: [],
+  planned: ['kill:one', 'kill:all', 'reshard', 'members'],
   skipped: ['clock: libfaketime is not installed'],
   interrupted: false,
 };

@@ -45,6 +45,7 @@ ${texts('Failures', [
   ...record.journal.stalls.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
 ])}
 ${texts('Skipped', record.skipped)}
+${texts('Never ran', summary.neverRan)}
 ${faultTable(summary.faults)}
 ${texts(
   'Notes',

@@ -2,11 +2,12 @@
 import { describe, expect, it } from 'vitest';
 import { parseDiagram } from '../../checker/history-diagram.js';
 import { EXIT } from '../exit-codes.js';
-import { availabilityOf, gapsOf, longestGapOf } from '../monitor/availability.js';
+import { availabilityOf, gapsOf } from '../monitor/availability.js';
 import { renderEvents } from './files.js';
 import { GROW, KILL, RECORD, SAMPLES, sample } from './fixtures.js';
 import { renderHtml } from './html.js';
 import type { RunRecord } from './run-record.js';
+import { summarize } from './summary.js';
 import { renderSummary, stripOf } from './terminal.js';
 import { countBySecond, runsOf } from './timeline.js';
 import { verdictOf } from './verdict.js';
@@ -31,10 +32,11 @@ describe('availability', () => {
     expect(gapsOf(dead).at(-1)).toEqual({ shard: 's3', fromMs: 1_010, toMs: 9_900 });
   });
 
-  it('attributes the longest overlapping gap to a fault', () => {
-    const gaps = gapsOf(SAMPLES);
-    expect(longestGapOf(KILL, gaps, 10_000)).toEqual({ shard: 's2', fromMs: 1_760, toMs: 5_010 });
-    expect(longestGapOf(GROW, gaps, 10_000)?.toMs).toBeLessThan(2_000);
+  it('attributes an outage only to the fault that started it', () => {
+    const throughout = { ...GROW, healedMs: 9_000 };
+    const later = { ...KILL, beganMs: 4_500, healedMs: 6_000 };
+    const { faults } = summarize({ ...RECORD, journal: { ...RECORD.journal, faults: [throughout, KILL, later] } });
+    expect(faults.map(({ gap }) => gap && gap.toMs - gap.fromMs)).toEqual([250, 3_250, 250]);
   });
 });
 
@@ -64,6 +66,11 @@ describe('the terminal summary', () => {
     expect(page).toMatch(/members:drain +1 +0\.3 s \(s1\) +not applicable/);
     expect(page).toContain('clock: libfaketime is not installed');
     expect(page).toContain('timeline: out/timeline.html');
+  });
+
+  it('names the nemeses that never ran', () => {
+    expect(renderSummary(RECORD, []).match(/\S+(?= +0 +- +never ran)/g)).toEqual(['kill:all']);
+    expect(renderHtml(RECORD)).toContain('<h2>Never ran</h2>\n<pre>kill:all</pre>');
   });
 
   it('lists failures and truncates long lists', () => {

@@ -36,6 +36,8 @@ export interface RunRecord {
   readonly samples: readonly Sample[];
   readonly workloads: readonly WorkloadRecord[];
   readonly findings: readonly Finding[];
+  /** The nemeses that were to run. */
+  readonly planned: readonly string[];
   /** Requested but unsupported nemeses, with reasons. */
   readonly skipped: readonly string[];
   readonly interrupted: boolean;

@@ -1,6 +1,13 @@
 /** Computes statistics by workload, shard and nemesis. */
 import type { FaultSpan } from '../journal.js';
-import { availabilityOf, type Gap, gapsOf, longestGapOf, type ShardAvailability } from '../monitor/availability.js';
+import {
+  availabilityOf,
+  type Gap,
+  gapsOf,
+  lengthOf,
+  longestGapsByCause,
+  type ShardAvailability,
+} from '../monitor/availability.js';
 import type { RunRecord, TimedOperation } from './run-record.js';
 
 export interface OperationCounts {
@@ -31,16 +38,19 @@ export interface Summary {
   readonly shards: readonly ShardAvailability[];
   readonly faults: readonly FaultStats[];
   readonly nemeses: readonly NemesisStats[];
+  /** Planned nemeses that found no target, or whose turn did not come. */
+  readonly neverRan: readonly string[];
 }
 
 export function summarize(record: RunRecord): Summary {
-  const gaps = gapsOf(record.samples);
-  const faults = record.journal.faults.map((fault) => ({ fault, gap: longestGapOf(fault, gaps, record.runMs) }));
+  const gaps = longestGapsByCause(record.journal.faults, gapsOf(record.samples));
+  const faults = record.journal.faults.map((fault) => ({ fault, gap: gaps.get(fault) ?? null }));
   return {
     operations: record.workloads.map(({ name, operations, extra }) => countsOf(name, operations, extra)),
     shards: availabilityOf(record.samples, record.runMs),
     faults,
     nemeses: nemesesOf(faults),
+    neverRan: record.planned.filter((name) => !faults.some(({ fault }) => `${fault.nemesis}:`.startsWith(`${name}:`))),
   };
 }
 
@@ -59,7 +69,7 @@ function nemesesOf(faults: readonly FaultStats[]): NemesisStats[] {
   const names = [...new Set(faults.map(({ fault }) => fault.nemesis))].sort();
   return names.map((nemesis) => {
     const own = faults.filter(({ fault }) => fault.nemesis === nemesis);
-    const worst = own.reduce<Gap | null>((max, { gap }) => (length(gap) > length(max) ? gap : max), null);
+    const worst = own.reduce<Gap | null>((max, { gap }) => (lengthOf(gap) > lengthOf(max) ? gap : max), null);
     const healed = own.filter(({ fault }) => fault.lane === 'faults');
     const recoveries = healed.map(({ fault }) => fault.recoveredMs);
     const known = recoveries.filter((each) => each !== null);
@@ -67,11 +77,9 @@ function nemesesOf(faults: readonly FaultStats[]): NemesisStats[] {
     return {
       nemesis,
       times: own.length,
-      longestGapMs: length(worst),
+      longestGapMs: lengthOf(worst),
       longestGapShard: worst?.shard ?? '',
       slowestRecoveryMs: healed.length === 0 ? undefined : slowest,
     };
   });
 }
-
-const length = (gap: Gap | null): number => (gap === null ? 0 : gap.toMs - gap.fromMs);

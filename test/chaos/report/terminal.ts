@@ -11,7 +11,7 @@ const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 const percent = (share: number): string => `${(share * 100).toFixed(1)}%`;
 
 export function renderSummary(record: RunRecord, files: readonly string[]): string {
-  const { operations, shards, nemeses } = summarize(record);
+  const { operations, shards, nemeses, neverRan } = summarize(record);
   const total = operations.reduce((sum, { answered, failed, unknown }) => sum + answered + failed + unknown, 0);
   return [
     '',
@@ -46,12 +46,14 @@ export function renderSummary(record: RunRecord, files: readonly string[]): stri
     `faults (all shards must be served within ${seconds(record.limitMs)} of the heal)`,
     ...table(
       ['nemesis', 'times', 'longest outage', 'recovery time'],
-      nemeses.map((each) => [
-        each.nemesis,
-        String(each.times),
-        each.longestGapShard === '' ? '-' : `${seconds(each.longestGapMs)} (${each.longestGapShard})`,
-        recovery(each.slowestRecoveryMs),
-      ]),
+      nemeses
+        .map((each) => [
+          each.nemesis,
+          String(each.times),
+          each.longestGapShard === '' ? '-' : `${seconds(each.longestGapMs)} (${each.longestGapShard})`,
+          recovery(each.slowestRecoveryMs),
+        ])
+        .concat(neverRan.map((name) => [name, '0', '-', 'never ran'])),
     ),
     '',
     ...files,

@@ -91,7 +91,7 @@ scenario('ignores a delayed write of its predecessor, which then stops', async (
   await expectEqual(old.mirror);
   let deliver: (() => void) | undefined;
   old.writer.intercept = (request, forward) =>
-    request.body?.includes(btoa('older value'))
+    `${request.body}`.includes(btoa('older value'))
       ? new Promise((resolve) => (deliver = () => resolve(forward())))
       : forward();
   await source.put('k', 'older value');
@@ -108,7 +108,7 @@ scenario('applies a change once if the response is lost', async ({ source, desti
   const { mirror, writer } = start();
   await expectEqual(mirror);
   writer.intercept = (request, forward) =>
-    request.body?.includes(btoa('a value')) ? loseResponse(request, forward) : forward();
+    `${request.body}`.includes(btoa('a value')) ? loseResponse(request, forward) : forward();
   await source.put('k', 'a value');
   await expectEqual(mirror);
   expect((await destination.get('k'))?.version).toBe(1);
