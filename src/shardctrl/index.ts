@@ -9,6 +9,7 @@ export { MemberDriver } from './membership/member-driver.js';
 export { lostReplicas, type RebuildStatus, rebuildView } from './membership/rebuild.js';
 export * from './membership/surviving-majority.js';
 export { PlanDriver } from './migration/plan-driver.js';
+export * from './model/access.js';
 export * from './model/driver-settings.js';
 export * from './model/feature-level.js';
 export { withMapDefaults } from './model/legacy-rows.js';

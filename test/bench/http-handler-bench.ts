@@ -10,6 +10,7 @@ import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { metrics } from '@opentelemetry/api';
 import type { KvOutcome, KvService } from '../../src/kv/api/index.js';
+import { TRUSTED_CALLER } from '../../src/kv/api/access.js';
 import { createHttpApi } from '../../src/kv/http/http-api.js';
 import { createOtelApiMetrics } from '../../src/kv/telemetry/otel-api-metrics.js';
 import { FakeAdmin, FakeKv } from '../kv/http/fake-services.js';
@@ -36,6 +37,7 @@ function constantKv(): KvService {
 function apiServer(): Server {
   const quiet = (): void => {};
   return createHttpApi({
+    auth: { authenticate: () => TRUSTED_CALLER },
     kv: constantKv(),
     admin: new FakeAdmin().service,
     config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, responseBytes: 2 ** 32, cors: null, hosts: [] },

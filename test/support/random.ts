@@ -54,6 +54,10 @@ export class SimRandom implements Random {
     return probability > 0 && this.next() < probability;
   }
 
+  bytes(length: number): Buffer {
+    return Buffer.from(Array.from({ length }, () => this.int(0, 255)));
+  }
+
   pick<T>(items: readonly T[]): T {
     if (items.length === 0) throw new Error('invariant: cannot pick from an empty list');
     return items[this.int(0, items.length - 1)]!;

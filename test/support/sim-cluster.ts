@@ -4,6 +4,7 @@
  */
 
 import type { Tracer } from '../../src/kv/api/tracing.js';
+import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
 import {
   type ApiError,
   ClusterNode,
@@ -84,6 +85,9 @@ export class SimCluster {
   readonly errors: string[] = [];
   /** Warning log events of all nodes. */
   readonly warnings: string[] = [];
+  /** Audit records of all nodes. */
+  readonly audited: object[] = [];
+  readonly #auth: AuthSettings | undefined;
   #starts = 0;
 
   constructor(options: {
@@ -96,9 +100,11 @@ export class SimCluster {
     readonly level?: number;
     /** null: one per node, up to three. */
     readonly replicas?: number | null;
+    readonly auth?: AuthSettings;
     readonly raft?: Partial<RaftSettings>;
   }) {
     this.scheduler = options.scheduler ?? new SimScheduler();
+    this.#auth = options.auth;
     this.raft = { ...RAFT, ...options.raft };
     this.random = new SimRandom(options.seed ?? 1);
     this.network = new SimNetwork(this.scheduler, this.random);
@@ -200,6 +206,7 @@ export class SimCluster {
         join: machine.joins ?? [],
         knownPeers: machine.knownPeers,
         raft: this.raft,
+        auth: this.#auth,
         budget: machine.budget,
         maxOperations: 10_000,
         maxWatchers: 1_000,
@@ -209,6 +216,7 @@ export class SimCluster {
       {
         clock,
         random: random.fork('node'),
+        secretBytes: (length) => random.bytes(length),
         log,
         transport,
         engines: machine.engines,
@@ -222,6 +230,7 @@ export class SimCluster {
           if (level === 'error') this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
           if (level === 'warn') this.warnings.push(`${id}: ${text}`);
         },
+        audit: (_, msg, fields) => this.audited.push({ msg, ...fields }),
         fatal: (error) => this.errors.push(`${id} fatal: ${error.stack}`),
         saveClusterId: (clusterId) => {
           machine.clusterId = clusterId;

@@ -9,11 +9,11 @@ import {
   NotSent,
   QuorateClient,
 } from '../../src/kv/client/index.js';
-import { handleApi } from '../../src/kv/http/data/exchange.js';
 import type { ResponseStream } from '../../src/kv/http/server/response.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
 import type { SimClock, SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';
+import { serveRequest } from './sim-api.js';
 
 /** A machine that can receive HTTP requests. */
 export interface HttpHost {
@@ -36,6 +36,8 @@ export interface SimClientOptions {
   readonly endpoints: readonly string[];
   readonly timeoutMs: number;
   readonly direct: boolean;
+  /** Default: the root token. */
+  readonly token?: string;
   readonly random: SimRandom;
 }
 
@@ -111,8 +113,8 @@ export class SimHttp {
           settle(() => reject(new Error('connection reset')));
         });
         sim.clock?.run(() => {
-          handle(node, request, url).then(
-            ({ source, ...head }) => {
+          serveRequest(node, { ...request, url: url.path, body: Buffer.from(request.body ?? '') }).then(
+            ({ stream: source, ...head }) => {
               // A response computed during the event that killed the process is never sent.
               if (gone) return;
               offCrash();
@@ -184,40 +186,4 @@ function parseUrl(url: string): ParsedUrl {
   const [, hostname, path] = /^http:\/\/([^:/]+)(?::80)?(\/.*)$/s.exec(url) ?? [];
   if (hostname === undefined || path === undefined) throw new Error(`${url} is not the address of a simulated node`);
   return { hostname, path };
-}
-
-/** Cached because a newly built string must be interned before it can be used as a property key. */
-const LOWER_CASE = new Map<string, string>();
-
-function lowerCase(name: string): string {
-  if (!LOWER_CASE.has(name)) LOWER_CASE.set(name, name.toLowerCase());
-  return LOWER_CASE.get(name)!;
-}
-
-async function handle(
-  node: ClusterNode,
-  request: HttpRequest,
-  { hostname, path }: ParsedUrl,
-): Promise<HttpResponse & { readonly source?: ResponseStream | undefined }> {
-  if (/^\/v1\/cluster(\?|$)/.test(path)) return json(node, await node.admin.cluster({}, 1_000));
-  if (/^\/v1\/cluster\/map(\?|$)/.test(path)) return json(node, await node.admin.map({}, 1_000));
-  const response = await handleApi(node.kv, {
-    method: request.method,
-    url: path,
-    headers: { ...request.headers, host: hostname },
-    body: Buffer.from(request.body ?? Buffer.alloc(0)),
-  });
-  const headers: Record<string, string> = {};
-  for (const name in response.headers) headers[lowerCase(name)] = String(response.headers[name]);
-  return { status: response.status, headers, body: response.body, source: response.stream };
-}
-
-function json(
-  node: ClusterNode,
-  result: { ok: true; value: unknown } | { ok: false; error: { code: string; detail: string } },
-): HttpResponse {
-  const headers = { 'content-type': 'application/json', 'x-quorate-epoch': String(node.kv.epoch()) };
-  return result.ok
-    ? { status: 200, headers, body: Buffer.from(JSON.stringify(result.value)) }
-    : { status: 503, headers, body: Buffer.from(JSON.stringify({ ...result.error, status: 503 })) };
 }

@@ -32,6 +32,7 @@ export interface AdminContext {
   readonly clock: Clock;
   /** Cluster time, which plan timestamps use. This node's wall clock may be far off. */
   readonly nowMs: () => number;
+  readonly secretBytes: (length: number) => Buffer;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly pledge: LevelPledge;

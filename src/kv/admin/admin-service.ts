@@ -1,6 +1,7 @@
 /** Assembles a node's admin API from the handlers of each area. A route without a handler does not compile. */
 
 import type { AdminService } from '../api/index.js';
+import { accessHandlers } from './access-handlers.js';
 import type { AdminContext } from './admin-context.js';
 import { balanceHandlers } from './balance-handlers.js';
 import { clusterHandlers } from './cluster-handlers.js';
@@ -19,6 +20,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...balanceHandlers(context),
     ...memberHandlers(context),
     ...compactionHandlers(context),
+    ...accessHandlers(context),
     ...settingsHandlers(context),
     ...upgradeHandlers(context),
     verify: (request, timeoutMs) => verifier.start(request, timeoutMs),

@@ -29,6 +29,17 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
       return maps.map === null ? noMap(context) : ok(mapView(maps.map));
     },
 
+    async routing(_, timeoutMs) {
+      if (maps.map === null) return noMap(context);
+      const { cluster_id, epoch, nodes, shards } = await reporter.report(maps.map, timeoutMs);
+      return ok({
+        cluster_id,
+        epoch,
+        nodes: nodes.map(({ id, http }) => ({ id, http })),
+        shards: shards.map(({ id, slots, leader }) => ({ id, slots, leader })),
+      });
+    },
+
     async locate({ key }) {
       if (maps.map === null) return noMap(context);
       const slot = slotOfKey(key);

@@ -1,4 +1,86 @@
-/** What routes require of their callers. */
+/** What routes require of their callers, and the access control that a node offers to its HTTP layer. */
+import type { KeyRange } from './keys.js';
+import type { ApiError, Failure } from './result.js';
 
-/** `authenticated` is any valid token. `monitor` routes change nothing and reveal no keys. `admin` includes both. */
-export type Permission = 'authenticated' | 'monitor' | 'admin';
+/**
+ * `authenticated` is any valid token, and `keys` one with at least one grant. `monitor` routes change nothing and
+ * reveal no keys. The `admin` role has every permission.
+ */
+export type Permission = 'authenticated' | 'keys' | 'monitor' | 'admin';
+
+export type Access = 'read' | 'readwrite';
+
+export interface Grant {
+  readonly prefix: string;
+  readonly prefix_encoding?: 'utf8' | 'base64';
+  readonly access: Access;
+}
+
+/** A permission, or access to a key or to all of a range. */
+export type Requirement = Permission | { readonly access: Access; readonly keys: Buffer | KeyRange };
+
+export const toRead = (keys: Buffer | KeyRange): Requirement => ({ access: 'read', keys });
+export const toWrite = (keys: Buffer | KeyRange): Requirement => ({ access: 'readwrite', keys });
+export const toRun = ({ kind, key }: { readonly kind: string; readonly key: Buffer }): Requirement =>
+  kind === 'get' ? toRead(key) : toWrite(key);
+
+/** The holder of a token, with the rights that it had when it was looked up. */
+export interface Principal {
+  /** Null unless the controller stores the token. */
+  readonly id: string | null;
+  readonly name: string;
+  readonly roles: readonly string[];
+  /** In cluster time. */
+  readonly expiresMs: number | null;
+  readonly grants: readonly Grant[];
+  allows(requirement: Requirement): boolean;
+}
+
+/** Every caller of a node that does not authenticate. */
+export const ANONYMOUS: Principal = {
+  id: null,
+  name: 'anonymous',
+  roles: ['admin'],
+  expiresMs: null,
+  grants: [{ prefix: '', access: 'readwrite' }],
+  allows: () => true,
+};
+
+/** Describes a request for the audit log. */
+export interface RequestOrigin {
+  readonly address: string | undefined;
+  readonly method: string;
+  readonly target: string;
+}
+
+export interface AuditedResult {
+  readonly status: number;
+  readonly input: object | undefined;
+  /** The path of what the request created. */
+  readonly location: string | undefined;
+}
+
+/** The sender of one request. */
+export interface Caller {
+  /** As of the request's arrival. Null without a valid token. */
+  readonly principal: Principal | null;
+  /** Returns null if the token meets the requirements at this moment. Otherwise records the denial and returns it. */
+  check(requirements: readonly Requirement[]): Failure | null;
+  /** Calls `onDenied` once when `check` starts to fail. Returns a function that stops checking. */
+  keepChecking(requirements: readonly Requirement[], onDenied: (error: ApiError) => void): () => void;
+  /** Writes the request to the audit log. */
+  audit(result: AuditedResult): void;
+}
+
+/** For calls from within the process. */
+export const TRUSTED_CALLER: Caller = {
+  principal: ANONYMOUS,
+  check: () => null,
+  keepChecking: () => () => {},
+  audit() {},
+};
+
+export interface AuthService {
+  /** Returns a promise, which never rejects, only if the controller must be consulted. */
+  authenticate(authorization: string | undefined, origin: RequestOrigin): Caller | Promise<Caller>;
+}

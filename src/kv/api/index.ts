@@ -4,6 +4,7 @@ export type * from './admin/cluster.js';
 export type * from './admin/compaction.js';
 export type * from './admin/members.js';
 export type * from './admin/plans.js';
+export type * from './admin/roles-and-tokens.js';
 export type * from './admin/route.js';
 export type * from './admin/routes.js';
 export type * from './admin/settings.js';

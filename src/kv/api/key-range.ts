@@ -1,4 +1,6 @@
-/** Converts a key prefix to the end of its range. */
+/** Converts keys and prefixes to ranges. */
+import type { KeyRange } from './keys.js';
+import type { WatchFilter } from './watch.js';
 
 /** Returns the smallest byte string above all that start with `prefix`, or null if it is all 0xff. */
 export function prefixSuccessor(prefix: Buffer): Buffer | null {
@@ -9,3 +11,8 @@ export function prefixSuccessor(prefix: Buffer): Buffer | null {
   end[length - 1]! += 1;
   return end;
 }
+
+export const rangeOf = ({ kind, bytes }: WatchFilter): KeyRange => ({
+  start: bytes,
+  end: kind === 'key' ? Buffer.concat([bytes, Buffer.of(0)]) : prefixSuccessor(bytes),
+});

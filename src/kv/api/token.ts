@@ -7,5 +7,5 @@ export const formatToken = (random: Buffer): string => `qrt_${random.toString('b
 
 export const isGeneratedToken = (text: string): boolean => /^qrt_[\w-]{43}$/.test(text);
 
-/** Prepares client input for a log, in case a token was put in a URL or a name by mistake. */
-export const withoutTokens = (text: string): string => text.replace(/qrt_[\w-]{43}/g, '[token]');
+/** Prepares client input for a log, in case a token was put in a URL or a name by mistake, whole or in part. */
+export const withoutTokens = (text: string): string => text.replace(/qrt_[\w-]{16,}/g, '[token]');

@@ -71,7 +71,7 @@ export function createContext(options: QuorateClientOptions): ClientContext {
   });
   const transport = createTransport(options);
   const session = new Session();
-  const dispatcher = new Dispatcher(transport.send, directory, session);
+  const dispatcher = new Dispatcher(transport.send, directory, session, options.token !== undefined);
   const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;
   const closing = new AbortController();
   return {

@@ -1,7 +1,13 @@
 /** Package entry point: the TypeScript client. See docs/client.md. */
 /// <reference types="node" preserve="true" />
 
+export type { Grant } from '../api/access.js';
 export type {
+  AccessSnapshot,
+  IdentityView,
+  NewTokenView,
+  RoleView,
+  TokenView,
   BalanceLine,
   BalanceSettingsView,
   BalanceState,
@@ -30,6 +36,7 @@ export type {
   VerifySummary,
   VerifyView,
 } from '../api/index.js';
+export type { TokenOptions } from './admin/access-client.js';
 export type { PlanHistory } from './admin/admin-client.js';
 export type { AdminOperation, AdminRequest, AdminResponse } from './admin/admin-request.js';
 export type * from './admin/types.js';

@@ -1,6 +1,7 @@
 /** Calls the controller from any node. Queries return null if the controller does not respond within the timeout. */
 import type { NodeId } from '../../raft/index.js';
 import {
+  type AccessTable,
   type AuditedReceipt,
   CONTROLLER_GROUP,
   type ControllerCommand,
@@ -73,6 +74,13 @@ export class ControllerClient {
   /** Returns up to `limit` of a plan's receipts, skipping the first `after`. */
   receipts(id: string, after: number, limit: number, timeoutMs: number): Promise<ReceiptsResponse | null> {
     return this.#query(controllerMethods.receipts, { op: 'receipts', id, after, limit }, timeoutMs);
+  }
+
+  /** Returns the roles and tokens: `known` itself if that is still current. Needs feature level 1. */
+  async access(known: AccessTable | null, timeoutMs: number): Promise<AccessTable | null> {
+    const request = { op: 'access', known: known?.version ?? null } as const;
+    const response = await this.#query(controllerMethods.access, request, timeoutMs);
+    return response === 'unchanged' ? known : response;
   }
 
   /** Returns the measured speed of the latest plan, or null if no plan has moved data yet. */

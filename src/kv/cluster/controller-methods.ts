@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import {
+  type AccessTable,
   type AuditedReceipt,
   type Batch,
   type ClusterSettings,
@@ -134,6 +135,7 @@ export const controllerMethods = {
   plan: method('plan', { id: z.string().nullable(), brief: z.literal(false).default(false) }, z.custom<PlanReport>()),
   planShards: method('plan', { id: z.null(), brief: z.literal(true) }, z.custom<{ plan: PlanShards | null }>()),
   receipts: method('receipts', { id: z.string(), after: count, limit: count }, z.custom<ReceiptsResponse>()),
+  access: method('access', { known: z.string().nullable() }, z.custom<AccessTable | 'unchanged'>()),
   pace: method('pace', {}, z.custom<PlanThroughput | null>()),
   audit: method('audit', { plan: z.string() }, z.custom<PlanAudit>()),
   auditedReceipts: method(

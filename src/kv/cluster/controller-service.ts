@@ -67,6 +67,10 @@ export function serveController({ clock, host, rpc, proposalClock, capacity }: C
     plan: machine.plan(id),
     receipts: machine.receipts(id, after, limit),
   }));
+  serveQuery(controllerMethods.access, (machine, { known }) => {
+    const table = machine.access();
+    return table.version === known ? 'unchanged' : table;
+  });
   serveQuery(controllerMethods.pace, (machine) => machine.throughput());
   serveQuery(controllerMethods.audit, (machine, { plan }) => auditOf(machine, plan));
   serveQuery(controllerMethods.auditedReceipts, (machine, { plan, first, limit }) =>

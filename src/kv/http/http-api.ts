@@ -3,6 +3,7 @@
  * hot path; all others go to Express. The caller starts listening.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { AuthService, Caller } from '../api/access.js';
 import type { AdminService, ApiError, KvService } from '../api/index.js';
 import type { ApiMetrics, RequestLog } from '../api/request-observers.js';
 import type { Tracer } from '../api/tracing.js';
@@ -24,6 +25,7 @@ import { UnreadResponses } from './server/unread-responses.js';
 export interface HttpApiOptions {
   readonly kv: KvService;
   readonly admin: AdminService;
+  readonly auth: AuthService;
   readonly config: {
     /** Maximum size of a value. */
     readonly valueBytes: number;
@@ -140,12 +142,18 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       rejectUnread(req, res, overload);
       return;
     }
+    const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
+    const caller = options.auth.authenticate(req.headers.authorization, origin);
+    if (caller instanceof Promise) void caller.then((found) => req.destroyed || serve(req, res, target, found));
+    else serve(req, res, target, caller);
+  };
+  const serve = (req: IncomingMessage, res: ServerResponse, target: string, caller: Caller): void => {
     const resource = resourceOf(target);
     if (resource !== undefined) {
-      listener.serve(req, res, resource, target);
+      listener.serve(req, res, resource, target, caller);
     } else {
       req.url = target;
-      app(req, res);
+      app(req, res, caller);
     }
   };
   const checkCapacity = (req: IncomingMessage, res: ServerResponse): ApiError | null => {

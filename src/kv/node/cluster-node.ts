@@ -8,6 +8,7 @@ import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
 import type { AdminService, KvService } from '../api/index.js';
+import type { Authenticator } from '../auth/authenticator.js';
 import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -25,6 +26,7 @@ import { warnOnTwoReplicas } from '../telemetry/two-replica-warning.js';
 import type { Transactions } from '../txn/transactions.js';
 import { VerifyService } from '../verify/verify-service.js';
 import type { WatchService } from '../watch/watch-service.js';
+import { createAuthenticator } from './auth-services.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
 import { KeyServices } from './key-services.js';
 import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
@@ -38,6 +40,7 @@ const TRANSFER_TIMEOUT_MS = 1_000;
 export class ClusterNode {
   readonly kv: KvService;
   readonly admin: AdminService;
+  readonly auth: Authenticator;
   readonly #context: NodeContext;
   readonly #setup: NodeSetup;
   readonly #watches: WatchServices;
@@ -80,6 +83,7 @@ export class ClusterNode {
 
     installRpcRelay({ host, rpc, liveness });
     serveController({ clock, host, rpc, proposalClock, capacity });
+    this.auth = createAuthenticator(context, setup, hooks);
     this.#watches = new WatchServices(context, setup);
     this.#keys = new KeyServices(context, setup, this.#watches.service);
     const { meter, router } = this.#keys;
@@ -198,6 +202,7 @@ export class ClusterNode {
       liveness,
       losses,
       pledge: context.pledge,
+      secretBytes: ports.secretBytes,
       capacity,
       diskSpace: diskGuard,
       shards,
@@ -247,6 +252,7 @@ export class ClusterNode {
     this.#keys.start();
     this.#mapWatcher.start();
     this.#peers.start();
+    this.auth.start();
     this.#controllerTasks.start();
     this.#shards.start();
     this.#compactor.start();
@@ -309,6 +315,7 @@ export class ClusterNode {
     this.#controllerTasks.close();
     this.#mapWatcher.close();
     this.#reconciler.close();
+    this.auth.close();
     this.#peers.close();
     this.#keys.close();
   }

@@ -48,6 +48,7 @@ export async function listenHttp(
   const api = createHttpApi({
     kv: node.kv,
     admin: node.admin,
+    auth: node.auth,
     config: {
       valueBytes: config.limits.valueBytes,
       inflightBytes: config.limits.inflightBytes,

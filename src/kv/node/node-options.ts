@@ -1,27 +1,21 @@
 /** The inputs of a `ClusterNode`. `startNode` supplies real implementations; the simulator supplies fakes. */
 
-import type {
-  Clock,
-  EventSink,
-  LogStorage,
-  NodeId,
-  PeerAddress,
-  RaftSettings,
-  Random,
-  StateEngines,
-  Transport,
-} from '../../raft/index.js';
-import type { NodeEntry } from '../../shardctrl/index.js';
-import type { Tracer } from '../api/tracing.js';
-import type { MembershipStore } from '../peers/peer-manager.js';
-import type { Budget } from '../resources/budget.js';
-import type { JournalSize } from '../store/index.js';
-import type { RetentionSettings } from '../watch/retention.js';
+import { type Clock, type EventSink, type LogStorage, type NodeId, type PeerAddress, type RaftSettings, type Random, type StateEngines, type Transport } from '../../raft/index.js';
+import { type NodeEntry } from '../../shardctrl/index.js';
+import { type Tracer } from '../api/tracing.js';
+import { type MembershipStore } from '../peers/peer-manager.js';
+import { type Budget } from '../resources/budget.js';
+import { type JournalSize } from '../store/index.js';
+import { type RetentionSettings } from '../watch/retention.js';
+import { type AuditSink } from '../auth/audit-log.js';
+import { type AuthSettings } from '../auth/authenticator.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {
   readonly clock: Clock;
   readonly random: Random;
+  /** Cryptographically random bytes. */
+  readonly secretBytes: (length: number) => Buffer;
   readonly log: LogStorage;
   readonly transport: Transport;
   readonly engines: StateEngines;
@@ -58,6 +52,8 @@ export interface NodeSetup {
   /** The peers last passed to `NodeHooks.savePeers`. */
   readonly knownPeers?: ReadonlyMap<NodeId, PeerAddress>;
   readonly raft: RaftSettings;
+  /** Default: requests need no token. */
+  readonly auth?: AuthSettings | undefined;
   /** Limits the number of replicas. Default: no limit. */
   readonly budget?: Budget | undefined;
   /** Limit on key requests in flight. */
@@ -73,6 +69,8 @@ export interface NodeSetup {
 
 export interface NodeHooks extends MembershipStore {
   readonly event: EventSink;
+  /** Unlike events, audit records are never served to clients: they contain key names. */
+  readonly audit: AuditSink;
   /** Durably records that builds without this feature level must not start on this node's data. */
   readonly savePledge: (level: number) => void;
   /** Called with the number of replicas on disk before any is opened. May throw to prevent the start. */

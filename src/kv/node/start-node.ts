@@ -4,15 +4,15 @@ import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
 import { type EventSink, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
-import type { AdminService, KvService } from '../api/index.js';
-import type { NodeConfig } from '../config/config.js';
+import { type AdminService, type KvService } from '../api/index.js';
+import { type NodeConfig } from '../config/config.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { Budget } from '../resources/budget.js';
 import { readResources } from '../resources/process-limits.js';
 import { checkNewNodeFits, checkReplicasCanOpen } from '../resources/startup-checks.js';
 import { Usage } from '../resources/usage.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
-import { createStdoutLogger, type NodeLogger } from '../telemetry/logger.js';
+import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
 import { ReadinessLogger } from '../telemetry/readiness-logger.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
@@ -21,9 +21,11 @@ import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
-import type { NodeSetup } from './node-options.js';
+import { type NodeSetup } from './node-options.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
+import { randomBytes } from 'node:crypto';
+import { loadAuthSettings } from '../auth/token-files.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */
@@ -84,6 +86,8 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   lifecycle.onStop(clock.close);
   const tracing = await startTracing(config.id, log);
   lifecycle.onStop(() => tracing?.close());
+  const auth = config.auth === null ? undefined : loadAuthSettings(config.auth, clock, event);
+  const auditLog = auth === undefined ? log : withInfoLevel(log);
   const opened = await openDataDir(config, event);
   const { wal } = opened;
   let { identity } = opened;
@@ -109,10 +113,11 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
     memoryBytes: budget.resources.memoryBytes,
   });
   const node = await ClusterNode.start(
-    setupOf(config, identity, logMemory, budget),
+    { ...setupOf(config, identity, logMemory, budget), auth },
     {
       clock,
       random: systemRandom,
+      secretBytes: randomBytes,
       log: wal,
       transport,
       engines,
@@ -123,6 +128,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
     },
     {
       event,
+      audit: (level, text, fields) => auditLog[level](fields, text),
       fatal,
       beforeResume: (replicas) => checkReplicasCanOpen(config.id, replicas, budget),
       saveClusterId: (clusterId) => {

@@ -11,7 +11,12 @@ export interface NodeLogger {
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;
   fatal(fields: object, message: string): void;
+  child?(fields: object, options: { level: string }): NodeLogger;
 }
+
+/** For records that must be written at every level except `silent`. */
+export const withInfoLevel = (log: NodeLogger): NodeLogger =>
+  log.isLevelEnabled('fatal') ? (log.child?.({}, { level: 'info' }) ?? log) : log;
 
 /** An `Error` has no enumerable properties, and by default pino serializes one only in the field `err`. */
 export const ERROR_FIELDS: LoggerOptions = {

@@ -1,14 +1,9 @@
 /** Decides which events concern which watchers. */
 
 import { containsSlot, slotOfKey } from '../../shardctrl/index.js';
-import type { KeyRange, WatchFilter } from '../api/index.js';
-import { prefixSuccessor } from '../api/key-range.js';
+import type { WatchFilter } from '../api/index.js';
 import type { HistoryEvent } from '../store/index.js';
 
-export const rangeOf = ({ kind, bytes }: WatchFilter): KeyRange => ({
-  start: bytes,
-  end: kind === 'key' ? Buffer.concat([bytes, Buffer.of(0)]) : prefixSuccessor(bytes),
-});
 
 export function matches({ kind, bytes }: WatchFilter, event: HistoryEvent): boolean {
   if (event.kind === 'arrived') return kind === 'prefix';

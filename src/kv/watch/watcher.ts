@@ -4,7 +4,7 @@ import type { ApiError, ListItem, WatchRequest, WatchStream } from '../api/index
 import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from './cursor.js';
 import { EventQueue } from './event-queue.js';
-import { rangeOf } from './filter.js';
+import { rangeOf } from '../api/key-range.js';
 import type { RetryLimit, ShardSample } from './history-client.js';
 import type { ShardFeeds } from './shard-feed.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';

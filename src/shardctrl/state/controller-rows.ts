@@ -10,6 +10,8 @@
  *          | 'B' move:u48                 a batch in flight
  *          | 'T' shard:u48                a tombstone
  *          | 'C' group:u48                a membership change in flight
+ *          | 'O' name                     a role
+ *          | 'K' id                       a token's hash, roles and expiry
  *          | 'S'                          cluster settings, if ever changed
  *   value := version:u8 crc32c:u32 json   integers are big-endian; the checksum covers the JSON
  *
@@ -34,6 +36,8 @@ export const RowKind = {
   Batch: 0x42,
   Tombstone: 0x54,
   Change: 0x43,
+  Role: 0x4f,
+  Token: 0x4b,
   Settings: 0x53,
   SlotStats: 0x46,
 } as const;

@@ -12,6 +12,7 @@ import {
   type StateRows,
   UnsupportedFormatError,
 } from '../../raft/index.js';
+import type { AccessTable } from '../model/access.js';
 import type { MemberChange } from '../model/member-change.js';
 import type { Batch, PlanId, PlanState, PlanSummary, StoredReceipt, Tombstone } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
@@ -193,6 +194,10 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   /** Membership changes in flight, at most one per group. */
   changes(): MemberChange[] {
     return [...this.#opened.changes.values()];
+  }
+
+  access(): AccessTable {
+    return this.#opened.access.table();
   }
 
   settings(): ClusterSettings {

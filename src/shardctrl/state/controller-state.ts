@@ -7,6 +7,7 @@ import {
   type StateRows,
   UnsupportedFormatError,
 } from '../../raft/index.js';
+import type { StoredRole, StoredToken } from '../model/access.js';
 import { activeLevel, NEWEST_LEVEL, targetLevel } from '../model/feature-level.js';
 import {
   type LegacyMove,
@@ -39,6 +40,7 @@ import { type ClusterSettings, SETTINGS_DEFAULT, withSettingsDefaults } from '..
 import type { ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import { AccessState } from './access-state.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
 
 /** Receipts or summaries deleted per command, to bound the time one apply blocks the event loop. */
@@ -67,6 +69,7 @@ const moveNumber = (move: PlanMove): number => Number(move.id.slice(1));
 const storesFullMap = (epoch: number): boolean => epoch === 1 || epoch % FULL_MAP_EVERY === 0;
 
 export class ControllerState {
+  readonly access: AccessState;
   readonly #rows: DigestedRows;
   #meta: Meta | null = null;
   #map: ShardMap | null = null;
@@ -83,6 +86,7 @@ export class ControllerState {
 
   private constructor(rows: StateRows) {
     this.#rows = new DigestedRows(rows);
+    this.access = new AccessState(this.#rows);
   }
 
   /** Rejects if a row is corrupt or has an unknown format. */
@@ -135,6 +139,12 @@ export class ControllerState {
         break;
       case RowKind.Change:
         this.#changes.set((value as MemberChange).group, value as MemberChange);
+        break;
+      case RowKind.Role:
+        this.access.roles.load(value as StoredRole);
+        break;
+      case RowKind.Token:
+        this.access.tokens.load(value as StoredToken);
         break;
       case RowKind.Settings:
         this.#settings = withSettingsDefaults(value as Partial<ClusterSettings>);

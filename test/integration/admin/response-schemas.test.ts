@@ -35,6 +35,18 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.finalizeUpgrade, {});
   await call(admin.changeSettings, { rebuild_after: '1h' });
 
+  await call(admin.routing, {});
+  await call(admin.whoami, {});
+  await call(admin.putRole, { name: 'app', grants: [{ prefix: 'app/', access: 'read' }] });
+  const token = await call(admin.createToken, { name: 'web', roles: ['app'], ttl: '1h' });
+  await call(admin.roles, {});
+  await call(admin.role, { name: 'app' });
+  await call(admin.tokens, {});
+  await call(admin.token, { id: token.id });
+  await call(admin.importAccess, await call(admin.exportAccess, {}));
+  await call(admin.revokeToken, { id: token.id });
+  await call(admin.deleteRole, { name: 'app' });
+
   const cancelled = await call(admin.move, { slots: '0-999', to: 's2', dry_run: false, max_rate_bytes: 1_024 });
   for (const control of [admin.pausePlan, admin.resumePlan, admin.cancelPlan])
     await call(control, { id: cancelled.id });

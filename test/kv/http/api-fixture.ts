@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
+import { type AuthService, TRUSTED_CALLER } from '../../../src/kv/api/access.js';
 import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../src/kv/http/http-api.js';
 import { FakeAdmin, FakeKv } from './fake-services.js';
 
@@ -30,6 +31,7 @@ export class ApiFixture {
   /** Server-side sockets, in the order accepted. */
   readonly connections: Socket[] = [];
   readonly api: HttpApi;
+  auth: AuthService = { authenticate: () => TRUSTED_CALLER };
   debug = false;
   port = 0;
   readonly #agent = new Agent({ keepAlive: true });
@@ -43,6 +45,7 @@ export class ApiFixture {
     this.api = createHttpApi({
       kv: this.kv,
       admin: this.admin.service,
+      auth: { authenticate: (header, origin) => this.auth.authenticate(header, origin) },
       config: {
         valueBytes: VALUE_BYTES,
         inflightBytes: 64 * VALUE_BYTES,

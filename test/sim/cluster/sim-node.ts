@@ -325,6 +325,7 @@ export class SimNode {
       {
         clock,
         random: stream.fork('node'),
+        secretBytes: (length) => stream.bytes(length),
         log,
         transport,
         engines: this.#engines.forCurrentProcess(),
@@ -342,6 +343,7 @@ export class SimNode {
           if (level === 'error' && !this.#isExpectedError(text, fields))
             this.#options.failed(`${id}: ${text} ${JSON.stringify(fields)}`);
         },
+        audit: () => {},
         fatal,
         saveClusterId: (clusterId) => {
           if (alive()) this.#clusterId = clusterId;

@@ -1,5 +1,6 @@
 /** Routes that report hot slots and keys, and rebalance overloaded shards. */
 import * as z from 'zod';
+import { type Principal, toRead } from '../access.js';
 import { HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN } from '../cluster-limits.js';
 import { plan, planRequest, startsPlan } from './plans.js';
 import type { Routes } from './route.js';
@@ -64,7 +65,7 @@ const hot = component('Hot', {
   half_life_s: z.number().describe('Half-life of the exponentially decayed rates'),
   shards: z.array(z.object({ id: z.string(), ...rates })),
   slots: z.array(slotLoad),
-  keys: z.array(keyLoad),
+  keys: z.array(keyLoad).describe('Only keys that the caller may read'),
   silent_shards: strings.describe('Shards whose leader did not report'),
   silent_nodes: strings,
 });
@@ -77,6 +78,10 @@ export const balanceRoutes = {
     permission: 'monitor',
     query: z.object({ limit: integerIn(1, 1_000).default(10).describe('Maximum number of slots, and of keys') }),
     response: hot,
+    redact: (view: HotView, principal: Principal) => ({
+      ...view,
+      keys: view.keys.filter(({ key, key_encoding }) => principal.allows(toRead(Buffer.from(key, key_encoding)))),
+    }),
   },
   balance: {
     method: 'GET',

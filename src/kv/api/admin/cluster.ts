@@ -76,6 +76,13 @@ const map = component('Map', {
   nodes: z.array(z.object(nodeFields)),
 });
 
+const routing = component('Routing', {
+  cluster_id: z.string(),
+  epoch: z.int(),
+  nodes: z.array(z.object({ id: z.string(), http: z.string() })),
+  shards: z.array(shard.pick({ id: true, slots: true, leader: true })),
+});
+
 const location = component('Location', {
   key: z.string(),
   key_encoding: keyEncoding,
@@ -112,6 +119,13 @@ export const clusterRoutes = {
     errors: { 410: 'The epoch is no longer kept' },
     longPoll: true,
   },
+  routing: {
+    method: 'GET',
+    path: '/v1/routing',
+    summary: 'Get what a client needs to send requests straight to shard leaders',
+    permission: 'authenticated',
+    response: routing,
+  },
   locate: {
     method: 'GET',
     path: '/v1/cluster/locate',
@@ -126,6 +140,7 @@ export type NodeView = Infer<typeof node>;
 export type MissingReplicaView = Infer<typeof missingReplica>;
 export type ClusterView = Infer<typeof cluster>;
 export type MapView = Infer<typeof map>;
+export type RoutingView = Infer<typeof routing>;
 export type LocateView = Infer<typeof location>;
 
 /** The body of `/readyz?verbose`. */

@@ -1,6 +1,6 @@
 /** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
 import type * as z from 'zod';
-import type { Permission } from '../access.js';
+import type { Permission, Principal } from '../access.js';
 import type { Result } from '../result.js';
 import type { binary, Infer } from './schemas.js';
 
@@ -24,13 +24,17 @@ export interface Route {
   readonly query?: z.ZodObject;
   /** Use `z.strictObject`: a misspelled `dry_run` must not start a plan. If omitted, the body must be empty. */
   readonly body?: z.ZodObject;
+  /** The limit on `body`. Default: 64 KiB. */
+  readonly bodyBytes?: number;
   /** Replaces `body` with raw bytes, which the client passes and the handler receives as the field `upload`. */
   readonly upload?: { readonly maxBytes: number };
   /** A schema made with `component`, or `binary`. */
   readonly response: z.ZodObject | typeof binary;
-  /** 202 if the work continues after the response. Default: 200. */
-  readonly status?: 202;
-  /** Returns the `Location` header of a 202 response. */
+  /** Removes what the caller may not see from a response, such as key names. Not applied for `admin`. */
+  redact?(response: unknown, principal: Principal): object;
+  /** 201 if something is created, 202 if the work continues after the response. Default: 200. */
+  readonly status?: 201 | 202;
+  /** Returns the `Location` header of a 201 or 202 response. */
   location?(response: unknown): string;
   /** Returns true if no work was started; the status is then 200 instead of 202. */
   isPreview?(response: unknown): boolean;
@@ -45,7 +49,8 @@ export type Routes = Readonly<Record<string, Route>>;
 type Part<R, Name extends keyof Route> = R extends Record<Name, infer Schema> ? Infer<Schema> : object;
 type RawPart<R, Name extends keyof Route> = R extends Record<Name, infer Schema> ? Fields<z.input<Schema>> : object;
 type Upload<R> = R extends Record<'upload', object> ? { readonly upload: Buffer } : object;
-type Fields<T> = { readonly [K in keyof T]: Readonly<T[K]> };
+type Fields<T> = { readonly [K in keyof T]: DeepReadonly<T[K]> };
+type DeepReadonly<T> = T extends Uint8Array ? T : Fields<T>;
 
 /** What a client sends. Fields with a default are optional. */
 export type RequestOf<R> = RawPart<R, 'params'> & RawPart<R, 'query'> & RawPart<R, 'body'> & Upload<R>;
@@ -55,7 +60,10 @@ export type InputOf<R> = Part<R, 'params'> & Part<R, 'query'> & Part<R, 'body'> 
 
 export type ResponseOf<R> = Part<R, 'response'>;
 
-/** One handler per route. A handler must not modify a response after returning it: its JSON is cached. */
+/**
+ * One handler per route. A handler must not modify a response after returning it: its JSON is cached. `principal` has
+ * already been authorized, and is absent in calls from within the process.
+ */
 export type Handlers<T extends Routes> = {
-  readonly [Name in keyof T]: (input: InputOf<T[Name]>, timeoutMs: number) => Promise<Result<ResponseOf<T[Name]>>>;
+  readonly [Name in keyof T]: (input: InputOf<T[Name]>, timeoutMs: number, principal?: Principal) => Promise<Result<ResponseOf<T[Name]>>>;
 };

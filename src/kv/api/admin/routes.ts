@@ -8,6 +8,7 @@ import { clusterRoutes, type ReadinessView } from './cluster.js';
 import { compactionRoutes } from './compaction.js';
 import { memberRoutes } from './members.js';
 import { planRoutes } from './plans.js';
+import { accessRoutes } from './roles-and-tokens.js';
 import type { Handlers } from './route.js';
 import { settingsRoutes } from './settings.js';
 import { upgradeRoutes } from './upgrade.js';
@@ -19,6 +20,7 @@ export const ADMIN_ROUTES = {
   ...balanceRoutes,
   ...memberRoutes,
   ...compactionRoutes,
+  ...accessRoutes,
   ...settingsRoutes,
   ...upgradeRoutes,
   ...verificationRoutes,

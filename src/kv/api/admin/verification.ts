@@ -105,6 +105,17 @@ const verifications = component('Verifications', {
   silent: strings.describe('Nodes that did not respond'),
 });
 
+/** A detail can also hold key bytes or an idempotency key, even where `key` is null. */
+const WITHHELD = { key: null, key_encoding: null, detail: 'details need the admin role' };
+
+const withoutKeys = (view: VerifyView): VerifyView => ({
+  ...view,
+  shards: view.shards.map((each) => ({
+    ...each,
+    differences: each.differences.map((found) => ({ ...found, ...WITHHELD })),
+  })),
+});
+
 const params = z.object({ id: z.string() });
 
 export const verificationRoutes = {
@@ -133,6 +144,7 @@ export const verificationRoutes = {
     permission: 'monitor',
     params,
     response: verification,
+    redact: withoutKeys,
   },
   cancelVerification: {
     method: 'POST',

@@ -1,5 +1,5 @@
 /** Sends one attempt to the best node, and updates the leader directory and the session from its response. */
-import type { ClusterView } from '../../api/index.js';
+import type { RoutingView } from '../../api/index.js';
 import type { HttpSend } from '../transport/http-send.js';
 import type { Attempt, AttemptPlan, Call } from './call.js';
 import type { LeaderDirectory } from './leader-directory.js';
@@ -20,9 +20,12 @@ export class Dispatcher {
   readonly #send: HttpSend;
   readonly #directory: LeaderDirectory;
   readonly #session: Session;
+  readonly #viewPath: string;
   #refreshing: Promise<void> | null = null;
 
-  constructor(send: HttpSend, directory: LeaderDirectory, session: Session) {
+  constructor(send: HttpSend, directory: LeaderDirectory, session: Session, hasToken: boolean) {
+    // Application tokens may not read the cluster status, and nodes that predate tokens have only that route.
+    this.#viewPath = hasToken ? '/v1/routing' : '/v1/cluster';
     this.#send = send;
     this.#directory = directory;
     this.#session = session;
@@ -64,9 +67,9 @@ export class Dispatcher {
   async #fetchView(): Promise<void> {
     const base = this.#directory.pick(null, null);
     try {
-      const url = `${base}/v1/cluster`;
+      const url = base + this.#viewPath;
       const response = await this.#send({ method: 'GET', url, headers: {}, timeoutMs: REFRESH_TIMEOUT_MS });
-      if (response.status === 200) this.#directory.update(JSON.parse(response.body.toString()) as ClusterView);
+      if (response.status === 200) this.#directory.update(JSON.parse(response.body.toString()) as RoutingView);
     } catch {
       // A failure only costs extra hops, so it is not reported.
       this.#directory.recordFailure(base, null, true);

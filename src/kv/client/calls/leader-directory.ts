@@ -3,7 +3,7 @@
  * nodes forward requests, so a stale entry costs one extra hop.
  */
 import { parseSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import type { ClusterView } from '../../api/index.js';
+import type { RoutingView } from '../../api/index.js';
 
 /** How long to avoid an unreachable node. Doubles with each consecutive failure. */
 const PENALTY_MS = { first: 250, max: 10_000 } as const;
@@ -154,7 +154,7 @@ export class LeaderDirectory {
   }
 
   /** Caches a cluster view unless it is older than the current one. A different cluster ID resets the epoch. */
-  update(view: ClusterView): void {
+  update(view: RoutingView): void {
     if (!this.#options.direct && !this.#mapRequired) return;
     if (this.#map !== null && view.cluster_id !== this.#map.cluster) this.#newestEpoch = view.epoch;
     else if (this.#map !== null && view.epoch < this.#map.epoch) return;

@@ -1,5 +1,5 @@
 /** The client's methods for reading, writing and listing keys. */
-import { AdminClient } from '../admin/admin-client.js';
+import { AccessClient } from '../admin/access-client.js';
 import { checkOptions, type Duration, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import type {
@@ -25,7 +25,7 @@ import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
 import { deletePrefix, fetchPage, fetchPages, flatten, LIST_OPTIONS } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
-export class KeyClient extends AdminClient {
+export class KeyClient extends AccessClient {
   readonly #context: ClientContext;
   readonly #calls: KeyCalls;
 

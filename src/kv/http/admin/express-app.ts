@@ -10,6 +10,7 @@ import express, {
   type RequestHandler,
   type Response,
 } from 'express';
+import type { Caller, Permission } from '../../api/access.js';
 import type { AdminService, KvService } from '../../api/index.js';
 import type { ApiOperation } from '../../api/request-observers.js';
 import { fail, ok } from '../../api/result.js';
@@ -32,7 +33,9 @@ const JSON_BYTES_MAX = 65_536;
 /** Limits the partly received bodies of one route. */
 const INFLIGHT_BYTES_MAX = 64 * 1024 * 1024;
 
-export function createExpressApp(options: ExpressAppOptions): Express {
+type App = (req: IncomingMessage, res: ServerResponse, caller: Caller) => void;
+
+export function createExpressApp(options: ExpressAppOptions): App {
   const { kv, responder } = options;
   const app = express();
   app.disable('x-powered-by');
@@ -44,6 +47,10 @@ export function createExpressApp(options: ExpressAppOptions): Express {
   app.set('query parser', false);
   app.use(beginCall(options));
   const endpoints = createEndpoints(options.admin, () => kv.epoch());
+  // Deny by default: what is mounted below needs a token unless it is declared public, and so do unknown paths.
+  const publicPaths = new Set(endpoints.filter(({ permission }) => permission === 'public').map(({ path }) => path));
+  const needsToken = authorize('authenticated', options);
+  app.use((req, res, next) => (publicPaths.has(req.path) ? next() : needsToken(req, res, next)));
   for (const path of new Set(endpoints.map((endpoint) => endpoint.path))) {
     const atPath = endpoints.filter((endpoint) => endpoint.path === path);
     mount(app, path, atPath, options);
@@ -51,7 +58,18 @@ export function createExpressApp(options: ExpressAppOptions): Express {
   if (options.prometheus !== undefined) mountMetrics(app, options.prometheus, options);
   app.use((req, res) => responder.send(callOf(res, req), noSuchPath(req.originalUrl, kv.epoch())));
   app.use(errorHandler(options));
-  return app;
+  return (req, res, caller) => app(req, Object.assign(res, { locals: { caller } }));
+}
+
+const callerOf = (res: Response): Caller => res.locals['caller'];
+
+/** Runs before the body is read. */
+function authorize(permission: Permission | 'public', { kv, responder }: ExpressAppOptions): RequestHandler {
+  return (req, res, next) => {
+    const denial = permission === 'public' ? null : callerOf(res).check([permission]);
+    if (denial === null) next();
+    else responder.sendBeforeBody(callOf(res, req), rejectionResponse(denial, kv.epoch()), JSON_BYTES_MAX);
+  };
 }
 
 interface Locals {
@@ -92,8 +110,8 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
  * Reads an upload, or else JSON regardless of `Content-Type`, which `curl -d` sets to a form type. `express.json` would
  * honour the header's charset, and rejects an oversized body only after reading all of it.
  */
-function readInput({ upload }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
-  const maxBytes = upload?.maxBytes ?? JSON_BYTES_MAX;
+function readInput({ upload, bodyBytes }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
+  const maxBytes = upload?.maxBytes ?? bodyBytes ?? JSON_BYTES_MAX;
   const budget = new BodyBudget(INFLIGHT_BYTES_MAX);
   const tooLarge = fail('invalid_body', `the body is larger than ${maxBytes} bytes`);
   const overloaded = fail('overloaded', 'too many request bodies are in flight');
@@ -128,7 +146,7 @@ const METHODS = { GET: 'get', POST: 'post', PUT: 'put', DELETE: 'delete' } as co
 function mount(app: Express, path: string, endpoints: readonly Endpoint[], options: ExpressAppOptions): void {
   const route = app.route(path.replace(/\{(\w+)\}/g, ':$1'));
   for (const endpoint of endpoints) {
-    route[METHODS[endpoint.method]](endpoint.readsBody ? [readInput(endpoint, options)] : [], serve(endpoint, options));
+    route[METHODS[endpoint.method]](authorize(endpoint.permission, options), endpoint.readsBody ? [readInput(endpoint, options)] : [], serve(endpoint, options));
   }
   const allow = endpoints.map(({ method }) => (method === 'GET' ? 'GET, HEAD' : method)).join(', ');
   route.all(rejectMethod(allow, options));
@@ -144,7 +162,7 @@ function serve(endpoint: Endpoint, { kv, responder }: ExpressAppOptions): Reques
   return async (req, res) => {
     const query = parseQuery(req.originalUrl, pathEnd(req.originalUrl), endpoint.queryNames ?? null);
     const response = query.ok
-      ? await endpoint.handle({ params: req.params, query: query.value, body: endpoint.readsBody ? req.body : {} })
+      ? await endpoint.handle({ params: req.params, query: query.value, body: endpoint.readsBody ? req.body : {} }, callerOf(res))
       : rejectionResponse(query, kv.epoch());
     responder.send(callOf(res, req, operation, endpoint.longPoll), response);
   };
@@ -161,7 +179,7 @@ function mountMetrics(
     res.setHeader('X-Quorate-Epoch', String(kv.epoch()));
     prometheus(req, res);
   };
-  app.route('/metrics').get(handle).all(rejectMethod('GET, HEAD', options));
+  app.route('/metrics').get(authorize('monitor', options), handle).all(rejectMethod('GET, HEAD', options));
 }
 
 /** Logs an unexpected exception and responds with 500. */

@@ -31,7 +31,9 @@ export function openApiDocument(): object {
       description: 'Every response carries X-Quorate-Epoch; reads and writes also return X-Quorate-Session.',
     },
     paths: pathsOf([...dataOperations(), ...Object.entries(ADMIN_ROUTES).map(adminOperation), ...probeOperations()]),
-    components: { schemas: componentSchemas() },
+    // The empty alternative stands for a node without authentication.
+    security: [{ token: [] }, {}],
+    components: { schemas: componentSchemas(), securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
   };
   return document;
 }
@@ -74,6 +76,7 @@ function adminOperation([operationId, route]: [string, Route]): Operation {
     path,
     operationId,
     summary,
+    description: `Required permission: \`${route.permission}\``,
     tags: ['admin'],
     parameters: [
       ...parameters('path', params?.shape),
@@ -94,7 +97,7 @@ function probeOperations(): Operation[] {
     summary,
     tags: ['node'],
     parameters: parameters('query', query),
-    responses: { ...responses, 400: problem('`invalid_argument`'), 403: problem('`permission_denied`') },
+    responses: { ...responses, 400: problem('`invalid_argument`'), 401: problem('`unauthenticated`'), 403: problem('`permission_denied`') },
   });
   const live = { 200: json('The process is running', z.object({ status: z.string() })) };
   const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })).optional();

@@ -1,4 +1,5 @@
-/** Matches a request to a data route, validates it and runs it, independently of sockets. */
+/** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
+import type { Caller } from '../../api/access.js';
 import { JSON_BODY_BYTES_MAX } from '../../api/cluster-limits.js';
 import type { KvService } from '../../api/index.js';
 import { fail } from '../../api/result.js';
@@ -12,6 +13,7 @@ import {
   requestIdOf,
 } from '../server/request-headers.js';
 import { type HttpResponse, methodNotAllowed, type Rejection, rejectionResponse } from '../server/response.js';
+import { guardStream } from './guarded-stream.js';
 import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead } from './route.js';
 import { DATA_ROUTES } from './routes.js';
 
@@ -33,20 +35,24 @@ export const resourceOf = (target: string): Resource | undefined =>
 export interface Accepted {
   readonly ok: true;
   readonly route: DataRoute;
+  readonly caller: Caller;
   readonly head: RequestHead;
   /** Undefined if the route takes a JSON body. */
   readonly input: unknown;
 }
 
-/** Validates what can be validated before the body is read. */
+/** Checks what can be checked before the body is read. */
 export function accept(
   kv: KvService,
+  caller: Caller,
   resource: Resource,
   method: string,
   target: string,
   headers: RequestHeaders,
   valueBytes: number,
 ): Accepted | Rejection {
+  const denial = caller.check(['keys']);
+  if (denial !== null) return denial;
   const match = resource.get(method);
   if (match === undefined) return methodNotAllowed(method, [...resource.keys()].join(', '));
   const { route, parameters } = match;
@@ -68,9 +74,12 @@ export function accept(
     span: undefined,
   };
   const head = { target, query: query.value, headers, context, valueBytes };
-  if (typeof route.body === 'object') return { ok: true, route, head, input: undefined };
+  if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };
   const input = route.parse(head, undefined);
-  return input.ok ? { ok: true, route, head, input: input.value } : input;
+  if (!input.ok) return input;
+  // `dispatch` checks every request. This spares the upload of a value that would be denied.
+  const early = route.body === 'value' ? caller.check(route.permission(input.value)) : null;
+  return early ?? { ok: true, route, caller, head, input: input.value };
 }
 
 /** A JSON body beyond the node's budget for all bodies would never fit, so it is too large rather than retryable. */
@@ -89,14 +98,19 @@ export function dispatch(
 ): void | Promise<void> {
   const input = inputOf(request, body);
   if (!input.ok) return respond(rejectionResponse(input, kv.epoch()));
+  const { route, caller } = request;
+  const requirements = route.permission(input.value);
+  const denial = caller.check(requirements);
+  if (denial !== null) return respond(rejectionResponse(denial, kv.epoch()));
   const { context } = request.head;
   const respondWithToken = (response: HttpResponse): void => {
+    const { stream } = response;
     // A stream's headers are sent before it has read anything.
-    const token = response.stream === undefined ? context.session?.token() : null;
+    const token = stream === undefined ? context.session?.token() : null;
     if (token) response.headers.push('X-Quorate-Session', token);
-    respond(response);
+    respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);
   };
-  return request.route.run(kv, input.value, { context, value: body, respond: respondWithToken });
+  return route.run(kv, input.value, { caller, context, value: body, respond: respondWithToken });
 }
 
 function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {

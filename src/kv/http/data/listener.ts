@@ -4,6 +4,7 @@
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Caller } from '../../api/access.js';
 import type { KvService } from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody, type Shard } from '../server/body-reader.js';
@@ -30,9 +31,9 @@ export class DataListener {
     return this.#budget.inflightBytes;
   }
 
-  serve(req: IncomingMessage, res: ServerResponse, resource: Resource, target: string): void {
+  serve(req: IncomingMessage, res: ServerResponse, resource: Resource, target: string, caller: Caller): void {
     const startMs = performance.now();
-    const request = accept(this.#kv, resource, req.method ?? '', target, req.headers, this.#valueBytes);
+    const request = accept(this.#kv, caller, resource, req.method ?? '', target, req.headers, this.#valueBytes);
     if (!request.ok) {
       this.#reject({ req, res, operation: 'invalid', requestId: requestIdOf(req.headers), startMs }, request);
       return;

@@ -1,6 +1,7 @@
 /** Defines what a data route declares. The routes are listed in routes.ts. */
 import type * as z from 'zod';
-import type { ErrorCode, KvService, RequestContext } from '../../api/index.js';
+import type { Caller, Requirement } from '../../api/access.js';
+import type { ApiError, ErrorCode, KvService, RequestContext } from '../../api/index.js';
 import type { Parsed, Query } from '../server/query.js';
 import type { RequestHeaders } from '../server/request-headers.js';
 import type { HttpResponse } from '../server/response.js';
@@ -22,6 +23,7 @@ export interface RequestHead {
 }
 
 export interface RouteCall {
+  readonly caller: Caller;
   readonly context: RequestContext;
   /** The request body if the route declares `body: 'value'`. The route may keep it. */
   readonly value: Buffer;
@@ -47,6 +49,10 @@ export interface DataRoute<Input = unknown, Body = unknown> {
   readonly errors: readonly ErrorCode[];
   /** Validates the request. Runs after a JSON body has been read, but before a raw value is. */
   parse(head: RequestHead, body: Body): Parsed<Input>;
+  /** Returns the access that the request needs. It is checked before `run`, and for as long as a response streams. */
+  permission(input: NoInfer<Input>): readonly Requirement[];
+  /** Returns the last chunk of a stream whose caller has lost that access. */
+  streamError?(error: ApiError): string;
   /** Returns the key to whose shard the upload of a raw value is charged. */
   keyOf?(input: Input): Buffer;
   /** Executes the request. An exception or rejection results in status 500. */

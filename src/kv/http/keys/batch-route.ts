@@ -1,7 +1,9 @@
 /** The route `/v1/batch`: independent operations, each with its own result. */
 import * as z from 'zod';
+import { toRun } from '../../api/access.js';
 import { component, components } from '../../api/admin/schemas.js';
 import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
+import type { KvOutcome } from '../../api/index.js';
 import { batchOpSchema, boundedArray, opResultSchema } from '../../api/ops.js';
 import { fail, ok } from '../../api/result.js';
 import { parseOps, renderResult } from '../data/ops.js';
@@ -36,8 +38,14 @@ export const batchRoute = defineRoute({
     const requests = parseOps(ops, 'ops', valueBytes, mode.value);
     return requests.ok ? ok({ requests: requests.value, tags: ops.map((op) => op.if_none_match) }) : requests;
   },
-  async run(kv, { requests, tags }, { context, respond }) {
-    const outcomes = await kv.batch(requests, context);
+  // Operations are independent, so `run` checks each one and a denial becomes its result.
+  permission: () => ['keys'],
+  async run(kv, { requests, tags }, { caller, context, respond }) {
+    const denials = requests.map((request) => caller.check([toRun(request)]));
+    const allowed = requests.filter((_, i) => denials[i] === null);
+    const executed = await kv.batch(allowed, context);
+    let next = 0;
+    const outcomes = denials.map((denial): KvOutcome => (denial ? { kind: 'failed', error: denial.error } : executed[next++]!));
     const results = outcomes.map((outcome, i) => renderResult(requests[i]!.key, outcome, tags[i]));
     respond(jsonResponse(200, `{"results":[${results.join(',')}]}`, kv.epoch()));
   },

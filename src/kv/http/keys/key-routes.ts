@@ -1,5 +1,6 @@
 /** The routes of `/v1/kv/{key}`. */
 import * as z from 'zod';
+import { toRead, toWrite } from '../../api/access.js';
 import { component } from '../../api/admin/schemas.js';
 import { INT64_PATTERN } from '../../api/counter.js';
 import type { KvRequest, KvService, KvWrite } from '../../api/index.js';
@@ -63,6 +64,7 @@ const get = defineRoute({
   },
   errors: [...KEY_ERRORS, 'key_not_found'],
   parse: parseRead,
+  permission: ({ request }) => [toRead(request.key)],
   run: (kv, { request, ifNoneMatch }, call) => execute(kv, request, call, ifNoneMatch),
 });
 
@@ -79,6 +81,7 @@ const put = defineRoute({
   responses: () => ({ 200: tagged(json('Replaced', stored)), 201: tagged(json('Created', stored)) }),
   errors: WRITE_ERRORS,
   parse: parseWrite,
+  permission: ({ key }) => [toWrite(key)],
   keyOf: ({ key }) => key,
   run(kv, { key, contentType, ttlMs, condition, idempotencyKey }, call) {
     const write: KvWrite = { kind: 'put', key, value: call.value, contentType, ttlMs, condition, idempotency: null };
@@ -102,6 +105,7 @@ const update = defineRoute({
   responses: () => ({ 200: tagged(json('Updated', updated)) }),
   errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'upgrade_required'],
   parse: parseUpdate,
+  permission: ({ key }) => [toWrite(key)],
   run: execute,
 });
 
@@ -115,6 +119,7 @@ const deleteKey = defineRoute({
   responses: () => ({ 200: json('Deleted', deleted) }),
   errors: [...WRITE_ERRORS, 'key_not_found'],
   parse: parseWrite,
+  permission: ({ key }) => [toWrite(key)],
   run(kv, { key, contentType, condition, idempotencyKey }, call) {
     const write: KvWrite = { kind: 'delete', key, condition, idempotency: null };
     execute(kv, withIdempotency(write, idempotencyKey, contentType), call);

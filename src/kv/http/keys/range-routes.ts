@@ -1,5 +1,6 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 import * as z from 'zod';
+import { toRead, toWrite } from '../../api/access.js';
 import { component, integerIn } from '../../api/admin/schemas.js';
 import type { ListOutcome } from '../../api/index.js';
 import { itemSchema } from '../../api/ops.js';
@@ -35,6 +36,8 @@ const list = defineRoute({
   responses: () => ({ 200: json('A page of keys', page) }),
   errors: ['invalid_key', 'key_too_large'],
   parse: parseList,
+  // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.
+  permission: ({ bounds }) => [toRead(bounds)],
   async run(kv, input, { context, respond }) {
     const outcome = input.request === null ? EMPTY_PAGE : await kv.list(input.request, context);
     respond(renderListOutcome(input, outcome, kv.epoch()));
@@ -60,6 +63,7 @@ const deletePrefix = defineRoute({
       ? fail('invalid_argument', 'prefix is missing or empty')
       : bounds;
   },
+  permission: (range) => [toWrite(range)],
   async run(kv, range, { context, respond }) {
     const outcome = await kv.deleteRange(range, context);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));

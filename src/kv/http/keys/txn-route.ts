@@ -1,8 +1,9 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
+import { type Caller, toRead, toRun, toWrite } from '../../api/access.js';
 import { component, components } from '../../api/admin/schemas.js';
 import { IDEMPOTENCY_KEY, TXN_KEYS_MAX, TXN_LIST_MAX } from '../../api/cluster-limits.js';
-import type { Compare, KvRequest, Op } from '../../api/index.js';
+import type { Compare, KvRequest, Op, TxnRequest } from '../../api/index.js';
 import { boundedArray, keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../api/ops.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
@@ -66,14 +67,27 @@ export const txnRoute = defineRoute({
     const idempotency = token.value === null ? null : { key: token.value, fingerprint: txnFingerprint(body) };
     return ok({ compare: compare.value, success: success.value, failure: failure.value, idempotency });
   },
-  async run(kv, txn, { context, respond }) {
-    const outcome = await kv.transact(txn, context);
+  // This also covers a replay: the fingerprint ties a recorded response to exactly these keys.
+  permission: ({ compare, success, failure }) => [
+    ...compare.map(({ key }) => toRead(key)),
+    ...[...success, ...failure].map(toRun),
+  ],
+  async run(kv, txn, { caller, context, respond }) {
+    // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
+    const mayRecord = writesOrCould(txn, caller);
+    const outcome = await kv.transact(mayRecord ? txn : { ...txn, idempotency: null }, context);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
     const ops = outcome.succeeded ? txn.success : txn.failure;
     const results = outcome.results.map((result, i) => renderResult(ops[i]!.key, result));
     respond(jsonResponse(200, `{"succeeded":${outcome.succeeded},"results":[${results.join(',')}]}`, kv.epoch()));
   },
 });
+
+/** A write has just been authorized, possibly by a grant that is newer than `principal`. */
+function writesOrCould({ compare, success, failure }: TxnRequest, { principal }: Caller): boolean {
+  const ops = [...success, ...failure];
+  return ops.some(({ kind }) => kind !== 'get') || [...compare, ...ops].some(({ key }) => principal?.allows(toWrite(Buffer.from(key))));
+}
 
 const nameOf = ({ key }: { readonly key: Buffer }): string => key.toString('latin1');
 

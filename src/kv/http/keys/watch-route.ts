@@ -1,8 +1,10 @@
 /** `GET /v1/watch`: streams the changes of a key or prefix as server-sent events (HTML Standard, section 9.2). */
 
 import * as z from 'zod';
+import { toRead } from '../../api/access.js';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import type { WatchEvent, WatchFilter, WatchRequest } from '../../api/index.js';
+import { rangeOf } from '../../api/key-range.js';
 import { fail, ok } from '../../api/result.js';
 import { defineRoute } from '../data/route.js';
 import { enc, json } from '../server/openapi-parts.js';
@@ -45,6 +47,8 @@ export const watchRoute = defineRoute<WatchRequest>({
     const cursor = headerText(headers, 'last-event-id') || parameter.value || null;
     return ok({ filter: filter.value, initial: initial.value, cursor, encode });
   },
+  permission: ({ filter }) => [toRead(rangeOf(filter))],
+  streamError: (error) => encode({ kind: 'error', error }),
   async run(kv, request, { context, respond }) {
     const stream = await kv.watch(request, context);
     if (!stream.ok) return respond(problemResponse(stream.error, kv.epoch()));

@@ -17,6 +17,7 @@ const EXPOSED = [
   'X-Request-Id',
 ].join(', ');
 const ALLOWED_HEADERS = [
+  'Authorization',
   'Content-Type',
   'Idempotency-Key',
   'If-Match',

@@ -12,6 +12,7 @@ export interface Operation {
   readonly path: string;
   readonly operationId: string;
   readonly summary: string;
+  readonly description?: string;
   readonly tags: readonly string[];
   readonly parameters: readonly object[];
   readonly requestBody?: object | undefined;
@@ -70,6 +71,7 @@ export const problem = (description: string): object => json(description, proble
 
 const COMMON_ERRORS: readonly ErrorCode[] = [
   'invalid_argument',
+  'unauthenticated',
   'permission_denied',
   'overloaded',
   'internal',

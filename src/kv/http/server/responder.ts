@@ -6,6 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ApiMetrics, ApiOperation, RequestLog } from '../../api/request-observers.js';
+import { withoutTokens } from '../../api/token.js';
 import { declaredLength, expectsContinue } from './body-reader.js';
 import type { CorsPolicy } from './cors.js';
 import { requestIdOf } from './request-headers.js';
@@ -30,6 +31,8 @@ export interface Call {
   /** Long polls are never logged as slow. */
   readonly longPoll?: boolean;
 }
+
+const loggedUrl = ({ req }: Call): string => withoutTokens(req.url ?? '');
 
 export class Responder {
   readonly #log: RequestLog;
@@ -135,7 +138,7 @@ export class Responder {
         request_id: call.requestId,
         trace_id: traceIdOf(call.req),
         method: call.req.method,
-        url: call.req.url,
+        url: loggedUrl(call),
       },
       'request failed',
     );
@@ -172,7 +175,7 @@ export class Responder {
       request_id: call.requestId,
       trace_id: traceIdOf(call.req),
       method: call.req.method,
-      url: call.req.url,
+      url: loggedUrl(call),
       status,
       took_ms: Math.round(tookMs * 1_000) / 1_000,
     };

@@ -100,6 +100,7 @@ export function problemResponse(error: ApiError, epoch: number, options: Problem
     'X-Quorate-Epoch',
     epochText(epoch),
   ];
+  if (status === 401) headers.push('WWW-Authenticate', 'Bearer realm="quorate"');
   if (status === 503 || status === 429) headers.push('Retry-After', '1');
   return { status, headers, body };
 }

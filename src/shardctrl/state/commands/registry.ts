@@ -5,6 +5,7 @@
 
 import * as z from 'zod';
 import type { ControllerState } from '../controller-state.js';
+import * as access from './access.js';
 import * as batch from './batch.js';
 import * as cluster from './cluster.js';
 import type { EntryContext } from './define.js';
@@ -16,6 +17,7 @@ import type { ControllerResult } from './result.js';
 import * as upgrade from './upgrade.js';
 
 const COMMANDS = Object.values({
+  ...access,
   ...batch,
   ...cluster,
   ...members,

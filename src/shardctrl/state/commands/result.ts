@@ -22,6 +22,8 @@ export type ControllerResult =
   | { readonly kind: 'change_conflict'; readonly detail: string }
   | { readonly kind: 'unknown_group'; readonly group: number }
   | { readonly kind: 'unknown_node'; readonly node: string }
+  | { readonly kind: 'unknown_role'; readonly role: string }
+  | { readonly kind: 'unknown_token' }
   | { readonly kind: 'batch_started'; readonly move: number }
   | { readonly kind: 'published'; readonly epoch: number }
   | { readonly kind: 'ok' }

@@ -1,0 +1,157 @@
+/** Routes that manage roles and tokens, and describe the caller. */
+import * as z from 'zod';
+import { decodeText } from '../base64.js';
+import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../cluster-limits.js';
+import { DURATION_PATTERN, parseDuration } from '../duration.js';
+import type { Routes } from './route.js';
+import { component, type Infer, integerIn, keyEncoding, strings, timestamp } from './schemas.js';
+
+const roleName = z
+  .string()
+  .regex(/^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/, 'must be 1 to 64 letters, digits, dots, dashes or underscores');
+const roleNames = z.array(roleName).max(32);
+const tokenName = z.string().regex(/^[ -~]{1,128}$/, 'must be 1 to 128 printable ASCII characters');
+
+const grant = z
+  .strictObject({
+    prefix: z.string().describe('The empty prefix covers all keys'),
+    prefix_encoding: keyEncoding.exactOptional(),
+    access: z.enum(['read', 'readwrite']),
+  })
+  .refine(({ prefix, prefix_encoding }) => (decodeText(prefix, prefix_encoding)?.length ?? Infinity) <= KEY_BYTES_MAX, {
+    path: ['prefix'],
+    error: `must be valid in its encoding and at most ${KEY_BYTES_MAX} bytes`,
+  });
+const grants = z.array(grant).max(256);
+
+const role = component('Role', { name: z.string(), grants, built_in: z.boolean() });
+
+const token = component('Token', {
+  id: z.string(),
+  name: z.string(),
+  roles: strings,
+  created: timestamp,
+  expires: timestamp.nullable(),
+});
+
+const newToken = component('NewToken', { ...token.shape, token: z.string().describe('The secret; shown only once') });
+
+const ttl = z
+  .string()
+  .refine((text) => (parseDuration(text) ?? Infinity) <= DURATION_MS_MAX, 'must be a duration like "30d", up to 36500d')
+  .meta({ pattern: DURATION_PATTERN.source });
+
+const unixMs = integerIn(0, Date.UTC(9999, 0));
+
+const snapshot = component('AccessSnapshot', {
+  roles: z.array(z.strictObject({ name: roleName, grants })),
+  tokens: z.array(
+    z.strictObject({
+      hash: z.string().regex(/^[0-9a-f]{64}$/, 'must be a SHA-256 hash in lower-case hexadecimal'),
+      name: tokenName,
+      roles: roleNames,
+      created_ms: unixMs,
+      expires_ms: unixMs.nullable(),
+    }),
+  ),
+});
+
+const identity = component('Identity', {
+  auth_enabled: z.boolean().describe('If false, every caller has the admin role'),
+  id: z.string().nullable().describe('Null for a token from a file'),
+  name: z.string(),
+  roles: strings,
+  expires: timestamp.nullable(),
+  grants: z.array(grant).describe('The grants of all roles'),
+  admin: z.boolean(),
+  monitor: z.boolean().describe('May read the cluster state and metrics'),
+});
+
+const oneRole = { path: '/v1/admin/roles/{name}', params: z.object({ name: roleName }) } as const;
+const oneToken = { path: '/v1/admin/tokens/{id}', params: z.object({ id: z.string().min(1).max(64) }) } as const;
+
+export const accessRoutes = {
+  whoami: {
+    method: 'GET',
+    path: '/v1/whoami',
+    summary: "Describe the caller's token and rights",
+    permission: 'authenticated',
+    response: identity,
+  },
+  roles: {
+    method: 'GET',
+    path: '/v1/admin/roles',
+    summary: 'List the roles',
+    permission: 'admin',
+    response: component('Roles', { roles: z.array(role) }),
+  },
+  role: { method: 'GET', ...oneRole, summary: 'Get a role', permission: 'admin', response: role },
+  putRole: {
+    method: 'PUT',
+    ...oneRole,
+    summary: 'Create a role, or replace its grants',
+    permission: 'admin',
+    audit: 'body',
+    body: z.strictObject({ grants }),
+    response: role,
+  },
+  deleteRole: {
+    method: 'DELETE',
+    ...oneRole,
+    summary: 'Delete a role and take it from all tokens',
+    permission: 'admin',
+    response: component('DeletedRole', { name: z.string(), deleted: z.literal(true) }),
+  },
+  tokens: {
+    method: 'GET',
+    path: '/v1/admin/tokens',
+    summary: 'List the valid tokens, oldest first, without their secrets',
+    permission: 'admin',
+    response: component('Tokens', { tokens: z.array(token) }),
+  },
+  token: { method: 'GET', ...oneToken, summary: 'Get a token without its secret', permission: 'admin', response: token },
+  createToken: {
+    method: 'POST',
+    path: '/v1/admin/tokens',
+    summary: 'Create a token',
+    permission: 'admin',
+    audit: 'body',
+    body: z.strictObject({
+      name: tokenName.describe('Appears in the audit log; need not be unique'),
+      roles: roleNames.min(1, 'must name at least one role'),
+      ttl: ttl.optional().describe('Default: no expiry'),
+    }),
+    response: newToken,
+    status: 201,
+    location: ({ id }: TokenView) => `/v1/admin/tokens/${id}`,
+  },
+  revokeToken: {
+    method: 'DELETE',
+    ...oneToken,
+    summary: 'Revoke a token and end its watches',
+    permission: 'admin',
+    response: component('RevokedToken', { id: z.string(), deleted: z.literal(true) }),
+  },
+  exportAccess: {
+    method: 'GET',
+    path: '/v1/admin/access',
+    summary: 'Export the roles and token hashes',
+    permission: 'admin',
+    response: snapshot,
+  },
+  importAccess: {
+    method: 'PUT',
+    path: '/v1/admin/access',
+    summary: 'Add exported roles and tokens, replacing those with the same name or hash',
+    permission: 'admin',
+    body: z.strictObject(snapshot.shape),
+    bodyBytes: 4 * 1024 * 1024,
+    response: component('ImportedAccess', { roles: z.int(), tokens: z.int() }),
+  },
+} as const satisfies Routes;
+
+export type IdentityView = Infer<typeof identity>;
+export type RoleView = Infer<typeof role>;
+export type TokenView = Infer<typeof token>;
+export type NewTokenView = Infer<typeof newToken>;
+export type AccessSnapshot = Infer<typeof snapshot>;

@@ -1,0 +1,78 @@
+/**
+ * A node's copy of the roles and tokens. It is confirmed by linearizable reads of the controller: a local controller
+ * replica alone would not do, because it cannot tell that it is out of date.
+ */
+import type { Clock } from '../../raft/index.js';
+import { type AccessTable, type StoredToken, tokenId } from '../../shardctrl/index.js';
+import type { Principal } from '../api/access.js';
+import { delay } from '../rpc/waiting.js';
+import { createPrincipal, Role } from './principal.js';
+
+/** The pause after each read. Limits the load that unknown tokens can put on the controller. */
+const READ_GAP_MS = 25;
+
+interface AccessCacheOptions {
+  readonly clock: Clock;
+  /** Returns the current table, `known` itself if it is unchanged, or null on failure. */
+  readonly read: (known: AccessTable | null) => Promise<AccessTable | null>;
+  readonly failed: (error: unknown) => void;
+}
+
+export class AccessCache {
+  readonly #options: AccessCacheOptions;
+  #table: AccessTable | null = null;
+  #roles = new Map<string, Role>();
+  /** By hash. A principal is built on first use. */
+  #tokens = new Map<string, { readonly token: StoredToken; principal?: Principal }>();
+  /** When the last successful read began. */
+  #confirmed = { monotonicMs: Number.NEGATIVE_INFINITY, wallMs: Number.NEGATIVE_INFINITY };
+  /** Resolves when the next read may begin. */
+  #idle: Promise<void> = Promise.resolve();
+  #nextRead: Promise<boolean> | null = null;
+
+  constructor(options: AccessCacheOptions) {
+    this.#options = options;
+  }
+
+  /** Infinity before the first read. Uses both clocks, because the monotonic one stops during a host suspend. */
+  get ageMs(): number {
+    const { clock } = this.#options;
+    return Math.max(clock.monotonicMs() - this.#confirmed.monotonicMs, clock.wallMs() - this.#confirmed.wallMs);
+  }
+
+  /** Checks neither the token's expiry nor the age of the cache. */
+  find(hash: string): Principal | undefined {
+    const entry = this.#tokens.get(hash);
+    if (entry === undefined) return undefined;
+    const { name, roles, expires_ms: expiresMs } = entry.token;
+    entry.principal ??= createPrincipal({ id: tokenId(hash), name, roles, expiresMs }, this.#roles);
+    return entry.principal;
+  }
+
+  /**
+   * Resolves to true once the cache has every change made before this call, or to false on failure. Concurrent calls
+   * share a read, but never one that has already begun.
+   */
+  refresh(): Promise<boolean> {
+    if (this.#nextRead === null) {
+      this.#nextRead = this.#idle.then(() => this.#read());
+      this.#idle = this.#nextRead.then(() => delay(this.#options.clock, READ_GAP_MS));
+    }
+    return this.#nextRead;
+  }
+
+  async #read(): Promise<boolean> {
+    this.#nextRead = null;
+    const { clock, read, failed } = this.#options;
+    const began = { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
+    const table = await read(this.#table).catch(failed);
+    if (!table) return false;
+    if (table !== this.#table) {
+      this.#table = table;
+      this.#roles = new Map(table.roles.map(({ name, grants }) => [name, new Role(grants)]));
+      this.#tokens = new Map(table.tokens.map((token) => [token.hash, { token }]));
+    }
+    this.#confirmed = began;
+    return true;
+  }
+}

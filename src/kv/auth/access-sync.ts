@@ -1,0 +1,38 @@
+/** Reads roles and tokens from the controller, and tells nodes when they have changed. */
+import * as z from 'zod';
+import { type AccessTable, targetLevel } from '../../shardctrl/index.js';
+import type { ControllerClient } from '../cluster/controller-client.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
+
+const ANNOUNCE_TIMEOUT_MS = 500;
+const EMPTY_TABLE: AccessTable = { version: '', roles: [], tokens: [] };
+
+/** Responds once the node has tried to refresh its cache. */
+export const accessChangedMethod = defineMethod(Method.AccessChanged, z.object({}), z.boolean());
+
+interface Cluster {
+  readonly maps: ShardMapCache;
+  readonly controller: ControllerClient;
+  readonly liveness: NodeLiveness;
+  readonly rpc: Rpc;
+}
+
+/** Returns null if the controller is unavailable. Feature level 0 has neither tokens nor the query for them. */
+export async function readAccess(
+  { maps, controller }: Cluster,
+  known: AccessTable | null,
+  timeoutMs: number,
+): Promise<AccessTable | null> {
+  if (maps.map === null) return null;
+  return targetLevel(maps.map) === 0 ? EMPTY_TABLE : controller.access(known, timeoutMs);
+}
+
+/** Makes a change take effect on healthy nodes before it is acknowledged. The others find it by polling. */
+export async function announceChange({ maps, liveness, rpc }: Cluster, timeoutMs: number): Promise<void> {
+  const nodes = maps.map?.nodes.filter(({ id }) => id === rpc.self || liveness.isHealthy(id)) ?? [];
+  const waitMs = Math.min(timeoutMs, ANNOUNCE_TIMEOUT_MS);
+  await Promise.all(nodes.map(({ id }) => rpc.request(id, accessChangedMethod, {}, waitMs)));
+}

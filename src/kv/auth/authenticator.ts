@@ -1,0 +1,101 @@
+/** Identifies the sender of each request, and checks its rights for as long as it runs. */
+import { hash as digest } from 'node:crypto';
+import type { Clock, Timer } from '../../raft/index.js';
+import { tokenId } from '../../shardctrl/index.js';
+import { ANONYMOUS, type AuthService, type Caller, type Principal, type RequestOrigin } from '../api/access.js';
+import { isGeneratedToken } from '../api/token.js';
+import { withTimeout } from '../rpc/waiting.js';
+import type { AccessCache } from './access-cache.js';
+import type { AuditLog } from './audit-log.js';
+import { RequestCaller, type Unverified, type Verifier } from './request-caller.js';
+
+const POLL_MS = 500;
+/** How long a request waits for the controller if the cache cannot decide. */
+const LOOKUP_TIMEOUT_MS = 2_000;
+const BEARER = /^Bearer +(\S+)$/i;
+
+/** Tokens are random, so a slow or salted hash would add nothing. Lookups by hash reveal nothing through timing. */
+export const hashToken = (token: string): string => digest('sha256', token);
+
+export interface AuthSettings {
+  /** Finds a token of this node's token files. */
+  readonly findLocal: (hash: string) => Principal | undefined;
+  /** How long stored tokens are accepted after the controller last confirmed them. */
+  readonly cacheMs: number;
+}
+
+interface AuthenticatorOptions {
+  /** If absent, every caller is `ANONYMOUS`. */
+  readonly settings: AuthSettings | undefined;
+  readonly clock: Clock;
+  /** Cluster time. */
+  readonly nowMs: () => number;
+  readonly cache: AccessCache;
+  readonly audit: AuditLog;
+}
+
+export class Authenticator implements AuthService {
+  readonly audit: AuditLog;
+  readonly rechecks = new Set<() => void>();
+  readonly #options: AuthenticatorOptions;
+  #timer: Timer | null = null;
+
+  constructor(options: AuthenticatorOptions) {
+    this.#options = options;
+    this.audit = options.audit;
+  }
+
+  /** Null if authentication is off. */
+  get cacheAgeMs(): number | null {
+    return this.#options.settings === undefined ? null : this.#options.cache.ageMs;
+  }
+
+  start(): void {
+    if (this.#options.settings !== undefined) this.#poll();
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Fetches changes, and ends the streams that they no longer allow. Resolves to false if nothing was fetched. */
+  async refresh(): Promise<boolean> {
+    const refreshed = this.#options.settings !== undefined && (await this.#options.cache.refresh());
+    for (const recheck of this.rechecks) recheck();
+    return refreshed;
+  }
+
+  #poll(): void {
+    // Streams do not wait for the read: tokens also expire while the controller is unreachable.
+    for (const recheck of this.rechecks) recheck();
+    void this.#options.cache.refresh();
+    this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
+  }
+
+  authenticate(authorization: string | undefined, origin: RequestOrigin): Caller | Promise<Caller> {
+    const { settings, clock, cache } = this.#options;
+    const caller = (verify: Verifier, id: string | null = null) => new RequestCaller(this, origin, verify, id);
+    if (settings === undefined) return caller(() => ANONYMOUS);
+    const token = BEARER.exec(authorization ?? '')?.[1];
+    if (token === undefined) return caller(() => 'missing_token');
+    const hash = hashToken(token);
+    if (settings.findLocal(hash) !== undefined || !isGeneratedToken(token)) {
+      return caller(() => settings.findLocal(hash) ?? 'invalid_token');
+    }
+    const verify = () => this.#verifyStored(hash, settings);
+    const cached = caller(verify, tokenId(hash));
+    if (cached.principal !== null || verify() === 'expired_token') return cached;
+    // The token may have been created a moment ago.
+    return withTimeout(clock, cache.refresh(), LOOKUP_TIMEOUT_MS, false).then((refreshed) =>
+      caller(refreshed ? verify : () => 'unverifiable', tokenId(hash)),
+    );
+  }
+
+  #verifyStored(hash: string, { cacheMs }: AuthSettings): Principal | Unverified {
+    const { cache, nowMs } = this.#options;
+    if (cache.ageMs > cacheMs) return 'unverifiable';
+    const principal = cache.find(hash);
+    if (principal === undefined) return 'invalid_token';
+    return principal.expiresMs !== null && nowMs() >= principal.expiresMs ? 'expired_token' : principal;
+  }
+}

@@ -1,0 +1,64 @@
+/** Decides what a set of roles allows. Keys are compared as decoded bytes, so their encoding in a request is irrelevant. */
+import type { Grant, Principal, Requirement } from '../api/access.js';
+import type { KeyRange } from '../api/index.js';
+import { rangeOf } from '../api/key-range.js';
+
+export const BUILT_IN_ROLES = new Map<string, readonly Grant[]>([
+  ['admin', [{ prefix: '', access: 'readwrite' }]],
+  ['monitor', []],
+]);
+
+const rangeOfGrant = ({ prefix, prefix_encoding }: Grant): KeyRange =>
+  rangeOf({ kind: 'prefix', bytes: Buffer.from(prefix, prefix_encoding) });
+
+/** A range must lie within a single grant. */
+function contains({ start, end }: KeyRange, keys: Buffer | KeyRange): boolean {
+  if (Buffer.isBuffer(keys)) return keys.compare(start) >= 0 && (end === null || keys.compare(end) < 0);
+  return keys.start.compare(start) >= 0 && (end === null || (keys.end !== null && keys.end.compare(end) <= 0));
+}
+
+/** A role's grants as key ranges, shared by all of its tokens. */
+export class Role {
+  readonly grants: readonly Grant[];
+  readonly read: readonly KeyRange[];
+  readonly readwrite: readonly KeyRange[];
+
+  constructor(grants: readonly Grant[]) {
+    this.grants = grants;
+    this.read = grants.map(rangeOfGrant);
+    this.readwrite = this.read.filter((_, i) => grants[i]!.access === 'readwrite');
+  }
+}
+
+/** @param stored the roles other than the built-in ones */
+export function createPrincipal(
+  identity: Omit<Principal, 'grants' | 'allows'>,
+  stored?: ReadonlyMap<string, Role>,
+): Principal {
+  const roles = identity.roles.map((name) => stored?.get(name) ?? new Role(BUILT_IN_ROLES.get(name) ?? []));
+  const admin = identity.roles.includes('admin');
+  const permissions = {
+    authenticated: true,
+    keys: roles.some(({ grants }) => grants.length > 0),
+    monitor: admin || identity.roles.includes('monitor'),
+    admin,
+  };
+  return {
+    ...identity,
+    grants: roles.flatMap(({ grants }) => grants),
+    allows: (required: Requirement) =>
+      typeof required === 'string'
+        ? permissions[required]
+        : roles.some((role) => role[required.access].some((range) => contains(range, required.keys))),
+  };
+}
+
+/** Explains an unmet requirement. Mentions only what the caller has sent. */
+export function describeUnmet(required: Requirement): string {
+  if (required === 'keys') return 'the token has no access to keys';
+  if (typeof required === 'string') return `this request needs the ${required} role`;
+  const verb = required.access === 'read' ? 'read' : 'write';
+  return Buffer.isBuffer(required.keys)
+    ? `the token may not ${verb} the key ${JSON.stringify(required.keys.toString('utf8', 0, 100))}`
+    : `the token may not ${verb} all of the requested keys; use a prefix that it is granted`;
+}

@@ -1,0 +1,72 @@
+/** The sender of one request. Each check verifies the token again, because an upload or a watch can outlast it. */
+import type { AuditedResult, Caller, Principal, RequestOrigin, Requirement } from '../api/access.js';
+import { type ApiError, type Failure, fail } from '../api/result.js';
+import type { AuditLog, DenialReason } from './audit-log.js';
+import { describeUnmet } from './principal.js';
+
+const UNVERIFIED = {
+  missing_token: fail('unauthenticated', 'a token is required; send it as "Authorization: Bearer <token>"'),
+  invalid_token: fail('unauthenticated', 'the token is unknown, expired or revoked'),
+  expired_token: fail('unauthenticated', 'the token has expired'),
+  // Retryable: the token may be valid, and another node may be able to tell.
+  unverifiable: fail('unavailable', 'this node cannot verify the token, because it cannot reach the controller'),
+};
+
+export type Unverified = keyof typeof UNVERIFIED;
+export type Verifier = () => Principal | Unverified;
+
+interface Shared {
+  readonly audit: AuditLog;
+  /** Called periodically and after changes. One entry per open stream. */
+  readonly rechecks: Set<() => void>;
+}
+
+export class RequestCaller implements Caller {
+  readonly principal: Principal | null;
+  readonly #shared: Shared;
+  readonly #origin: RequestOrigin;
+  readonly #verify: Verifier;
+  readonly #id: string | null;
+
+  /** @param id identifies the token in the audit log, even if it is invalid */
+  constructor(shared: Shared, origin: RequestOrigin, verify: Verifier, id: string | null) {
+    const principal = verify();
+    this.principal = typeof principal === 'string' ? null : principal;
+    this.#shared = shared;
+    this.#origin = origin;
+    this.#verify = this.principal === null ? () => principal : verify;
+    this.#id = id;
+  }
+
+  check(requirements: readonly Requirement[]): Failure | null {
+    const principal = this.#verify();
+    if (typeof principal === 'string') return this.#deny(principal, UNVERIFIED[principal]);
+    const unmet = requirements.find((required) => !principal.allows(required));
+    return unmet === undefined ? null : this.#deny('permission', fail('permission_denied', describeUnmet(unmet)));
+  }
+
+  keepChecking(requirements: readonly Requirement[], onDenied: (error: ApiError) => void): () => void {
+    const { rechecks } = this.#shared;
+    const recheck = (): void => {
+      const denial = this.check(requirements);
+      if (denial === null) return;
+      rechecks.delete(recheck);
+      onDenied(denial.error);
+    };
+    rechecks.add(recheck);
+    return () => rechecks.delete(recheck);
+  }
+
+  audit(result: AuditedResult): void {
+    this.#shared.audit.request(this.#subject, this.#origin, result);
+  }
+
+  get #subject() {
+    return this.principal ?? { id: this.#id, name: null };
+  }
+
+  #deny(reason: DenialReason, failure: Failure): Failure {
+    this.#shared.audit.denial(this.#subject, this.#origin, reason, failure.error);
+    return failure;
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Loads the root and monitor tokens from a node's files. They need no controller, so they work when quorum is lost.
+ * A file has one token or `sha256:<hash>` per line, and may have comment lines that start with `#`.
+ */
+import { readFileSync } from 'node:fs';
+import type { Clock, EventSink } from '../../raft/index.js';
+import type { Principal } from '../api/access.js';
+import { withoutTokens } from '../api/token.js';
+import type { AuthConfig } from '../config/config.js';
+import { type AuthSettings, hashToken } from './authenticator.js';
+import { createPrincipal } from './principal.js';
+
+const RELOAD_MS = 1_000;
+
+const ROOT = createPrincipal({ id: null, name: 'root', roles: ['admin'], expiresMs: null });
+const MONITOR = createPrincipal({ id: null, name: 'monitor', roles: ['monitor'], expiresMs: null });
+
+/** Errors never quote the content. */
+function parseHashes(text: string): string[] {
+  return text.split('\n').flatMap((raw, i) => {
+    const line = raw.trim();
+    if (line === '' || line.startsWith('#')) return [];
+    if (/^sha256:[0-9a-f]{64}$/.test(line)) return [line.slice(-64)];
+    if (/^(?!sha256:)[!-~]{16,}$/i.test(line)) return [hashToken(line)];
+    throw new Error(`line ${i + 1} must be a token of at least 16 characters without spaces, or sha256:<hash>`);
+  });
+}
+
+/** Returns a function that tells whether the file currently has a token. */
+function followFile(setting: string, path: string, clock: Clock, event: EventSink): (hash: string) => boolean {
+  const load = (): string[] | Error => {
+    try {
+      return parseHashes(readFileSync(path, 'utf8'));
+    } catch (error) {
+      const { code, message } = error as NodeJS.ErrnoException;
+      return new Error(withoutTokens(`${setting}: cannot use ${path}: ${code === 'ENOENT' ? 'no such file' : message}`));
+    }
+  };
+  let last = load();
+  if (last instanceof Error) throw last;
+  if (last.length === 0) event('warn', 'token file is empty', { setting });
+  let hashes = new Set(last);
+  const reload = (): void => {
+    clock.after(RELOAD_MS, reload);
+    const loaded = load();
+    if (String(loaded) === String(last)) return;
+    last = loaded;
+    if (loaded instanceof Error) {
+      event('error', 'token file not reloaded; its previous tokens remain valid', { reason: loaded.message });
+    } else {
+      hashes = new Set(loaded);
+      event('info', 'token file reloaded', { setting, tokens: hashes.size });
+    }
+  };
+  clock.after(RELOAD_MS, reload);
+  return (hash) => hashes.has(hash);
+}
+
+/**
+ * Follows the files for as long as `clock` runs.
+ * @throws if a file is unreadable or malformed
+ */
+export function loadAuthSettings(config: AuthConfig, clock: Clock, event: EventSink): AuthSettings {
+  const { rootTokenFile, monitorTokenFile, cacheMs } = config;
+  const isRoot = followFile('auth.root_token_file', rootTokenFile, clock, event);
+  const isMonitor = monitorTokenFile === null ? null : followFile('auth.monitor_token_file', monitorTokenFile, clock, event);
+  const findLocal = (hash: string): Principal | undefined => {
+    if (isRoot(hash)) return ROOT;
+    return isMonitor?.(hash) ? MONITOR : undefined;
+  };
+  return { findLocal, cacheMs };
+}

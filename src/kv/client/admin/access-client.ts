@@ -1,0 +1,113 @@
+/** The client's methods for roles and tokens. All but `whoami` need the admin role. */
+import type { Grant } from '../../api/access.js';
+import type { AccessSnapshot, IdentityView, NewTokenView, RoleView, TokenView } from '../../api/index.js';
+import { checkOptions, DURATION, type Duration, type OptionTypes, STRING, ttlMsOf } from '../arguments.js';
+import type { CallOptions } from '../types.js';
+import { AdminClient } from './admin-client.js';
+
+export interface TokenOptions {
+  /** Identifies the holder in the audit log. */
+  readonly name: string;
+  readonly roles: readonly string[];
+  /** Default: no expiry. */
+  readonly ttl?: Duration | undefined;
+}
+
+const TOKEN_OPTIONS: OptionTypes<TokenOptions> = { name: STRING, roles: ['Array'], ttl: DURATION };
+
+/** The access control methods of `QuorateClient`. */
+export class AccessClient extends AdminClient {
+  /**
+   * Describes this client's token and its rights.
+   * @throws QuorateError `unauthenticated` if the token is missing, expired or revoked
+   * @example const { name, grants } = await client.whoami();
+   */
+  async whoami(options: CallOptions = {}): Promise<IdentityView> {
+    return this.request('GET /v1/whoami', {}, options);
+  }
+
+  /**
+   * Lists the roles, beginning with the built-in ones.
+   * @throws QuorateError `permission_denied` without the admin role
+   * @example const names = (await client.roles()).map((role) => role.name);
+   */
+  async roles(options: CallOptions = {}): Promise<readonly RoleView[]> {
+    return (await this.request('GET /v1/admin/roles', {}, options)).roles;
+  }
+
+  /**
+   * Returns a role.
+   * @throws QuorateError `not_found` for an unknown role
+   * @example const { grants } = await client.role('app');
+   */
+  async role(name: string, options: CallOptions = {}): Promise<RoleView> {
+    return this.request('GET /v1/admin/roles/{name}', { name }, options);
+  }
+
+  /**
+   * Creates a role or replaces its grants, also for existing tokens.
+   * @throws QuorateError `conflict` for a built-in role
+   * @example await client.putRole('app', [{ prefix: 'app/', access: 'readwrite' }]);
+   */
+  async putRole(name: string, grants: readonly Grant[], options: CallOptions = {}): Promise<RoleView> {
+    return this.request('PUT /v1/admin/roles/{name}', { name, grants }, options);
+  }
+
+  /**
+   * Deletes a role and takes it from all tokens.
+   * @throws QuorateError `not_found` for an unknown role, `conflict` for a built-in one
+   * @example await client.deleteRole('app');
+   */
+  async deleteRole(name: string, options: CallOptions = {}): Promise<void> {
+    await this.request('DELETE /v1/admin/roles/{name}', { name }, options);
+  }
+
+  /**
+   * Lists the valid tokens, oldest first, without their secrets. Tokens from a node's files are not included.
+   * @throws QuorateError `permission_denied` without the admin role
+   * @example const ids = (await client.tokens()).map((token) => token.id);
+   */
+  async tokens(options: CallOptions = {}): Promise<readonly TokenView[]> {
+    return (await this.request('GET /v1/admin/tokens', {}, options)).tokens;
+  }
+
+  /**
+   * Creates a token. Its secret cannot be retrieved again.
+   * @throws QuorateError `invalid_body` for an unknown role
+   * @throws OutcomeUnknown if a token may have been created; its secret is then lost
+   * @example const { id, token } = await client.createToken({ name: 'web', roles: ['app'], ttl: '90d' });
+   */
+  async createToken(spec: TokenOptions, options: CallOptions = {}): Promise<NewTokenView> {
+    checkOptions(spec, TOKEN_OPTIONS);
+    const ttl = spec.ttl === undefined ? undefined : `${ttlMsOf(spec.ttl)}ms`;
+    return this.request('POST /v1/admin/tokens', { ...spec, ttl }, options);
+  }
+
+  /**
+   * Revokes a token and ends its watches.
+   * @param id the token's id, not its secret
+   * @throws QuorateError `not_found` for an unknown token
+   * @example await client.revokeToken(id);
+   */
+  async revokeToken(id: string, options: CallOptions = {}): Promise<void> {
+    await this.request('DELETE /v1/admin/tokens/{id}', { id }, options);
+  }
+
+  /**
+   * Returns the roles and token hashes, for `importAccess`.
+   * @throws QuorateError `permission_denied` without the admin role
+   * @example const snapshot = await client.exportAccess();
+   */
+  async exportAccess(options: CallOptions = {}): Promise<AccessSnapshot> {
+    return this.request('GET /v1/admin/access', {}, options);
+  }
+
+  /**
+   * Adds exported roles and tokens atomically. Replaces roles of the same name and keeps all other roles and tokens.
+   * @throws QuorateError `conflict` if the result would exceed the size limit
+   * @example await standby.importAccess(await primary.exportAccess());
+   */
+  async importAccess(snapshot: AccessSnapshot, options: CallOptions = {}): Promise<void> {
+    await this.request('PUT /v1/admin/access', snapshot, options);
+  }
+}

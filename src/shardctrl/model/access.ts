@@ -1,0 +1,42 @@
+/** The roles and token hashes that the controller stores. Property names are part of the row and backup formats. */
+import * as z from 'zod';
+
+/** Limit on the JSON of all roles and tokens, which every node fetches after a change. About 10,000 tokens. */
+export const ACCESS_BYTES_MAX = 2 * 1024 * 1024;
+
+export const isBuiltInRole = (name: string): boolean => name === 'admin' || name === 'monitor';
+
+const name = z.string().min(1).max(128);
+
+const grantSchema = z.object({
+  prefix: z.string(),
+  prefix_encoding: z.enum(['utf8', 'base64']).exactOptional(),
+  access: z.enum(['read', 'readwrite']),
+});
+
+export const roleSchema = z.object({ name, grants: z.array(grantSchema).readonly() });
+
+export const tokenSchema = z.object({
+  /** SHA-256 of the secret. */
+  hash: z.string().regex(/^[0-9a-f]{64}$/),
+  name,
+  roles: z.array(name).readonly(),
+  created_ms: z.int(),
+  expires_ms: z.int().nullable(),
+});
+
+export type StoredRole = z.output<typeof roleSchema>;
+export type StoredToken = z.output<typeof tokenSchema>;
+
+export interface AccessTable {
+  /** A digest of the content. A counter could repeat after a recovery from lost quorum. */
+  readonly version: string;
+  readonly roles: readonly StoredRole[];
+  readonly tokens: readonly StoredToken[];
+}
+
+/** The id derives from the secret, so that the audit log can name a token that is no longer stored. */
+export const tokenId = (hash: string): string => hash.slice(0, 16);
+
+export const isExpiredToken = (token: StoredToken, nowMs: number): boolean =>
+  token.expires_ms !== null && nowMs >= token.expires_ms;

@@ -1,0 +1,44 @@
+/** Serves a node's data and admin routes without sockets or Express. */
+import { ok } from '../../src/kv/api/result.js';
+import { createEndpoints, type Endpoint } from '../../src/kv/http/admin/endpoints.js';
+import { resourceOf } from '../../src/kv/http/data/dispatch.js';
+import { type Exchange, type ExchangeResponse, exchangeResponse, handleApi } from '../../src/kv/http/data/exchange.js';
+import { parseJson } from '../../src/kv/http/server/json-input.js';
+import { parseQuery, pathEnd } from '../../src/kv/http/server/query.js';
+import { type HttpResponse, noSuchPath, rejectionResponse } from '../../src/kv/http/server/response.js';
+import type { ClusterNode } from '../../src/kv/node/index.js';
+import { ROOT_TOKEN } from './sim-auth.js';
+
+/** A request without an `Authorization` header has the root token, so that any client runs on a secure cluster. */
+export async function serveRequest(node: ClusterNode, request: Exchange): Promise<ExchangeResponse> {
+  const { method, url, headers } = request;
+  const authorization = headers['Authorization'] ?? `Bearer ${ROOT_TOKEN}`;
+  const found = node.auth.authenticate(authorization, { address: 'client', method, target: url });
+  const exchange = { ...request, caller: found instanceof Promise ? await found : found };
+  return resourceOf(url) ? handleApi(node.kv, exchange) : exchangeResponse(method, await serveAdmin(node, exchange));
+}
+
+const routesByNode = new WeakMap<ClusterNode, (readonly [RegExp, Endpoint])[]>();
+
+function routesOf(node: ClusterNode) {
+  const patternOf = ({ method, path }: Endpoint) => new RegExp(`^${method} ${path.replace(/\{(\w+)\}/g, '(?<$1>[^/]+)')}$`);
+  if (!routesByNode.has(node)) {
+    const endpoints = createEndpoints(node.admin, () => node.kv.epoch());
+    routesByNode.set(node, endpoints.map((endpoint) => [patternOf(endpoint), endpoint]));
+  }
+  return routesByNode.get(node)!;
+}
+
+async function serveAdmin(node: ClusterNode, { method, url, body, caller }: Required<Exchange>): Promise<HttpResponse> {
+  for (const [pattern, endpoint] of routesOf(node)) {
+    const match = pattern.exec(`${method} ${url.slice(0, pathEnd(url))}`);
+    if (match === null) continue;
+    const query = parseQuery(url, pathEnd(url), endpoint.queryNames ?? null);
+    if (!query.ok) return rejectionResponse(query, node.kv.epoch());
+    const input = endpoint.upload ? ok(body) : parseJson(body);
+    if (!input.ok) return rejectionResponse(input, node.kv.epoch());
+    const params = Object.entries(match.groups ?? {}).map(([name, text]) => [name, decodeURIComponent(text)]);
+    return endpoint.handle({ params: Object.fromEntries(params), query: query.value, body: input.value }, caller);
+  }
+  return noSuchPath(url, node.kv.epoch());
+}
