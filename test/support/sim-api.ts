@@ -21,10 +21,14 @@ export async function serveRequest(node: ClusterNode, request: Exchange): Promis
 const routesByNode = new WeakMap<ClusterNode, (readonly [RegExp, Endpoint])[]>();
 
 function routesOf(node: ClusterNode) {
-  const patternOf = ({ method, path }: Endpoint) => new RegExp(`^${method} ${path.replace(/\{(\w+)\}/g, '(?<$1>[^/]+)')}$`);
+  const patternOf = ({ method, path }: Endpoint) =>
+    new RegExp(`^${method} ${path.replace(/\{(\w+)\}/g, '(?<$1>[^/]+)')}$`);
   if (!routesByNode.has(node)) {
     const endpoints = createEndpoints(node.admin, () => node.kv.epoch());
-    routesByNode.set(node, endpoints.map((endpoint) => [patternOf(endpoint), endpoint]));
+    routesByNode.set(
+      node,
+      endpoints.map((endpoint) => [patternOf(endpoint), endpoint]),
+    );
   }
   return routesByNode.get(node)!;
 }

@@ -33,7 +33,9 @@ function followFile(setting: string, path: string, clock: Clock, event: EventSin
       return parseHashes(readFileSync(path, 'utf8'));
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
-      return new Error(withoutTokens(`${setting}: cannot use ${path}: ${code === 'ENOENT' ? 'no such file' : message}`));
+      return new Error(
+        withoutTokens(`${setting}: cannot use ${path}: ${code === 'ENOENT' ? 'no such file' : message}`),
+      );
     }
   };
   let last = load();
@@ -63,7 +65,8 @@ function followFile(setting: string, path: string, clock: Clock, event: EventSin
 export function loadAuthSettings(config: AuthConfig, clock: Clock, event: EventSink): AuthSettings {
   const { rootTokenFile, monitorTokenFile, cacheMs } = config;
   const isRoot = followFile('auth.root_token_file', rootTokenFile, clock, event);
-  const isMonitor = monitorTokenFile === null ? null : followFile('auth.monitor_token_file', monitorTokenFile, clock, event);
+  const isMonitor =
+    monitorTokenFile === null ? null : followFile('auth.monitor_token_file', monitorTokenFile, clock, event);
   const findLocal = (hash: string): Principal | undefined => {
     if (isRoot(hash)) return ROOT;
     return isMonitor?.(hash) ? MONITOR : undefined;

@@ -1,11 +1,13 @@
 /** Runs a node on real disks and sockets: opens its resources in order and releases them in reverse. */
 
+import { randomBytes } from 'node:crypto';
 import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
 import { type EventSink, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
-import { type AdminService, type KvService } from '../api/index.js';
-import { type NodeConfig } from '../config/config.js';
+import type { AdminService, KvService } from '../api/index.js';
+import { loadAuthSettings } from '../auth/token-files.js';
+import type { NodeConfig } from '../config/config.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { Budget } from '../resources/budget.js';
 import { readResources } from '../resources/process-limits.js';
@@ -21,11 +23,9 @@ import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
-import { type NodeSetup } from './node-options.js';
+import type { NodeSetup } from './node-options.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
-import { randomBytes } from 'node:crypto';
-import { loadAuthSettings } from '../auth/token-files.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */

@@ -4,7 +4,6 @@ import { containsSlot, slotOfKey } from '../../shardctrl/index.js';
 import type { WatchFilter } from '../api/index.js';
 import type { HistoryEvent } from '../store/index.js';
 
-
 export function matches({ kind, bytes }: WatchFilter, event: HistoryEvent): boolean {
   if (event.kind === 'arrived') return kind === 'prefix';
   if (event.kind === 'departed') return kind === 'key' && containsSlot(event.slots, slotOfKey(bytes));

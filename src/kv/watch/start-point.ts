@@ -3,11 +3,11 @@
 import type { Clock, GroupId } from '../../raft/index.js';
 import { ALL_SLOTS, containsSlot, slotOfKey, subtractSlots } from '../../shardctrl/index.js';
 import type { WatchFilter } from '../api/index.js';
+import { rangeOf } from '../api/key-range.js';
 import { fail, ok, type Result } from '../api/result.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { delay } from '../rpc/waiting.js';
 import { type Cursor, endOfEntry } from './cursor.js';
-import { rangeOf } from '../api/key-range.js';
 import { type HistoryClient, RETRY_MS, type RetryLimit, type ShardSample } from './history-client.js';
 
 export interface StartOptions {

@@ -1,10 +1,10 @@
 /** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
 import type { Timer } from '../../raft/index.js';
 import type { ApiError, ListItem, WatchRequest, WatchStream } from '../api/index.js';
+import { rangeOf } from '../api/key-range.js';
 import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from './cursor.js';
 import { EventQueue } from './event-queue.js';
-import { rangeOf } from '../api/key-range.js';
 import type { RetryLimit, ShardSample } from './history-client.js';
 import type { ShardFeeds } from './shard-feed.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';

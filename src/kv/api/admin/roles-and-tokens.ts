@@ -109,7 +109,13 @@ export const accessRoutes = {
     permission: 'admin',
     response: component('Tokens', { tokens: z.array(token) }),
   },
-  token: { method: 'GET', ...oneToken, summary: 'Get a token without its secret', permission: 'admin', response: token },
+  token: {
+    method: 'GET',
+    ...oneToken,
+    summary: 'Get a token without its secret',
+    permission: 'admin',
+    response: token,
+  },
   createToken: {
     method: 'POST',
     path: '/v1/admin/tokens',

@@ -65,5 +65,9 @@ export type ResponseOf<R> = Part<R, 'response'>;
  * already been authorized, and is absent in calls from within the process.
  */
 export type Handlers<T extends Routes> = {
-  readonly [Name in keyof T]: (input: InputOf<T[Name]>, timeoutMs: number, principal?: Principal) => Promise<Result<ResponseOf<T[Name]>>>;
+  readonly [Name in keyof T]: (
+    input: InputOf<T[Name]>,
+    timeoutMs: number,
+    principal?: Principal,
+  ) => Promise<Result<ResponseOf<T[Name]>>>;
 };

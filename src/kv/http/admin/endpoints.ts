@@ -25,9 +25,24 @@ export function createEndpoints(admin: AdminService, epoch: () => number): Endpo
   return [
     // The cast is safe because the input is validated against the schemas that the handler's type is derived from.
     ...ADMIN_ROUTE_NAMES.map((name) => routeEndpoint(ADMIN_ROUTES[name], admin[name] as Handler, epoch)),
-    { method: 'GET', path: '/livez', permission: 'public', handle: () => jsonResponse(200, '{"status":"ok"}', epoch()) },
-    { method: 'GET', path: '/readyz', permission: 'public', handle: ({ query }, caller) => readinessResponse(admin, query, caller, epoch()) },
-    { method: 'GET', path: '/openapi.json', permission: 'authenticated', handle: () => jsonResponse(200, serialize(openApiDocument()), epoch()) },
+    {
+      method: 'GET',
+      path: '/livez',
+      permission: 'public',
+      handle: () => jsonResponse(200, '{"status":"ok"}', epoch()),
+    },
+    {
+      method: 'GET',
+      path: '/readyz',
+      permission: 'public',
+      handle: ({ query }, caller) => readinessResponse(admin, query, caller, epoch()),
+    },
+    {
+      method: 'GET',
+      path: '/openapi.json',
+      permission: 'authenticated',
+      handle: () => jsonResponse(200, serialize(openApiDocument()), epoch()),
+    },
   ];
 }
 
@@ -105,6 +120,7 @@ function readinessResponse(admin: AdminService, query: Query, caller: Caller, ep
   const body = verbose.value ? { ready, checks } : { ready };
   if (ready) return jsonResponse(200, JSON.stringify(body), epoch);
   const failing = checks.filter((check) => !check.ok).map((check) => `${check.name}: ${check.detail}`);
-  const detail = failing.length > 0 && caller.principal?.allows('monitor') ? failing.join('; ') : 'this node is not ready';
+  const detail =
+    failing.length > 0 && caller.principal?.allows('monitor') ? failing.join('; ') : 'this node is not ready';
   return problemResponse({ code: 'unavailable', detail }, epoch, { extra: body });
 }

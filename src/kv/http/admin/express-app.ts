@@ -146,7 +146,11 @@ const METHODS = { GET: 'get', POST: 'post', PUT: 'put', DELETE: 'delete' } as co
 function mount(app: Express, path: string, endpoints: readonly Endpoint[], options: ExpressAppOptions): void {
   const route = app.route(path.replace(/\{(\w+)\}/g, ':$1'));
   for (const endpoint of endpoints) {
-    route[METHODS[endpoint.method]](authorize(endpoint.permission, options), endpoint.readsBody ? [readInput(endpoint, options)] : [], serve(endpoint, options));
+    route[METHODS[endpoint.method]](
+      authorize(endpoint.permission, options),
+      endpoint.readsBody ? [readInput(endpoint, options)] : [],
+      serve(endpoint, options),
+    );
   }
   const allow = endpoints.map(({ method }) => (method === 'GET' ? 'GET, HEAD' : method)).join(', ');
   route.all(rejectMethod(allow, options));
@@ -162,7 +166,10 @@ function serve(endpoint: Endpoint, { kv, responder }: ExpressAppOptions): Reques
   return async (req, res) => {
     const query = parseQuery(req.originalUrl, pathEnd(req.originalUrl), endpoint.queryNames ?? null);
     const response = query.ok
-      ? await endpoint.handle({ params: req.params, query: query.value, body: endpoint.readsBody ? req.body : {} }, callerOf(res))
+      ? await endpoint.handle(
+          { params: req.params, query: query.value, body: endpoint.readsBody ? req.body : {} },
+          callerOf(res),
+        )
       : rejectionResponse(query, kv.epoch());
     responder.send(callOf(res, req, operation, endpoint.longPoll), response);
   };

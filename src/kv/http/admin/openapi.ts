@@ -97,7 +97,12 @@ function probeOperations(): Operation[] {
     summary,
     tags: ['node'],
     parameters: parameters('query', query),
-    responses: { ...responses, 400: problem('`invalid_argument`'), 401: problem('`unauthenticated`'), 403: problem('`permission_denied`') },
+    responses: {
+      ...responses,
+      400: problem('`invalid_argument`'),
+      401: problem('`unauthenticated`'),
+      403: problem('`permission_denied`'),
+    },
   });
   const live = { 200: json('The process is running', z.object({ status: z.string() })) };
   const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })).optional();

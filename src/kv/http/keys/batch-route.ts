@@ -45,7 +45,9 @@ export const batchRoute = defineRoute({
     const allowed = requests.filter((_, i) => denials[i] === null);
     const executed = await kv.batch(allowed, context);
     let next = 0;
-    const outcomes = denials.map((denial): KvOutcome => (denial ? { kind: 'failed', error: denial.error } : executed[next++]!));
+    const outcomes = denials.map(
+      (denial): KvOutcome => (denial ? { kind: 'failed', error: denial.error } : executed[next++]!),
+    );
     const results = outcomes.map((outcome, i) => renderResult(requests[i]!.key, outcome, tags[i]));
     respond(jsonResponse(200, `{"results":[${results.join(',')}]}`, kv.epoch()));
   },

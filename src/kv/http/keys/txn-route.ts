@@ -86,7 +86,10 @@ export const txnRoute = defineRoute({
 /** A write has just been authorized, possibly by a grant that is newer than `principal`. */
 function writesOrCould({ compare, success, failure }: TxnRequest, { principal }: Caller): boolean {
   const ops = [...success, ...failure];
-  return ops.some(({ kind }) => kind !== 'get') || [...compare, ...ops].some(({ key }) => principal?.allows(toWrite(Buffer.from(key))));
+  return (
+    ops.some(({ kind }) => kind !== 'get') ||
+    [...compare, ...ops].some(({ key }) => principal?.allows(toWrite(Buffer.from(key))))
+  );
 }
 
 const nameOf = ({ key }: { readonly key: Buffer }): string => key.toString('latin1');

@@ -1,6 +1,13 @@
 /** Commands that change roles and tokens. See docs/design/access-control.md. */
 import * as z from 'zod';
-import { ACCESS_BYTES_MAX, isBuiltInRole, isExpiredToken, roleSchema, tokenId, tokenSchema } from '../../model/access.js';
+import {
+  ACCESS_BYTES_MAX,
+  isBuiltInRole,
+  isExpiredToken,
+  roleSchema,
+  tokenId,
+  tokenSchema,
+} from '../../model/access.js';
 import { defineCommand, field } from './define.js';
 
 const builtIn = (name: string) => ({ kind: 'nothing', detail: `the role ${name} is built in` }) as const;
