@@ -2,7 +2,9 @@
  * Interfaces for time, randomness, disk and network, and for the replicated state machine. All nondeterminism is behind
  * these ports, so the simulator can replace it.
  */
+
 import type { Entry, GroupId, HardState, Index, NodeId, SnapshotMeta, Term } from './core/index.js';
+import type { DurationHistogram } from './duration-histogram.js';
 
 export interface Timer {
   cancel(): void;
@@ -87,6 +89,8 @@ export interface LogStorage {
   /** Registers a listener for the I/O error that stops the log. */
   onFailure(listener: (error: Error) => void): void;
   stats(): LogStats;
+  /** Absent if the log does not time its syncs. */
+  readonly syncDurations?: DurationHistogram;
   close(): Promise<void>;
 }
 

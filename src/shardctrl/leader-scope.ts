@@ -3,7 +3,7 @@
  * proposals and timers through it, so that a deposed leader sends nothing more and ignores late responses.
  */
 
-import type { Clock, Timer } from '../raft/index.js';
+import type { Clock, DurationHistogram, Timer } from '../raft/index.js';
 import { DRIVER_DEFAULTS, type DriverSettings } from './model/driver-settings.js';
 import { isFinished, type PlanId, type PlanState } from './model/plan.js';
 import { type ShardPort, ShardUnavailable } from './model/shard-port.js';
@@ -43,6 +43,8 @@ export interface DriverOptions {
   readonly controller: ControllerPort;
   readonly event: DriverEvents;
   readonly tracer?: DriverTracer | undefined;
+  /** Records how long each cutover froze its slots. */
+  readonly pauses?: DurationHistogram;
   readonly settings?: Partial<DriverSettings>;
 }
 
@@ -52,6 +54,7 @@ export class LeaderScope {
   readonly controller: ControllerPort;
   readonly event: DriverEvents;
   readonly tracer: DriverTracer | undefined;
+  readonly pauses: DurationHistogram | undefined;
   readonly settings: DriverSettings;
   #ended = false;
   #unsubscribe: (() => void) | null = null;
@@ -63,6 +66,7 @@ export class LeaderScope {
     this.controller = options.controller;
     this.event = options.event;
     this.tracer = options.tracer;
+    this.pauses = options.pauses;
     this.settings = { ...DRIVER_DEFAULTS, ...options.settings };
   }
 

@@ -8,12 +8,11 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
-import { metrics } from '@opentelemetry/api';
 import { TRUSTED_CALLER } from '../../src/kv/api/access.js';
-import type { KvOutcome, KvService } from '../../src/kv/api/index.js';
+import { type KvOutcome, type KvService } from '../../src/kv/api/index.js';
 import { createHttpApi } from '../../src/kv/http/http-api.js';
-import { createOtelApiMetrics } from '../../src/kv/telemetry/otel-api-metrics.js';
 import { FakeAdmin, FakeKv } from '../kv/http/fake-services.js';
+import { RequestCounters } from '../../src/kv/monitor/request-counters.js';
 
 const VALUE = Buffer.alloc(64, 'v');
 
@@ -42,7 +41,7 @@ function apiServer(): Server {
     admin: new FakeAdmin().service,
     config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, responseBytes: 2 ** 32, cors: null, hosts: [] },
     log: { isLevelEnabled: () => false, debug: quiet, info: quiet, error: quiet },
-    metrics: createOtelApiMetrics(metrics.getMeter('bench')),
+    metrics: new RequestCounters(),
   }).server;
 }
 

@@ -392,6 +392,12 @@ export class SimDisk implements LogFiles {
     return sum;
   }
 
+  /** An unlimited disk reports 1 TiB. */
+  space(): { totalBytes: number; freeBytes: number } {
+    const totalBytes = Math.min(this.#capacityBytes, 2 ** 40);
+    return { totalBytes, freeBytes: Math.max(0, totalBytes - this.usedBytes()) };
+  }
+
   #file(name: string): SimFile {
     const file = this.#files.get(name);
     if (file === undefined) throw Object.assign(new Error(`${name} does not exist`), { code: 'ENOENT' });

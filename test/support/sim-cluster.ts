@@ -3,19 +3,12 @@
  * partitions nodes itself, and time advances only while it waits.
  */
 
-import type { Tracer } from '../../src/kv/api/tracing.js';
-import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
-import {
-  type ApiError,
-  ClusterNode,
-  type KvOutcome,
-  type KvRequest,
-  type RequestContext,
-  type Result,
-} from '../../src/kv/node/index.js';
-import type { Budget } from '../../src/kv/resources/budget.js';
-import type { KvStateMachine } from '../../src/kv/store/index.js';
-import type { Clock, Identity, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
+import { type Tracer } from '../../src/kv/api/tracing.js';
+import { type AuthSettings } from '../../src/kv/auth/authenticator.js';
+import { type ApiError, ClusterNode, type KvOutcome, type KvRequest, type RequestContext, type Result } from '../../src/kv/node/index.js';
+import { type Budget } from '../../src/kv/resources/budget.js';
+import { type KvStateMachine } from '../../src/kv/store/index.js';
+import { type Clock, type Identity, type PeerAddress, type RaftSettings, type Replica } from '../../src/raft/index.js';
 import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
@@ -25,6 +18,7 @@ import { SimRandom } from './random.js';
 import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
 import { SimTransport } from './transport/sim-transport.js';
+import { EventLog } from '../../src/kv/monitor/event-log.js';
 
 const MIB = 1024 * 1024;
 const RAFT: RaftSettings = {
@@ -195,6 +189,10 @@ export class SimCluster {
     machine.clock = clock;
     machine.transport = transport;
     machine.log = log;
+    const events = new EventLog(id, clock, (level, text, fields) => {
+      if (level === 'error') this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
+      if (level === 'warn') this.warnings.push(`${id}: ${text}`);
+    });
     const starting = ClusterNode.start(
       {
         self: { id, http: `${id}:80`, peer: address, labels, incarnation },
@@ -222,14 +220,13 @@ export class SimCluster {
         engines: machine.engines,
         tracer: machine.tracer,
         busyMs: () => 0,
+        diskSpace: () => machine.disk.space(),
         nearlyFull: () => machine.disk.nearlyFull,
         shortOfSpace: () => machine.disk.nearlyFull,
       },
       {
-        event: (level, text, fields) => {
-          if (level === 'error') this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
-          if (level === 'warn') this.warnings.push(`${id}: ${text}`);
-        },
+        event: events.emit,
+        recentEvents: events.recent,
         audit: (_, msg, fields) => this.audited.push({ msg, ...fields }),
         fatal: (error) => this.errors.push(`${id} fatal: ${error.stack}`),
         saveClusterId: (clusterId) => {

@@ -18,6 +18,7 @@ import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { BalanceService } from '../load/balance-service.js';
 import type { LoadMeter } from '../load/load-meter.js';
 import type { LoadService } from '../load/load-service.js';
+import type { Monitor } from '../monitor/monitor.js';
 import type { AddressBook } from '../peers/address-book.js';
 import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { LossReports } from '../peers/loss-reports.js';
@@ -49,6 +50,7 @@ export interface AdminContext {
   readonly registrar: JoinRegistrar;
   readonly readmission: Readmission;
   readonly meter: LoadMeter;
+  readonly monitor: Monitor;
   readonly loads: LoadService;
   readonly balance: BalanceService;
   readonly controllerNodes: () => readonly NodeId[];

@@ -1,8 +1,8 @@
 /** Assembles a node's admin API from the handlers of each area. A route without a handler does not compile. */
 
-import type { AdminService } from '../api/index.js';
+import { type AdminService } from '../api/index.js';
 import { accessHandlers } from './access-handlers.js';
-import type { AdminContext } from './admin-context.js';
+import { type AdminContext } from './admin-context.js';
 import { balanceHandlers } from './balance-handlers.js';
 import { clusterHandlers } from './cluster-handlers.js';
 import { compactionHandlers } from './compaction-handlers.js';
@@ -11,9 +11,10 @@ import { planHandlers } from './plan-handlers.js';
 import { readiness } from './readiness.js';
 import { settingsHandlers } from './settings-handlers.js';
 import { upgradeHandlers } from './upgrade-handlers.js';
+import { ok } from '../api/result.js';
 
 export function createAdminService(context: AdminContext): AdminService {
-  const { verifier } = context;
+  const { monitor, verifier } = context;
   return {
     ...clusterHandlers(context),
     ...planHandlers(context),
@@ -23,6 +24,8 @@ export function createAdminService(context: AdminContext): AdminService {
     ...accessHandlers(context),
     ...settingsHandlers(context),
     ...upgradeHandlers(context),
+    stats: async ({ window_s }, timeoutMs) => ok(await monitor.stats(window_s, timeoutMs)),
+    events: async (query, timeoutMs) => ok(await monitor.events(query, timeoutMs)),
     verify: (request, timeoutMs) => verifier.start(request, timeoutMs),
     verifications: (_, timeoutMs) => verifier.list(timeoutMs),
     verification: ({ id }, timeoutMs) => verifier.show(id, timeoutMs),

@@ -39,3 +39,7 @@ export const LIMIT_PERCENT_MIN = 10;
 export const LIMIT_PERCENT_MAX = 1_000;
 export const HOLD_S_MAX = 86_400;
 export const REBUILD_AFTER_MIN_MS = 1_000;
+
+/** How long a node keeps its statistics, and how many events it keeps. */
+export const STATS_KEPT_S = 300;
+export const EVENTS_KEPT = 1_000;

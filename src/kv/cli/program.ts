@@ -1,8 +1,8 @@
 /** Builds the yargs parser and runs a command line. Commands import heavy modules lazily, to keep startup fast. */
 
-import { readFileSync } from 'node:fs';
 import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
+import { readVersion } from '../resources/version.js';
 import {
   checkBooleanFlags,
   checkRepeatedFlags,
@@ -15,6 +15,7 @@ import {
 } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { compactCommand } from './commands/cluster/compact.js';
+import { eventsCommand } from './commands/cluster/events.js';
 import { mapCommand } from './commands/cluster/map.js';
 import { nodesCommand } from './commands/cluster/nodes.js';
 import { settingsCommand } from './commands/cluster/settings.js';
@@ -58,6 +59,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   exportCommand,
   importCommand,
   statusCommand,
+  eventsCommand,
   mapCommand,
   locateCommand,
   reshardCommand,
@@ -84,12 +86,6 @@ const REPEATED: readonly string[] = [
 /** For these the last value counts, so that a command line can override a shell alias. */
 const OVERRIDABLE: readonly string[] = ['endpoints', 'ca', 'token-file', 'output', 'timeout'];
 
-function version(): string {
-  const file = new URL('../../../package.json', import.meta.url);
-  const { version: text } = JSON.parse(readFileSync(file, 'utf8')) as { version: string };
-  return text;
-}
-
 function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
   checkShortFlags(args);
   const joined = joinRepeated(args, REPEATED);
@@ -108,7 +104,7 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
     .middleware((parsed) => checkRepeatedFlags(joined, parsed, OVERRIDABLE))
     .locale('en')
     .exitProcess(false)
-    .version(version())
+    .version(readVersion())
     .help()
     .alias('help', 'h')
     .wrap(process.stdout.isTTY === true ? Math.min(120, process.stdout.columns) : 100);

@@ -3,36 +3,36 @@
  * same code as production.
  */
 
-import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
+import { type GroupId, type Identity, type ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
-import type { AdminService, KvService } from '../api/index.js';
-import type { Authenticator } from '../auth/authenticator.js';
+import { type AdminService, type KvService } from '../api/index.js';
+import { type Authenticator } from '../auth/authenticator.js';
 import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
-import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { type ShardMapCache } from '../cluster/shard-map-cache.js';
 import { Compactor } from '../compaction/compactor.js';
 import { BalanceService } from '../load/balance-service.js';
-import type { LoadMeter } from '../load/load-meter.js';
+import { type LoadMeter } from '../load/load-meter.js';
 import { LoadService } from '../load/load-service.js';
 import { PeerManager } from '../peers/peer-manager.js';
 import { installRpcRelay } from '../peers/rpc-relay.js';
 import { ReplicaReconciler } from '../replica/replica-reconciler.js';
 import { transferLeaderships } from '../replica/transfer-leaderships.js';
-import type { Router } from '../routing/router.js';
+import { type Router } from '../routing/router.js';
 import { delay } from '../rpc/waiting.js';
-import { warnOnTwoReplicas } from '../telemetry/two-replica-warning.js';
-import type { Transactions } from '../txn/transactions.js';
+import { type Transactions } from '../txn/transactions.js';
 import { VerifyService } from '../verify/verify-service.js';
-import type { WatchService } from '../watch/watch-service.js';
+import { type WatchService } from '../watch/watch-service.js';
 import { createAuthenticator } from './auth-services.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
 import { KeyServices } from './key-services.js';
 import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
-import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
+import { type NodeHooks, type NodePorts, type NodeSetup } from './node-options.js';
 import { ShardServices } from './shard-services.js';
 import { WatchServices } from './watch-services.js';
+import { Monitor } from '../monitor/monitor.js';
 
 /** A transfer takes a round trip or two. If it takes longer, no successor is available. */
 const TRANSFER_TIMEOUT_MS = 1_000;
@@ -41,6 +41,7 @@ export class ClusterNode {
   readonly kv: KvService;
   readonly admin: AdminService;
   readonly auth: Authenticator;
+  readonly monitor: Monitor;
   readonly #context: NodeContext;
   readonly #setup: NodeSetup;
   readonly #watches: WatchServices;
@@ -148,6 +149,14 @@ export class ClusterNode {
       fatal: hooks.fatal,
     });
     const { duplicates, registrar, decommission, losses, readmission } = this.#peers;
+    this.monitor = new Monitor({
+      ...context,
+      log: ports.log,
+      diskSpace: ports.diskSpace,
+      operations: () => router.admitted,
+      readiness: () => this.admin.readiness(),
+      recentEvents: hooks.recentEvents,
+    });
     const loads = new LoadService({ self, host, rpc, meter, down: isDown });
     this.#controllerTasks = new ControllerLeaderTasks({
       self: setup.self,
@@ -164,6 +173,7 @@ export class ClusterNode {
       capacity,
       duplicates,
       losses,
+      pauses: this.monitor.migrationPauses,
       tracer: ports.tracer,
       event,
       failed,
@@ -210,6 +220,7 @@ export class ClusterNode {
       registrar,
       readmission,
       meter,
+      monitor: this.monitor,
       loads,
       balance,
       controllerNodes,
@@ -248,7 +259,6 @@ export class ClusterNode {
   }
 
   async #start(): Promise<void> {
-    const { self, maps, event } = this.#context;
     this.#keys.start();
     this.#mapWatcher.start();
     this.#peers.start();
@@ -256,7 +266,7 @@ export class ClusterNode {
     this.#controllerTasks.start();
     this.#shards.start();
     this.#compactor.start();
-    warnOnTwoReplicas(self, maps, event);
+    this.monitor.start();
     // This publishes the stored map, so all of its listeners must be registered by now.
     this.#mapWatcher.controllerChanged();
     await this.#bootstrapController();
@@ -276,6 +286,7 @@ export class ClusterNode {
       this.#mapWatcher.controllerChanged();
       this.#controllerTasks.check();
     }
+    this.monitor.onReplicaChange(group);
     this.router.wake();
   }
 
@@ -310,6 +321,7 @@ export class ClusterNode {
   #stopServices(): void {
     this.#watches.close();
     this.#verifier.close();
+    this.monitor.close();
     this.#shards.close();
     this.#compactor.close();
     this.#controllerTasks.close();

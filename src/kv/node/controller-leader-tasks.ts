@@ -3,7 +3,16 @@
  * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
-import type { Clock, EventSink, NodeId, Random, Replica, ReplicaHost, Timer } from '../../raft/index.js';
+import type {
+  Clock,
+  DurationHistogram,
+  EventSink,
+  NodeId,
+  Random,
+  Replica,
+  ReplicaHost,
+  Timer,
+} from '../../raft/index.js';
 import {
   BalanceDriver,
   CONTROLLER_GROUP,
@@ -56,6 +65,7 @@ interface ControllerLeaderTasksOptions {
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly losses: LossReports;
   readonly tracer: Tracer | undefined;
+  readonly pauses: DurationHistogram;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
@@ -167,7 +177,7 @@ export class ControllerLeaderTasks {
     // If the outcome is unknown, a later tick checks whether a map exists.
     if (proposed.kind !== 'applied') return;
     const { result } = proposed;
-    if (result.kind === 'initialised') this.#options.event('info', 'cluster created', { clusterId });
+    if (result.kind === 'initialised') this.#options.event('info', 'cluster created', { cluster_id: clusterId });
     const reason = bootstrapFailure(result);
     if (reason === null) return;
     this.#rejectedBootstrap = attempt;
@@ -210,14 +220,14 @@ export class ControllerLeaderTasks {
   }
 
   #startDrivers(replica: Replica): void {
-    const { self, clock, shards, loads, liveness, losses, proposalClock, event } = this.#options;
+    const { self, clock, shards, loads, liveness, losses, proposalClock, event, tracer, pauses } = this.#options;
     const controller: ControllerPort = {
       state: () => controllerMachineOf(replica),
       propose: (command) => this.#propose(replica, command),
       onChange: (listener) => controllerMachineOf(replica).onChange(listener),
     };
     this.#driverTerm = replica.term;
-    this.#plans = new PlanDriver({ clock, shards, controller, event, tracer: this.#options.tracer });
+    this.#plans = new PlanDriver({ clock, shards, controller, event, tracer, pauses });
     this.#plans.start();
     this.#stopUpgrades = startUpgradeDriver({ clock, shards, controller, event });
     const healthy = (node: NodeId): boolean => node === self.id || liveness.isReachable(node);

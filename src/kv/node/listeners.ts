@@ -1,15 +1,18 @@
 /** Opens a node's two network listeners: the peer transport and the HTTP API. */
+
 import { lookup } from 'node:dns/promises';
 import type { AddressInfo } from 'node:net';
 import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
 import { parseAddress } from '../../raft/transport/address.js';
 import type { Tracer } from '../api/tracing.js';
 import type { NodeConfig } from '../config/config.js';
+import { API_OPERATIONS } from '../http/data/routes.js';
 import { createHttpApi, type HttpApi } from '../http/http-api.js';
 import type { Budget } from '../resources/budget.js';
 import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 import type { Telemetry } from '../telemetry/telemetry.js';
+import { logTransportEvent } from '../telemetry/transport-log.js';
 import type { ClusterNode } from './cluster-node.js';
 import { systemClock, systemRandom } from './system-ports.js';
 
@@ -28,9 +31,7 @@ export function listenPeers(
     clock: systemClock,
     random: systemRandom,
     onEvent: (event) => {
-      if (!limiter.allow(event)) return;
-      // A refusal needs an operator: it means a lost disk, another cluster or a removed node.
-      log[event.name.endsWith('_refused') ? 'warn' : 'info']({ event }, 'transport');
+      if (limiter.allow(event)) logTransportEvent(log, event);
     },
   });
 }
@@ -45,6 +46,7 @@ export async function listenHttp(
 ): Promise<HttpApi & { url: string }> {
   const { host, port } = addressOf(config.listen.http);
   const { address } = await lookup(host);
+  for (const operation of API_OPERATIONS) node.monitor.requests.declare(operation);
   const api = createHttpApi({
     kv: node.kv,
     admin: node.admin,
@@ -57,7 +59,7 @@ export async function listenHttp(
       hosts: allowedHosts(config, address),
     },
     log,
-    metrics: telemetry.requests,
+    metrics: node.monitor.requests,
     tracer,
     prometheus: telemetry.prometheus,
   });

@@ -1,24 +1,15 @@
 /** The inputs of a `ClusterNode`. `startNode` supplies real implementations; the simulator supplies fakes. */
 
-import type {
-  Clock,
-  EventSink,
-  LogStorage,
-  NodeId,
-  PeerAddress,
-  RaftSettings,
-  Random,
-  StateEngines,
-  Transport,
-} from '../../raft/index.js';
-import type { NodeEntry } from '../../shardctrl/index.js';
-import type { Tracer } from '../api/tracing.js';
-import type { AuditSink } from '../auth/audit-log.js';
-import type { AuthSettings } from '../auth/authenticator.js';
-import type { MembershipStore } from '../peers/peer-manager.js';
-import type { Budget } from '../resources/budget.js';
-import type { JournalSize } from '../store/index.js';
-import type { RetentionSettings } from '../watch/retention.js';
+import { type Clock, type EventSink, type LogStorage, type NodeId, type PeerAddress, type RaftSettings, type Random, type StateEngines, type Transport, type DiskSpace } from '../../raft/index.js';
+import { type NodeEntry } from '../../shardctrl/index.js';
+import { type Tracer } from '../api/tracing.js';
+import { type AuditSink } from '../auth/audit-log.js';
+import { type AuthSettings } from '../auth/authenticator.js';
+import { type MembershipStore } from '../peers/peer-manager.js';
+import { type Budget } from '../resources/budget.js';
+import { type JournalSize } from '../store/index.js';
+import { type RetentionSettings } from '../watch/retention.js';
+import { type EventView } from '../api/index.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {
@@ -31,6 +22,7 @@ export interface NodePorts {
   readonly engines: StateEngines;
   /** Total time that the event loop has been busy. */
   readonly busyMs: () => number;
+  readonly diskSpace: () => DiskSpace;
   /** True if the disk is too full to accept more data. */
   readonly nearlyFull: () => boolean;
   /** True from somewhat before the disk is nearly full. */
@@ -81,6 +73,8 @@ export interface NodeHooks extends MembershipStore {
   readonly event: EventSink;
   /** Unlike events, audit records are never served to clients: they contain key names. */
   readonly audit: AuditSink;
+  /** Returns the latest events, oldest first. See `EventLog`. */
+  readonly recentEvents: () => readonly EventView[];
   /** Durably records that builds without this feature level must not start on this node's data. */
   readonly savePledge: (level: number) => void;
   /** Called with the number of replicas on disk before any is opened. May throw to prevent the start. */

@@ -1,13 +1,12 @@
 /** Runs a node on real disks and sockets: opens its resources in order and releases them in reverse. */
 
 import { randomBytes } from 'node:crypto';
-import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
-import { type EventSink, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
-import type { AdminService, KvService } from '../api/index.js';
+import { isNearlyFull, isShortOfSpace, type RaftSettings, diskSpace } from '../../raft/index.js';
+import { type AdminService, type KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
-import type { NodeConfig } from '../config/config.js';
+import { type NodeConfig } from '../config/config.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { Budget } from '../resources/budget.js';
 import { readResources } from '../resources/process-limits.js';
@@ -15,7 +14,6 @@ import { checkNewNodeFits, checkReplicasCanOpen } from '../resources/startup-che
 import { Usage } from '../resources/usage.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
-import { ReadinessLogger } from '../telemetry/readiness-logger.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { ClusterNode } from './cluster-node.js';
@@ -23,9 +21,12 @@ import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
-import type { NodeSetup } from './node-options.js';
+import { type NodeSetup } from './node-options.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
+import { EventLog } from '../monitor/event-log.js';
+import { nodeMetrics } from '../telemetry/metrics/node.js';
+import { processMetrics } from '../telemetry/metrics/process.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */
@@ -78,7 +79,8 @@ export async function startNode(config: NodeConfig, options: StartNodeOptions = 
 }
 
 async function openNode(config: NodeConfig, options: StartNodeOptions, log: NodeLogger, lifecycle: Lifecycle) {
-  const event: EventSink = (level, text, fields) => log[level](fields, text);
+  const events = new EventLog(config.id, systemClock, (level, text, fields) => log[level](fields, text));
+  const event = events.emit;
   const fatal = (error: Error): void => lifecycle.fail(error);
   const logDirectory = join(config.dataDir, 'log');
   const budget = new Budget(readResources(options.nodesInProcess ?? 1));
@@ -96,7 +98,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   if (identity.clusterId === null) checkNewNodeFits(config, budget);
   const engines = await openEngines(config, budget);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
-  const telemetry = startTelemetry(config.id);
+  const telemetry = startTelemetry(config.id, log);
   lifecycle.onStop(() => telemetry.close());
 
   // Until the node exists there is no map by which to reject a peer.
@@ -122,6 +124,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
       transport,
       engines,
       busyMs: systemBusyMs,
+      diskSpace: () => diskSpace(logDirectory),
       nearlyFull: () => isNearlyFull(logDirectory),
       shortOfSpace: () => isShortOfSpace(logDirectory),
       tracer: tracing?.tracer,
@@ -129,6 +132,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
     {
       event,
       audit: (level, text, fields) => auditLog[level](fields, text),
+      recentEvents: events.recent,
       fatal,
       beforeResume: (replicas) => checkReplicasCanOpen(config.id, replicas, budget),
       saveClusterId: (clusterId) => {
@@ -148,7 +152,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   );
   admitter = node;
   lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
-  telemetry.observe(node, wal);
+  telemetry.register(nodeMetrics(config.id, node, wal));
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
 
   const http = options.http === false ? null : await listenHttp(config, budget, node, telemetry, tracing?.tracer, log);
@@ -157,10 +161,8 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   const { host, maps } = node;
   const usage = new Usage({ self: config.id, budget, host, maps, connections: http?.connections ?? null, event });
   maps.onChange(() => usage.update());
-  telemetry.observeUsage(usage);
-  const readiness = new ReadinessLogger(event);
+  telemetry.register(processMetrics(clock, budget, usage));
   const monitor = setInterval(() => {
-    readiness.observe(node.admin.readiness());
     usage.update();
     // Not `process.memoryUsage`, which opens a file and throws if no descriptor is free.
     logMemory.update(host, getHeapStatistics().external_memory);
@@ -172,8 +174,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
 }
 
 function openEngines({ dataDir }: NodeConfig, budget: Budget): ReturnType<typeof openLevelEngines> {
-  const { blocks, bsize } = statfsSync(dataDir);
-  const largeWriteBuffers = largeWriteBuffersFor(budget.memoryBytes, blocks * bsize);
+  const largeWriteBuffers = largeWriteBuffersFor(budget.memoryBytes, diskSpace(dataDir).totalBytes);
   return openLevelEngines({
     directory: join(dataDir, 'state'),
     largeWriteBuffers,

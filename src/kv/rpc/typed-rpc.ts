@@ -1,6 +1,6 @@
 /** Declarations of typed RPC methods: MessagePack bodies, validated with zod on both ends. */
 import { Packr } from 'msgpackr';
-import type { z } from 'zod';
+import { type z } from 'zod';
 
 /** Method numbers on the wire. Never reuse one. */
 export const Method = {
@@ -29,8 +29,10 @@ export const Method = {
   GetBundle: 27,
   Txn: 28,
   Watch: 30,
-  Traced: 50,
   AccessChanged: 33,
+  Stats: 47,
+  Events: 48,
+  Traced: 50,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -19,15 +19,31 @@ const MAX_RUNNING = 4_096;
 interface CoordinatorOptions extends CommitServices {
   readonly clock: Clock;
   readonly maps: ShardMapCache;
-  /** Called once per attempt. `outcome` is one of a small set of words. */
-  readonly count: (mode: 'single' | Locking, outcome: string) => void;
   readonly failed: (error: unknown) => void;
 }
 
 const nameOf = ({ home, index }: TxnId): string => `${home}/${index}`;
-const outcomeOf = (result: Proposed): string => (result.kind === 'blocked' ? result.cause : result.kind);
+
+const NO_ATTEMPTS = {
+  committed: 0,
+  locked: 0,
+  slot_moving: 0,
+  unreachable: 0,
+  overloaded: 0,
+  disk_full: 0,
+  clock_unsynced: 0,
+  rejected: 0,
+  unknown: 0,
+};
+
+function outcomeOf(result: Proposed): keyof typeof NO_ATTEMPTS {
+  if (result.kind === 'blocked') return result.cause;
+  return result.kind === 'committed' || result.kind === 'unknown' ? result.kind : 'rejected';
+}
 
 export class Coordinator {
+  /** Counts attempts by mode and outcome. */
+  readonly attempts = { single: { ...NO_ATTEMPTS }, parallel: { ...NO_ATTEMPTS }, ordered: { ...NO_ATTEMPTS } };
   readonly #options: CoordinatorOptions;
   readonly #running = new Set<string>();
 
@@ -57,7 +73,7 @@ export class Coordinator {
   }
 
   async #run(home: Replica, txn: TxnPart, span: Span | undefined): Promise<Proposed> {
-    const { clock, maps, participant, count } = this.#options;
+    const { clock, maps, participant } = this.#options;
     const machine = kvMachineOf(home);
     const ownerOf = (slot: number) => (machine.serves(slot) ? home.group : maps.ownerOf(slot) || home.group);
     const parts = split(txn, home.group, ownerOf);
@@ -67,7 +83,7 @@ export class Coordinator {
     const result = await (isLocal
       ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true, span)
       : this.#runAcrossShards({ home, txn, parts, isTooOld, span }));
-    if (isLocal) count('single', outcomeOf(result));
+    if (isLocal) this.attempts.single[outcomeOf(result)]++;
     if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
     return result;
   }
@@ -89,7 +105,7 @@ export class Coordinator {
       this.#running.add(name);
       result = await commit.complete(result.id).finally(() => this.#running.delete(name));
     }
-    this.#options.count(locking, outcomeOf(result));
+    this.attempts[locking][outcomeOf(result)]++;
     return result;
   }
 }

@@ -25,8 +25,6 @@ interface TransactionsOptions {
 export class Transactions {
   readonly coordinator: Coordinator;
   readonly recovery: RecoveryTask;
-  /** Receives each attempt that this node has coordinated, for metrics. */
-  onAttempt: (mode: string, outcome: string) => void = () => {};
 
   constructor(
     { clock, host, rpc, maps, shardClient, lockQueues, failed }: TransactionsOptions,
@@ -36,7 +34,7 @@ export class Transactions {
     const remote = new RemoteShards(shardClient);
     const services = { clock, maps, participant, remote, finisher: new Finisher({ remote, maps, failed }), failed };
     const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
-    this.coordinator = new Coordinator({ ...services, count: (mode, outcome) => this.onAttempt(mode, outcome) });
+    this.coordinator = new Coordinator(services);
     this.recovery = new RecoveryTask({ ...services, isRunning });
     serveTxnCommands({ rpc, host, participant, isRunning });
   }

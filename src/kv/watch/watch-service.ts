@@ -15,7 +15,7 @@ interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'onClose'> 
 
 export class WatchService {
   /** Counts the events sent since the node started, by kind. */
-  readonly eventCounts = new Map<WatchEvent['kind'], number>();
+  readonly eventCounts = { put: 0, delete: 0, expire: 0, synced: 0, reset: 0, progress: 0, error: 0 };
   readonly #options: WatchServiceOptions & WatcherOptions;
   readonly #watchers = new Set<Watcher>();
   /** The numbers of shards and retired shards, which change whenever the set of shards does. */
@@ -53,7 +53,7 @@ export class WatchService {
       return fail('overloaded', "too many watches; raise the node's open file limit (ulimit -n) or memory");
 
     const encode = (event: WatchEvent): string => {
-      this.eventCounts.set(event.kind, (this.eventCounts.get(event.kind) ?? 0) + 1);
+      this.eventCounts[event.kind]++;
       return request.encode(event);
     };
     const watcher = new Watcher(this.#options, { ...request, encode }, codec, timeoutMs);

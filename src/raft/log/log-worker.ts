@@ -61,7 +61,7 @@ function main(): void {
 
 /** A separate function, so that the long-lived stack frame of `main` does not retain the recovered entries. */
 function openLog(data: LogWorkerData, control: SharedControl, port: MessagePort): SegmentedLog {
-  const { log, recovered, fresh } = SegmentedLog.open(new NodeLogFiles(data.directory), {
+  const { log, recovered, fresh } = SegmentedLog.open(new NodeLogFiles(data.directory, control.syncDurations), {
     segmentBytes: data.segmentBytes,
     zeroAheadBytes: data.zeroAheadBytes,
     salt: Buffer.from(data.salt),

@@ -1,4 +1,5 @@
 /** Implements `LogFiles` with node:fs. */
+
 import {
   closeSync,
   constants,
@@ -16,6 +17,7 @@ import {
   writevSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { DurationHistogram } from '../duration-histogram.js';
 import type { LogFile, LogFiles } from './segments/log-files.js';
 
 const MIB = 1024 * 1024;
@@ -24,10 +26,21 @@ const MIB = 1024 * 1024;
 const reservedBytes = (diskBytes: number): number =>
   Math.min(Math.max(diskBytes / 20, 32 * MIB), 256 * MIB, diskBytes / 8);
 
+export interface DiskSpace {
+  readonly totalBytes: number;
+  readonly freeBytes: number;
+}
+
+/** Returns the size and the available space of the file system that holds `directory`. */
+export function diskSpace(directory: string): DiskSpace {
+  const { bavail, blocks, bsize } = statfsSync(directory);
+  return { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
+}
+
 /** Free space as a multiple of the reserved space. Log writes block below 1. */
 function freeSpaceRatio(directory: string): number {
-  const { bavail, blocks, bsize } = statfsSync(directory);
-  return (bavail * bsize) / reservedBytes(blocks * bsize);
+  const { totalBytes, freeBytes } = diskSpace(directory);
+  return freeBytes / reservedBytes(totalBytes);
 }
 
 /** True if client writes should be rejected, leaving the remaining log space for elections and deletions. */
@@ -38,9 +51,11 @@ export const isShortOfSpace = (directory: string): boolean => freeSpaceRatio(dir
 
 class NodeLogFile implements LogFile {
   readonly #fd: number;
+  readonly #syncDurations: DurationHistogram;
 
-  constructor(fd: number) {
+  constructor(fd: number, syncDurations: DurationHistogram) {
     this.#fd = fd;
+    this.#syncDurations = syncDurations;
   }
 
   sizeBytes(): number {
@@ -90,7 +105,9 @@ class NodeLogFile implements LogFile {
   }
 
   sync(): void {
+    const startMs = performance.now();
     fdatasyncSync(this.#fd);
+    this.#syncDurations.record(performance.now() - startMs);
   }
 
   close(): void {
@@ -100,10 +117,12 @@ class NodeLogFile implements LogFile {
 
 export class NodeLogFiles implements LogFiles {
   readonly directory: string;
+  readonly #syncDurations: DurationHistogram;
 
   /** Creates the directory if it does not exist. */
-  constructor(directory: string) {
+  constructor(directory: string, syncDurations = new DurationHistogram()) {
     this.directory = directory;
+    this.#syncDurations = syncDurations;
     mkdirSync(directory, { recursive: true });
   }
 
@@ -112,11 +131,12 @@ export class NodeLogFiles implements LogFiles {
   }
 
   create(name: string): LogFile {
-    return new NodeLogFile(openSync(this.#path(name), constants.O_RDWR | constants.O_CREAT | constants.O_EXCL, 0o644));
+    const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL;
+    return new NodeLogFile(openSync(this.#path(name), flags, 0o644), this.#syncDurations);
   }
 
   open(name: string): LogFile {
-    return new NodeLogFile(openSync(this.#path(name), constants.O_RDWR));
+    return new NodeLogFile(openSync(this.#path(name), constants.O_RDWR), this.#syncDurations);
   }
 
   remove(name: string): void {

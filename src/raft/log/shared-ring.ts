@@ -6,8 +6,11 @@
  *
  * Positions increase modulo 2^32. An offset is a position modulo the capacity, which is a power of two.
  */
+import { DurationHistogram } from '../duration-histogram.js';
+
 const CONTROL_WORDS = 8;
 const STATS_WORDS = 4;
+const HISTOGRAM_OFFSET = CONTROL_WORDS * 4 + STATS_WORDS * 8;
 
 const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5 } as const;
 
@@ -25,11 +28,13 @@ export interface Frame {
 /** Ring positions, status flags and statistics shared by both threads. */
 export class SharedControl {
   readonly memory: SharedArrayBuffer;
+  readonly syncDurations: DurationHistogram;
   readonly #words: Int32Array;
   readonly #stats: Float64Array;
 
-  constructor(memory = new SharedArrayBuffer(CONTROL_WORDS * 4 + STATS_WORDS * 8)) {
+  constructor(memory = new SharedArrayBuffer(HISTOGRAM_OFFSET + DurationHistogram.BYTES)) {
     this.memory = memory;
+    this.syncDurations = new DurationHistogram(memory, HISTOGRAM_OFFSET);
     this.#words = new Int32Array(memory, 0, CONTROL_WORDS);
     this.#stats = new Float64Array(memory, CONTROL_WORDS * 4, STATS_WORDS);
   }

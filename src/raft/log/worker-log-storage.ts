@@ -2,9 +2,11 @@
  * The production `LogStorage`: encodes on the main thread, and writes and syncs on a worker thread. Appends made in one
  * callback form a batch, and batches queued during a sync share the next one.
  */
+
 import { randomBytes } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import type { GroupId, Index, Term } from '../core/index.js';
+import type { DurationHistogram } from '../duration-histogram.js';
 import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
 import { type DirectoryLock, lockDirectory } from './directory-lock.js';
 import type { LogWorkerData, LogWorkerMessage } from './log-worker.js';
@@ -163,6 +165,10 @@ class WorkerLogStorage implements LogStorage {
     this.#listener = listener;
     const failure = this.#failure;
     if (failure !== null) queueMicrotask(() => listener(failure));
+  }
+
+  get syncDurations(): DurationHistogram {
+    return this.#control.syncDurations;
   }
 
   stats(): LogStats {

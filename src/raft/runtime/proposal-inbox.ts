@@ -8,8 +8,10 @@
  * Open-loop clients gain nothing from lingering, so a linger that times out disables it for the next few appends. That
  * backoff grows fourfold on each timeout and halves on each success.
  */
+
 import type { Clock, Timer } from '../ports.js';
 import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
+import { RaftStats } from './context/raft-stats.js';
 
 interface Proposal {
   readonly data: Uint8Array;
@@ -28,6 +30,7 @@ const MAX_SKIPS = 64;
 export class ProposalInbox {
   readonly #clock: Clock;
   readonly #wake: () => void;
+  readonly #stats: RaftStats;
   #waiting: Proposal[] = [];
   #bytes = 0;
   /** Peak number of outstanding proposals since the last append, and in the interval before it. */
@@ -40,9 +43,10 @@ export class ProposalInbox {
   #nextSkips = 1;
 
   /** `wake` is called when a linger times out and `take` should be called again. */
-  constructor(clock: Clock, wake: () => void) {
+  constructor(clock: Clock, wake: () => void, stats = new RaftStats()) {
     this.#clock = clock;
     this.#wake = wake;
+    this.#stats = stats;
   }
 
   get empty(): boolean {
@@ -92,6 +96,7 @@ export class ProposalInbox {
   }
 
   rejectAll(reason: ProposalRejection): void {
+    this.#stats.failedProposals[reason] += this.#waiting.length;
     for (const { waiter } of this.drain()) waiter.rejected(reason);
   }
 

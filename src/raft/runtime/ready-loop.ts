@@ -2,9 +2,11 @@
  * Runs one replica's turn: passes batched proposals and reads to the core, then sends, persists and applies each
  * `Ready` in the required order.
  */
+
 import { index, type Ready, type ReplicaId } from '../core/index.js';
 import type { Applier } from './apply/applier.js';
 import type { PendingProposals } from './apply/pending-proposals.js';
+import { CommitTimer } from './commit-timer.js';
 import type { ReplicaContext } from './context/replica-context.js';
 import type { GroupPeers } from './group-peers.js';
 import type { LogWriter } from './log-writer.js';
@@ -29,10 +31,12 @@ interface ReadyLoopParts {
 export class ReadyLoop {
   readonly #context: ReplicaContext;
   readonly #parts: ReadyLoopParts;
+  readonly #commitTimer: CommitTimer;
 
   constructor(context: ReplicaContext, parts: ReadyLoopParts) {
     this.#context = context;
     this.#parts = parts;
+    this.#commitTimer = new CommitTimer(context.environment.clock, context.environment.stats.commits);
   }
 
   /** Processes everything queued since the last turn. An exception stops the replica. */
@@ -64,9 +68,11 @@ export class ReadyLoop {
     const result = core.propose(taken.map((proposal) => proposal.data));
     if (!result.ok) {
       const reason = result.reason === 'too_many_uncommitted' ? 'overloaded' : result.reason;
+      environment.stats.failedProposals[reason] += taken.length;
       for (const { waiter } of taken) waiter.rejected(reason);
       return;
     }
+    this.#commitTimer.proposed(result.first + taken.length - 1, result.term);
     for (let i = 0; i < taken.length; i++) {
       proposals.add(index(result.first + i), result.term, taken[i]!.waiter);
     }
@@ -79,6 +85,7 @@ export class ReadyLoop {
     if (ready.hardState !== null) installer.enterTerm(ready.hardState.term);
     if (ready.snapshot !== null) installer.install(ready);
     else if (ready.seq > 0) logWriter.write(ready);
+    this.#commitTimer.committed(ready.committed);
     applier.push(ready.committed);
     if (ready.reads.length > 0) {
       reads.onReadStates(ready.reads);

@@ -4,6 +4,7 @@
  * Each turn's messages are batched into one frame per peer. Appends get one frame and transport lane per group, so that
  * a busy group cannot delay heartbeats or other groups on a slow link.
  */
+
 import {
   type ConfState,
   type GroupId,
@@ -35,6 +36,7 @@ import {
   type ReplicaEnvironment,
   TICKS_PER_HEARTBEAT,
 } from './context/environment.js';
+import { RaftStats } from './context/raft-stats.js';
 import { PauseDetector } from './read/pause-detector.js';
 import { ReadBudget } from './read/read-budget.js';
 import { Replica, type SharedResources } from './replica.js';
@@ -78,6 +80,7 @@ const isCommitNotice = (message: Message): boolean =>
   message.type === MessageType.Append && message.entries.length === 0;
 
 export class ReplicaHost {
+  readonly stats = new RaftStats();
   readonly #options: ReplicaHostOptions;
   readonly #environment: ReplicaEnvironment;
   readonly #shared: SharedResources;
@@ -119,6 +122,7 @@ export class ReplicaHost {
       changed: (group) => options.changed(group),
       fatal: (error) => options.fatal(error),
       event: options.event,
+      stats: this.stats,
     };
   }
 

@@ -88,7 +88,7 @@ export class Replica {
   readonly #peers: GroupPeers;
   readonly #inbox: ProposalInbox;
   readonly #blocks = new EntryBlocks();
-  readonly #proposals = new PendingProposals();
+  readonly #proposals: PendingProposals;
   readonly #reads: PendingReads;
   readonly #senders: SnapshotSenders;
   readonly #applier: Applier;
@@ -106,7 +106,8 @@ export class Replica {
     this.id = options.id;
     this.#env = environment;
     this.#schedule = () => schedule(this);
-    this.#inbox = new ProposalInbox(environment.clock, this.#schedule);
+    this.#inbox = new ProposalInbox(environment.clock, this.#schedule, environment.stats);
+    this.#proposals = new PendingProposals(environment.stats);
     this.#reads = new PendingReads(shared.readBudget, this.#schedule);
     this.#core = recoverCore(options.id, recovered, state.rows.written, environment);
     this.#lifecycle = new ReplicaLifecycle({
@@ -335,6 +336,7 @@ export class Replica {
 
   propose(data: Uint8Array, waiter: ProposalWaiter): void {
     if (!this.isLeader) {
+      this.#env.stats.failedProposals.not_leader++;
       waiter.rejected('not_leader');
       return;
     }
@@ -464,6 +466,7 @@ export class Replica {
 
   #snapshotDone(to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string): void {
     if (!this.#lifecycle.active) return;
+    this.#env.stats.snapshots[ok ? 'sent' : 'failed']++;
     this.#event(ok ? 'info' : 'warn', `snapshot to ${node}: ${reason}`);
     this.#core.reportSnapshot(to, ok, at);
     this.#schedule();

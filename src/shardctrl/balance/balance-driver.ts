@@ -154,10 +154,7 @@ export class BalanceDriver {
     if (!this.#isCurrent(generation)) return;
     const cause = this.#options.explain(status);
     const limits = { max_pause_ms: AUTO_MAX_PAUSE_MS, auto: true };
-    const proposed = await this.#options.propose({ kind: 'balance', moves: [...moves], cause, ...limits });
-    if (proposed.kind === 'applied' && proposed.result.kind === 'plan_started') {
-      this.#options.event('info', 'automatic balance plan started', { plan: proposed.result.plan, cause });
-    }
+    await this.#options.propose({ kind: 'balance', moves: [...moves], cause, ...limits });
   }
 
   /**

@@ -354,7 +354,7 @@ export class BatchRun implements StallListener {
     if (thawed?.kind !== 'thawed') return abort(`${shardName(from)} rejected Thaw: ${thawed?.kind}`);
     const pauseMs = this.#pauseNowMs();
     this.#endPause(pauseMs);
-    this.#trace.event('info', 'cutover incomplete; slots thawed, will retry', {
+    this.#trace.event('info', 'cutover did not complete; the source serves the slots again and will retry', {
       round,
       pause_ms: pauseMs,
     });
@@ -387,6 +387,7 @@ export class BatchRun implements StallListener {
 
   /** Records that the slots are served again, by either shard. */
   #endPause(pauseMs: number): void {
+    if (this.#frozenSinceMs !== null) this.#scope.pauses?.record(pauseMs);
     this.#longestPauseMs = Math.max(this.#longestPauseMs, pauseMs);
     this.#frozenSinceMs = null;
   }
@@ -404,13 +405,14 @@ export class BatchRun implements StallListener {
     const { from, to, move } = this.#batch;
     const cancelled = await this.#scope.propose({ kind: 'cancel_batch', move, reason: reason.slice(0, 1_000) });
     if (cancelled.kind !== 'ok') return 'ended';
-    this.#trace.event('warn', 'rolling back batch', { reason });
+    this.#trace.event('warn', 'rolling back a batch of slots', { reason });
     // Slots that are not frozen cannot be installed, so the source can stop tracking dirty keys without waiting for a
     // destination that may be unreachable.
     if (this.#isSourceServing) await this.#sendUntil(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
     const response = await this.#sendUntil(this.#command('abort_import'), to, ['aborted', 'installed']);
     if (response?.kind === 'installed') return this.#rollForward(response);
     await this.#sendUntil(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
+    this.#endPause(this.#pauseNowMs());
     await this.#scope.propose({ kind: 'batch_aborted', move, pause_ms: this.#pauseMs() });
     return 'ended';
   }
@@ -439,6 +441,7 @@ export class BatchRun implements StallListener {
 
   async #cleanUp(): Promise<void> {
     const { from, move } = this.#batch;
+    this.#endPause(this.#pauseNowMs());
     const pauseMs = this.#pauseMs();
     await this.#sendUntil(this.#deleteCommand(), from, ['ok', 'ended']);
     await this.#trace.step('purge', this.#waitForPurge());

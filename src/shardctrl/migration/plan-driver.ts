@@ -199,7 +199,6 @@ class PlanReconciler {
     const reason =
       `move ${move.id} (${shardName(move.from)} to ${shardName(move.to)}, slot ${where}) failed ` +
       `${move.failures} times in a row, last: ${move.lastFailure ?? 'unknown'}`;
-    this.#scope.event('error', 'plan failed', { plan: plan.id, reason });
     await this.#scope.propose({ kind: 'plan_failed', plan: plan.id, reason: reason.slice(0, 2_000) });
   }
 }

@@ -15,11 +15,7 @@ export async function finalizePlan(scope: LeaderScope, plan: PlanState): Promise
   if (!(await retire(scope, plan))) return scope.sleep(scope.settings.backoffMaxMs);
   const warnings = await waitForRemoval(scope, plan);
   const result = await scope.propose({ kind: 'plan_finished', plan: plan.id, warnings });
-  if (result.kind === 'ok') {
-    scope.event('info', 'plan finished', { plan: plan.id, status: plan.ending?.outcome ?? 'done' });
-  } else {
-    await scope.sleep(scope.settings.backoffMaxMs);
-  }
+  if (result.kind !== 'ok') await scope.sleep(scope.settings.backoffMaxMs);
 }
 
 /**

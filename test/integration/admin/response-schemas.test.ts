@@ -31,6 +31,8 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.compact, {});
   await call(admin.compaction, {});
   await call(admin.settings, {});
+  await call(admin.stats, { window_s: 10 });
+  await call(admin.events, { limit: 10, level: 'info' });
   await call(admin.upgrade, {});
   await call(admin.finalizeUpgrade, {});
   await call(admin.changeSettings, { rebuild_after: '1h' });

@@ -1,8 +1,6 @@
 /** A replica that is too corrupt to open must still be visible to operators. */
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { expect, it } from 'vitest';
-import { startTelemetry } from '../../../src/kv/telemetry/telemetry.js';
+import { scraperOf } from '../../support/scrape.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 async function restartWithCorruptReplica() {
@@ -29,18 +27,5 @@ it('appears in the cluster status as damaged, not down', async () => {
 
 it('appears in the metrics as damaged', async () => {
   const cluster = await restartWithCorruptReplica();
-  const telemetry = startTelemetry('n3');
-  telemetry.observe(cluster.node('n3'), cluster.machine('n3').log!);
-  const server = createServer(telemetry.prometheus).listen(0, '127.0.0.1');
-  try {
-    await new Promise((resolve) => server.once('listening', resolve));
-    const text = await (await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/metrics`)).text();
-    const damaged = [...text.matchAll(/^quorate_raft_damaged\{.*group="(\w+)".*\} (\d)$/gm)].map(
-      (m) => `${m[1]} ${m[2]}`,
-    );
-    expect(damaged.sort()).toEqual(['controller 0', 's1 1', 's2 0']);
-  } finally {
-    server.close();
-    await telemetry.close();
-  }
+  expect(await scraperOf(cluster, 'n3')('raft_damaged')).toEqual({ controller: 0, s1: 1, s2: 0 });
 });

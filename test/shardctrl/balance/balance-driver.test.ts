@@ -119,7 +119,7 @@ describe('BalanceDriver', () => {
     expect(world.plans).toBe(1);
     expect(world.controller.latest).toMatchObject({ kind: 'balance', status: 'running', cause: 's1 was too hot' });
     expect([...eachSlot(world.controller.latest.moves[0]!.slots)]).toEqual([2, 3]);
-    expect(world.events).toEqual(['automatic balance plan started']);
+    expect(world.events).toEqual([]);
   });
 
   it('balances only once under constant load', async () => {

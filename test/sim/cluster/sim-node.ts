@@ -4,21 +4,21 @@
  */
 
 import { ClusterNode, type NodeSetup } from '../../../src/kv/node/index.js';
-import type { JournalSize } from '../../../src/kv/store/index.js';
-import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../../src/raft/index.js';
+import { type JournalSize } from '../../../src/kv/store/index.js';
+import { type Clock, type GroupId, type PeerAddress, type RaftSettings } from '../../../src/raft/index.js';
 import { LogFullError } from '../../../src/raft/log/index.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { SimClock, type SimScheduler } from '../../support/clock.js';
 import { type DiskCopy, SimDisk } from '../../support/disk.js';
 import { DurableLog, type PersistedState } from '../../support/durable-log.js';
 import { type EnginesCopy, NO_SPACE, SimEngines } from '../../support/engine/sim-engine.js';
-import type { SimNetwork } from '../../support/network.js';
+import { type SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
-import type { SimRandom } from '../../support/random.js';
+import { type SimRandom } from '../../support/random.js';
 import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { SimTransport } from '../../support/transport/sim-transport.js';
 import { SHORT_PAUSE_MS } from '../common/constants.js';
-import type { Trace } from '../common/trace.js';
+import { type Trace } from '../common/trace.js';
 import { CHECKED_NEW_LOGS, checkPowerCut, INITIAL_SYNCS } from '../invariants/durability/survives-power-cuts.js';
 import { checkSyncedOffset } from '../invariants/durability/synced-offset.js';
 import { checkPeerIncarnation } from '../invariants/membership/peer-incarnation.js';
@@ -330,6 +330,7 @@ export class SimNode {
         transport,
         engines: this.#engines.forCurrentProcess(),
         busyMs: () => this.#busyShare * clock.monotonicMs(),
+        diskSpace: () => this.#disk.space(),
         nearlyFull: () => this.#disk.nearlyFull,
         shortOfSpace: () => this.#disk.nearlyFull,
       },
@@ -344,6 +345,7 @@ export class SimNode {
             this.#options.failed(`${id}: ${text} ${JSON.stringify(fields)}`);
         },
         audit: () => {},
+        recentEvents: () => [],
         fatal,
         saveClusterId: (clusterId) => {
           if (alive()) this.#clusterId = clusterId;
@@ -605,7 +607,7 @@ export class SimNode {
     // Operations that were waiting for the failed sync log its error.
     if (this.#syncFails && JSON.stringify(fields).includes(IO_ERROR)) return true;
     if (this.#options.tornPages && /^digests .*differ/.test(`${fields['reason'] ?? text}`)) return true;
-    if (text === 'plan failed') return isShortPause(`${fields['reason']}`);
+    if (fields['event'] === 'plan_failed') return isShortPause(`${fields['reason']}`);
     if (/wrong_incarnation/.test(text)) return this.#options.anyWiped();
     // The requester checks the result (see final-verification.ts).
     if (text === 'verification finished') return true;

@@ -7,6 +7,7 @@ import { balanceRoutes } from './balance.js';
 import { clusterRoutes, type ReadinessView } from './cluster.js';
 import { compactionRoutes } from './compaction.js';
 import { memberRoutes } from './members.js';
+import { monitoringRoutes } from './monitoring.js';
 import { planRoutes } from './plans.js';
 import { accessRoutes } from './roles-and-tokens.js';
 import type { Handlers } from './route.js';
@@ -16,6 +17,7 @@ import { verificationRoutes } from './verification.js';
 
 export const ADMIN_ROUTES = {
   ...clusterRoutes,
+  ...monitoringRoutes,
   ...planRoutes,
   ...balanceRoutes,
   ...memberRoutes,

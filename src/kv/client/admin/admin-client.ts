@@ -4,6 +4,7 @@ import type {
   BalanceView,
   ClusterView,
   CompactionView,
+  EventsView,
   HotView,
   LeaderView,
   LocateView,
@@ -15,6 +16,7 @@ import type {
   ReceiptView,
   ReplacementView,
   SettingsView,
+  StatsView,
   UpgradeView,
   VerifyRunsView,
   VerifyView,
@@ -37,10 +39,12 @@ import type {
   BalanceSettingsOptions,
   ChangeMembersOptions,
   CompactOptions,
+  EventsOptions,
   MoveOptions,
   PlanAction,
   ReshardOptions,
   SettingsOptions,
+  StatsOptions,
   VerifyOptions,
 } from './types.js';
 
@@ -72,6 +76,26 @@ export class AdminClient {
     const view = await this.#admin('GET /v1/cluster', {}, options, 'shards');
     this.#context.directory.update(view);
     return view;
+  }
+
+  /**
+   * Returns recent throughput, errors and latency, and the disk use of each node. Needs no quorum.
+   * @param options.windowSeconds how much history to return
+   * @throws QuorateError if no node responds until the deadline
+   * @example const { samples } = await client.stats({ windowSeconds: 60 });
+   */
+  async stats({ windowSeconds, ...options }: StatsOptions = {}): Promise<StatsView> {
+    return this.#admin('GET /v1/cluster/stats', { window_s: windowSeconds }, options, 'samples');
+  }
+
+  /**
+   * Returns the events that the nodes have logged recently, newest first. Needs no quorum.
+   * @param options how many events to return, and from which level
+   * @throws QuorateError if no node responds until the deadline
+   * @example const { events } = await client.events({ level: 'warn' });
+   */
+  async events({ limit, level, ...options }: EventsOptions = {}): Promise<EventsView> {
+    return this.#admin('GET /v1/cluster/events', { limit, level }, options, 'events');
   }
 
   /**

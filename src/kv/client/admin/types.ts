@@ -1,6 +1,18 @@
 /** Options of the administrative methods. */
 import type { CallOptions } from '../types.js';
 
+export interface StatsOptions extends CallOptions {
+  /** Seconds of history, at most 300, which is the default. */
+  readonly windowSeconds?: number | undefined;
+}
+
+export interface EventsOptions extends CallOptions {
+  /** At most 1,000. Default 100. */
+  readonly limit?: number | undefined;
+  /** The lowest level to return. Default `info`. */
+  readonly level?: 'info' | 'warn' | 'error' | undefined;
+}
+
 export interface PlanOptions extends CallOptions {
   /** Return the plan without starting it. */
   readonly dryRun?: boolean | undefined;

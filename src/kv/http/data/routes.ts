@@ -8,3 +8,6 @@ import { watchRoute } from '../keys/watch-route.js';
 import type { DataRoute } from './route.js';
 
 export const DATA_ROUTES: readonly DataRoute[] = [...keyRoutes, ...rangeRoutes, batchRoute, txnRoute, watchRoute];
+
+/** All values of the `operation` label. */
+export const API_OPERATIONS = [...DATA_ROUTES.map(({ name }) => name), 'admin', 'probe', 'invalid'];

@@ -1,8 +1,8 @@
 /**
  * Writes responses to sockets, adds the common headers, and records each request in metrics and the log.
  *
- * Requests are logged at debug level, slow ones at info and status 500 at error. Other 5xx statuses reflect the state
- * of the cluster and would flood the log during an outage.
+ * Requests are logged at debug level, and status 500 at error. Other 5xx statuses and slow requests reflect the state
+ * of the cluster and would flood the log during an outage, so only one slow request a minute is logged at info.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ApiMetrics, ApiOperation, RequestLog } from '../../api/request-observers.js';
@@ -16,6 +16,7 @@ import { writeStream } from './response-stream.js';
 import { LARGE_BYTES, type UnreadResponses } from './unread-responses.js';
 
 const SLOW_MS = 1_000;
+const SLOW_LOG_INTERVAL_MS = 60_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
 const LINGER_BYTES_MAX = 64 * 1_048_576;
 const LINGER_MS_MAX = 5_000;
@@ -41,6 +42,7 @@ export class Responder {
   readonly #unread: UnreadResponses;
   readonly #streams = new Set<ResponseStream>();
   #closing = false;
+  #slowLoggedMs = Number.NEGATIVE_INFINITY;
 
   constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null, unread: UnreadResponses) {
     this.#log = log;
@@ -166,10 +168,17 @@ export class Responder {
     call.res.writeHead(response.status, headers);
   }
 
+  #mayLogSlow(): boolean {
+    const nowMs = performance.now();
+    if (nowMs - this.#slowLoggedMs < SLOW_LOG_INTERVAL_MS) return false;
+    this.#slowLoggedMs = nowMs;
+    return true;
+  }
+
   #account(call: Call, status: number): void {
     const tookMs = performance.now() - call.startMs;
     this.#metrics.recordRequest(call.operation, status, tookMs);
-    const slow = tookMs > SLOW_MS && call.longPoll !== true;
+    const slow = tookMs > SLOW_MS && call.longPoll !== true && this.#mayLogSlow();
     if (!slow && status !== 500 && !this.#log.isLevelEnabled('debug')) return;
     const fields = {
       request_id: call.requestId,
@@ -180,7 +189,7 @@ export class Responder {
       took_ms: Math.round(tookMs * 1_000) / 1_000,
     };
     if (status === 500) this.#log.error(fields, 'responded with status 500');
-    else if (slow) this.#log.info(fields, 'slow request');
-    else this.#log.debug(fields, 'request');
+    else if (slow) this.#log.info(fields, 'request took over 1 s; further slow requests are not logged for a minute');
+    else this.#log.debug(fields, 'request completed');
   }
 }

@@ -78,7 +78,8 @@ export class Applier {
    * write buffer, which even small entries can do by rewriting large rows.
    */
   #applyRound(entries: readonly Entry[], from: number): number {
-    const { core } = this.#context;
+    const { core, environment } = this.#context;
+    const startMs = environment.clock.monotonicMs();
     const { rows, machine } = this.#state;
     const results: unknown[] = [];
     // Results can be far larger than their entries, so a replica that is catching up must not collect them.
@@ -93,6 +94,7 @@ export class Applier {
     machine.endRound();
     core.applied(last.index);
     rows.endRound({ index: last.index, term: last.term, conf: core.conf });
+    environment.stats.applies.record(environment.clock.monotonicMs() - startMs);
     for (let i = from; i < to; i++) {
       const entry = entries[i]!;
       this.#proposals.committed(entry.index, entry.term, results[i - from]);

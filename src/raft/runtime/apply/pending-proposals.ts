@@ -2,7 +2,9 @@
  * Matches committed entries to waiting proposals. A proposal succeeds if the entry committed at its index has its term.
  * Otherwise it can never be applied (State Machine Safety).
  */
+
 import type { Index, Term } from '../../core/index.js';
+import { RaftStats } from '../context/raft-stats.js';
 
 export interface ProposalWaiter {
   /** The entry was committed and applied locally, or screened out. `result` comes from the state machine. */
@@ -72,6 +74,11 @@ export class PendingProposals {
   #queues: TermQueue[] = [];
   /** Term of the last entry committed while a queue existed. */
   #term = 0;
+  readonly #stats: RaftStats;
+
+  constructor(stats = new RaftStats()) {
+    this.#stats = stats;
+  }
 
   get size(): number {
     return this.#queues.reduce((sum, queue) => sum + queue.size, 0);
@@ -93,7 +100,7 @@ export class PendingProposals {
       const waiter = queue.take(index);
       if (waiter === null) continue;
       if (queue.term === term) waiter.applied(result, index);
-      else waiter.rejected('superseded');
+      else this.#reject(waiter);
     }
     if (term > this.#term) {
       this.#term = term;
@@ -106,12 +113,18 @@ export class PendingProposals {
     const superseded = this.#queues.filter((queue) => queue.term < term);
     if (superseded.length === 0) return;
     this.#queues = this.#queues.filter((queue) => queue.term >= term);
-    for (const queue of superseded) for (const waiter of queue.takeUpTo(LAST_INDEX)) waiter.rejected('superseded');
+    for (const queue of superseded) for (const waiter of queue.takeUpTo(LAST_INDEX)) this.#reject(waiter);
+  }
+
+  #reject(waiter: ProposalWaiter): void {
+    this.#stats.failedProposals.superseded++;
+    waiter.rejected('superseded');
   }
 
   /** Reports an unknown outcome for proposals up to `index`, which a snapshot has skipped. */
   skippedTo(index: Index): void {
     const skipped = this.#queues.flatMap((queue) => queue.takeUpTo(index));
+    this.#stats.failedProposals.unknown += skipped.length;
     for (const waiter of skipped) waiter.unknown();
   }
 

@@ -1,6 +1,8 @@
 /** The settings, ports and callbacks that a host provides to its replicas. */
+
 import type { GroupId, Message, NodeId } from '../../core/index.js';
 import type { Clock, LogStorage, Random, StateEngines, StateMachine } from '../../ports.js';
+import type { RaftStats } from './raft-stats.js';
 
 export interface RaftSettings {
   readonly heartbeatMs: number;
@@ -38,4 +40,5 @@ export interface ReplicaEnvironment {
   /** Reports an I/O error after which the node must stop. */
   readonly fatal: (error: Error) => void;
   readonly event: EventSink;
+  readonly stats: RaftStats;
 }

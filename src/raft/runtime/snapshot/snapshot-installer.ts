@@ -145,6 +145,7 @@ export class SnapshotInstaller {
     this.#incoming = null;
     this.#inBackground(old.rows.close().then(() => environment.engines.remove(old.engineName)));
     proposals.skippedTo(staged.meta.index);
+    environment.stats.snapshots.installed++;
     event('info', `restored from a snapshot at index ${staged.meta.index}`);
     changed();
   }

@@ -1,13 +1,6 @@
-/** Tests the key API without sockets, request metrics and the slow request log. */
-import {
-  AggregationTemporality,
-  InMemoryMetricExporter,
-  MeterProvider,
-  PeriodicExportingMetricReader,
-} from '@opentelemetry/sdk-metrics';
+/** Tests the key API without sockets, and the slow request log. */
 import { describe, expect, it } from 'vitest';
 import { type ExchangeResponse, handleApi } from '../../../src/kv/http/data/exchange.js';
-import { createOtelApiMetrics } from '../../../src/kv/telemetry/otel-api-metrics.js';
 import { ApiFixture } from './api-fixture.js';
 import { FakeKv } from './fake-services.js';
 
@@ -38,44 +31,20 @@ describe('handleApi', () => {
   });
 });
 
-describe('createOtelApiMetrics', () => {
-  it('counts every response and records durations', async () => {
-    const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);
-    const reader = new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 });
-    const provider = new MeterProvider({ readers: [reader] });
-    const metrics = createOtelApiMetrics(provider.getMeter('test'));
-    for (let i = 0; i < 20; i++) metrics.recordRequest('get', 200, 2);
-    metrics.recordRequest('get', 404, 2);
-    metrics.recordRequest('admin', 202, 30);
-    await reader.forceFlush();
-    const found = exporter.getMetrics()[0]!.scopeMetrics[0]!.metrics;
-    const counter = found.find(({ descriptor }) => descriptor.name === 'quorate_http_requests')!;
-    expect(counter.dataPoints.map(({ attributes, value }) => ({ ...attributes, value }))).toEqual([
-      { operation: 'get', status: '200', value: 20 },
-      { operation: 'get', status: '404', value: 1 },
-      { operation: 'admin', status: '202', value: 1 },
-    ]);
-    const durations = found.find(({ descriptor }) => descriptor.name === 'quorate_http_request_duration')!;
-    expect(durations.dataPoints.map(({ attributes, value }) => [attributes['operation'], value])).toMatchObject([
-      ['get', { count: 2, sum: 4 }],
-      ['admin', { count: 1, sum: 30 }],
-    ]);
-    await provider.shutdown();
-  });
-});
-
 describe('log', () => {
-  it('logs slow requests at info level', async () => {
+  it('logs only the first of several slow requests', async () => {
     const api = await new ApiFixture().start();
     api.kv.held = [];
     const reply = api.call('GET', '/v1/kv/a', { headers: { 'X-Request-Id': 'slow-1' } });
     const pause = () => new Promise((resolve) => setTimeout(resolve, 20));
     while (api.kv.held.length === 0) await pause();
+    const second = api.call('GET', '/v1/kv/b');
+    while (api.kv.held.length < 2) await pause();
     // Measure from the request's arrival.
     const heldMs = performance.now();
     while (performance.now() - heldMs <= 1_000) await pause();
     for (const release of api.kv.held.splice(0)) release();
-    await reply;
+    await Promise.all([reply, second]);
     expect(api.logged).toMatchObject([
       { level: 'info', fields: { request_id: 'slow-1', status: 404, took_ms: expect.any(Number) } },
     ]);

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
-import { warnOnTwoReplicas } from '../../../src/kv/telemetry/two-replica-warning.js';
+import { warnOnTwoReplicas } from '../../../src/kv/monitor/two-replica-warning.js';
 import { mapOf } from '../../shardctrl/support/map-of.js';
 
 const FOUR = ['n1', 'n2', 'n3', 'n4'];

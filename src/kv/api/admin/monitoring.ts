@@ -1,0 +1,75 @@
+/** Routes that read recent statistics and events. They need no quorum: each reachable node contributes its own. */
+
+import * as z from 'zod';
+import { EVENTS_KEPT, STATS_KEPT_S } from '../cluster-limits.js';
+import type { Routes } from './route.js';
+import { component, type Infer, integerIn, strings, timestamp } from './schemas.js';
+
+const latency = z.number().nullable().describe('Estimated from histogram buckets; null without requests');
+const requests = z.object({ per_s: z.number(), p50_ms: latency, p95_ms: latency, p99_ms: latency });
+const missingNodes = strings.describe('Nodes that did not respond');
+
+const sample = z.object({
+  time: timestamp.describe('The end of the interval'),
+  operations_per_s: z.number().describe('Key operations and transactions; each item of a batch counts'),
+  errors_per_s: z.number().describe('Requests for keys that got status 429 or 5xx'),
+  reads: requests.describe('Gets and lists'),
+  writes: requests.describe('Puts, updates, deletes and transactions'),
+  batches: requests,
+});
+
+export const nodeStats = z.object({
+  id: z.string(),
+  uptime_s: z.int(),
+  disk: z.object({
+    total_bytes: z.number().describe('Size of the file system'),
+    free_bytes: z.number(),
+    data_bytes: z.number().describe("Size of the node's databases and write-ahead log"),
+    low: z.boolean().describe('True if the node has too little space for new data'),
+  }),
+});
+
+const stats = component('Stats', {
+  interval_ms: z.int(),
+  samples: z.array(sample).describe('Totals over the nodes, one per interval without gaps, oldest first'),
+  nodes: z.array(nodeStats).describe('The nodes that responded'),
+  missing_nodes: missingNodes,
+});
+
+export const eventLevel = z.enum(['info', 'warn', 'error']);
+
+export const event = z.object({
+  time: timestamp,
+  level: eventLevel,
+  message: z.string(),
+  nodes: strings.describe('The nodes that logged the event'),
+  fields: z.record(z.string(), z.string()).describe('Details, such as event, peer, group, plan and reason'),
+});
+
+export const monitoringRoutes = {
+  stats: {
+    method: 'GET',
+    path: '/v1/cluster/stats',
+    permission: 'monitor',
+    summary: 'Get recent throughput and latency, and the disk use of each node',
+    query: z.object({
+      window_s: integerIn(1, STATS_KEPT_S).default(STATS_KEPT_S).describe('Seconds of history to return'),
+    }),
+    response: stats,
+  },
+  events: {
+    method: 'GET',
+    path: '/v1/cluster/events',
+    permission: 'monitor',
+    summary: 'List recent events, such as changes of peers, leaders and plans',
+    query: z.object({
+      limit: integerIn(1, EVENTS_KEPT).default(100).describe('Maximum number of events'),
+      level: eventLevel.default('info').describe('The lowest level to return'),
+    }),
+    response: component('Events', { events: z.array(event).describe('Newest first'), missing_nodes: missingNodes }),
+  },
+} as const satisfies Routes;
+
+export type StatsView = Infer<typeof stats>;
+export type EventView = Infer<typeof event>;
+export type EventsView = Infer<typeof monitoringRoutes.events.response>;

@@ -1,0 +1,41 @@
+/** The metrics of membership, upgrades and resharding plans. */
+import type { NodeId } from '../../../raft/index.js';
+import { CONTROLLER_GROUP, NEWEST_LEVEL, type PlanState, rebuildsOf } from '../../../shardctrl/index.js';
+import { controllerMachineOf } from '../../cluster/controller-service.js';
+import { progressOf } from '../../monitor/plan-observer.js';
+import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
+import type { MetricSources } from './sources.js';
+
+const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done', 'failed', 'cancelled'];
+
+export const clusterMetrics = (self: NodeId, { admin, maps, monitor }: MetricSources): Metric[] => [
+  gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
+  gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
+    monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
+  ),
+  gauge('quorate_map_epoch', 'Epoch of the newest known shard map', () => maps.epoch),
+  gauge('quorate_replica_rebuilds', 'Lost or corrupt replicas of this node that are being rebuilt', () =>
+    maps.map === null ? 0 : rebuildsOf(maps.map).filter(({ node }) => node === self).length,
+  ),
+  gauge('quorate_feature_level', 'Active feature level of the cluster', () => maps.map && maps.level),
+  gauge('quorate_feature_level_supported', 'Highest feature level of this build', () => NEWEST_LEVEL),
+];
+
+export function planMetrics({ host, monitor }: MetricSources): Metric[] {
+  // Only the leader reports, because another member's copy can be arbitrarily old.
+  const ofPlan = (read: (plan: PlanState | null) => Reading<number>) => () => {
+    const replica = host.get(CONTROLLER_GROUP);
+    return replica?.isReadyLeader ? read(controllerMachineOf(replica).latestPlan()) : null;
+  };
+  const progress = (field: keyof ReturnType<typeof progressOf>) =>
+    ofPlan((plan) => (plan ? progressOf(plan)[field] : 0));
+  const states = ofPlan((plan) => PLAN_STATES.map((state) => [{ state }, Number(plan?.status === state)]));
+  return [
+    gauge('quorate_plan_state', '1 for the state of the latest plan', states),
+    gauge('quorate_plan_slots', 'Slots that the latest plan is to move', progress('slots')),
+    gauge('quorate_plan_moved_slots', 'Slots that the latest plan has moved', progress('movedSlots')),
+    gauge('quorate_plan_moved_keys', 'Keys that the latest plan has moved', progress('movedKeys')),
+    gauge('quorate_plan_moved_bytes', 'Bytes that the latest plan has moved', progress('movedBytes')),
+    histogram('quorate_migration_pause_seconds', 'Time that a cutover froze its slots', () => monitor.migrationPauses),
+  ];
+}

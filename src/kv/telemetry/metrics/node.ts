@@ -1,0 +1,18 @@
+/** The metrics of a `ClusterNode`. */
+import type { LogStorage, NodeId } from '../../../raft/index.js';
+import { clusterMetrics, planMetrics } from './cluster.js';
+import type { Metric } from './metric.js';
+import { raftMetrics } from './raft.js';
+import { requestMetrics, transactionMetrics, watchMetrics } from './requests.js';
+import type { MetricSources } from './sources.js';
+import { storageMetrics } from './storage.js';
+
+export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage): Metric[] => [
+  ...requestMetrics(node),
+  ...transactionMetrics(node),
+  ...watchMetrics(node),
+  ...clusterMetrics(self, node),
+  ...raftMetrics(node),
+  ...storageMetrics(node, log),
+  ...planMetrics(node),
+];

@@ -1,0 +1,47 @@
+/** The metrics of the process, its event loop and its build. `process_*` names are those of all Prometheus clients. */
+import { getHeapStatistics } from 'node:v8';
+import { type Clock, DurationHistogram } from '../../../raft/index.js';
+import type { Budget } from '../../resources/budget.js';
+import { countOpenFiles } from '../../resources/process-limits.js';
+import type { Usage } from '../../resources/usage.js';
+import { readVersion } from '../../resources/version.js';
+import { counter, gauge, histogram, type Metric, type Series } from './metric.js';
+
+const PROBE_INTERVAL_MS = 100;
+
+/** Probes the event loop for as long as `clock` runs timers. */
+export function processMetrics(clock: Clock, budget: Budget, usage: Usage): Metric[] {
+  const delays = new DurationHistogram();
+  probeEventLoop(clock, delays);
+  const build: Series = [{ version: readVersion(), nodejs_version: process.versions.node }, 1];
+  const ofBudget = (field: 'used' | 'limit') =>
+    usage.read().map((row): Series => [{ resource: row.resource }, row[field]]);
+  const busySeconds = () => performance.eventLoopUtilization().active / 1_000;
+  return [
+    gauge('quorate_build_info', 'Always 1', () => [build]),
+    gauge('quorate_budget_used', 'Replicas and client connections of this node', () => ofBudget('used')),
+    gauge('quorate_budget_limit', 'Limits on replicas and client connections', () => ofBudget('limit')),
+    counter('quorate_event_loop_busy_seconds_total', 'Time that the event loop was not idle', busySeconds),
+    histogram('quorate_event_loop_delay_seconds', 'Lateness of a timer that runs every 100 ms', () => delays),
+    gauge('nodejs_heap_size_used_bytes', 'Used JavaScript heap', () => getHeapStatistics().used_heap_size),
+    gauge('nodejs_heap_size_limit_bytes', 'Limit of the JavaScript heap', () => getHeapStatistics().heap_size_limit),
+    counter('process_cpu_seconds_total', 'User and system CPU time', cpuSeconds),
+    gauge('process_resident_memory_bytes', 'Resident memory', () => process.memoryUsage.rss()),
+    gauge('process_open_fds', 'Open file descriptors', countOpenFiles),
+    gauge('process_max_fds', 'Limit on file descriptors', () => budget.resources.openFiles),
+    gauge('process_start_time_seconds', 'Unix time at which the process started', () => performance.timeOrigin / 1_000),
+  ];
+}
+
+function cpuSeconds(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1e6;
+}
+
+function probeEventLoop(clock: Clock, delays: DurationHistogram): void {
+  const dueMs = clock.monotonicMs() + PROBE_INTERVAL_MS;
+  clock.after(PROBE_INTERVAL_MS, () => {
+    delays.record(Math.max(0, clock.monotonicMs() - dueMs));
+    probeEventLoop(clock, delays);
+  });
+}

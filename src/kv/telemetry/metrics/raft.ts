@@ -1,0 +1,53 @@
+/** The metrics of leadership and replication. */
+import type { Replica } from '../../../raft/index.js';
+import { groupLabel } from '../../../shardctrl/index.js';
+import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.js';
+import { activeReplicas, type MetricSources, perReplica } from './sources.js';
+
+export function raftMetrics(node: MetricSources): Metric[] {
+  const { commits, applies, failedProposals, snapshots } = node.host.stats;
+  const ofReplicas = (name: string, help: string, read: (replica: Replica) => number | boolean) =>
+    gauge(
+      name,
+      help,
+      perReplica(node, (replica) => Number(read(replica))),
+    );
+  return [
+    ofReplicas('quorate_raft_has_leader', '1 if the replica knows a leader', ({ leaderNode }) => leaderNode !== null),
+    ofReplicas('quorate_raft_leader', '1 if the replica is the leader', ({ isLeader }) => isLeader),
+    counter(
+      'quorate_raft_leader_changes_total',
+      'Changes of leader that the replica has seen',
+      perReplica(node, (replica) => node.monitor.health.leaderChanges(replica)),
+    ),
+    ofReplicas('quorate_raft_term', 'Current term', ({ term }) => term),
+    ofReplicas('quorate_raft_commit_index', 'Index of the last committed entry', ({ commit }) => commit),
+    ofReplicas('quorate_raft_applied_index', 'Index of the last applied entry', ({ applied }) => applied),
+    gauge('quorate_raft_replication_lag_entries', 'Entries that a follower has not acknowledged, on the leader', () =>
+      activeReplicas(node).flatMap(followerLags),
+    ),
+    ofReplicas('quorate_raft_proposals_pending', 'Proposals not yet applied', (replica) => replica.pendingProposals),
+    counter('quorate_raft_proposals_failed_total', 'Failed proposals', () => byLabel('reason', failedProposals)),
+    histogram('quorate_raft_commit_duration_seconds', 'Time to replicate a batch to a majority', () => commits),
+    histogram('quorate_raft_apply_duration_seconds', 'Time to apply a batch of committed entries', () => applies),
+    counter('quorate_raft_snapshots_total', 'Snapshot transfers', () => byLabel('outcome', snapshots)),
+    gauge('quorate_raft_damaged', '1 if the replica is corrupt and has stopped', () => stopped(node, false)),
+    gauge('quorate_raft_unsupported', '1 if the replica needs a newer build and has stopped', () =>
+      stopped(node, true),
+    ),
+  ];
+}
+
+function followerLags(replica: Replica): Series[] {
+  if (!replica.isLeader) return [];
+  const { progress, lastIndex } = replica.status();
+  const lags = new Map(progress.map(({ id, match }) => [replica.nodeOf(id), lastIndex - match]));
+  lags.delete(replica.nodeOf(replica.id));
+  return [...lags].map(([peer = '', lag]) => [{ group: groupLabel(replica.group), peer }, lag]);
+}
+
+function stopped({ host, maps }: MetricSources, unsupported: boolean): Series[] {
+  return [...host.unopenedGroups(), ...host.groups()]
+    .filter((group) => !maps.retired.includes(group))
+    .map((group) => [{ group: groupLabel(group) }, Number(host.damaged(group)?.unsupported === unsupported)]);
+}

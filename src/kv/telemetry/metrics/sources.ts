@@ -1,0 +1,42 @@
+/** The components that the metrics of a node read, and helpers for series per replica. */
+import type { Replica, ReplicaHost } from '../../../raft/index.js';
+import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.js';
+import type { AdminService } from '../../api/index.js';
+import type { ShardMapCache } from '../../cluster/shard-map-cache.js';
+import type { LoadMeter } from '../../load/load-meter.js';
+import type { Monitor } from '../../monitor/monitor.js';
+import { kvMachineOf } from '../../replica/state-access.js';
+import type { Router } from '../../routing/router.js';
+import type { KvStateMachine } from '../../store/index.js';
+import type { Transactions } from '../../txn/transactions.js';
+import type { WatchService } from '../../watch/watch-service.js';
+import type { Series } from './metric.js';
+
+export interface MetricSources {
+  readonly admin: AdminService;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly monitor: Monitor;
+  readonly router: Router;
+  readonly load: LoadMeter;
+  readonly transactions: Transactions;
+  readonly watches: WatchService;
+}
+
+/** Omits retired shards, whose replicas remain for a while to serve their change history. */
+export const activeReplicas = ({ host, maps }: MetricSources): Replica[] =>
+  host.groups().flatMap((group) => (maps.retired.includes(group) ? [] : (host.get(group) ?? [])));
+
+/** Reads one series per local replica, labelled `group`. */
+export const perReplica = (node: MetricSources, read: (replica: Replica) => number | Promise<number>) => () =>
+  Promise.all(
+    activeReplicas(node).map(
+      async (replica): Promise<Series> => [{ group: groupLabel(replica.group) }, await read(replica)],
+    ),
+  );
+
+/** Reads one series per running local replica of a shard, labelled `group`. */
+export const perShard = (node: MetricSources, read: (machine: KvStateMachine, replica: Replica) => number) => () =>
+  activeReplicas(node)
+    .filter(({ group, damage }) => group !== CONTROLLER_GROUP && damage === null)
+    .map((replica): Series => [{ group: groupLabel(replica.group) }, read(kvMachineOf(replica), replica)]);

@@ -1,0 +1,31 @@
+/** The metrics of stored data, the write-ahead log and the disk. */
+import type { LogStorage } from '../../../raft/index.js';
+import { stateBytesOf } from '../../compaction/compactor.js';
+import { counter, gauge, histogram, type Metric } from './metric.js';
+import { type MetricSources, perReplica, perShard } from './sources.js';
+
+export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] => [
+  gauge(
+    'quorate_shard_keys',
+    'Keys in the slots that the shard serves',
+    perShard(node, (machine) => machine.servedTotals().keys),
+  ),
+  gauge(
+    'quorate_shard_logical_bytes',
+    "Size of the shard's keys and values",
+    perShard(node, (machine) => machine.servedTotals().bytes),
+  ),
+  gauge(
+    'quorate_state_bytes',
+    "Size of the replica's database on disk",
+    perReplica(node, ({ group }) => stateBytesOf(node.host, group)),
+  ),
+  gauge('quorate_log_bytes', 'Size of the write-ahead log on disk', () => log.stats().bytes),
+  gauge('quorate_log_segments', 'Segments of the write-ahead log', () => log.stats().segments),
+  counter('quorate_log_records_total', 'Records written to the write-ahead log', () => log.stats().records),
+  counter('quorate_log_syncs_total', 'Syncs of the write-ahead log', () => log.stats().syncs),
+  histogram('quorate_log_fsync_duration_seconds', 'Time of one fsync of the log', () => log.syncDurations ?? null),
+  gauge('quorate_disk_size_bytes', 'Size of the file system that holds the log', () => node.monitor.disk().total_bytes),
+  gauge('quorate_disk_free_bytes', 'Available space on that file system', () => node.monitor.disk().free_bytes),
+  gauge('quorate_disk_low', '1 if the node has too little space for new data', () => Number(node.monitor.disk().low)),
+];

@@ -1,0 +1,12 @@
+/** Counters and latencies of all replicas of a host since it opened. */
+import { DurationHistogram } from '../../duration-histogram.js';
+
+export class RaftStats {
+  /** Per batch of proposals, from the append to the leader's log until the commit. */
+  readonly commits = new DurationHistogram();
+  /** Per batch of committed entries. */
+  readonly applies = new DurationHistogram();
+  /** By `ProposalRejection`, or `unknown` if the proposal may still be applied. */
+  readonly failedProposals = { not_leader: 0, transferring: 0, overloaded: 0, disk_full: 0, superseded: 0, unknown: 0 };
+  readonly snapshots = { sent: 0, failed: 0, installed: 0 };
+}

@@ -1,0 +1,19 @@
+import { expect, it, vi } from 'vitest';
+import { gauge } from '../../../src/kv/telemetry/metrics/metric.js';
+import { startTelemetry } from '../../../src/kv/telemetry/telemetry.js';
+import { metricsText } from '../../support/scrape.js';
+
+it('identifies the service and node', async () => {
+  const text = await metricsText(startTelemetry('n3', console));
+  expect(text).toMatch(/^target_info.*service_name="quorate"/m);
+  expect(text).toMatch(/^target_info.*service_instance_id="n3"/m);
+});
+
+it('logs a metric that cannot be read, and exports the others', async () => {
+  const log = { warn: vi.fn() };
+  const telemetry = startTelemetry('n1', log);
+  const err = new Error('EMFILE');
+  telemetry.register([gauge('broken', 'Fails', () => Promise.reject(err)), gauge('intact', 'Works', () => 7)]);
+  expect(await metricsText(telemetry)).toContain('\nintact{node="n1"} 7\n');
+  expect(log.warn.mock.calls).toEqual([[{ metric: 'broken', err }, 'cannot read a metric']]);
+});
