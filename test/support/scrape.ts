@@ -5,7 +5,9 @@ import { startTelemetry, type Telemetry } from '../../src/kv/telemetry/telemetry
 import type { SimCluster } from './sim-cluster.js';
 
 export const metricsText = (telemetry: Telemetry): Promise<string> =>
-  new Promise((end) => telemetry.prometheus({} as IncomingMessage, { setHeader() {}, end } as unknown as ServerResponse));
+  new Promise((end) =>
+    telemetry.prometheus({} as IncomingMessage, { setHeader() {}, end } as unknown as ServerResponse),
+  );
 
 /**
  * Returns a function that scrapes the node's current process. Its result holds the values of `quorate_<metric>` by

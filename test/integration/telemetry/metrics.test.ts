@@ -4,6 +4,9 @@ import { scraperOf } from '../../support/scrape.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { keyOn, run, transfer } from '../txn/helpers.js';
 
+/** Per record, with the content type `text/plain`. */
+const METADATA_BYTES = 40;
+
 /** Starts a cluster, and scrapes the leader of `group`. */
 async function start(group: number, options: Partial<Parameters<typeof SimCluster.healthy>[0]> = {}) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
@@ -43,7 +46,10 @@ it('shows a follower that stops, lags and catches up from a snapshot', async () 
   for (let i = 10; i < 30; i++) await cluster.put(leader, `k${i}`, 'v'.repeat(997));
   expect(await scrape('peer_up')).toEqual({ [follower]: 0, [other]: 1 });
   expect(await scrape('raft_replication_lag_entries')).toMatchObject({ [`s1 ${follower}`]: 20, [`s1 ${other}`]: 0 });
-  expect([await scrape('shard_keys'), await scrape('shard_logical_bytes')]).toEqual([{ s1: 20 }, { s1: 20_000 }]);
+  expect([await scrape('shard_keys'), await scrape('shard_logical_bytes')]).toEqual([
+    { s1: 20 },
+    { s1: 20 * (1_000 + METADATA_BYTES) },
+  ]);
   expect(await scrape('raft_commit_duration_seconds_count')).toEqual({ '': commits + 20 });
   await cluster.start(follower);
   await cluster.scheduler.runFor(3_000);

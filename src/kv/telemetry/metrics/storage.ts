@@ -12,7 +12,7 @@ export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] =
   ),
   gauge(
     'quorate_shard_logical_bytes',
-    "Size of the shard's keys and values",
+    "Size of the shard's keys, values and their metadata",
     perShard(node, (machine) => machine.servedTotals().bytes),
   ),
   gauge(
