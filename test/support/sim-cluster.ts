@@ -3,12 +3,20 @@
  * partitions nodes itself, and time advances only while it waits.
  */
 
-import { type Tracer } from '../../src/kv/api/tracing.js';
-import { type AuthSettings } from '../../src/kv/auth/authenticator.js';
-import { type ApiError, ClusterNode, type KvOutcome, type KvRequest, type RequestContext, type Result } from '../../src/kv/node/index.js';
-import { type Budget } from '../../src/kv/resources/budget.js';
-import { type KvStateMachine } from '../../src/kv/store/index.js';
-import { type Clock, type Identity, type PeerAddress, type RaftSettings, type Replica } from '../../src/raft/index.js';
+import type { Tracer } from '../../src/kv/api/tracing.js';
+import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
+import { EventLog } from '../../src/kv/monitor/event-log.js';
+import {
+  type ApiError,
+  ClusterNode,
+  type KvOutcome,
+  type KvRequest,
+  type RequestContext,
+  type Result,
+} from '../../src/kv/node/index.js';
+import type { Budget } from '../../src/kv/resources/budget.js';
+import type { KvStateMachine } from '../../src/kv/store/index.js';
+import type { Clock, Identity, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
 import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
@@ -18,7 +26,6 @@ import { SimRandom } from './random.js';
 import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
 import { SimTransport } from './transport/sim-transport.js';
-import { EventLog } from '../../src/kv/monitor/event-log.js';
 
 const MIB = 1024 * 1024;
 const RAFT: RaftSettings = {

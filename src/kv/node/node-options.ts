@@ -1,15 +1,26 @@
 /** The inputs of a `ClusterNode`. `startNode` supplies real implementations; the simulator supplies fakes. */
 
-import { type Clock, type EventSink, type LogStorage, type NodeId, type PeerAddress, type RaftSettings, type Random, type StateEngines, type Transport, type DiskSpace } from '../../raft/index.js';
-import { type NodeEntry } from '../../shardctrl/index.js';
-import { type Tracer } from '../api/tracing.js';
-import { type AuditSink } from '../auth/audit-log.js';
-import { type AuthSettings } from '../auth/authenticator.js';
-import { type MembershipStore } from '../peers/peer-manager.js';
-import { type Budget } from '../resources/budget.js';
-import { type JournalSize } from '../store/index.js';
-import { type RetentionSettings } from '../watch/retention.js';
-import { type EventView } from '../api/index.js';
+import type {
+  Clock,
+  DiskSpace,
+  EventSink,
+  LogStorage,
+  NodeId,
+  PeerAddress,
+  RaftSettings,
+  Random,
+  StateEngines,
+  Transport,
+} from '../../raft/index.js';
+import type { NodeEntry } from '../../shardctrl/index.js';
+import type { EventView } from '../api/index.js';
+import type { Tracer } from '../api/tracing.js';
+import type { AuditSink } from '../auth/audit-log.js';
+import type { AuthSettings } from '../auth/authenticator.js';
+import type { MembershipStore } from '../peers/peer-manager.js';
+import type { Budget } from '../resources/budget.js';
+import type { JournalSize } from '../store/index.js';
+import type { RetentionSettings } from '../watch/retention.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {

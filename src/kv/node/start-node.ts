@@ -3,10 +3,11 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
-import { isNearlyFull, isShortOfSpace, type RaftSettings, diskSpace } from '../../raft/index.js';
-import { type AdminService, type KvService } from '../api/index.js';
+import { diskSpace, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
+import type { AdminService, KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
-import { type NodeConfig } from '../config/config.js';
+import type { NodeConfig } from '../config/config.js';
+import { EventLog } from '../monitor/event-log.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { Budget } from '../resources/budget.js';
 import { readResources } from '../resources/process-limits.js';
@@ -14,6 +15,8 @@ import { checkNewNodeFits, checkReplicasCanOpen } from '../resources/startup-che
 import { Usage } from '../resources/usage.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
+import { nodeMetrics } from '../telemetry/metrics/node.js';
+import { processMetrics } from '../telemetry/metrics/process.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { ClusterNode } from './cluster-node.js';
@@ -21,12 +24,9 @@ import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
-import { type NodeSetup } from './node-options.js';
+import type { NodeSetup } from './node-options.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
-import { EventLog } from '../monitor/event-log.js';
-import { nodeMetrics } from '../telemetry/metrics/node.js';
-import { processMetrics } from '../telemetry/metrics/process.js';
 
 const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */

@@ -4,21 +4,21 @@
  */
 
 import { ClusterNode, type NodeSetup } from '../../../src/kv/node/index.js';
-import { type JournalSize } from '../../../src/kv/store/index.js';
-import { type Clock, type GroupId, type PeerAddress, type RaftSettings } from '../../../src/raft/index.js';
+import type { JournalSize } from '../../../src/kv/store/index.js';
+import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../../src/raft/index.js';
 import { LogFullError } from '../../../src/raft/log/index.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { SimClock, type SimScheduler } from '../../support/clock.js';
 import { type DiskCopy, SimDisk } from '../../support/disk.js';
 import { DurableLog, type PersistedState } from '../../support/durable-log.js';
 import { type EnginesCopy, NO_SPACE, SimEngines } from '../../support/engine/sim-engine.js';
-import { type SimNetwork } from '../../support/network.js';
+import type { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
-import { type SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { SimTransport } from '../../support/transport/sim-transport.js';
 import { SHORT_PAUSE_MS } from '../common/constants.js';
-import { type Trace } from '../common/trace.js';
+import type { Trace } from '../common/trace.js';
 import { CHECKED_NEW_LOGS, checkPowerCut, INITIAL_SYNCS } from '../invariants/durability/survives-power-cuts.js';
 import { checkSyncedOffset } from '../invariants/durability/synced-offset.js';
 import { checkPeerIncarnation } from '../invariants/membership/peer-incarnation.js';
