@@ -12,7 +12,7 @@ const LAYERS = {
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
     'api client config resources store rpc cluster peers auth replica compaction load routing txn watch transfer migration verify backup monitor admin telemetry http node embedded cli',
-  'src/kv/store': 'engine format state commands txn migration verify',
+  'src/kv/store': 'engine format state commands txn migration verify backup',
 };
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */

@@ -2,18 +2,13 @@
  * Simulated HTTP between clients and nodes, with latency, loss and connection resets. Requests are handled by the
  * production API code, without sockets.
  */
-import {
-  type HttpRequest,
-  type HttpResponse,
-  type HttpSend,
-  NotSent,
-  QuorateClient,
-} from '../../src/kv/client/index.js';
-import type { ResponseStream } from '../../src/kv/http/server/response.js';
-import type { ClusterNode } from '../../src/kv/node/index.js';
-import type { SimClock, SimScheduler } from './clock.js';
-import type { SimRandom } from './random.js';
+import { type HttpRequest, type HttpResponse, type HttpSend, NotSent, QuorateClient } from '../../src/kv/client/index.js';
+import { type ResponseStream } from '../../src/kv/http/server/response.js';
+import { type ClusterNode } from '../../src/kv/node/index.js';
+import { type SimClock, type SimScheduler } from './clock.js';
+import { type SimRandom } from './random.js';
 import { serveRequest } from './sim-api.js';
+import { type ClientClock } from '../../src/kv/client/system-ports.js';
 
 /** A machine that can receive HTTP requests. */
 export interface HttpHost {
@@ -45,6 +40,12 @@ type SentListener = (request: HttpRequest, response: Promise<HttpResponse>) => v
 
 const LATE_MAX_MS = 9_000;
 
+export const clientClock = (scheduler: SimScheduler): ClientClock => ({
+  monotonicMs: () => scheduler.nowMs,
+  wallMs: () => scheduler.nowMs,
+  after: (delayMs, run) => scheduler.after(delayMs, run),
+});
+
 export class SimHttp {
   readonly #scheduler: SimScheduler;
   readonly #nodes: ReadonlyMap<string, HttpHost>;
@@ -63,16 +64,7 @@ export class SimHttp {
 
   /** Creates a production client that uses this network. */
   client(options: SimClientOptions): QuorateClient {
-    const scheduler = this.#scheduler;
-    return new QuorateClient({
-      ...options,
-      send: this.send,
-      clock: {
-        monotonicMs: () => scheduler.nowMs,
-        wallMs: () => scheduler.nowMs,
-        after: (delayMs, run) => scheduler.after(delayMs, run),
-      },
-    });
+    return new QuorateClient({ ...options, send: this.send, clock: clientClock(this.#scheduler) });
   }
 
   /** Sets a listener for every request sent. */

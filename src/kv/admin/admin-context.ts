@@ -10,6 +10,7 @@ import {
   shardName,
 } from '../../shardctrl/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../api/result.js';
+import type { CutCoordinator } from '../backup/cut/cut-coordinator.js';
 import type { ControllerClient, ControllerOutcome } from '../cluster/controller-client.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
@@ -52,6 +53,7 @@ export interface AdminContext {
   readonly meter: LoadMeter;
   readonly monitor: Monitor;
   readonly loads: LoadService;
+  readonly backups: CutCoordinator;
   readonly balance: BalanceService;
   readonly controllerNodes: () => readonly NodeId[];
   readonly verifier: VerifyService;

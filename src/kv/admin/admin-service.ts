@@ -4,6 +4,7 @@ import type { AdminService } from '../api/index.js';
 import { ok } from '../api/result.js';
 import { accessHandlers } from './access-handlers.js';
 import type { AdminContext } from './admin-context.js';
+import { backupHandlers } from './backup-handlers.js';
 import { balanceHandlers } from './balance-handlers.js';
 import { clusterHandlers } from './cluster-handlers.js';
 import { compactionHandlers } from './compaction-handlers.js';
@@ -20,6 +21,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...planHandlers(context),
     ...balanceHandlers(context),
     ...memberHandlers(context),
+    ...backupHandlers(context),
     ...compactionHandlers(context),
     ...accessHandlers(context),
     ...settingsHandlers(context),

@@ -17,11 +17,13 @@ import {
   shardName,
 } from '../../shardctrl/index.js';
 import { balanceSummary } from '../api/admin/balance.js';
-import type { BalanceLine, ClusterView, NodeView } from '../api/index.js';
+import type { ClusterView, NodeView } from '../api/index.js';
 import type { PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { lastBackup } from '../api/admin/backup.js';
+import { lastBackupOf } from '../backup/cut/last-backup.js';
 import { delay } from '../rpc/waiting.js';
 import type { AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
@@ -45,6 +47,8 @@ const replicaSchema = z.object({
   writes_per_s: z.number().default(0),
   /** Set only by the controller's leader. */
   balance: balanceSummary.nullable().default(null),
+  /** Set only by controller replicas, after the first backup. */
+  last_backup: lastBackup.optional(),
 });
 type ReplicaReport = z.infer<typeof replicaSchema>;
 const reportSchema: z.ZodType<NodeReport> = z.array(replicaSchema);
@@ -81,8 +85,10 @@ export class ClusterReporter {
       const replica = host.get(group);
       return replica === undefined ? [] : [{ ...reportOf(group, replica), ...this.#loadOf(group, replica) }];
     });
+    const backup = lastBackupOf(host);
     return [...hosted, ...host.unopenedGroups().map(unopenedReport)].map((report) => ({
       ...report,
+      ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
       unsupported: host.damaged(report.group)?.unsupported === true,
     }));
   }
@@ -143,18 +149,20 @@ export class ClusterReporter {
       // Heartbeats take seconds to reveal what this poll has just seen.
       return { ...view, state: 'suspect', since: new Date(clock.wallMs()).toISOString() };
     });
-    const { balance, ...controllerView } = this.#controller(reports);
+    const leading = controllerLeader(reports);
+    const leader = leading?.node ?? null;
     const upgrade = upgradeView(this.#context, map, plan !== null);
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), controllerView.leader),
+      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader),
       nodes,
       shards,
       ...(full.length > 0 && { full_shards: full }),
-      controller: controllerView,
-      balance,
+      controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
+      balance: leading?.balance ?? null,
+      ...(leading && { last_backup: leading.last_backup ?? null }),
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
       missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, this.#context) : [],
       rebuilds: rebuildsOf(map).map(({ group, node, cause }) => ({ group: groupLabel(group), node, cause })),
@@ -202,20 +210,14 @@ export class ClusterReporter {
       writes_per_s: leading === undefined ? null : sumOf(replicas, 'writes_per_s'),
     };
   }
+}
 
-  #controller(
-    reports: ReadonlyMap<NodeId, NodeReport>,
-  ): ClusterView['controller'] & { readonly balance: BalanceLine | null } {
-    let leader: NodeId | null = null;
-    let term: number | null = null;
-    let balance: BalanceLine | null = null;
-    for (const [node, report] of reports) {
-      const leaderReport = report.find(({ group, role }) => group === CONTROLLER_GROUP && role === 'leader');
-      if (leaderReport !== undefined && leaderReport.term > (term ?? -1))
-        [leader, term, balance] = [node, leaderReport.term, leaderReport.balance];
-    }
-    return { leader, term, members: this.#context.controllerNodes(), balance };
-  }
+/** Returns the report of the controller leader with the highest term. */
+function controllerLeader(reports: ReadonlyMap<NodeId, NodeReport>): (ReplicaReport & { node: NodeId }) | undefined {
+  return [...reports]
+    .flatMap(([node, replicas]) => replicas.map((replica) => ({ ...replica, node })))
+    .filter(({ group, role }) => group === CONTROLLER_GROUP && role === 'leader')
+    .sort((a, b) => b.term - a.term)[0];
 }
 
 function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {

@@ -1,4 +1,5 @@
 /** The types of a node's API. Exports no values, so that the client and the CLI start without loading zod. */
+export type * from './admin/backup.js';
 export type * from './admin/balance.js';
 export type * from './admin/cluster.js';
 export type * from './admin/compaction.js';

@@ -14,6 +14,7 @@ import {
   withoutMarks,
 } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import { backupCommand } from './commands/backup/backup.js';
 import { compactCommand } from './commands/cluster/compact.js';
 import { eventsCommand } from './commands/cluster/events.js';
 import { mapCommand } from './commands/cluster/map.js';
@@ -69,6 +70,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   shardsCommand,
   settingsCommand,
   upgradeCommand,
+  backupCommand,
   compactCommand,
   verifyCommand,
 ];

@@ -45,7 +45,7 @@ const REQUESTED: Policy = { garbageShare: 0, logShare: 0, pauseMs: () => 0 };
 type Outcome = ReclaimOutcome | 'stopped' | 'failed';
 
 const REASONS: Record<Exclude<Outcome, 'done'>, string> = {
-  pinned: 'a verification, snapshot transfer or other long read is using the data',
+  pinned: 'a backup, verification, snapshot transfer or other long read is using the data',
   disk_full: 'the disk is too full',
   stopped: 'the replica is stopped or being replaced',
   failed: "an error occurred; see the node's log",

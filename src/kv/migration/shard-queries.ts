@@ -13,6 +13,7 @@ interface ShardQueryOptions {
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
   readonly shards: LocalShards;
+  readonly isInBackup: (shard: GroupId) => boolean;
   /** Must close the shard's open engine snapshots, which would pin the deleted data. */
   readonly beforeReclaim: (shard: GroupId) => void;
 }
@@ -53,13 +54,15 @@ async function appendCheckpoint(shards: LocalShards, shard: GroupId, token: stri
 
 /** Compacts the local replica, leader or not, once it has applied and flushed the purge. */
 async function reclaim(
-  { host, shards, beforeReclaim }: ShardQueryOptions,
+  { host, shards, isInBackup, beforeReclaim }: ShardQueryOptions,
   shard: GroupId,
 ): Promise<LeaderResponse<true>> {
   const replica = host.get(shard);
   // A corrupt replica is left untouched for inspection.
   if (replica === undefined || replica.damage !== null) return { ok: true, value: true };
   if (!(await shards.readBarrier(replica))) return shards.redirect(shard);
+  // A plan neither aborts a backup nor waits for it. Routine compaction frees the space later.
+  if (isInBackup(shard)) return { ok: true, value: true };
   beforeReclaim(shard);
   const outcome = await readState(host, replica, async () => {
     await replica.settled();

@@ -1,6 +1,7 @@
-/** Wires the shard-level services: migration, membership changes, verification scans and background maintenance. */
+/** Wires the shard-level services: migration, membership changes, verification, backups and background maintenance. */
 
 import type { GroupId } from '../../raft/index.js';
+import { BackupSource } from '../backup/cut/backup-source.js';
 import { importPage } from '../migration/destination.js';
 import { LocalShards } from '../migration/local-shards.js';
 import { OrphanedMoves } from '../migration/orphaned-moves.js';
@@ -25,6 +26,7 @@ export class ShardServices {
   readonly port: ShardPortAdapter;
   /** Aborts the long reads that keep the shard's deleted data on disk. */
   readonly releaseSnapshots: (shard: GroupId) => void;
+  readonly #backups: BackupSource;
   readonly #scans: ScanService;
   readonly #maintenance: ShardMaintenance;
 
@@ -64,7 +66,9 @@ export class ShardServices {
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
     this.#scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => throttle.yieldToCutovers() });
+    this.#backups = new BackupSource({ clock, host, rpc, shards, throttle });
     this.releaseSnapshots = (shard) => {
+      this.#backups.views.releaseAll(shard);
       this.#scans.abortForReclaim(shard);
       watches.views.releaseAll(shard);
     };
@@ -78,9 +82,15 @@ export class ShardServices {
       rpc,
       host,
       shards,
+      isInBackup: (shard) => this.isInBackup(shard),
       beforeReclaim: this.releaseSnapshots,
     });
     serveMembers({ host, clock, rpc });
+  }
+
+  /** True while a backup holds a view of the local replica. */
+  isInBackup(shard: GroupId): boolean {
+    return this.#backups.views.isPinned(shard);
   }
 
   start(): void {
@@ -88,6 +98,7 @@ export class ShardServices {
   }
 
   close(): void {
+    this.#backups.views.releaseAll();
     this.#scans.close();
     this.#maintenance.close();
   }

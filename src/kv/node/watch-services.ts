@@ -1,15 +1,18 @@
 /** Wires the services that keep, serve and stream the change history. */
 import { HistoryClient } from '../watch/history-client.js';
 import { serveHistory } from '../watch/history-service.js';
-import { PinnedViews } from '../watch/pinned-views.js';
+import { PinnedViews } from '../replica/pinned-views.js';
+import type { PinnedRecords } from '../store/index.js';
 import { Retention } from '../watch/retention.js';
 import { WatchService } from '../watch/watch-service.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 
+const VIEW_LIMITS = { maxViews: 4_096, lifetimeMs: 600_000 };
+
 export class WatchServices {
   readonly retention: Retention;
-  readonly views: PinnedViews;
+  readonly views: PinnedViews<PinnedRecords>;
   readonly service: WatchService;
 
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
@@ -22,8 +25,8 @@ export class WatchServices {
       nowMs,
       isLowOnSpace: (shard) => [self, ...maps.membersOf(shard)].some((node) => diskGuard.isNearlyFull(node)),
     });
-    this.views = new PinnedViews({ clock, random, host });
-    serveHistory({ clock, host, rpc, maps, views: this.views, maxStalenessMs: 2 * raft.electionTimeoutMs });
+    this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.pinRecords() });
+    serveHistory({ clock, random, host, rpc, maps, views: this.views, maxStalenessMs: 2 * raft.electionTimeoutMs });
     const client = new HistoryClient({ clock, rpc, maps, retention: this.retention });
     const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
     this.service = new WatchService({ clock, maps, client, nowMs, maxWatchers, maxStreams, failed });

@@ -26,7 +26,7 @@ export interface ReplicaReconcilerOptions {
   readonly canCreate: () => boolean;
   /** Reads the latest map from the controller. Resolves to null on timeout. */
   readonly newestMap: (timeoutMs: number) => Promise<MapResponse | null>;
-  /** True while watchers may still read the retired shard. */
+  /** True while watchers or a backup may still read the retired shard. */
   readonly keepsRetired: (shard: GroupId) => boolean;
   readonly failed: (error: unknown) => void;
 }

@@ -9,6 +9,7 @@ export type {
   WriteCommand,
   WriteResult,
 } from '../api/keys.js';
+export type { BackupPage, BackupView } from './backup/backup-view.js';
 export {
   addsData,
   decodeCommand,
@@ -45,6 +46,7 @@ export type { HistoryLimits } from './state/history.js';
 export type { JournalSize } from './state/totals-table.js';
 export type { Prepared, TxnView } from './state/txn-table.js';
 export { commitRevision, conclude } from './txn/conclude.js';
+export type { Commit } from './txn/participant-commands.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
 export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';

@@ -21,6 +21,7 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../shardctrl/index.js';
+import { BackupView } from './backup/backup-view.js';
 import { decodeCommand, decodeHeader, stampOf } from './command-codec.js';
 import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
@@ -278,6 +279,10 @@ export class KvStateMachine implements StateMachine {
 
   pinRecords(): Promise<PinnedRecords> {
     return pinRecords(this.#opened);
+  }
+
+  openBackupView(): Promise<BackupView> {
+    return BackupView.open(this.#opened.engine.snapshot());
   }
 
   exportRecords(

@@ -1,6 +1,6 @@
 /** The replica's side of a watch: serves history, samples and pinned records to this node and its peers. */
 
-import type { Clock, GroupId, Replica, ReplicaHost } from '../../raft/index.js';
+import type { Clock, GroupId, Random, Replica, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { awaitRangeUnlock } from '../replica/locked-reads.js';
@@ -8,15 +8,19 @@ import { kvMachineOf, readState } from '../replica/state-access.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { RequestOf } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
-import type { PinnedViews } from './pinned-views.js';
+import type { PinnedViews } from '../replica/pinned-views.js';
+import type { PinnedRecords } from '../store/index.js';
 import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js';
+
+const PAGE = { limit: 256, maxBytes: 64 * 1024, keysOnly: false } as const;
 
 interface HistoryServiceOptions {
   readonly clock: Clock;
+  readonly random: Random;
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
-  readonly views: PinnedViews;
+  readonly views: PinnedViews<PinnedRecords>;
   /** A replica that lags by more than this declines reads, so that watchers move to another one. */
   readonly maxStalenessMs: number;
 }
@@ -25,7 +29,11 @@ export function serveHistory(options: HistoryServiceOptions): void {
   const { rpc, views } = options;
   rpc.serve(watchMethods.read, (request) => read(options, request));
   rpc.serve(watchMethods.sample, (request) => sample(options, request));
-  rpc.serve(watchMethods.page, ({ view, range }) => views.page(view, range));
+  rpc.serve(watchMethods.page, async ({ view, range }) => {
+    const page = await views.read(view, (records) => records.page({ ...range, ...PAGE }));
+    if (page?.next === null) views.release(view);
+    return page;
+  });
   rpc.serve(watchMethods.release, ({ view }) => {
     views.release(view);
     return null;
@@ -70,7 +78,7 @@ function nextRound(clock: Clock, replica: Replica, timeoutMs: number): Promise<v
 }
 
 async function sample(
-  { clock, host, views, maxStalenessMs }: HistoryServiceOptions,
+  { clock, random, host, views, maxStalenessMs }: HistoryServiceOptions,
   { shard, range, pin, timeout_ms: timeoutMs }: RequestOf<typeof watchMethods.sample>,
 ): Promise<Sample | null> {
   const replica = runningReplica(host, shard);
@@ -79,11 +87,10 @@ async function sample(
   // A transaction is acknowledged before its participants have applied it.
   const locked = await awaitRangeUnlock(clock, kvMachineOf(replica).txns, range);
   if (locked !== null || runningReplica(host, shard) !== replica) return null;
-  return readState(host, replica, async (machine) => {
-    const state = pin
-      ? await views.pin(replica)
-      : { index: replica.applied, served: machine.servedSlots(), view: null };
-    // The vector may be newer than the pinned records, which at worst causes another sample.
-    return state === null ? null : { ...state, handoffs: [...machine.handoffs] };
-  });
+  const machine = kvMachineOf(replica);
+  // Random, so that a request meant for a previous process matches nothing.
+  const view = pin ? `${shard}/${replica.applied}/${random.next()}` : null;
+  const state = view === null ? { index: replica.applied, served: machine.servedSlots() } : await views.pin(view, replica);
+  // The vector may be newer than the pinned records, which at worst causes another sample.
+  return state === null ? null : { index: state.index, served: state.served, view, handoffs: [...machine.handoffs] };
 }

@@ -9,8 +9,8 @@
  * backoff grows fourfold on each timeout and halves on each success.
  */
 
-import type { Clock, Timer } from '../ports.js';
-import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
+import { type Clock, type Timer } from '../ports.js';
+import { type ProposalRejection, type ProposalWaiter } from './apply/pending-proposals.js';
 import { RaftStats } from './context/raft-stats.js';
 
 interface Proposal {
@@ -41,8 +41,9 @@ export class ProposalInbox {
   /** Appends that will still skip lingering, and the count to use after the next timeout. */
   #skips = 0;
   #nextSkips = 1;
+  #pause: { readonly owners: Set<string>; readonly timer: Timer } | null = null;
 
-  /** `wake` is called when a linger times out and `take` should be called again. */
+  /** `wake` is called when a linger or a pause ends and `take` should be called again. */
   constructor(clock: Clock, wake: () => void, stats = new RaftStats()) {
     this.#clock = clock;
     this.#wake = wake;
@@ -58,6 +59,22 @@ export class ProposalInbox {
     this.#bytes += data.length + OVERHEAD_BYTES;
   }
 
+  /** See `Replica.pauseProposals`. */
+  pause(owner: string, maxMs: number): void {
+    this.#pause ??= { owners: new Set(), timer: this.#clock.after(maxMs, () => this.#endPause()) };
+    this.#pause.owners.add(owner);
+  }
+
+  resume(owner: string): void {
+    if (this.#pause?.owners.delete(owner) && this.#pause.owners.size === 0) this.#endPause();
+  }
+
+  #endPause(): void {
+    this.#pause?.timer.cancel();
+    this.#pause = null;
+    this.#wake();
+  }
+
   /**
    * Returns the next batch, or an empty array if it should keep waiting.
    *
@@ -65,7 +82,7 @@ export class ProposalInbox {
    * @param appending Whether an append is in flight.
    */
   take(pending: number, appending: boolean): Proposal[] {
-    if (this.empty) return [];
+    if (this.empty || this.#pause !== null) return [];
     this.#concurrency = Math.max(this.#concurrency, this.#waiting.length + pending);
     if (this.#bytes < MAX_BATCH_BYTES && (appending || this.#linger())) return [];
     this.#updateBackoff();

@@ -349,6 +349,18 @@ export class Replica {
     this.#schedule();
   }
 
+  /**
+   * Queues proposals instead of appending them, until every owner has resumed. A pause ends after the `maxMs` of its
+   * first owner at the latest, so overlapping ones cannot starve proposers.
+   */
+  pauseProposals(owner: string, maxMs: number): void {
+    this.#inbox.pause(owner, maxMs);
+  }
+
+  resumeProposals(owner: string): void {
+    this.#inbox.resume(owner);
+  }
+
   read(waiter: ReadWaiter): void {
     if (this.#lifecycle.active && this.#reads.add(waiter)) this.#schedule();
     else waiter.rejected();

@@ -14,6 +14,9 @@ def before_call(context, case, kwargs):
         query["timeout"] = "8s"
     if "wait_epoch" in query:
         query["timeout"] = "100ms"
+    # A backup cannot start within a pause this short while a plan is writing.
+    if case.path == "/v1/admin/backups" and body.get("max_pause_ms") in range(1, 500):
+        body["max_pause_ms"] = 500
     # Hundreds of shards would overload the test machine.
     if isinstance(body.get("shards"), (int, float)) and 4 < body["shards"] <= 1024:
         body["shards"] = 4

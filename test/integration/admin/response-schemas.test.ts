@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { withMiddleware } from '../../../src/kv/admin/middleware.js';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminRouteName } from '../../../src/kv/api/admin/routes.js';
-import type { Result } from '../../../src/kv/api/index.js';
+import { type Result } from '../../../src/kv/api/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const TIMEOUT_MS = 8_000;
@@ -48,6 +48,11 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.importAccess, await call(admin.exportAccess, {}));
   await call(admin.revokeToken, { id: token.id });
   await call(admin.deleteRole, { name: 'app' });
+
+  const cut = await call(admin.startBackup, { max_pause_ms: 500 });
+  await call(admin.backupPage, { ...cut.shards[0]!, id: cut.id, cursor: '' });
+  for (const change of [admin.renewBackup, admin.releaseBackup]) await call(change, { id: cut.id });
+  await call(admin.recordBackup, { created: cut.created, keys: 1, bytes: 1 });
 
   const cancelled = await call(admin.move, { slots: '0-999', to: 's2', dry_run: false, max_rate_bytes: 1_024 });
   for (const control of [admin.pausePlan, admin.resumePlan, admin.cancelPlan])

@@ -435,6 +435,24 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 2,
   },
 
+  // Backup
+  {
+    name: 'backup-unconfirmed',
+    property: 'a backup shows all shards as of one instant',
+    file: 'src/kv/backup/cut/backup-source.ts',
+    find: 'replica.lastIndex === index',
+    replace: 'true',
+    seed: 1,
+  },
+  {
+    name: 'backup-ignores-decisions',
+    property: 'a backup contains whole transactions',
+    file: 'src/kv/backup/cut/assign-parts.ts',
+    find: '({ decisions }) => decisions',
+    replace: '() => []',
+    seed: 1,
+  },
+
   // Two-phase commit
   {
     name: 'decision-forgotten-early',

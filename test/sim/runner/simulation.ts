@@ -32,6 +32,7 @@ import { checkLongOutage } from '../final-checks/long-outage.js';
 import { type AuditContext, auditQuiescent } from '../final-checks/quiescent-audit.js';
 import { NoUnsafeRetry } from '../invariants/idempotency/no-unsafe-retry.js';
 import { runScenarios } from '../scenarios/all.js';
+import { Backups } from '../workload/backups.js';
 import { type SimWatcher, startWatchers } from '../workload/watchers.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
 import { Invariants } from './all-invariants.js';
@@ -218,18 +219,16 @@ export class Simulation {
     );
     if (!(await this.#until(() => written, START_LIMIT_MS))) return this.#fail('initial writes timed out');
     workload.start();
-    const watchers = startWatchers(
-      {
-        scheduler: this.#scheduler,
-        http,
-        nodes: this.#nodes,
-        random: this.#random.fork('watchers'),
-        committed: this.#invariants.changes,
-        trace: this.#trace,
-        failed: (what) => this.#fail(what),
-      },
-      workload.contended,
-    );
+    const readers = {
+      scheduler: this.#scheduler,
+      http,
+      nodes: this.#nodes,
+      committed: this.#invariants.changes,
+      trace: this.#trace,
+      failed: (what: string) => this.#fail(what),
+    };
+    const watchers = startWatchers({ ...readers, random: this.#random.fork('watchers') }, workload.contended);
+    const backups = new Backups({ ...readers, random: this.#random.fork('backups') });
     const nemesis = new Nemesis({
       scheduler: this.#scheduler,
       network: this.#network,
@@ -259,11 +258,14 @@ export class Simulation {
     await this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1);
     if (this.#violation !== null) return;
     nemesis.recover();
+    backups.stop();
     for (const watcher of watchers) watcher.catchUp();
     const healed = (): boolean =>
       nemesis.isQuiescent && isFinalized(this.#nodes) && this.#cluster.healthy() && this.#cluster.isControllerIdle();
     await this.#until(healed, RECOVERY_TIMEOUT_MS);
     workload.stop();
+    if (!(await this.#until(() => backups.finished, RECOVERY_TIMEOUT_MS)))
+      this.#fail(`no backup succeeded after the faults; ${this.#cluster.describe()}`);
     await this.#checkWatchers(watchers);
     const settled = await this.#until(
       () => workload.open === 0 && healed() && this.#cluster.replicasAgree() && this.#cluster.leftovers().length === 0,
@@ -275,6 +277,7 @@ export class Simulation {
           `${workload.open} operations pending; ${this.#cluster.describe()}`,
       );
     await this.#finalChecks(http);
+    backups.check();
   }
 
   async #checkWatchers(watchers: readonly SimWatcher[]): Promise<void> {

@@ -1,6 +1,7 @@
 /** Routes that read the cluster status and the shard map, and locate a key. */
 
 import * as z from 'zod';
+import { lastBackup } from './backup.js';
 import { balanceSummary } from './balance.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
@@ -54,6 +55,7 @@ const cluster = component('Cluster', {
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
+  last_backup: lastBackup.nullable().optional().describe('Null if there is none; absent if the controller has no leader'),
   upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),
   rebuilds: z

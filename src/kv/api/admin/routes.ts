@@ -3,6 +3,7 @@
  * `QuorateClient.request` are derived from it.
  */
 
+import { backupRoutes } from './backup.js';
 import { balanceRoutes } from './balance.js';
 import { clusterRoutes, type ReadinessView } from './cluster.js';
 import { compactionRoutes } from './compaction.js';
@@ -21,6 +22,7 @@ export const ADMIN_ROUTES = {
   ...planRoutes,
   ...balanceRoutes,
   ...memberRoutes,
+  ...backupRoutes,
   ...compactionRoutes,
   ...accessRoutes,
   ...settingsRoutes,

@@ -13,7 +13,7 @@ import {
 import { idempotencyId } from '../format/key-layout.js';
 import { idempotencySubject } from '../state/change-table.js';
 import { putIdempotency, readIdempotency, removeIdempotency } from '../state/record-table.js';
-import type { StoreState } from '../state/store-state.js';
+import { type StoreState, timeAfter } from '../state/store-state.js';
 
 /** How long a result is recorded, on the replicated clock. */
 export const IDEMPOTENCY_TTL_MS = 600_000;
@@ -50,7 +50,7 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   }
 
   save(fingerprint: Uint8Array, result: Result): void {
-    const expiresMs = this.#state.timeAfter(IDEMPOTENCY_TTL_MS);
+    const expiresMs = timeAfter(IDEMPOTENCY_TTL_MS, this.#state.clockMs);
     const row = encodeIdempotency(this.#id, this.#slot, fingerprint, expiresMs, result);
     putIdempotency(this.#state, this.#slot, this.#id, this.#row, row);
     this.#markDirty(expiresMs);

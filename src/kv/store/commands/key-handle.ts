@@ -7,7 +7,7 @@ import { recordKey } from '../format/key-layout.js';
 import { decodeCheckedRecord, encodeRecord, revisionOf, versionOf } from '../format/record-codec.js';
 import { keySubject } from '../state/change-table.js';
 import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
-import type { StoreState } from '../state/store-state.js';
+import { type StoreState, timeAfter } from '../state/store-state.js';
 
 export class KeyHandle {
   readonly #state: StoreState;
@@ -54,7 +54,7 @@ export class KeyHandle {
 
   /** Converts a TTL to an expiry time for `put`. In both, 0 means no expiry. */
   expiryFor(ttlMs: number): number {
-    return ttlMs === 0 ? 0 : this.#state.timeAfter(ttlMs, this.#clockMs);
+    return ttlMs === 0 ? 0 : timeAfter(ttlMs, this.#clockMs);
   }
 
   /** Stores a value and returns its revision. */

@@ -112,11 +112,6 @@ export class StoreState {
     return revision;
   }
 
-  /** Returns `fromMs` plus `durationMs`, capped to the range that rows can store. */
-  timeAfter(durationMs: number, fromMs = this.clockMs): number {
-    return Math.min(fromMs + durationMs, Number.MAX_SAFE_INTEGER);
-  }
-
   exporting(slot: number): boolean {
     return this.slots.control.state[slot] === SlotState.Exporting;
   }
@@ -135,6 +130,9 @@ export class StoreState {
     return stateHashOf(this.slots.stateHash(), this.migrationHash(), this);
   }
 }
+
+/** Returns `fromMs` plus `durationMs`, capped to the range that rows can store. */
+export const timeAfter = (durationMs: number, fromMs: number): number => Math.min(fromMs + durationMs, Number.MAX_SAFE_INTEGER);
 
 export const stateHashOf = (slots: string, migration: string, { revision, clockMs, level }: Meta): string =>
   `${slots}-${migration}-${revision}-${clockMs}${level === 0 ? '' : `-${level}`}`;

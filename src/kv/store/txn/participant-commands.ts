@@ -18,11 +18,18 @@ interface PrepareCommand {
   readonly part: TxnPart;
 }
 
+/** A decision as it concerns one participant. */
+export interface Commit {
+  readonly prepareIndex: number;
+  readonly succeeded: boolean;
+  readonly revision: number;
+}
+
 interface FinishCommand {
   readonly kind: 'txn_finish';
   readonly id: TxnId;
   /** Null to abort. */
-  readonly commit: { readonly prepareIndex: number; readonly succeeded: boolean; readonly revision: number } | null;
+  readonly commit: Commit | null;
 }
 
 /** Locks the part's keys and votes. While they stay locked, a repeat votes with the same index and results. */

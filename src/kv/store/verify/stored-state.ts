@@ -14,6 +14,7 @@ export interface StoredState {
   readonly slots: SlotTable;
   readonly dirtyKeys: ChangeTable;
   readonly tombstones: ChangeTable;
+  readonly txns: TxnTable;
   readonly migrationHash: string;
   readonly meta: Meta;
 }
@@ -29,8 +30,8 @@ export async function readStoredState(reader: RowReader): Promise<StoredState> {
   await slots.open(reader);
   await dirtyKeys.open(reader);
   await tombstones.open(reader);
-  await new TxnTable(migrationHash).open(reader);
+  const txns = await new TxnTable(migrationHash).open(reader);
   await new Receipts(migrationHash).open(reader);
   await new Handoffs(migrationHash).open(reader);
-  return { slots, dirtyKeys, tombstones, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
+  return { slots, dirtyKeys, tombstones, txns, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
 }

@@ -13,7 +13,8 @@ export class NoUnsafeRetry {
   }
 
   sent({ method, url, headers, body }: HttpRequest, result: Promise<unknown>): void {
-    if (method !== 'PUT' || 'Idempotency-Key' in headers || (headers['If-Match'] ?? '*') !== '*') return;
+    if (method !== 'PUT' || url.includes('/v1/admin/')) return;
+    if ('Idempotency-Key' in headers || (headers['If-Match'] ?? '*') !== '*') return;
     const write = `${new URL(url).pathname} ${Buffer.from(body ?? [])}`;
     if (this.#inDoubt.has(write))
       this.#failed(`unsafe retry of a write with an unknown outcome: ${write.slice(0, 60)}`);

@@ -8,17 +8,20 @@ import { decodeRecord, revisionOf } from '../../../../src/kv/store/format/record
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { page } from '../../../../src/kv/store/migration/page-command.js';
 import { purge } from '../../../../src/kv/store/migration/purge-command.js';
+import { txnFinish } from '../../../../src/kv/store/txn/participant-commands.js';
 import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import type { ReceivedEvent } from '../../../support/watch-events.js';
 import { beforeCall, withSpies } from '../../common/spy.js';
 
-interface Change {
+export interface Change {
   /** The number of earlier changes to all keys. */
   readonly sequence: number;
   /** For a removal, the revision of the removed record. */
   readonly revision: number;
   /** Null for a removal. */
   readonly value: Buffer | null;
+  /** A participant made the change, so it was committed earlier, on another shard. */
+  readonly finishesTxn: boolean;
 }
 
 export class CommittedChanges {
@@ -26,22 +29,24 @@ export class CommittedChanges {
   count = 0;
 
   /** Every replica reports each change. The first report of each is in the order of the key's changes. */
-  record(key: string, revision: number, value: Buffer | null): void {
+  record(key: string, revision: number, value: Buffer | null, finishesTxn = false): void {
     const changes = this.byKey.get(key) ?? [];
     this.byKey.set(key, changes);
     const last = changes.at(-1);
     const isNew =
       value === null ? last?.revision === revision && last.value !== null : revision > (last?.revision ?? 0);
-    if (isNew) changes.push({ sequence: this.count++, revision, value });
+    if (isNew) changes.push({ sequence: this.count++, revision, value, finishesTxn });
   }
 
   during(run: () => Promise<void>): Promise<void> {
     let migrating = false;
+    let finishing = false;
     const isChange = (row: Uint8Array): boolean => row[0] === Table.Record && !migrating;
     const record = (row: Uint8Array, revision: number, value: Buffer | null): void =>
-      this.record(Buffer.from(row).toString('utf8', 1), revision, value);
+      this.record(Buffer.from(row).toString('utf8', 1), revision, value, finishing);
     return withSpies(run, [
       beforeCall(KvStateMachine.prototype, 'apply', ({ data }) => {
+        finishing = data[TAG_AT] === txnFinish.tag;
         migrating = data[TAG_AT] === page.tag || data[TAG_AT] === purge.tag;
       }),
       beforeCall(AppliedState.prototype, 'put', (row, bytes) => {

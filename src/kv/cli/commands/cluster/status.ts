@@ -82,6 +82,7 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),
     `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +
       ` (term ${countText(controller.term)}, members ${controller.members.join(', ')})`,
+    ...(view.last_backup ? [`last backup ${view.last_backup.created}`] : []),
     '',
     await renderShards(colors, view),
     '',

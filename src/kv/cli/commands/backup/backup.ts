@@ -1,0 +1,9 @@
+/** `quorate backup`: the command group. */
+import type { Argv } from 'yargs';
+import type { GlobalOptions } from '../../args/options.js';
+import { backupCreateCommand } from './create.js';
+
+export const backupCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command('backup', 'Create and verify backups', (command) =>
+    backupCreateCommand(command).demandCommand(1, 'missing subcommand: create or verify'),
+  );

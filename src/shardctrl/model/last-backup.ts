@@ -1,0 +1,8 @@
+/** The controller's record of the newest completed backup. Property names are part of the stored format. */
+
+export interface LastBackup {
+  /** The Unix time that the backup reflects. */
+  readonly created_ms: number;
+  readonly keys: number;
+  readonly bytes: number;
+}

@@ -1,0 +1,56 @@
+/** Takes a backup of a simulated cluster into memory. The real writer compresses on threads, outside simulated time. */
+import { deepStrictEqual, ok } from 'node:assert';
+import type { Manifest } from '../../src/kv/backup/archive/manifest.js';
+import { type CreateOptions, createBackup, type Writer } from '../../src/kv/backup/create/create-backup.js';
+import { decodeRecord } from '../../src/kv/store/format/record-codec.js';
+import { decodeStoredItem, type KvRecord, RecordTally, splitRecords } from '../../src/kv/store/index.js';
+import type { SimScheduler } from './clock.js';
+import { clientClock } from './sim-http.js';
+
+export interface CollectedBackup {
+  readonly manifest: Manifest;
+  readonly records: ReadonlyMap<string, KvRecord>;
+}
+
+export interface CollectOptions extends Omit<CreateOptions, 'clock' | 'openWriter' | 'access'> {
+  /** Awaited before each shard is read. */
+  readonly beforePart?: () => unknown;
+}
+
+/** Rejects with an `AssertionError` if a key appears twice or a shard's records differ from its totals. */
+export async function collectBackup(scheduler: SimScheduler, options: CollectOptions): Promise<CollectedBackup> {
+  let records = new Map<string, KvRecord>();
+  const openWriter = async (): Promise<Writer> => {
+    records = new Map();
+    return collector(records, options);
+  };
+  const manifest = await createBackup({ ...options, clock: clientClock(scheduler), openWriter, access: null });
+  return { manifest, records };
+}
+
+function collector(records: Map<string, KvRecord>, { beforePart }: CollectOptions): Writer {
+  const tallies = new Map<string, RecordTally>();
+  return {
+    async part(shard, pages) {
+      const tally = new RecordTally();
+      tallies.set(shard, tally);
+      await beforePart?.();
+      for await (const page of pages) {
+        for (const item of [...splitRecords(Buffer.from(page))].map(decodeStoredItem)) {
+          tally.add(item);
+          if (item.kind !== 'key') continue;
+          ok(!records.has(String(item.key)), `${item.key} appears twice`);
+          records.set(String(item.key), decodeRecord(item.row));
+        }
+      }
+    },
+    async finish(contents) {
+      for (const { shard, keys, bytes, digest } of contents.shards) {
+        const found = tallies.get(shard)!.totals();
+        deepStrictEqual([shard, found.keys, found.bytes, found.digest], [shard, keys, bytes, digest]);
+      }
+      return { ...contents, id: '', files: [] };
+    },
+    abort: async () => {},
+  };
+}
