@@ -2,13 +2,19 @@
  * Simulated HTTP between clients and nodes, with latency, loss and connection resets. Requests are handled by the
  * production API code, without sockets.
  */
-import { type HttpRequest, type HttpResponse, type HttpSend, NotSent, QuorateClient } from '../../src/kv/client/index.js';
-import { type ResponseStream } from '../../src/kv/http/server/response.js';
-import { type ClusterNode } from '../../src/kv/node/index.js';
-import { type SimClock, type SimScheduler } from './clock.js';
-import { type SimRandom } from './random.js';
+import {
+  type HttpRequest,
+  type HttpResponse,
+  type HttpSend,
+  NotSent,
+  QuorateClient,
+} from '../../src/kv/client/index.js';
+import type { ClientClock } from '../../src/kv/client/system-ports.js';
+import type { ResponseStream } from '../../src/kv/http/server/response.js';
+import type { ClusterNode } from '../../src/kv/node/index.js';
+import type { SimClock, SimScheduler } from './clock.js';
+import type { SimRandom } from './random.js';
 import { serveRequest } from './sim-api.js';
-import { type ClientClock } from '../../src/kv/client/system-ports.js';
 
 /** A machine that can receive HTTP requests. */
 export interface HttpHost {

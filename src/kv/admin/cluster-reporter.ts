@@ -16,14 +16,14 @@ import {
   type ShardMap,
   shardName,
 } from '../../shardctrl/index.js';
+import { lastBackup } from '../api/admin/backup.js';
 import { balanceSummary } from '../api/admin/balance.js';
 import type { ClusterView, NodeView } from '../api/index.js';
+import { lastBackupOf } from '../backup/cut/last-backup.js';
 import type { PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import { lastBackup } from '../api/admin/backup.js';
-import { lastBackupOf } from '../backup/cut/last-backup.js';
 import { delay } from '../rpc/waiting.js';
 import type { AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';

@@ -1,8 +1,9 @@
 /** Wires the services that keep, serve and stream the change history. */
-import { HistoryClient } from '../watch/history-client.js';
-import { serveHistory } from '../watch/history-service.js';
+
 import { PinnedViews } from '../replica/pinned-views.js';
 import type { PinnedRecords } from '../store/index.js';
+import { HistoryClient } from '../watch/history-client.js';
+import { serveHistory } from '../watch/history-service.js';
 import { Retention } from '../watch/retention.js';
 import { WatchService } from '../watch/watch-service.js';
 import type { NodeContext } from './node-context.js';

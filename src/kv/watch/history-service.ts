@@ -4,11 +4,11 @@ import type { Clock, GroupId, Random, Replica, ReplicaHost } from '../../raft/in
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { awaitRangeUnlock } from '../replica/locked-reads.js';
+import type { PinnedViews } from '../replica/pinned-views.js';
 import { kvMachineOf, readState } from '../replica/state-access.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { RequestOf } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
-import type { PinnedViews } from '../replica/pinned-views.js';
 import type { PinnedRecords } from '../store/index.js';
 import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js';
 
@@ -90,7 +90,8 @@ async function sample(
   const machine = kvMachineOf(replica);
   // Random, so that a request meant for a previous process matches nothing.
   const view = pin ? `${shard}/${replica.applied}/${random.next()}` : null;
-  const state = view === null ? { index: replica.applied, served: machine.servedSlots() } : await views.pin(view, replica);
+  const state =
+    view === null ? { index: replica.applied, served: machine.servedSlots() } : await views.pin(view, replica);
   // The vector may be newer than the pinned records, which at worst causes another sample.
   return state === null ? null : { index: state.index, served: state.served, view, handoffs: [...machine.handoffs] };
 }

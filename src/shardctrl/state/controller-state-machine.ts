@@ -3,22 +3,30 @@
  * membership changes. Queries read the local replica, so callers that need current data use a read barrier first.
  */
 
-import { type Entry, EntryKind, type GroupId, type StateEngine, type StateMachine, type StateRows, UnsupportedFormatError } from '../../raft/index.js';
-import { type AccessTable } from '../model/access.js';
-import { type MemberChange } from '../model/member-change.js';
-import { type Batch, type PlanId, type PlanState, type PlanSummary, type StoredReceipt, type Tombstone } from '../model/plan.js';
-import { type ClusterSettings } from '../model/settings.js';
-import { type ShardMap } from '../model/shard-map.js';
-import { type SlotStatsSnapshot } from '../model/slot-stats.js';
+import {
+  type Entry,
+  EntryKind,
+  type GroupId,
+  type StateEngine,
+  type StateMachine,
+  type StateRows,
+  UnsupportedFormatError,
+} from '../../raft/index.js';
+import type { AccessTable } from '../model/access.js';
+import type { LastBackup } from '../model/last-backup.js';
+import type { MemberChange } from '../model/member-change.js';
+import type { Batch, PlanId, PlanState, PlanSummary, StoredReceipt, Tombstone } from '../model/plan.js';
+import type { ClusterSettings } from '../model/settings.js';
+import type { ShardMap } from '../model/shard-map.js';
+import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { type PlanThroughput, throughputOf } from '../planner/plan-forecast.js';
-import { type AuditedReceipt, type LaterPlan } from '../planner/receipt-audit.js';
+import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
 import { decodeControllerCommand } from './command-codec.js';
 import { applyCommand, requiredLevel } from './commands/registry.js';
-import { type ControllerResult } from './commands/result.js';
+import type { ControllerResult } from './commands/result.js';
 import { rowFault } from './controller-rows.js';
 import { ControllerState } from './controller-state.js';
-import { type ControllerView } from './driver-ports.js';
-import { type LastBackup } from '../model/last-backup.js';
+import type { ControllerView } from './driver-ports.js';
 
 export class ControllerStateMachine implements StateMachine, ControllerView {
   #state: ControllerState | null = null;

@@ -1,20 +1,48 @@
 /** Holds the controller state in memory and writes every change through to rows. Validation is left to the commands. */
 
-import { type GroupId, ReplicaCorruptError, type StateEngine, type StateRows, UnsupportedFormatError } from '../../raft/index.js';
-import { type StoredRole, type StoredToken } from '../model/access.js';
+import {
+  type GroupId,
+  ReplicaCorruptError,
+  type StateEngine,
+  type StateRows,
+  UnsupportedFormatError,
+} from '../../raft/index.js';
+import type { StoredRole, StoredToken } from '../model/access.js';
 import { activeLevel, NEWEST_LEVEL, targetLevel } from '../model/feature-level.js';
-import { type LegacyMove, type LegacyPlan, withMapDefaults, withMoveDefaults, withPlanDefaults } from '../model/legacy-rows.js';
-import { type EpochRow, FULL_MAP_EVERY, type MapDelta, nextMap, type OwnerChange, ownerChange } from '../model/map-delta.js';
-import { type MemberChange } from '../model/member-change.js';
-import { type Batch, isFinished, type PlanId, type PlanMove, type PlanState, type PlanSummary, type StoredReceipt, type Tombstone } from '../model/plan.js';
+import type { LastBackup } from '../model/last-backup.js';
+import {
+  type LegacyMove,
+  type LegacyPlan,
+  withMapDefaults,
+  withMoveDefaults,
+  withPlanDefaults,
+} from '../model/legacy-rows.js';
+import {
+  type EpochRow,
+  FULL_MAP_EVERY,
+  type MapDelta,
+  nextMap,
+  type OwnerChange,
+  ownerChange,
+} from '../model/map-delta.js';
+import type { MemberChange } from '../model/member-change.js';
+import {
+  type Batch,
+  isFinished,
+  type PlanId,
+  type PlanMove,
+  type PlanState,
+  type PlanSummary,
+  type StoredReceipt,
+  type Tombstone,
+} from '../model/plan.js';
 import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.js';
 import { type ClusterSettings, SETTINGS_DEFAULT, withSettingsDefaults } from '../model/settings.js';
-import { type ShardMap } from '../model/shard-map.js';
-import { type MoveId } from '../model/shard-port.js';
-import { type SlotStatsSnapshot } from '../model/slot-stats.js';
+import type { ShardMap } from '../model/shard-map.js';
+import type { MoveId } from '../model/shard-port.js';
+import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { AccessState } from './access-state.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
-import { type LastBackup } from '../model/last-backup.js';
 
 /** Receipts or summaries deleted per command, to bound the time one apply blocks the event loop. */
 const SWEEP_BATCH = 256;

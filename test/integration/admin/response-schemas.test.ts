@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { withMiddleware } from '../../../src/kv/admin/middleware.js';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminRouteName } from '../../../src/kv/api/admin/routes.js';
-import { type Result } from '../../../src/kv/api/index.js';
+import type { Result } from '../../../src/kv/api/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const TIMEOUT_MS = 8_000;

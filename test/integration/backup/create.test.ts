@@ -34,15 +34,21 @@ interface Request {
 /** Delays the matching RPC requests until the gate opens. */
 function gateRequests(matches: (method: object, request: Request) => boolean): Gate {
   const gate = new Gate();
-  const restore = spyOn(Rpc.prototype, 'request', (request) => async function (this: Rpc, ...args) {
-    if (matches(args[1], args[2] as Request)) await gate.pass();
-    return request.apply(this, args) as never;
-  });
+  const restore = spyOn(
+    Rpc.prototype,
+    'request',
+    (request) =>
+      async function (this: Rpc, ...args) {
+        if (matches(args[1], args[2] as Request)) await gate.pass();
+        return request.apply(this, args) as never;
+      },
+  );
   onTestFinished(restore);
   return gate;
 }
 
-const gateHold = (id: number): Gate => gateRequests((method, { shard }) => method === backupMethods.hold && shard === id);
+const gateHold = (id: number): Gate =>
+  gateRequests((method, { shard }) => method === backupMethods.hold && shard === id);
 /** A request carries its command either encoded or as an object. */
 const gateCommand = (kind: KvCommand['kind']): Gate =>
   gateRequests((_, request) => {
@@ -124,11 +130,16 @@ describe('the cut', () => {
     const { cluster, x, start, values, reach, putMs } = await setUp();
     let repeat = async (): Promise<unknown> => null;
     onTestFinished(
-      spyOn(Rpc.prototype, 'request', (request) => function (this: Rpc, ...args) {
-        const call = () => request.apply(this, args) as never;
-        if (args[1] === (backupMethods.hold as object) && args[0] === 'n1') repeat = call;
-        return call();
-      }),
+      spyOn(
+        Rpc.prototype,
+        'request',
+        (request) =>
+          function (this: Rpc, ...args) {
+            const call = () => request.apply(this, args) as never;
+            if (args[1] === (backupMethods.hold as object) && args[0] === 'n1') repeat = call;
+            return call();
+          },
+      ),
     );
     const gate = new Gate();
     const backup = start({ beforePart: gate.pass });
@@ -267,7 +278,9 @@ describe('failures', () => {
 
   it('serves an abandoned backup through any node until its lease expires, and allows another', async () => {
     const { cluster, start, values } = await setUp();
-    const { id } = unwrap(await cluster.settle(cluster.node('n1').admin.startBackup({ max_pause_ms: 500 }, TIMEOUT_MS)));
+    const { id } = unwrap(
+      await cluster.settle(cluster.node('n1').admin.startBackup({ max_pause_ms: 500 }, TIMEOUT_MS)),
+    );
     const at = { id, shard: 's1', node: 'n1', cursor: '' };
     const page = (node: string) => cluster.settle(cluster.node(node).admin.backupPage(at, TIMEOUT_MS));
     expect(await values(start())).toEqual(['0', '0']);

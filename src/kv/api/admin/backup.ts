@@ -53,7 +53,11 @@ export const backupRoutes = {
     query: z.object({
       shard: shardId,
       node: nodeId,
-      cursor: z.string().regex(/^[A-Za-z0-9_-]*$/, 'must be base64url').default('').describe('From the previous page'),
+      cursor: z
+        .string()
+        .regex(/^[A-Za-z0-9_-]*$/, 'must be base64url')
+        .default('')
+        .describe('From the previous page'),
     }),
     response: binary,
     errors: { 404: 'The view is lost; start a new backup' },

@@ -55,7 +55,10 @@ const cluster = component('Cluster', {
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
-  last_backup: lastBackup.nullable().optional().describe('Null if there is none; absent if the controller has no leader'),
+  last_backup: lastBackup
+    .nullable()
+    .optional()
+    .describe('Null if there is none; absent if the controller has no leader'),
   upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),
   rebuilds: z

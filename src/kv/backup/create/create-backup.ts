@@ -43,7 +43,13 @@ export async function createBackup(options: CreateOptions): Promise<Manifest> {
       cut = await client.request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs }, { signal });
       await new Copy(options, cut).into(writer);
       const { cluster_id, level, created, shards } = cut;
-      return await writer.finish({ cluster_id, level, created, shards: shards.map(({ node, ...saved }) => saved), access: options.access });
+      return await writer.finish({
+        cluster_id,
+        level,
+        created,
+        shards: shards.map(({ node, ...saved }) => saved),
+        access: options.access,
+      });
     } catch (error) {
       await writer.abort();
       // The client has already retried a start that definitely failed.
@@ -82,7 +88,9 @@ class Copy {
     } finally {
       this.#stop.abort();
       // If this fails, the lease expires.
-      await this.#options.client.request('DELETE /v1/admin/backups/{id}/lease', { id }, { timeoutMs: RELEASE_TIMEOUT_MS }).catch(ignore);
+      await this.#options.client
+        .request('DELETE /v1/admin/backups/{id}/lease', { id }, { timeoutMs: RELEASE_TIMEOUT_MS })
+        .catch(ignore);
     }
   }
 
@@ -109,7 +117,9 @@ class Copy {
       yield page.records;
     } while (at.cursor !== '');
     if (keys !== expectedKeys) {
-      throw new BackupError(`${shard} on ${node} returned ${keys} keys instead of ${expectedKeys}; run 'quorate verify'`);
+      throw new BackupError(
+        `${shard} on ${node} returned ${keys} keys instead of ${expectedKeys}; run 'quorate verify'`,
+      );
     }
   }
 }

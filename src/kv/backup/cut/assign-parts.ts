@@ -1,6 +1,14 @@
 /** Decides what each shard contributes to a backup, given samples that were all current at one instant. */
 import type { GroupId } from '../../../raft/index.js';
-import { ALL_SLOTS, countSlots, intersectSlots, SLOT_COUNT, type SlotRanges, subtractSlots, unionSlots } from '../../../shardctrl/index.js';
+import {
+  ALL_SLOTS,
+  countSlots,
+  intersectSlots,
+  SLOT_COUNT,
+  type SlotRanges,
+  subtractSlots,
+  unionSlots,
+} from '../../../shardctrl/index.js';
 import type { Commit } from '../../store/index.js';
 import type { Sample } from './backup-methods.js';
 

@@ -34,7 +34,11 @@ export const backupMethods = {
   /** Ends the pause. Responds true if the shard has committed nothing after `index`. */
   confirm: defineMethod(Method.Backup, request('confirm', { shard: count, index: count }), z.boolean()),
   /** Sets what the pages of a view contain. Like `page`, responds null if the view is lost. */
-  select: defineMethod(Method.Backup, request('select', { shard: count, index: count, slots: pairs, commits }), totals.nullable()),
+  select: defineMethod(
+    Method.Backup,
+    request('select', { shard: count, index: count, slots: pairs, commits }),
+    totals.nullable(),
+  ),
   page: defineMethod(Method.Backup, request('page', { shard: count, cursor: bytes }), bytes.nullable()),
   /** Applies to all views of the backup on a node. A release also ends its pauses. */
   lease: defineMethod(Method.Backup, z.object({ kind: z.enum(['renew', 'release']), id: z.string() }), z.null()),

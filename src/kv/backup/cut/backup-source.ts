@@ -44,7 +44,9 @@ export class BackupSource {
     this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.openBackupView() });
     rpc.serve(backupMethods.hold, (request) => this.#hold(request));
     rpc.serve(backupMethods.confirm, (request) => this.#confirm(request));
-    rpc.serve(backupMethods.select, (request) => this.views.read(viewId(request.id, request.shard), (view) => this.#select(view, request)));
+    rpc.serve(backupMethods.select, (request) =>
+      this.views.read(viewId(request.id, request.shard), (view) => this.#select(view, request)),
+    );
     rpc.serve(backupMethods.page, ({ id, shard, cursor }) =>
       this.views.read(viewId(id, shard), (view) => this.#page(view, cursor)),
     );

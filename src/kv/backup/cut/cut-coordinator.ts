@@ -85,7 +85,9 @@ export class CutCoordinator {
     );
     const hold = { kind: 'hold', id, max_pause_ms: maxPauseMs } as const;
     const timeoutMs = Math.min(maxPauseMs + STEP_MS, Math.ceil(deadline.remainingMs));
-    return Promise.all(shards.map((shard) => shardClient.call(shard, backupMethods.hold, { ...hold, shard }, timeoutMs)));
+    return Promise.all(
+      shards.map((shard) => shardClient.call(shard, backupMethods.hold, { ...hold, shard }, timeoutMs)),
+    );
   }
 
   async #confirm(id: string, { shard, node, index }: Sample, deadline: Deadline): Promise<void> {
@@ -114,7 +116,11 @@ export class CutCoordinator {
   }
 
   /** Reads a page frame. Fails with `not_found` if the view is lost, or with `unavailable`. */
-  async page(node: NodeId, at: { id: string; shard: GroupId; cursor: Buffer }, timeoutMs: number): Promise<Result<Buffer>> {
+  async page(
+    node: NodeId,
+    at: { id: string; shard: GroupId; cursor: Buffer },
+    timeoutMs: number,
+  ): Promise<Result<Buffer>> {
     const result = await this.#options.rpc.request(node, backupMethods.page, { kind: 'page', ...at }, timeoutMs);
     const view = `the backup's view of ${shardName(at.shard)}`;
     if (result.kind === 'error') return fail('unavailable', `${node} could not read ${view}: ${result.message}`);

@@ -8,7 +8,15 @@ import { appliedIndexOf, type EngineRow, type EngineSnapshot } from '../../../ra
 import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../shardctrl/index.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
-import { idOfIdempotencyRow, keyAfter, keyOfRecord, parseIdempotencyId, recordKey, Table, tableStart } from '../format/key-layout.js';
+import {
+  idOfIdempotencyRow,
+  keyAfter,
+  keyOfRecord,
+  parseIdempotencyId,
+  recordKey,
+  Table,
+  tableStart,
+} from '../format/key-layout.js';
 import { encodePageRecord, PageKind } from '../format/page-codec.js';
 import { hashRecord, recordFault, slotOf } from '../format/record-codec.js';
 import { lockName } from '../format/txn-keys.js';

@@ -1,10 +1,10 @@
 /** Computes what committed transactions have yet to write on a shard, without changing its state. */
 import { slotOfKey } from '../../../shardctrl/index.js';
+import type { WriteCommand } from '../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
 import type { KeyAccess } from '../commands/write.js';
 import { asBuffer } from '../format/byte-reader.js';
 import { decodeCheckedRecord, encodeRecord } from '../format/record-codec.js';
-import type { WriteCommand } from '../../api/keys.js';
 import { timeAfter } from '../state/store-state.js';
 import type { TxnView } from '../state/txn-table.js';
 import { decodePart } from '../txn/part-codec.js';

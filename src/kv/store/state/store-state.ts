@@ -132,7 +132,8 @@ export class StoreState {
 }
 
 /** Returns `fromMs` plus `durationMs`, capped to the range that rows can store. */
-export const timeAfter = (durationMs: number, fromMs: number): number => Math.min(fromMs + durationMs, Number.MAX_SAFE_INTEGER);
+export const timeAfter = (durationMs: number, fromMs: number): number =>
+  Math.min(fromMs + durationMs, Number.MAX_SAFE_INTEGER);
 
 export const stateHashOf = (slots: string, migration: string, { revision, clockMs, level }: Meta): string =>
   `${slots}-${migration}-${revision}-${clockMs}${level === 0 ? '' : `-${level}`}`;

@@ -4,17 +4,17 @@
  */
 
 import * as z from 'zod';
-import { type ControllerState } from '../controller-state.js';
-import { type EntryContext } from './define.js';
-import { type ControllerResult } from './result.js';
+import type { ControllerState } from '../controller-state.js';
 import * as access from './access.js';
 import * as backup from './backup.js';
 import * as batch from './batch.js';
 import * as cluster from './cluster.js';
+import type { EntryContext } from './define.js';
 import * as members from './members.js';
 import * as planLifecycle from './plan-lifecycle.js';
 import * as planStart from './plan-start.js';
 import * as replacement from './replacement.js';
+import type { ControllerResult } from './result.js';
 import * as upgrade from './upgrade.js';
 
 const COMMANDS = Object.values({

@@ -23,7 +23,9 @@ export function bankViolation({ records }: TakenBackup): string | null {
 }
 
 const isSame = (change: Change | undefined, record: KvRecord | undefined): boolean =>
-  change?.value == null ? record === undefined : record?.revision === change.revision && record.value.equals(change.value);
+  change?.value == null
+    ? record === undefined
+    : record?.revision === change.revision && record.value.equals(change.value);
 
 /** Call it once all transactions have finished, because a backup may be ahead of a participant by one change. */
 export function instantViolation({ records, from, to }: TakenBackup, { byKey }: CommittedChanges): string | null {
@@ -36,7 +38,8 @@ export function instantViolation({ records, from, to }: TakenBackup, { byKey }: 
       const next = changes[last + 1];
       return isSame(changes[last], record) || (next?.finishesTxn === true && isSame(next, record));
     });
-    if (instants.length === 0) return `${key} at revision ${record?.revision ?? 'none'} was not current with the other keys`;
+    if (instants.length === 0)
+      return `${key} at revision ${record?.revision ?? 'none'} was not current with the other keys`;
   }
   return null;
 }

@@ -76,7 +76,13 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
         await client
           .request('PUT /v1/admin/last-backup', { created, keys, bytes })
           .catch((error: Error) => warn(`the backup is complete, but monitoring may not show it: ${error.message}`));
-        await print(args.output, summary, () => `backed up ${plural(keys, 'key')} as of ${created} to ${target.location}` + ` (${byteText(summary.stored_bytes)}, ${durationText(performance.now() - startedMs)})`);
+        await print(
+          args.output,
+          summary,
+          () =>
+            `backed up ${plural(keys, 'key')} as of ${created} to ${target.location}` +
+            ` (${byteText(summary.stored_bytes)}, ${durationText(performance.now() - startedMs)})`,
+        );
       });
     },
   );
