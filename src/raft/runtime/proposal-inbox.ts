@@ -9,8 +9,8 @@
  * backoff grows fourfold on each timeout and halves on each success.
  */
 
-import { type Clock, type Timer } from '../ports.js';
-import { type ProposalRejection, type ProposalWaiter } from './apply/pending-proposals.js';
+import type { Clock, Timer } from '../ports.js';
+import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
 import { RaftStats } from './context/raft-stats.js';
 
 interface Proposal {
