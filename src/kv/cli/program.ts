@@ -41,6 +41,7 @@ import { moveCommand } from './commands/reshard/move.js';
 import { reshardCommand } from './commands/reshard/reshard.js';
 import { exportCommand } from './commands/transfer/export.js';
 import { importCommand } from './commands/transfer/import.js';
+import { mirrorCommand } from './commands/transfer/mirror.js';
 import { describeError, ExitCode, UsageError } from './common/errors.js';
 import { info } from './common/output.js';
 
@@ -59,6 +60,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   lockCommand,
   exportCommand,
   importCommand,
+  mirrorCommand,
   statusCommand,
   eventsCommand,
   mapCommand,

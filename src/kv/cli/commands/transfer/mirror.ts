@@ -1,0 +1,108 @@
+/** `quorate mirror`: replicates to another cluster, and manages the checkpoint there. */
+import type { Argv } from 'yargs';
+import type { QuorateClient } from '../../../client/index.js';
+import { booleanOption, ENC_OPTION, type GlobalOptions, localOptions, valueOption } from '../../args/options.js';
+import { parseDuration, parseKey } from '../../args/values.js';
+import { CliError, UsageError } from '../../common/errors.js';
+import { print, printAndFail } from '../../common/output.js';
+import { durationText, keyFields, printable } from '../../render/format.js';
+import { renderTable } from '../../render/table.js';
+import { withClient } from '../with-client.js';
+
+const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG'].map((title) => ({ title }));
+
+interface MirrorArgs extends GlobalOptions {
+  readonly to: string;
+  readonly 'to-ca': string | undefined;
+  readonly 'to-token-file': string | undefined;
+  readonly prefix: string | undefined;
+  readonly enc: 'utf8' | 'b64url';
+}
+
+const checkpoints = () => import('../../../transfer/mirror/checkpoint.js');
+
+/** The source's token is never sent to the destination. */
+function withDestination(args: MirrorArgs, use: (destination: QuorateClient, prefix: Buffer) => Promise<void>) {
+  const prefix = Buffer.from(parseKey(args.prefix ?? '', args.enc));
+  const flags = { endpoints: args.to, ca: args['to-ca'], 'token-file': args['to-token-file'], session: undefined };
+  const env = { QUORATE_CA: process.env['QUORATE_TO_CA'], QUORATE_TOKEN: process.env['QUORATE_TO_TOKEN'] };
+  return withClient({ ...args, ...flags }, (destination) => use(destination, prefix), env);
+}
+
+async function printStatus(args: MirrorArgs, destination: QuorateClient, within: Buffer, maxLagMs?: number) {
+  const { listCheckpoints, statusOf } = await checkpoints();
+  const found = await listCheckpoints(destination, within);
+  if (found.length === 0) throw new CliError('the destination has no such mirror; check --to and --prefix');
+  const mirrors = found.map(({ prefix, checkpoint }) => {
+    const { key, key_encoding } = keyFields(prefix);
+    return { prefix: key, prefix_encoding: key_encoding, ...statusOf(checkpoint, Date.now()) };
+  });
+  const rows = mirrors.map((mirror, index) => [
+    printable(found[index]!.prefix) || '(all keys)',
+    mirror.state,
+    mirror.complete_until ?? 'incomplete',
+    durationText(mirror.lag_ms),
+  ]);
+  const isLate = maxLagMs !== undefined && mirrors.some(({ lag_ms: lagMs }) => lagMs === null || lagMs > maxLagMs);
+  const failure = isLate ? new CliError('a mirror is not within --max-lag; check that its process is running') : null;
+  await printAndFail(failure, () => print(args.output, { mirrors }, (colors) => renderTable(colors, COLUMNS, rows)));
+}
+
+const subcommands = (command: Argv<MirrorArgs>) =>
+  command
+    .command(
+      'status',
+      'Show how current the destination is',
+      (sub) => sub.option('max-lag', valueOption('Exit with 1 if the lag is above this, e.g. 1m')),
+      (args) => {
+        const maxLagMs = args['max-lag'] === undefined ? undefined : parseDuration('--max-lag', args['max-lag']);
+        return withDestination(args, (destination, prefix) => printStatus(args, destination, prefix, maxLagMs));
+      },
+    )
+    .command(
+      'promote',
+      'Stop mirroring for good, so that applications can write to the destination',
+      (sub) => sub,
+      (args) =>
+        withDestination(args, async (destination, prefix) => {
+          await (await checkpoints()).promote(destination, prefix);
+          await printStatus(args, destination, prefix);
+        }),
+    )
+    .command(
+      'reset',
+      "Let the mirror replace the destination's keys with a full copy",
+      (sub) => sub.option('yes', booleanOption('Confirm that keys at the destination may be deleted')),
+      (args) =>
+        withDestination(args, async (destination, prefix) => {
+          if (!args.yes) throw new UsageError('the mirror will delete keys that the source lacks; confirm with --yes');
+          await (await checkpoints()).reset(destination, prefix);
+          await printStatus(args, destination, prefix);
+        }),
+    );
+
+const RUN_OPTIONS = localOptions({
+  once: booleanOption('Exit when the destination has caught up'),
+  'metrics-listen': valueOption('Serve Prometheus metrics at this HOST:PORT'),
+});
+
+export const mirrorCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'mirror',
+    'Replicate keys to another cluster',
+    (command) =>
+      subcommands(
+        command
+          .option('to', { ...valueOption('Comma-separated node URLs of the destination'), demandOption: true })
+          .option('to-ca', valueOption('CA certificate file of the destination (env: QUORATE_TO_CA)'))
+          .option('to-token-file', valueOption('File with a token for the destination (or set QUORATE_TO_TOKEN)'))
+          .option('prefix', valueOption('Mirror only keys with this prefix'))
+          .option('enc', ENC_OPTION),
+      ).options(RUN_OPTIONS),
+    async (args) => {
+      const { runMirror } = await import('./run-mirror.js');
+      await withDestination(args, (destination, prefix) =>
+        withClient(args, (source) => runMirror({ source, destination, prefix }, args)),
+      );
+    },
+  );
