@@ -24,8 +24,12 @@ async function inSession<T>(
   }
 }
 
-export async function withClient<T>(globals: GlobalOptions, use: (client: QuorateClient) => Promise<T>): Promise<T> {
-  const connection = connectionOptions(globals, process.env);
+export async function withClient<T>(
+  globals: GlobalOptions,
+  use: (client: QuorateClient) => Promise<T>,
+  env = process.env,
+): Promise<T> {
+  const connection = connectionOptions(globals, env);
   const timeoutMs = Math.min(TIMEOUT_MS_MAX, parseDuration('--timeout', globals.timeout));
   const { QuorateClient } = await import('../../client/index.js');
   // Fetching the shard map does not pay off for a few requests: any node forwards them.

@@ -113,3 +113,9 @@ export function describeError(error: unknown): { readonly exitCode: number; read
     line: oneLine(hint === '' ? error.detail : `${error.detail}; ${hint}`),
   };
 }
+
+/** Changes the message of an error and keeps its exit code. */
+export function reworded(error: unknown, reword: (line: string) => string): CliError {
+  const { line, exitCode } = describeError(error);
+  return new CliError(reword(line), exitCode);
+}

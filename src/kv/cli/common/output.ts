@@ -48,6 +48,13 @@ export async function print(
   }
 }
 
+/** Like `print`, for one of a series of values: JSON takes one line each, and YAML one document. */
+export async function printStreamed(format: OutputFormat, value: unknown, line: (colors: Colors) => string) {
+  if (format === 'json') return write(`${JSON.stringify(value)}\n`);
+  if (format === 'yaml') await write('---\n');
+  await print(format, value, line);
+}
+
 /**
  * Prints a result, then throws `failure` if there is one. Sets the exit code first, because the process exits
  * immediately if stdout closes while printing.

@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import type { WatchEvent } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger, parseKey } from '../../args/values.js';
-import { type Colors, info, type OutputFormat, print, write } from '../../common/output.js';
+import { type Colors, info, type OutputFormat, printStreamed } from '../../common/output.js';
 import { itemFields, keyFields, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
@@ -21,10 +21,8 @@ function lineOf(event: WatchEvent, colors: Colors): string {
 
 async function printEvent(format: OutputFormat, event: WatchEvent): Promise<void> {
   const document = { event: event.type, ...fieldsOf(event), cursor: event.cursor };
-  if (format === 'json') return write(`${JSON.stringify(document)}\n`);
   if (format === 'table' && event.type === 'synced') return info('synced; watching for changes');
-  if (format === 'yaml') await write('---\n');
-  await print(format, document, (colors) => lineOf(event, colors));
+  await printStreamed(format, document, (colors) => lineOf(event, colors));
 }
 
 export const watchCommand = (yargs: Argv<GlobalOptions>) =>

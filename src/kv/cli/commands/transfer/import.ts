@@ -5,7 +5,7 @@ import type { QuorateClient } from '../../../client/index.js';
 import { BulkWriter } from '../../../transfer/bulk-writer.js';
 import type { InputItem } from '../../../transfer/import-formats.js';
 import { booleanOption, type GlobalOptions } from '../../args/options.js';
-import { CliError, describeError, UsageError } from '../../common/errors.js';
+import { reworded, UsageError } from '../../common/errors.js';
 import { print, warn } from '../../common/output.js';
 import { plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
@@ -17,11 +17,6 @@ async function openInput(file = '-'): Promise<AsyncIterable<Buffer>> {
     throw new UsageError(error.message);
   });
   return handle.createReadStream();
-}
-
-function reworded(error: unknown, reword: (line: string) => string): CliError {
-  const { line, exitCode } = describeError(error);
-  return new CliError(reword(line), exitCode);
 }
 
 async function store(client: QuorateClient, items: AsyncIterable<InputItem>): Promise<number> {

@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import type { QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, localOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseKey } from '../../args/values.js';
-import { CliError, UsageError } from '../../common/errors.js';
+import { CliError, reworded, UsageError } from '../../common/errors.js';
 import { print, printAndFail } from '../../common/output.js';
 import { durationText, keyFields, printable } from '../../render/format.js';
 import { renderTable } from '../../render/table.js';
@@ -21,12 +21,27 @@ interface MirrorArgs extends GlobalOptions {
 
 const checkpoints = () => import('../../../transfer/mirror/checkpoint.js');
 
+/** Connection errors name the flags and variables of the source. */
+const aboutDestination = (line: string): string =>
+  `destination: ${line}`
+    .replaceAll('--endpoints', '--to')
+    .replaceAll(/--(ca|token-file)\b/g, '--to-$1')
+    .replaceAll(/QUORATE_(CA|TOKEN)/g, 'QUORATE_TO_$1');
+
 /** The source's token is never sent to the destination. */
-function withDestination(args: MirrorArgs, use: (destination: QuorateClient, prefix: Buffer) => Promise<void>) {
+async function withDestination(args: MirrorArgs, use: (destination: QuorateClient, prefix: Buffer) => Promise<void>) {
   const prefix = Buffer.from(parseKey(args.prefix ?? '', args.enc));
   const flags = { endpoints: args.to, ca: args['to-ca'], 'token-file': args['to-token-file'], session: undefined };
   const env = { QUORATE_CA: process.env['QUORATE_TO_CA'], QUORATE_TOKEN: process.env['QUORATE_TO_TOKEN'] };
-  return withClient({ ...args, ...flags }, (destination) => use(destination, prefix), env);
+  let isReachable = false;
+  const run = async (destination: QuorateClient): Promise<void> => {
+    await destination.get((await checkpoints()).checkpointKey(prefix));
+    isReachable = true;
+    await use(destination, prefix);
+  };
+  await withClient({ ...args, ...flags }, run, env).catch((error) => {
+    throw isReachable ? error : reworded(error, aboutDestination);
+  });
 }
 
 async function printStatus(args: MirrorArgs, destination: QuorateClient, within: Buffer, maxLagMs?: number) {

@@ -1,0 +1,77 @@
+/** Runs a mirror in the foreground, with status lines and optional metrics. */
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { parseAddress } from '../../../../raft/transport/address.js';
+import { abortable } from '../../../client/abort.js';
+import { systemClock } from '../../../client/system-ports.js';
+import { counter, gauge } from '../../../telemetry/metrics/metric.js';
+import { Mirror, type MirrorOptions } from '../../../transfer/mirror/mirror.js';
+import { CliError, UsageError } from '../../common/errors.js';
+import { type OutputFormat, printStreamed, warn } from '../../common/output.js';
+import { waitForSignal } from '../../common/stop-signals.js';
+import { durationText, plural } from '../../render/format.js';
+
+const POLL_MS = 200;
+const REPORT_MS = 5_000;
+
+interface RunFlags {
+  readonly output: OutputFormat;
+  readonly once: boolean;
+  readonly metricsListen: string | undefined;
+}
+
+async function serveMetrics(mirror: Mirror, listen: string, signal: AbortSignal): Promise<void> {
+  const address = parseAddress(listen);
+  if (address === null) throw new UsageError(`--metrics-listen: must be HOST:PORT, not ${JSON.stringify(listen)}`);
+  const { startTelemetry } = await import('../../../telemetry/telemetry.js');
+  const telemetry = startTelemetry('mirror', console);
+  telemetry.register([
+    gauge('quorate_mirror_lag_seconds', 'Upper bound on the age of the oldest change not yet mirrored', () => {
+      const lagMs = mirror.status.lag_ms;
+      return lagMs === null ? null : lagMs / 1_000;
+    }),
+    gauge('quorate_mirror_copying', '1 during a full copy', () => Number(mirror.status.state === 'copying')),
+    counter('quorate_mirror_changes_total', 'Writes and deletions applied', () => mirror.status.applied),
+  ]);
+  await once(createServer(telemetry.prometheus).listen({ ...address, signal }), 'listening').catch((error: Error) => {
+    throw new CliError(`--metrics-listen: ${error.message}`);
+  });
+}
+
+function report({ status }: Mirror, format: OutputFormat): Promise<void> {
+  const line = `${status.state}: ${plural(status.applied, 'change')} applied, lag ${durationText(status.lag_ms)}`;
+  return printStreamed(format, status, () => line);
+}
+
+function startReports(mirror: Mirror, format: OutputFormat): NodeJS.Timeout {
+  let last = { state: mirror.status.state, atMs: performance.now() };
+  return setInterval(() => {
+    const current = { state: mirror.status.state, atMs: performance.now() };
+    if (current.state === last.state && current.atMs < last.atMs + REPORT_MS) return;
+    last = current;
+    void report(mirror, format);
+  }, POLL_MS);
+}
+
+/** Resolves on SIGINT or SIGTERM, or with `--once` when the destination has caught up. */
+export async function runMirror(
+  clusters: Pick<MirrorOptions, 'source' | 'destination' | 'prefix'>,
+  flags: RunFlags,
+): Promise<void> {
+  const mirror = new Mirror({ ...clusters, id: randomUUID(), once: flags.once, clock: systemClock, warn });
+  const stop = new AbortController();
+  if (flags.metricsListen !== undefined) await serveMetrics(mirror, flags.metricsListen, stop.signal);
+  // An interrupted --once must not exit with 0, so it keeps the default handlers.
+  if (!flags.once) void waitForSignal(['SIGINT', 'SIGTERM'], () => process.exit()).then(() => stop.abort());
+  const reports = startReports(mirror, flags.output);
+  try {
+    await abortable(mirror.run(stop.signal), stop.signal);
+  } catch (error) {
+    if (!stop.signal.aborted) throw error;
+  } finally {
+    clearInterval(reports);
+    stop.abort();
+  }
+  await report(mirror, flags.output);
+}
