@@ -11,7 +11,7 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
-    'api client config resources store rpc cluster peers auth replica compaction load routing txn watch transfer migration verify backup monitor admin telemetry http node embedded cli',
+    'api client config tls resources store rpc cluster peers auth replica compaction load routing txn watch transfer migration verify backup monitor admin telemetry http node embedded cli',
   'src/kv/store': 'engine format state commands txn migration verify backup',
 };
 
@@ -21,9 +21,9 @@ const ADAPTERS = [
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
   /^src\/kv\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
-  /^src\/kv\/(store\/engine|http|embedded|cli)\//,
+  /^src\/kv\/(store\/engine|tls|http|embedded|cli)\//,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
-  /^src\/kv\/(auth\/token-files|config\/config-file|resources\/(process-limits|version)|telemetry\/telemetry)\.ts$/,
+  /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|resources\/(process-limits|version)|telemetry\/telemetry)\.ts$/,
   /^src\/kv\/node\/(data-dir|identity|listeners|start-node|system-ports)\.ts$/,
 ];
 const IO_MODULE =

@@ -1,5 +1,5 @@
 /** Starts, stops, kills and restarts `quorate dev`, and checks that it leaves no process behind. */
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execSync, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -65,7 +65,7 @@ async function whenReady(dev: Dev): Promise<readonly string[]> {
     return dev.out().includes('Ctrl-C');
   });
   expect(dev.process.exitCode, dev.err()).toBeNull();
-  const endpoints = [...dev.out().matchAll(/^ +n\d+ +(http:\S+)/gm)].map((match) => match[1]!);
+  const endpoints = [...dev.out().matchAll(/^ +n\d+ +(https?:\S+)/gm)].map((match) => match[1]!);
   expect(endpoints).toHaveLength(3);
   return endpoints;
 }
@@ -183,4 +183,17 @@ describe('quorate dev', () => {
       await new Promise((done) => server.close(done));
     }
   });
+});
+
+it('prints working commands with --secure, and stays secure without it', { timeout: 3 * READY_MS }, async () => {
+  const [data, port] = [`${newDirectory()} it's`, await freePortWith(OFFSETS)];
+  const shell = (script: string) => execSync(script, { encoding: 'utf8', stdio: 'pipe', env: nodeEnvironment() });
+  const first = startDev(data, port, '--secure');
+  await whenReady(first);
+  expect(first.out()).not.toContain(readFileSync(join(data, 'root.token'), 'utf8').trim());
+  shell(/^curl .*/m.exec(first.out())![0]);
+  first.process.kill('SIGTERM');
+  await first.exited;
+  expect(await whenReady(startDev(data, port))).toContain(`https://127.0.0.1:${port}`);
+  expect(shell(`${/^export .*/m.exec(first.out())![0]}; '${PROGRAM}' get greeting`)).toBe('hello');
 });

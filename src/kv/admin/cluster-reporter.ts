@@ -27,7 +27,7 @@ import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay } from '../rpc/waiting.js';
 import type { AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
-import { nodeView } from './node-view.js';
+import { certificateWarnings, nodeView } from './node-view.js';
 import { upgradeView } from './upgrade-view.js';
 
 const replicaSchema = z.object({
@@ -152,6 +152,7 @@ export class ClusterReporter {
     const leading = controllerLeader(reports);
     const leader = leading?.node ?? null;
     const upgrade = upgradeView(this.#context, map, plan !== null);
+    const expiring = certificateWarnings(nodes, clock.wallMs());
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     return {
       cluster_id: map.clusterId,
@@ -159,6 +160,7 @@ export class ClusterReporter {
       health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader),
       nodes,
       shards,
+      ...(expiring.length > 0 && { certificate_warnings: expiring }),
       ...(full.length > 0 && { full_shards: full }),
       controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
       balance: leading?.balance ?? null,

@@ -15,6 +15,7 @@ import {
 } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { backupCommand } from './commands/backup/backup.js';
+import { certsCommand } from './commands/certs.js';
 import { compactCommand } from './commands/cluster/compact.js';
 import { eventsCommand } from './commands/cluster/events.js';
 import { mapCommand } from './commands/cluster/map.js';
@@ -49,6 +50,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   devCommand,
   nodeCommand,
   configCommand,
+  certsCommand,
   putCommand,
   getCommand,
   delCommand,
@@ -80,6 +82,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
 /** Flags that take a list, and so may be given several times. */
 const REPEATED: readonly string[] = [
   'weight',
+  'hosts',
   'exclude-shard',
   'exclude-node',
   'shard',

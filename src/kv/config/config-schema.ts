@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import { parseAddress } from '../../raft/transport/address.js';
+import { isLoopback, parseAddress } from '../../raft/transport/address.js';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX, NODE_ID } from '../api/cluster-limits.js';
 
 const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
@@ -196,6 +196,22 @@ function checkBootstrap(config: CheckedConfig): string | null {
   return null;
 }
 
+function checkExposure(
+  { tls, auth, insecure }: CheckedConfig,
+  listen: Readonly<Record<string, string>>,
+): string | null {
+  const exposed = Object.entries(listen).find(([, text]) => !isLoopback(parseAddress(text)!.host));
+  const missing = [
+    ...(tls === undefined ? ['tls.cert_file', 'tls.key_file', 'tls.ca_file'] : []),
+    ...(auth === undefined ? ['auth.root_token_file'] : []),
+  ];
+  if (insecure || exposed === undefined || missing.length === 0) return null;
+  return (
+    `listen.${exposed[0]}: ${exposed[1]} is not a loopback address, so it needs TLS and authentication; ` +
+    `run 'quorate certs create' and set ${missing.join(', ')}, or set insecure: true on a trusted network`
+  );
+}
+
 /** Returns the first violated cross-field rule, or null. `listen` and `advertise` have their defaults applied. */
 export function checkCombinations(
   config: CheckedConfig,
@@ -216,7 +232,7 @@ export function checkCombinations(
     return `advertise.http: must be an address that clients can reach, not ${advertise.http}`;
   if (isWildcard(advertise.peer))
     return `advertise.peer: must be an address that nodes can reach, not ${advertise.peer}`;
-  return checkJoin(config) ?? checkBootstrap(config);
+  return checkJoin(config) ?? checkBootstrap(config) ?? checkExposure(config, listen);
 }
 
 /** The initial number of replicas per shard. */

@@ -10,6 +10,8 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** The initial number of shards. Default: 2. */
   readonly shards?: number;
+  /** Requires TLS and tokens, with a CA and an admin token made for this cluster. Default: false. */
+  readonly secure?: boolean;
   /** Node settings by dotted path, such as `{ 'log.level': 'info' }`. See docs/configuration.md. */
   readonly settings?: Readonly<Record<string, string | number | boolean>>;
 }
@@ -17,6 +19,9 @@ export interface ClusterOptions {
 export interface EmbeddedCluster {
   /** The nodes' base URLs, starting with that of `n1`. They stay the same across restarts. */
   readonly endpoints: readonly string[];
+  /** With `secure`: the client options of the same names. The token has the `admin` role. */
+  readonly ca?: string;
+  readonly token?: string;
   /** A client for all nodes, which is closed with the cluster. */
   readonly client: QuorateClient;
   /** Stops a node gracefully and keeps its data. Does nothing if it is already stopped. */
@@ -42,12 +47,13 @@ export interface EmbeddedCluster {
  * await cluster.close();
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<EmbeddedCluster> {
-  const { nodes: count = 3, shards = 2, settings, ...unknown } = options;
+  const { nodes: count = 3, shards = 2, secure = false, settings, ...unknown } = options;
   for (const name in unknown) throw new TypeError(`${name}: unknown option`);
-  const nodes = await NodeSet.open(count, { 'bootstrap.shards': shards, 'log.level': 'silent', ...settings });
-  const client = new QuorateClient({ endpoints: nodes.endpoints });
+  const nodes = await NodeSet.open(count, secure, { 'bootstrap.shards': shards, 'log.level': 'silent', ...settings });
+  const client = new QuorateClient({ endpoints: nodes.endpoints, ...nodes.access });
   return {
     endpoints: nodes.endpoints,
+    ...nodes.access,
     client,
     stopNode: (id) => nodes.stop(id),
     startNode: (id) => nodes.start(id),

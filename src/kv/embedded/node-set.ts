@@ -17,6 +17,8 @@ const READY_POLL_MS = 20;
 type Settings = Readonly<Record<string, unknown>>;
 
 export class NodeSet {
+  /** Client options, if the cluster is secure. */
+  access: { readonly ca: string; readonly token: string } | undefined;
   readonly #directory: string;
   readonly #running = new Map<string, RunningNode>();
   #configs: readonly NodeConfig[] = [];
@@ -28,10 +30,12 @@ export class NodeSet {
   }
 
   /** Starts `count` nodes and waits until all are ready. Releases everything on failure. */
-  static async open(count: number, settings: Settings): Promise<NodeSet> {
+  static async open(count: number, secure: boolean, settings: Settings): Promise<NodeSet> {
     const nodes = new NodeSet(await mkdtemp(join(tmpdir(), 'quorate-embedded-')));
     try {
-      nodes.#configs = await configure(count, nodes.#directory, settings);
+      const ids = nodeIds(count);
+      const security = secure ? await nodes.#secure(ids) : {};
+      nodes.#configs = await configure(ids, nodes.#directory, { ...security, ...settings });
       for (const { id } of nodes.#configs) await nodes.start(id);
       await nodes.#waitUntilReady();
       return nodes;
@@ -42,7 +46,7 @@ export class NodeSet {
   }
 
   get endpoints(): string[] {
-    return this.#configs.map(({ listen }) => `http://${listen.http}`);
+    return this.#configs.map(({ listen, tls }) => `${tls === null ? 'http' : 'https'}://${listen.http}`);
   }
 
   start(id: string): Promise<void> {
@@ -70,6 +74,17 @@ export class NodeSet {
     return this.#closing;
   }
 
+  /** Creates the credentials and returns the settings that use them. */
+  async #secure(ids: readonly string[]): Promise<Settings> {
+    const { secureLocalCluster } = await import('../tls/cert-directory.js');
+    const { config, access } = await secureLocalCluster(this.#directory, ids);
+    this.access = access;
+    const entries = Object.entries(config).flatMap(([section, files]) =>
+      Object.entries(files).map(([name, file]) => [`${section}.${name}`, file]),
+    );
+    return Object.fromEntries(entries);
+  }
+
   /** Runs starts and stops one at a time, so that overlapping calls cannot leak a node. */
   async #change(id: string, change: (config: NodeConfig) => Promise<void>): Promise<void> {
     if (this.#closing !== null) throw new Error('the cluster is closed');
@@ -94,18 +109,21 @@ export class NodeSet {
   }
 }
 
-async function configure(count: number, directory: string, settings: Settings): Promise<NodeConfig[]> {
+function nodeIds(count: number): string[] {
   if (!Number.isInteger(count) || count < 2 || count > MAX_NODES) {
     throw new TypeError(`nodes: must be an integer from 2 to ${MAX_NODES}, not ${count}`);
   }
-  const addresses = await freeAddresses(2 * count);
-  const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`);
+  return Array.from({ length: count }, (_, i) => `n${i + 1}`);
+}
+
+async function configure(ids: readonly string[], directory: string, settings: Settings): Promise<NodeConfig[]> {
+  const addresses = await freeAddresses(2 * ids.length);
   return ids.map((id, i) => {
     const flags: Record<string, string | undefined> = {
       id,
       data_dir: join(directory, id),
       'listen.peer': addresses[i],
-      'listen.http': addresses[count + i],
+      'listen.http': addresses[ids.length + i],
       'bootstrap.nodes': ids.map((peer, j) => `${peer}=${addresses[j]}`).join(','),
     };
     for (const [path, value] of Object.entries(settings)) {

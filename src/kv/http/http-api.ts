@@ -10,11 +10,13 @@ import type { Tracer } from '../api/tracing.js';
 import { createExpressApp } from './admin/express-app.js';
 import { resourceOf } from './data/dispatch.js';
 import { DataListener } from './data/listener.js';
+import { AnonymousConnections } from './server/anonymous-connections.js';
 import { BrowserGuard } from './server/browser-guard.js';
 import { handleClientError, rawResponse, rejectConnect } from './server/client-error.js';
 import { ConnectionLimit } from './server/connection-limit.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
+import { type ApiCertificate, createHttpsServer } from './server/https-server.js';
 import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
 import { requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
@@ -37,6 +39,8 @@ export interface HttpApiOptions {
     /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
     readonly hosts: readonly string[] | null;
   };
+  /** Enables TLS. */
+  readonly certificate?: ApiCertificate | undefined;
   readonly log: RequestLog;
   readonly metrics: ApiMetrics;
   readonly tracer?: Tracer | undefined;
@@ -48,6 +52,8 @@ export interface HttpApi {
   readonly server: Server;
   /** Unlimited until `setLimit` is called. */
   readonly connections: Pick<ConnectionLimit, 'open' | 'setLimit'>;
+  /** Applies to later connections. */
+  setCertificate(certificate: ApiCertificate): void;
   /** Returns the total size of the bodies of writes in flight. */
   inflightBytes(): number;
   /**
@@ -67,9 +73,21 @@ const SOCKET_TIMEOUT_MS = 120_000;
 /** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
 const HEADER_BYTES_MAX = 32_768;
 const GRACE_MS = 10_000;
+const SERVER_OPTIONS = {
+  keepAliveTimeout: KEEP_ALIVE_MS,
+  headersTimeout: HEADERS_MS,
+  requestTimeout: REQUEST_MS,
+  maxHeaderSize: HEADER_BYTES_MAX,
+  // Checked for each request, so that the response is a problem document.
+  requireHostHeader: false,
+};
 
 /** Served even by an overloaded node, which must not be restarted or lose its monitoring for that. */
 const PROBE = /^\/(?:livez|readyz|metrics)(?:\?|$)/;
+const TLS_REQUIRED: ApiError = {
+  code: 'invalid_argument',
+  detail: 'this node requires TLS; use https:// instead of http://',
+};
 const TOO_MANY_CONNECTIONS: ApiError = {
   code: 'overloaded',
   detail: "too many client connections; use fewer, or raise the node's open file limit (ulimit -n) or memory",
@@ -85,21 +103,16 @@ interface HalfOpenServer {
 }
 
 export function createHttpApi(options: HttpApiOptions): HttpApi {
-  const { kv, config } = options;
+  const { kv, config, certificate } = options;
   const cors = config.cors && new CorsPolicy(config.cors.origins);
-  const guard = new BrowserGuard(cors, config.hosts);
+  const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
   const unread = new UnreadResponses(config.responseBytes);
   const responder = new Responder(options.log, options.metrics, cors, unread);
   const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
-  const server = createServer({
-    keepAliveTimeout: KEEP_ALIVE_MS,
-    headersTimeout: HEADERS_MS,
-    requestTimeout: REQUEST_MS,
-    maxHeaderSize: HEADER_BYTES_MAX,
-    // Checked below, so that the response is a problem document.
-    requireHostHeader: false,
-  });
+  const rawProblem = (error: ApiError): string => rawResponse(problemResponse(error, kv.epoch()));
+  const https = certificate && createHttpsServer({ ...SERVER_OPTIONS, ...certificate }, () => rawProblem(TLS_REQUIRED));
+  const server = https ?? createServer(SERVER_OPTIONS);
   // Limit headers by size only. Node.js silently drops those beyond its default count.
   server.maxHeadersCount = 0;
   server.timeout = SOCKET_TIMEOUT_MS;
@@ -107,9 +120,10 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
   Object.assign(server, halfOpen);
   const connections = new Connections(server);
-  const limit = new ConnectionLimit((socket) =>
-    socket.write(rawResponse(problemResponse(TOO_MANY_CONNECTIONS, kv.epoch()))),
-  );
+  const limit = new ConnectionLimit((socket) => {
+    if (https === undefined || 'encrypted' in socket) socket.write(rawProblem(TOO_MANY_CONNECTIONS));
+  });
+  const anonymous = https && new AnonymousConnections();
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
     if (!isFirstInPipeline(res)) {
@@ -157,6 +171,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     }
   };
   const checkCapacity = (req: IncomingMessage, res: ServerResponse): ApiError | null => {
+    anonymous?.release(req.socket);
     if (limit.admit(req.socket)) return unread.isFull() ? TOO_MANY_RESPONSES : null;
     res.shouldKeepAlive = false;
     return TOO_MANY_CONNECTIONS;
@@ -168,7 +183,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), 0);
   };
 
+  server.on('connection', (socket) => anonymous?.add(socket));
   server.on('connection', (socket) => limit.add(socket));
+  https?.on('secureConnection', (socket) => limit.add(socket));
   server.on('request', route);
   // The code that reads the body decides whether to send `100 Continue`.
   server.on('checkContinue', route);
@@ -179,6 +196,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   return {
     server,
     connections: limit,
+    setCertificate: (next) => https?.setSecureContext(next),
     inflightBytes: () => listener.inflightBytes,
     close: (graceMs = GRACE_MS) => {
       responder.beginClosing();

@@ -3,11 +3,12 @@
 import { lookup } from 'node:dns/promises';
 import type { AddressInfo } from 'node:net';
 import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
-import { parseAddress } from '../../raft/transport/address.js';
+import { isLoopback, parseAddress } from '../../raft/transport/address.js';
 import type { Tracer } from '../api/tracing.js';
 import type { NodeConfig } from '../config/config.js';
 import { API_OPERATIONS } from '../http/data/routes.js';
 import { createHttpApi, type HttpApi } from '../http/http-api.js';
+import type { ApiCertificate } from '../http/server/https-server.js';
 import type { Budget } from '../resources/budget.js';
 import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
 import type { NodeLogger } from '../telemetry/logger.js';
@@ -20,7 +21,7 @@ export function listenPeers(
   config: NodeConfig,
   { handshakes, unknownPeers }: Budget,
   log: NodeLogger,
-  identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit'>,
+  identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit' | 'tls'>,
 ): ReturnType<typeof openTcpTransport> {
   const limiter = new LogRateLimiter(() => systemClock.monotonicMs());
   return openTcpTransport({
@@ -43,6 +44,7 @@ export async function listenHttp(
   telemetry: Telemetry,
   tracer: Tracer | undefined,
   log: NodeLogger,
+  certificate: ApiCertificate | undefined,
 ): Promise<HttpApi & { url: string }> {
   const { host, port } = addressOf(config.listen.http);
   const { address } = await lookup(host);
@@ -58,6 +60,7 @@ export async function listenHttp(
       cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
       hosts: allowedHosts(config, address),
     },
+    certificate,
     log,
     metrics: node.monitor.requests,
     tracer,
@@ -74,21 +77,21 @@ export async function listenHttp(
   });
   const bound = api.server.address() as AddressInfo;
   const name = bound.family === 'IPv6' ? `[${bound.address}]` : bound.address;
-  return { ...api, url: `http://${name}:${bound.port}` };
+  return { ...api, url: `${certificate === undefined ? 'http' : 'https'}://${name}:${bound.port}` };
 }
-
-const LOOPBACK = /^(?:localhost|[0:]+:0*1|(?:::ffff:)?127(?:\.\d+){3})$/i;
 
 /**
  * Returns the names that clients may use for this node, or null for any. A container that is published on the host's
  * loopback address listens on all interfaces, so the advertised address counts too.
  */
 export function allowedHosts(
-  { http, listen, advertise }: Pick<NodeConfig, 'http' | 'listen' | 'advertise'>,
+  { http, listen, advertise, tls }: Pick<NodeConfig, 'tls' | 'http' | 'listen' | 'advertise'>,
   boundAddress: string,
 ): string[] | null {
-  const isLocal = LOOPBACK.test(boundAddress) || LOOPBACK.test(addressOf(advertise.http).host);
-  if (http.allowedHosts.includes('*') || (!isLocal && http.allowedHosts.length === 0)) return null;
+  const isLocal = isLoopback(boundAddress) || isLoopback(addressOf(advertise.http).host);
+  // Under TLS a rebound name fails the browser's check of the certificate.
+  const byDefault = isLocal && tls === null;
+  if (http.allowedHosts.includes('*') || (!byDefault && http.allowedHosts.length === 0)) return null;
   return [...http.allowedHosts, ...[listen.http, advertise.http, advertise.peer].map((own) => addressOf(own).host)];
 }
 

@@ -62,7 +62,7 @@ export interface NodeContext {
  */
 export async function openNodeContext(
   setup: NodeSetup,
-  { clock, random, log, transport, engines, nearlyFull, tracer }: NodePorts,
+  { clock, random, log, transport, engines, nearlyFull, certificateExpiresMs, tracer }: NodePorts,
   { event, fatal, savePledge, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
@@ -98,7 +98,7 @@ export async function openNodeContext(
   }
 
   const addressBook = createAddressBook(setup, maps);
-  const liveness = new NodeLiveness({ clock, clusterClock, rpc, failed });
+  const liveness = new NodeLiveness({ clock, clusterClock, rpc, failed, certificateExpiresMs });
   const controllerNodes = () => findControllerNodes(host, maps, addressBook);
   const leaders = new LeaderCache({
     self,

@@ -38,6 +38,8 @@ export interface NodePorts {
   readonly nearlyFull: () => boolean;
   /** True from somewhat before the disk is nearly full. */
   readonly shortOfSpace: () => boolean;
+  /** With TLS, the wall time at which the first of the node's certificates expires. */
+  readonly certificateExpiresMs?: () => number | undefined;
   /** Undefined if tracing is off. */
   readonly tracer?: Tracer | undefined;
 }

@@ -19,6 +19,7 @@ import { nodeMetrics } from '../telemetry/metrics/node.js';
 import { processMetrics } from '../telemetry/metrics/process.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
+import { CredentialStore } from '../tls/credential-store.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
@@ -58,9 +59,11 @@ export interface RunningNode {
 /** Resolves when the node is listening, which may be before it is ready. Releases everything if startup fails. */
 export async function startNode(config: NodeConfig, options: StartNodeOptions = {}): Promise<RunningNode> {
   const log = options.logger ?? createStdoutLogger(config.id, config.log.level);
+  // Outlives a reopening of the node, at which the files may be invalid.
+  const tls = config.tls && (await CredentialStore.open(config.id, config.tls));
   const open = async (): Promise<RunningNode> => {
     const lifecycle = new Lifecycle(log);
-    const node = await lifecycle.start(() => openNode(config, options, log, lifecycle));
+    const node = await lifecycle.start(() => openNode(config, options, log, lifecycle, tls));
     log.info({ http: node.http, peer: config.listen.peer }, 'node started');
     return { ...node, closed: lifecycle.closed, close: () => lifecycle.stop() };
   };
@@ -78,7 +81,13 @@ export async function startNode(config: NodeConfig, options: StartNodeOptions = 
   };
 }
 
-async function openNode(config: NodeConfig, options: StartNodeOptions, log: NodeLogger, lifecycle: Lifecycle) {
+async function openNode(
+  config: NodeConfig,
+  options: StartNodeOptions,
+  log: NodeLogger,
+  lifecycle: Lifecycle,
+  tls: CredentialStore | null,
+) {
   const events = new EventLog(config.id, systemClock, (level, text, fields) => log[level](fields, text));
   const event = events.emit;
   const fatal = (error: Error): void => lifecycle.fail(error);
@@ -106,6 +115,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   const transport = await listenPeers(config, budget, log, {
     incarnation: identity.incarnation,
     clusterId: () => identity.clusterId,
+    tls: tls?.current.peer,
     admit: (peer) => admitter?.admit(peer) ?? null,
   });
   lifecycle.onStop(() => transport.close());
@@ -126,6 +136,7 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
       busyMs: systemBusyMs,
       diskSpace: () => diskSpace(logDirectory),
       nearlyFull: () => isNearlyFull(logDirectory),
+      certificateExpiresMs: () => tls?.expiresMs,
       shortOfSpace: () => isShortOfSpace(logDirectory),
       tracer: tracing?.tracer,
     },
@@ -155,8 +166,16 @@ async function openNode(config: NodeConfig, options: StartNodeOptions, log: Node
   telemetry.register(nodeMetrics(config.id, node, wal));
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
 
-  const http = options.http === false ? null : await listenHttp(config, budget, node, telemetry, tracing?.tracer, log);
+  const http =
+    options.http === false
+      ? null
+      : await listenHttp(config, budget, node, telemetry, tracing?.tracer, log, tls?.current.api);
   lifecycle.onStop((graceful) => http?.close(graceful ? SHUTDOWN_GRACE_MS : 0));
+  const reloading = tls?.watch(systemClock, event, ({ peer, api }) => {
+    transport.setTls(peer);
+    http?.setCertificate(api);
+  });
+  lifecycle.onStop(() => reloading?.cancel());
 
   const { host, maps } = node;
   const usage = new Usage({ self: config.id, budget, host, maps, connections: http?.connections ?? null, event });

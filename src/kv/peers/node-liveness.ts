@@ -45,6 +45,8 @@ export interface Heartbeat {
   readonly capacity?: CapacityReport | undefined;
   /** Omitted if there is nothing to report. */
   readonly losses?: LossReport | undefined;
+  /** Sent only with TLS. */
+  readonly certificateExpiresMs?: number | undefined;
 }
 
 export type LocalStatus = Omit<Heartbeat, 'reaches'>;
@@ -74,6 +76,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean().default(false),
   losses: lossReportSchema.optional(),
+  certificateExpiresMs: z.number().optional(),
 });
 
 const NO_NODES: readonly NodeId[] = [];
@@ -94,6 +97,7 @@ interface NodeLivenessOptions {
   readonly clock: Clock;
   readonly clusterClock: ClusterClock;
   readonly rpc: Rpc;
+  readonly certificateExpiresMs?: (() => number | undefined) | undefined;
   readonly failed: (error: unknown) => void;
 }
 
@@ -169,8 +173,10 @@ export class NodeLiveness {
   }
 
   #localHeartbeat(): Heartbeat {
+    const { certificateExpiresMs } = this;
     return {
       ...this.#delegate.localStatus(),
+      ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
       reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),
     };
   }
@@ -200,6 +206,11 @@ export class NodeLiveness {
 
   lastHeartbeat(node: NodeId): Heartbeat | null {
     return this.#records.get(node)?.heartbeat ?? null;
+  }
+
+  /** The wall time at which a certificate of this node expires. */
+  get certificateExpiresMs(): number | undefined {
+    return this.#options.certificateExpiresMs?.();
   }
 
   state(node: NodeId): NodeState {

@@ -14,3 +14,6 @@ export function parseAddress(address: string): HostPort | null {
   if (match === null || port < 1 || port > 65_535) return null;
   return { host: (match[1] ?? match[2])!, port };
 }
+
+export const isLoopback = (host: string): boolean =>
+  /^(?:localhost|[0:]+:0*1|(?:::ffff:)?127(?:\.\d+){3})$/i.test(host);

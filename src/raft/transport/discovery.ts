@@ -18,6 +18,7 @@ import {
 } from './handshake.js';
 import type { LinkContext, TransportEvent } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
+import { PeerCertificate, tlsProblem } from './peer-tls.js';
 import { dial } from './tcp-sockets.js';
 
 export class Discovery {
@@ -59,8 +60,9 @@ export class Discovery {
     const reader = new HandshakeReader();
     this.#socket = socket;
     this.#deadline ??= clock.after(limits.handshakeMs, () => this.#end(null));
-    socket.on('error', () => {
-      // Handled by the 'close' event that follows.
+    socket.on('error', (error) => {
+      const problem = tlsProblem(socket, error);
+      if (problem !== null) this.#rejected(problem, null);
     });
     socket.once(ready, () => socket.write(encodeHello({ ...this.#context.identity(), target: null })));
     socket.on('data', (chunk) => this.#onData(socket, reader, chunk));
@@ -73,7 +75,7 @@ export class Discovery {
     if (socket !== this.#socket) return;
     try {
       const handshake = reader.push(chunk);
-      if (handshake !== null) this.#onResponse(socket, this.#read(handshake));
+      if (handshake !== null) this.#onResponse(socket, this.#read(socket, handshake));
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
       this.#context.counters.malformed++;
@@ -98,12 +100,14 @@ export class Discovery {
   }
 
   /** Throws `MalformedFrame`. */
-  #read(handshake: HandshakeMessage): DiscoveredNode | null {
+  #read(socket: Socket, handshake: HandshakeMessage): DiscoveredNode | null {
     if (handshake.version !== PROTOCOL_VERSION) {
       const detail = `${this.#address} speaks protocol version ${handshake.version}, we speak ${PROTOCOL_VERSION}`;
       return this.#rejected(formatRejection({ name: 'unknown_version', detail }), null);
     }
     const { rejection, node, incarnation, clusterId } = decodeHelloResponse(handshake.body);
+    const impostor = new PeerCertificate(this.#context, socket).check(node);
+    if (impostor !== null) return this.#rejected(impostor, null);
     // A node that has lost its disk must find the cluster in order to be readmitted.
     if (rejection?.name === 'wrong_incarnation') return { node, incarnation, clusterId };
     const reason = rejection ?? checkIdentity(this.#context.identity(), { node, incarnation, clusterId }, null);

@@ -18,8 +18,9 @@ import {
   PROTOCOL_VERSION,
   type Rejection,
 } from './handshake.js';
-import type { LinkContext, TransportEvent } from './link-context.js';
+import { type LinkContext, TICK_MS, type TransportEvent } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
+import { PeerCertificate } from './peer-tls.js';
 import { remoteName } from './tcp-sockets.js';
 import { FrameParser } from './wire-frame.js';
 
@@ -47,6 +48,8 @@ export class InboundConnection {
   readonly remote: string;
   readonly #reader = new HandshakeReader();
   readonly #parser: FrameParser;
+  readonly #certificate: PeerCertificate;
+  #untrustedMs = 0;
   #own: Identity;
   #peer: Identity | null = null;
   /** `closing`: a rejection or discovery response has been sent. */
@@ -60,6 +63,7 @@ export class InboundConnection {
     this.#owner = owner;
     this.#socket = socket;
     this.remote = remoteName(socket);
+    this.#certificate = new PeerCertificate(context, socket);
     this.#own = context.identity();
     this.#parser = new FrameParser(context.limits.frameBytes, (channel, frame) => {
       context.counters.framesReceived++;
@@ -71,6 +75,8 @@ export class InboundConnection {
       // Handled by the 'close' event that follows.
     });
     socket.on('data', (chunk) => this.#onData(chunk));
+    // A peer that renews its connection waits for this.
+    socket.once('end', () => this.#phase === 'open' && this.#sendCount());
     socket.once('close', () => this.close(null));
   }
 
@@ -98,8 +104,10 @@ export class InboundConnection {
     else this.#checkCluster();
   }
 
-  /** Acknowledges the bytes received so far. */
+  /** Acknowledges the bytes received so far, and rechecks the certificate. */
   tick(): void {
+    this.#untrustedMs = this.#certificate.isTrusted ? 0 : this.#untrustedMs + TICK_MS;
+    if (this.#untrustedMs >= this.#context.limits.untrustedMs) this.close('its certificate is no longer trusted');
     if (this.#phase === 'open' && this.#checkCluster()) this.#acknowledge();
   }
 
@@ -110,6 +118,9 @@ export class InboundConnection {
       } else if (this.#phase === 'handshake') {
         const handshake = this.#reader.push(chunk);
         if (handshake !== null) this.#onHello(handshake);
+      } else {
+        // Read nothing more from a peer that was not accepted.
+        this.#socket.pause();
       }
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
@@ -125,6 +136,14 @@ export class InboundConnection {
       return;
     }
     const hello = decodeHello(handshake.body);
+    const impostor = this.#certificate.check(hello.node);
+    if (impostor !== null) {
+      this.#context.counters.handshakesRejected++;
+      this.#report('inbound_refused', impostor);
+      // A response would reveal the cluster's identity.
+      this.close(null);
+      return;
+    }
     this.#own = this.#context.identity();
     const rejection = checkTarget(this.#own.node, hello.target) ?? this.#checkPeer(hello);
     if (rejection !== null) {
@@ -178,6 +197,10 @@ export class InboundConnection {
   #acknowledge(): void {
     // Acknowledgements are cumulative, so skip this one if the previous one is still buffered.
     if (this.#phase !== 'open' || this.#receivedBytes === this.#ackedBytes || this.#socket.writableLength > 0) return;
+    this.#sendCount();
+  }
+
+  #sendCount(): void {
     this.#ackedBytes = this.#receivedBytes;
     const count = Buffer.allocUnsafe(8);
     count.writeBigUInt64LE(BigInt(this.#receivedBytes));

@@ -1,6 +1,7 @@
 /** The TCP transport between nodes, and the wire format of Raft messages. */
 
 export { parseAddress } from './address.js';
+export * from './certificates.js';
 export type { Identity } from './handshake.js';
 export { DEFAULT_LIMITS, type TransportEvent, type TransportLimits } from './link-context.js';
 export { MalformedFrame } from './malformed-frame.js';
@@ -10,5 +11,5 @@ export {
   type GroupMessage,
   messageSize,
 } from './message-codec.js';
-export type { TransportTls } from './tcp-sockets.js';
+export type { TransportTls } from './peer-tls.js';
 export { openTcpTransport, type TcpTransport, type TcpTransportOptions } from './tcp-transport.js';

@@ -3,8 +3,8 @@ import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
 import type { Clock, PeerEvent, Random } from '../ports.js';
 import type { Identity } from './handshake.js';
+import type { PeerTls } from './peer-tls.js';
 import type { QueueLimits } from './send-queue.js';
-import type { TransportTls } from './tcp-sockets.js';
 import { FRAGMENT_BYTES } from './wire-frame.js';
 
 export interface TransportLimits {
@@ -24,10 +24,16 @@ export interface TransportLimits {
   readonly unknownPeers: number;
   /** A connection is closed after this long without acknowledgement of sent data. Rounded up to seconds. */
   readonly stallMs: number;
+  /** Delay before an outbound connection switches to new credentials, in which the peer can load a new CA too. */
+  readonly renewMs: number;
+  /** How long an inbound connection outlasts the trust in its certificate. Lets the peer renew it first. */
+  readonly untrustedMs: number;
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
 }
 
+/** The interval at which connections are checked. */
+export const TICK_MS = 1000;
 const MIB = 1024 * 1024;
 
 export const DEFAULT_LIMITS: TransportLimits = {
@@ -39,6 +45,8 @@ export const DEFAULT_LIMITS: TransportLimits = {
   handshakes: 1024,
   unknownPeers: 256,
   stallMs: 10_000,
+  renewMs: 3000,
+  untrustedMs: 8000,
   backoffMinMs: 50,
   backoffMaxMs: 1000,
 };
@@ -102,7 +110,7 @@ export interface LinkContext {
   readonly clock: Clock;
   readonly random: Random;
   readonly limits: TransportLimits;
-  readonly tls: TransportTls | undefined;
+  tls: PeerTls | undefined;
   readonly counters: Counters;
   readonly writer: SocketWriter;
   /** This node's current identity. The cluster id is set when it joins. */
@@ -126,7 +134,8 @@ export class SocketWriter {
 
   /** Writes the first `bytes` bytes of `buffer`. */
   write(socket: Socket, bytes: number): void {
-    if (socket.writableLength > 0) {
+    // A TLS socket never completes a write immediately.
+    if (socket.writableLength > 0 || 'encrypted' in socket) {
       socket.write(Buffer.from(this.buffer.subarray(0, bytes)));
       return;
     }

@@ -5,6 +5,9 @@
  *   waiting ──dial──► dialling ──handshake──► up
  *      ▲                 │                     │
  *      └──── backoff ◄───┴────── error ◄───────┘     a stable connection is redialled without backoff
+ *
+ * TLS checks certificates only in its handshake, so a change of credentials needs a new connection. The link renews it
+ * without losing frames: it half-closes, waits until all bytes are acknowledged and redials, queueing frames meanwhile.
  */
 import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
@@ -12,6 +15,7 @@ import { Channel, type PeerAddress, type PeerEvent, type Timer } from '../ports.
 import { parseAddress } from './address.js';
 import {
   checkIdentity,
+  checkTarget,
   clusterIdStillMatches,
   decodeHelloResponse,
   encodeHello,
@@ -23,8 +27,9 @@ import {
   PROTOCOL_VERSION,
   type Rejection,
 } from './handshake.js';
-import type { LinkContext } from './link-context.js';
+import { type LinkContext, TICK_MS } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
+import { PeerCertificate, type PeerTls, tlsProblem } from './peer-tls.js';
 import { SendQueue } from './send-queue.js';
 import { dial } from './tcp-sockets.js';
 
@@ -33,7 +38,6 @@ const STABLE_AFTER_MS = 1000;
 /** A dial older than this is restarted when the peer connects to us. */
 const STALE_DIAL_MS = 200;
 const ACK_BYTES = 8;
-export const TICK_MS = 1000;
 
 interface CloseCause {
   readonly reason: string;
@@ -64,6 +68,11 @@ export class PeerLink {
   #backoffMs: number;
   #own: Identity;
   #remote: Identity | null = null;
+  #dialledWith: PeerTls | undefined;
+  #certificate: PeerCertificate | null = null;
+  /** For how long the credentials of either side have been out of date. */
+  #outdatedMs = 0;
+  #renewing = false;
   #maxFrameBytes = 0;
   #sentBytes = 0;
   #ackedBytes = 0;
@@ -88,7 +97,7 @@ export class PeerLink {
   }
 
   get isUp(): boolean {
-    return this.#phase === 'up';
+    return this.#phase === 'up' || this.#renewing;
   }
 
   get queuedBytes(): number {
@@ -113,7 +122,7 @@ export class PeerLink {
   peerDialled(): void {
     this.#backoffMs = this.#context.limits.backoffMinMs;
     const stale = this.#phase === 'dialling' && this.#context.clock.monotonicMs() - this.#sinceMs > STALE_DIAL_MS;
-    if (stale) this.#abandon();
+    if (stale && !this.#renewing) this.#abandon();
     if (this.#phase === 'waiting') this.dial();
   }
 
@@ -141,17 +150,23 @@ export class PeerLink {
     this.#sinceMs = clock.monotonicMs();
     const { socket, ready } = dial(to, tls, this.#wrongAddresses);
     this.#socket = socket;
+    this.#dialledWith = tls;
+    this.#outdatedMs = 0;
     this.#timer = clock.after(limits.handshakeMs, () => this.#end(socket, { reason: 'handshake timed out' }));
     let failure: NodeJS.ErrnoException | null = null;
     const reader = new HandshakeReader();
     socket.on('error', (error) => {
       failure = error;
+      const problem = tlsProblem(socket, error);
+      if (problem !== null) this.#emitOnce(problem, { kind: 'refused', reason: problem });
     });
     socket.once(ready, () => this.#sendHello(socket));
     socket.on('data', (chunk) => this.#onData(socket, reader, chunk));
     socket.on('drain', this.#onDrain);
     socket.once('end', () => socket.destroy());
     socket.once('close', () => {
+      const drained = this.#renewing && this.#phase === 'up' && this.#ackedBytes === this.#sentBytes;
+      if (drained && socket === this.#socket) return this.dial();
       this.#end(socket, { reason: failure?.message ?? 'closed by the peer', gone: failure?.code === 'ECONNREFUSED' });
     });
   }
@@ -185,11 +200,14 @@ export class PeerLink {
       return;
     }
     const response = decodeHelloResponse(handshake.body);
-    const isTarget = response.node === this.#peer;
-    const rejection =
-      response.rejection ??
-      (isTarget ? null : { name: 'wrong_node' as const, detail: `expected ${this.#peer}, reached ${response.node}` }) ??
-      checkIdentity(this.#own, response, this.#address.incarnation);
+    this.#certificate = new PeerCertificate(this.#context, socket);
+    // Only the intended peer is believed, since a rejection can tell this node that it was removed.
+    const stranger = this.#certificate.check(response.node) ?? checkTarget(response.node, this.#peer)?.detail;
+    if (stranger !== undefined) {
+      this.#reject(socket, { name: 'wrong_node', detail: stranger });
+      return;
+    }
+    const rejection = response.rejection ?? checkIdentity(this.#own, response, this.#address.incarnation);
     if (rejection !== null) {
       this.#reject(socket, rejection, idTakenIn(response));
       return;
@@ -216,7 +234,22 @@ export class PeerLink {
     if (this.#own.clusterId === null && remote.clusterId !== null) {
       this.#context.learnClusterId(remote.clusterId, remote.node);
     }
-    this.#context.emit(this.#peer, { kind: 'up', incarnation: remote.incarnation });
+    if (this.#renewing) {
+      this.#renewing = false;
+      this.#flush();
+    } else this.#context.emit(this.#peer, { kind: 'up', incarnation: remote.incarnation });
+  }
+
+  #renewIfOutdated(): void {
+    const { tls, clock, limits } = this.#context;
+    if (tls === this.#dialledWith && this.#certificate!.isTrusted) return;
+    this.#outdatedMs += TICK_MS;
+    if (this.#outdatedMs < limits.renewMs) return;
+    const socket = this.#socket!;
+    this.#renewing = true;
+    this.#queue.rewind();
+    this.#timer = clock.after(limits.handshakeMs, () => this.#end(socket, { reason: 'renewal timed out' }));
+    socket.end();
   }
 
   #reject(socket: Socket, rejection: Rejection, takenIn?: string): void {
@@ -230,7 +263,7 @@ export class PeerLink {
 
   #end(socket: Socket | null, cause: CloseCause): void {
     if (socket === null || socket !== this.#socket) return;
-    const wasUp = this.#phase === 'up';
+    const wasUp = this.isUp;
     // Two new nodes reconnect as soon as one of them learns the cluster id, which is no failure.
     const wasProvisional = this.#own.clusterId === null && this.#remote?.clusterId === null;
     const stable = wasUp && this.#context.clock.monotonicMs() - this.#sinceMs >= STABLE_AFTER_MS;
@@ -257,6 +290,7 @@ export class PeerLink {
     const socket = this.#socket;
     this.#socket = null;
     this.#remote = null;
+    this.#renewing = false;
     this.#phase = 'waiting';
     this.#queue.clear();
     socket?.destroy();
@@ -286,7 +320,7 @@ export class PeerLink {
   // ---- Sending
 
   send(channel: Channel, frame: Uint8Array, lane?: number): boolean {
-    if (this.#phase !== 'up') return false;
+    if (!this.isUp) return false;
     if (frame.length > this.#maxFrameBytes) {
       this.#report('frame_too_large', `frame of ${frame.length} bytes exceeds the limit of ${this.#maxFrameBytes}`);
       return false;
@@ -316,7 +350,7 @@ export class PeerLink {
   }
 
   #flush(): void {
-    if (this.#phase !== 'up' || !this.#checkCluster()) return;
+    if (this.#phase !== 'up' || this.#renewing || !this.#checkCluster()) return;
     const { limits, writer, counters } = this.#context;
     const socket = this.#socket!;
     for (;;) {
@@ -357,7 +391,8 @@ export class PeerLink {
    * Detects a stalled connection. Counts ticks rather than time, so a local process pause is not blamed on the peer.
    */
   tick(): void {
-    if (this.#phase !== 'up' || !this.#checkCluster()) return;
+    if (this.#phase !== 'up' || this.#renewing || !this.#checkCluster()) return;
+    this.#renewIfOutdated();
     const waiting = this.#sentBytes > this.#ackedBytes && this.#ackedBytes === this.#ackedAtTickBytes;
     this.#stalledTicks = waiting ? this.#stalledTicks + 1 : 0;
     this.#ackedAtTickBytes = this.#ackedBytes;

@@ -45,6 +45,11 @@ export class SendQueue {
     return this.#raft.bytes + this.#rpc.bytes + this.#snapshot.bytes;
   }
 
+  /** Makes partly sent frames start over, for a new connection. */
+  rewind(): void {
+    for (const channel of [this.#raft, this.#rpc, this.#snapshot]) channel.rewind();
+  }
+
   clear(): void {
     this.#raft.clear();
     this.#rpc.clear();
@@ -153,6 +158,11 @@ class ChannelQueue {
     if (!lane.empty) this.#lanes.set(laneId, lane);
   }
 
+  rewind(): void {
+    this.#priority.rewind();
+    for (const lane of this.#lanes.values()) this.#lanesBytes += lane.rewind();
+  }
+
   clear(): void {
     this.#priority.clear();
     this.#lanes.clear();
@@ -205,6 +215,14 @@ class Lane {
     } else {
       this.#frames[this.#head - 1] = NOTHING;
     }
+  }
+
+  /** Returns the number of bytes that are queued again. */
+  rewind(): number {
+    const sentBytes = this.#offset;
+    this.#offset = 0;
+    this.bytes += sentBytes;
+    return sentBytes;
   }
 
   clear(): void {

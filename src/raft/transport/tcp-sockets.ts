@@ -1,17 +1,10 @@
 /** Opens peer sockets and listeners, over plain TCP or mutual TLS. */
 import { lookup as lookUp } from 'node:dns';
 import { createServer, connect as dialTcp, type LookupFunction, type Server, type Socket } from 'node:net';
-import { createServer as createTlsServer, connect as dialTls, type PeerCertificate } from 'node:tls';
+import { connect as dialTls, Server as TlsServer } from 'node:tls';
 import type { HostPort } from './address.js';
-
-/** PEM-encoded credentials. Both sides verify the other's certificate against `ca`. */
-export interface TransportTls {
-  readonly key: string | Buffer;
-  readonly cert: string | Buffer;
-  readonly ca: string | Buffer;
-  /** Overrides host name verification. */
-  readonly checkServerIdentity?: (host: string, certificate: PeerCertificate) => Error | undefined;
-}
+import type { LinkContext } from './link-context.js';
+import { type PeerTls, tlsProblem } from './peer-tls.js';
 
 type LookupCallback = Parameters<LookupFunction>[2];
 interface LookupWaiter {
@@ -66,23 +59,15 @@ interface Dialled {
 }
 
 /** Connects to `to`. If the host is a name, skips the addresses in `except`. */
-export function dial(to: HostPort, tls: TransportTls | undefined, except: ReadonlySet<string>): Dialled {
+export function dial(to: HostPort, tls: PeerTls | undefined, except: ReadonlySet<string>): Dialled {
   let socket: Socket;
   const lookup = lookupExcept(except, () => socket.destroyed);
   if (tls === undefined) {
     socket = dialTcp({ host: to.host, port: to.port, noDelay: true, lookup });
     return { socket, ready: 'connect' };
   }
-  const { key, cert, ca, checkServerIdentity } = tls;
-  socket = dialTls({
-    ...to,
-    lookup,
-    key,
-    cert,
-    ca,
-    minVersion: 'TLSv1.3',
-    ...(checkServerIdentity === undefined ? {} : { checkServerIdentity }),
-  });
+  // A peer is identified by its node id, not by its address; see `PeerCertificate`.
+  socket = dialTls({ ...to, lookup, secureContext: tls.secureContext, checkServerIdentity: () => undefined });
   socket.setNoDelay(true);
   return { socket, ready: 'secureConnect' };
 }
@@ -91,19 +76,22 @@ export interface Listener {
   readonly address: HostPort;
   /** Exempts the connection with this `remoteName` from the limit on handshakes. */
   keep(remote: string): void;
+  /** Applies to later connections. */
+  setTls(tls: PeerTls): void;
   close(): Promise<void>;
 }
 
 /** Starts listening, or rejects if the port cannot be bound. `accepted` receives each established socket. */
 export function listen(
   at: HostPort,
-  tls: TransportTls | undefined,
+  tls: PeerTls | undefined,
   { handshakeMs, handshakes }: { readonly handshakeMs: number; readonly handshakes: number },
   accepted: (socket: Socket) => void,
-  failed: (remote: string, error: Error) => void,
+  report: LinkContext['report'],
 ): Promise<Listener> {
   const server =
-    tls === undefined ? createServer({ noDelay: true }, accepted) : tlsServer(tls, handshakeMs, accepted, failed);
+    tls === undefined ? createServer({ noDelay: true }, accepted) : tlsServer(tls, handshakeMs, accepted, report);
+  const failed = (remote: string, reason: string): void => report({ name: 'listener', node: null, remote, reason });
   const sockets = new Set<Socket>();
   // Oldest first. Under TLS, `accepted` gets a different socket object with the same remote name.
   const pending = new Map<Socket, string>();
@@ -119,36 +107,52 @@ export function listen(
     const [oldest, remote] = pending.entries().next().value!;
     pending.delete(oldest);
     oldest.destroy();
-    failed(remote, new Error(`more than ${handshakes} connections without a handshake; closed the oldest`));
+    failed(remote, `more than ${handshakes} connections without a handshake; closed the oldest`);
   });
   const keep = (remote: string): void => {
     for (const [socket, name] of pending) if (name === remote) pending.delete(socket);
+  };
+  const setTls = ({ options }: PeerTls): void => {
+    if (!(server instanceof TlsServer)) throw new Error('invariant: the listener was opened with TLS');
+    server.setSecureContext(options);
   };
   return new Promise((resolve, reject) => {
     server.once('error', reject);
     server.listen(at.port, at.host, () => {
       server.off('error', reject);
       // An accept error, such as running out of file descriptors, must not crash the node.
-      server.on('error', (error) => failed('', error));
-      resolve({ address: { host: at.host, port: boundPort(server) }, keep, close: () => closeServer(server, sockets) });
+      server.on('error', (error) => failed('', error.message));
+      resolve({
+        address: { host: at.host, port: boundPort(server) },
+        keep,
+        setTls,
+        close: () => closeServer(server, sockets),
+      });
     });
   });
 }
 
 function tlsServer(
-  { key, cert, ca }: TransportTls,
+  { options }: PeerTls,
   handshakeMs: number,
   accepted: (socket: Socket) => void,
-  failed: (remote: string, error: Error) => void,
+  report: LinkContext['report'],
 ): Server {
-  const options = { key, cert, ca, requestCert: true, rejectUnauthorized: true } as const;
-  const server = createTlsServer({ ...options, minVersion: 'TLSv1.3', handshakeTimeout: handshakeMs });
+  const server = new TlsServer({
+    ...options,
+    requestCert: true,
+    rejectUnauthorized: true,
+    handshakeTimeout: handshakeMs,
+  });
   server.on('secureConnection', (socket) => {
     socket.setNoDelay(true);
     accepted(socket);
   });
   server.on('tlsClientError', (error, socket) => {
-    failed(remoteName(socket), error);
+    // The TLS socket may be closed by now, but the TCP socket below it has cached the address.
+    const remote = remoteName((socket as { _parent?: Socket })._parent ?? socket);
+    const problem = tlsProblem(socket, error);
+    if (problem !== null) report({ name: 'inbound_refused', node: null, remote, reason: problem });
     socket.destroy();
   });
   return server;

@@ -13,12 +13,14 @@ import {
   type LinkContext,
   newCounters,
   SocketWriter,
+  TICK_MS,
   type TransportEvent,
   type TransportLimits,
   type TransportStats,
 } from './link-context.js';
-import { PeerLink, TICK_MS } from './peer-link.js';
-import { type Listener, listen, type TransportTls } from './tcp-sockets.js';
+import { PeerLink } from './peer-link.js';
+import { parsePeerTls, type TransportTls } from './peer-tls.js';
+import { type Listener, listen } from './tcp-sockets.js';
 import { CHANNELS } from './wire-frame.js';
 
 export interface TcpTransportOptions {
@@ -37,13 +39,15 @@ export interface TcpTransportOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly limits?: Partial<TransportLimits>;
-  readonly tls?: TransportTls;
+  readonly tls?: TransportTls | undefined;
 }
 
 export interface TcpTransport extends Transport {
   /** The bound address. */
   readonly address: HostPort;
   stats(): TransportStats;
+  /** Replaces the credentials of a transport with TLS. Connections switch to them without losing frames. */
+  setTls(tls: TransportTls): void;
 }
 
 /** Starts the transport. Rejects with the system error, such as `EADDRINUSE`, if it cannot listen. */
@@ -82,7 +86,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
       clock: options.clock,
       random: options.random,
       limits,
-      tls: options.tls,
+      tls: options.tls && parsePeerTls(options.tls),
       counters: newCounters(),
       writer: new SocketWriter(limits.socketBytes),
       identity: () => ({ clusterId: clusterId(), node: self, incarnation }),
@@ -103,7 +107,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
       (socket) => {
         this.#accepted.add(new InboundConnection(this.#context, this, socket));
       },
-      (remote, error) => report({ name: 'listener', node: null, remote, reason: error.message }),
+      report,
     );
     this.#armTick();
   }
@@ -120,6 +124,11 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
       queuedBytes += link.queuedBytes;
     }
     return { ...this.#context.counters, connected, queuedBytes, inbound: this.#inbound.size };
+  }
+
+  setTls(tls: TransportTls): void {
+    this.#context.tls = parsePeerTls(tls);
+    this.#listener!.setTls(this.#context.tls);
   }
 
   // ---- Transport

@@ -83,6 +83,8 @@ export class LocalTestbed implements Testbed {
         nodes,
         shards,
         replicas,
+        // Network namespaces have addresses beyond loopback.
+        config: { insecure: true },
         addresses: (ids) => testbed.#place(ids),
         prepare: (node) => testbed.disks?.mount(node.dataDir),
         launch: (id) => testbed.#launch(id),

@@ -1,13 +1,15 @@
 /** Runs a cluster of real node processes for tests and benchmarks, in a temporary directory and on free ports. */
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
 import type { ClusterView, MapView } from '../../../src/kv/client/index.js';
+import type { LocalSecurity } from '../../../src/kv/tls/cert-directory.js';
 import { freePorts } from './ports.js';
 import { PROGRAM } from './program.js';
+import { type Access, jsonOf, rawRequest, setAccess } from './raw-http.js';
 import { until } from './until.js';
 
 export { until } from './until.js';
@@ -19,6 +21,8 @@ export interface LocalClusterOptions {
   readonly nodes?: number;
   readonly shards?: number;
   readonly replicas?: number;
+  /** Enables TLS and tokens, with the files of `quorate certs create` in `<dir>/certs`. */
+  readonly secure?: boolean;
   /** Merged into every node's configuration file. */
   readonly config?: Readonly<Record<string, unknown>>;
   /** Chooses listen addresses, once per start attempt. Default: free ports on 127.0.0.1. */
@@ -73,11 +77,29 @@ async function freeAddresses(ids: readonly string[]): Promise<NodeAddresses[]> {
   return ids.map((_, i) => ({ http: `127.0.0.1:${ports[i]}`, peer: `127.0.0.1:${ports[ids.length + i]}` }));
 }
 
+const accessIn = (dir: string): Access => ({
+  ca: readFileSync(join(dir, 'certs/ca.crt'), 'utf8'),
+  token: readFileSync(join(dir, 'certs/root.token'), 'utf8').trim(),
+});
+
+/** Issues the nodes' certificates and returns the settings that use them. */
+function secureNodes(dir: string, ids: readonly string[], places: readonly NodeAddresses[]): LocalSecurity['config'] {
+  const hosts = places.map(({ http }) => new URL(`https://${http}`).hostname);
+  const args = [PROGRAM, 'certs', 'create', `--nodes=${ids}`, `--hosts=${hosts}`, '--output=json'];
+  const output = execFileSync(process.execPath, args, { cwd: dir, env: nodeEnvironment(), encoding: 'utf8' });
+  for (const { http } of places) setAccess(`https://${http}`, accessIn(dir));
+  return JSON.parse(output).config;
+}
+
+const urlOf = (address: string, { secure }: LocalClusterOptions): string => `${secure ? 'https' : 'http'}://${address}`;
+const probe = (node: LocalNode, path: string) => rawRequest(node.http, path, { timeoutMs: PROBE_MS });
+
 async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<LocalNode[]> {
   const count = options.nodes ?? 3;
   const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`);
   const places = await (options.addresses ?? freeAddresses)(ids);
   const peers = Object.fromEntries(ids.map((id, i) => [id, places[i]!.advertisedPeer ?? places[i]!.peer]));
+  const security = options.secure ? secureNodes(dir, ids, places) : {};
   return ids.map((id, i): LocalNode => {
     const dataDir = join(dir, id);
     mkdirSync(dataDir);
@@ -89,10 +111,18 @@ async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<
       listen: { http, peer },
       advertise: { http, peer: peers[id] },
       bootstrap: { nodes: peers, shards: options.shards ?? 2, replicas: options.replicas ?? Math.min(3, count) },
+      ...security,
       ...options.config,
     };
     writeFileSync(configFile, stringify(config));
-    const node = { id, http: `http://${http}`, configFile, dataDir, logFile: join(dir, `${id}.log`), process: null };
+    const node = {
+      id,
+      http: urlOf(http, options),
+      configFile,
+      dataDir,
+      logFile: join(dir, `${id}.log`),
+      process: null,
+    };
     options.prepare?.(node);
     return node;
   });
@@ -150,9 +180,10 @@ export class LocalCluster {
     const configFile = join(this.dir, `${id}.yaml`);
     const advertise = { http, peer: advertisedPeer };
     const config = { id, data_dir: dataDir, listen: { http, peer }, advertise, join: [...peers] };
-    writeFileSync(configFile, stringify({ ...config, ...this.#options.config }));
+    const security = this.#options.secure ? secureNodes(this.dir, [id], [{ http, peer }]) : {};
+    writeFileSync(configFile, stringify({ ...config, ...security, ...this.#options.config }));
     const logFile = join(this.dir, `${id}.log`);
-    const node: LocalNode = { id, http: `http://${http}`, configFile, dataDir, logFile, process: null };
+    const node: LocalNode = { id, http: urlOf(http, this.#options), configFile, dataDir, logFile, process: null };
     this.#options.prepare?.(node);
     this.#nodes.push(node);
     this.startNode(node);
@@ -169,6 +200,20 @@ export class LocalCluster {
 
   get endpoints(): readonly string[] {
     return this.nodes.map((node) => node.http);
+  }
+
+  /** The client options `ca` and `token` (an admin's) if the cluster is secure. */
+  get access(): Partial<Access> {
+    return this.#options.secure ? accessIn(this.dir) : {};
+  }
+
+  /** The environment in which the CLI reaches this cluster. */
+  get environment(): NodeJS.ProcessEnv {
+    const secure = this.#options.secure && {
+      QUORATE_CA: join(this.dir, 'certs/ca.crt'),
+      QUORATE_TOKEN: this.access.token,
+    };
+    return { ...nodeEnvironment(), QUORATE_ENDPOINTS: this.endpoints.join(','), ...secure };
   }
 
   node(id: string): LocalNode {
@@ -217,7 +262,7 @@ export class LocalCluster {
     let ended = false;
     await until(`${node.id} to be ready`, timeoutMs, async () => {
       ended = node.process === null;
-      return ended || (await fetch(`${node.http}/readyz`, { signal: AbortSignal.timeout(PROBE_MS) })).ok;
+      return ended || (await probe(node, '/readyz')).status === 200;
     });
     if (ended) throw new Error(`${node.id} ended: ${this.logOf(node).trimEnd().split('\n').at(-1)}`);
   }
@@ -248,9 +293,9 @@ export class LocalCluster {
     let last: unknown = new Error('no node is running');
     for (const node of this.running) {
       try {
-        const response = await fetch(node.http + path, { signal: AbortSignal.timeout(PROBE_MS) });
-        if (response.ok) return (await response.json()) as T;
-        last = new Error(`${path}: ${response.status} ${await response.text()}`);
+        const response = await probe(node, path);
+        if (response.status === 200) return jsonOf<T>(response);
+        last = new Error(`${path}: ${response.status} ${response.body}`);
       } catch (error) {
         last = error;
       }
@@ -262,8 +307,8 @@ export class LocalCluster {
   async whenHealthy(timeoutMs = 30_000): Promise<ClusterView> {
     return until('a healthy cluster', timeoutMs, async () => {
       for (const node of this.running) {
-        const ready = await fetch(`${node.http}/readyz`, { signal: AbortSignal.timeout(PROBE_MS) });
-        if (!ready.ok) throw new Error(`${node.id} is not ready: ${await ready.text()}`);
+        const ready = await probe(node, '/readyz');
+        if (ready.status !== 200) throw new Error(`${node.id} is not ready: ${ready.body}`);
       }
       const view = await this.clusterView();
       const led = view.shards.every((shard) => shard.leader !== null) && view.controller.leader !== null;

@@ -1,5 +1,6 @@
 /** A minimal HTTP client without retries. Unlike `fetch`, it sends paths without normalizing or re-encoding them. */
 import { Agent, request as httpRequest, type IncomingHttpHeaders } from 'node:http';
+import { Agent as HttpsAgent } from 'node:https';
 
 export interface RawResponse {
   readonly status: number;
@@ -10,6 +11,8 @@ export interface RawResponse {
 export interface RawRequest {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
+  /** Omits the token given to `setAccess`. */
+  readonly anonymous?: boolean;
   readonly body?: string | Uint8Array;
   /** Socket inactivity timeout. Default: 15 s, which exceeds the server's default request timeout. */
   readonly timeoutMs?: number;
@@ -30,13 +33,36 @@ export class NoResponseError extends Error {
 
 const agent = new Agent({ keepAlive: true, maxSockets: Number.POSITIVE_INFINITY });
 
+/** The client options for a secure cluster. */
+export interface Access {
+  readonly ca: string;
+  readonly token: string;
+}
+
+const secureNodes = new Map<string, { readonly agent: Agent; readonly token: string }>();
+
+/** Makes `rawRequest` trust the CA for `base`, and send the token unless a request has its own or is `anonymous`. */
+export function setAccess(base: string, { ca, token }: Access): void {
+  secureNodes.set(base, { agent: new HttpsAgent({ keepAlive: true, ca }), token });
+}
+
 /** Sends one request for `target` (path and query) to `base` (`http://host:port`). Throws `NoResponseError`. */
 export function rawRequest(base: string, target: string, options: RawRequest = {}): Promise<RawResponse> {
   const { method = 'GET', headers = {}, body, timeoutMs = 15_000 } = options;
-  const { hostname, port } = new URL(base);
+  const { protocol, hostname, port } = new URL(base);
+  const secure = secureNodes.get(base);
+  const bearer = secure && !options.anonymous ? { Authorization: `Bearer ${secure.token}` } : {};
   return new Promise((resolve, reject) => {
     const length = body === undefined ? {} : { 'Content-Length': String(Buffer.byteLength(body)) };
-    const request = httpRequest({ agent, hostname, port, method, path: target, headers: { ...length, ...headers } });
+    const request = httpRequest({
+      agent: secure?.agent ?? agent,
+      protocol,
+      hostname,
+      port,
+      method,
+      path: target,
+      headers: { ...length, ...bearer, ...headers },
+    });
     const fail = (error: NodeJS.ErrnoException): void => reject(new NoResponseError(error));
     request.setTimeout(timeoutMs, () =>
       request.destroy(Object.assign(new Error(`timed out after ${timeoutMs} ms`), { code: 'ETIMEDOUT' })),

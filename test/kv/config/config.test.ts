@@ -354,3 +354,28 @@ test('accepts the same text length as the controller', () => {
   };
   expect([kept(CLUSTER_TEXT_MAX), kept(CLUSTER_TEXT_MAX + 1)]).toEqual([true, false]);
 });
+
+describe('security', () => {
+  const TLS = 'tls: { cert_file: "/c/{id}.crt", key_file: "/c/{id}.key", ca_file: /c/ca.crt }\n';
+  const AUTH = 'auth: { root_token_file: /c/root.token }\n';
+
+  test.each([
+    ['listen.http', '0.0.0.0:7001'],
+    ['listen.peer', '[::]:7101'],
+    ['listen.http', '127.0.0.1.example.com:7001'],
+  ])('needs TLS and authentication for %s %s', (path, address) => {
+    const errorWith = (text: string, env = {}) => errorOf(EXAMPLE + text, env, { [path]: address });
+    expect(errorWith('')).toMatch(new RegExp(`^${path}: .*quorate certs create.*insecure: true`));
+    expect(errorWith(TLS)).toContain('set auth.root_token_file, or');
+    expect(errorWith(AUTH)).toContain('tls.ca_file, or');
+    expect(errorWith('insecure: true', { QUORATE_INSECURE: 'false' })).toContain('needs TLS');
+    expect(errorWith('', { QUORATE_INSECURE: 'no' })).toContain('insecure: must be true or false');
+    expect([errorWith(TLS + AUTH), errorWith('insecure: true')]).toEqual(['accepted', 'accepted']);
+  });
+
+  test('puts the node id in TLS paths, and rejects an incomplete section', () => {
+    expect(load(EXAMPLE + TLS)).toMatchObject({ config: { tls: { cert_file: '/c/n1.crt', key_file: '/c/n1.key' } } });
+    expect(errorOf(`${EXAMPLE}tls: { cert_file: a, key_file: b }`)).toBe('tls.ca_file: is required');
+    expect(errorOf(EXAMPLE + TLS, { QUORATE_TLS_API_CERT_FILE: 'a' })).toMatch(/^tls.api_key_file: must be set/);
+  });
+});

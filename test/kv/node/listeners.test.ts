@@ -11,9 +11,12 @@ it.each([
   ['a wildcard', '127.0.0.1', 'kv', ['*'], null],
 ])('chooses the allowed hosts for %s', (_name, bound, advertised, configured, expected) => {
   const config = {
+    tls: null,
     http: { allowedHosts: configured },
     listen: { http: 'box:7001', peer: 'box:7101' },
     advertise: { http: `${advertised}:7001`, peer: 'n1:7101' },
   };
   expect(allowedHosts(config, bound)).toEqual(expected);
+  const tls = { cert_file: 'a', key_file: 'b', ca_file: 'c' };
+  expect(allowedHosts({ ...config, tls }, bound)).toEqual(configured.length === 0 ? null : expected);
 });

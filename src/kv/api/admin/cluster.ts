@@ -13,6 +13,7 @@ export const node = component('Node', {
   ...nodeFields,
   state: z.enum(['healthy', 'suspect', 'down', 'draining', 'replacing']),
   since: timestamp,
+  certificate_expires: timestamp.optional().describe("With TLS, when the first of the node's certificates expires"),
 });
 
 const member = z.object({
@@ -52,6 +53,7 @@ const cluster = component('Cluster', {
   health: z.string().describe('A one-line summary'),
   nodes: z.array(node),
   shards: z.array(shard),
+  certificate_warnings: strings.optional().describe('Certificates that expire within 30 days, if any'),
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),

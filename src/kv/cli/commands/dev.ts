@@ -28,6 +28,7 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
           describe: 'Data directory',
         })
         .option('port', valueOption('HTTP port of the first node (default: 7001)'))
+        .option('secure', booleanOption('Require TLS and tokens; a secured --data stays secure'))
         .option('fresh', booleanOption('Delete existing data before starting'))
         .option('restart', booleanOption('Restart nodes that exit (disable with --no-restart)', true)),
     async (args) => {
@@ -37,6 +38,7 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
         replicas: optional('--replicas', args.replicas, REPLICAS_MIN, CLUSTER_REPLICAS_MAX),
         port: optional('--port', args.port, 1, PORT_MAX),
         data: args.data,
+        secure: args.secure,
         fresh: args.fresh,
         restart: args.restart,
         output: args.output,

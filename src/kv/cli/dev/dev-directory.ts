@@ -3,6 +3,7 @@
  *
  *     quorate-dev.json   initial topology; also marks the directory as safe to wipe
  *     dev.pid            lock file: PID and start time of the supervisor
+ *     certs/, root.token only in a secure cluster
  *     n1/node.yaml       rewritten at every start
  *     n1/data/           node data
  *     n1/node.log        node output, rotated to node.log.1
@@ -54,6 +55,7 @@ export interface NodeFiles {
   readonly directory: string;
   readonly config: string;
   readonly log: string;
+  readonly url: string;
   readonly httpPort: number;
   readonly peerPort: number;
 }
@@ -101,7 +103,7 @@ export function wipe(directory: string): void {
   rmSync(join(directory, MARKER));
 }
 
-export function filesOf(directory: string, topology: Topology, httpPort: number): NodeFiles[] {
+export function filesOf(directory: string, topology: Topology, httpPort: number, secure: boolean): NodeFiles[] {
   return Array.from({ length: topology.nodes }, (_, i) => {
     const id = `n${i + 1}`;
     const home = join(resolve(directory), id);
@@ -110,6 +112,7 @@ export function filesOf(directory: string, topology: Topology, httpPort: number)
       directory: home,
       config: join(home, 'node.yaml'),
       log: join(home, 'node.log'),
+      url: `${secure ? 'https' : 'http'}://${HOST}:${httpPort + i}`,
       httpPort: httpPort + i,
       peerPort: topology.port + PEER_PORT_OFFSET + i,
     };
@@ -117,7 +120,7 @@ export function filesOf(directory: string, topology: Topology, httpPort: number)
 }
 
 /** Runs at every start, so that the files always match the installed version. */
-export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology): void {
+export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology, shared: object = {}): void {
   const peers = Object.fromEntries(nodes.map((node) => [node.id, `${HOST}:${node.peerPort}`]));
   for (const node of nodes) {
     mkdirSync(node.directory, { recursive: true });
@@ -126,6 +129,7 @@ export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology
       data_dir: join(node.directory, 'data'),
       listen: { http: `${HOST}:${node.httpPort}`, peer: `${HOST}:${node.peerPort}` },
       bootstrap: { nodes: peers, shards: topology.shards, replicas: topology.replicas },
+      ...shared,
     });
     writeFileSync(
       node.config,
@@ -134,7 +138,7 @@ export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology
   }
 }
 
-export const baseUrl = (node: NodeFiles): string => `http://${HOST}:${node.httpPort}`;
+export const isSecured = (directory: string): boolean => existsSync(join(directory, 'certs'));
 
 export interface DirectoryLock {
   /** True if the previous holder died without unlocking. Its nodes may still be shutting down. */

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterView, HttpSend } from '../../client/index.js';
 import { CliError } from '../common/errors.js';
-import { baseUrl, type NodeFiles } from './dev-directory.js';
+import type { NodeFiles } from './dev-directory.js';
 import { NodeProcess } from './node-process.js';
 import { probeCluster } from './readiness.js';
 
@@ -19,6 +19,7 @@ export interface SupervisorOptions {
   readonly program: readonly string[];
   readonly restart: boolean;
   readonly send: HttpSend;
+  readonly token: string | undefined;
   readonly report: (line: string) => void;
 }
 
@@ -51,7 +52,7 @@ export class DevSupervisor {
 
   /** Waits until every node is ready and every shard has a leader. Returns null if stopped first. */
   async ready(): Promise<ClusterView | null> {
-    const { send, report } = this.#options;
+    const { send, token, report } = this.#options;
     let reminderMs = performance.now() + REMINDER_INTERVAL_MS;
     for (;;) {
       if (this.#stopped) return null;
@@ -59,8 +60,9 @@ export class DevSupervisor {
       // With --no-restart, skip nodes that have exited.
       const awaited = this.#processes.filter((node) => this.#options.restart || node.running);
       const state = await probeCluster(
-        awaited.map((node) => baseUrl(node.files)),
+        awaited.map((node) => node.files.url),
         send,
+        token,
       );
       if (state.ready) return state.view;
       if (performance.now() > reminderMs) {

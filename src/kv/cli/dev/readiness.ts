@@ -27,13 +27,13 @@ function detailSuffix({ body }: HttpResponse): string {
 }
 
 /** Probes each base URL in turn. Never throws. */
-export async function probeCluster(bases: readonly string[], send: HttpSend): Promise<Readiness> {
+export async function probeCluster(bases: readonly string[], send: HttpSend, token?: string): Promise<Readiness> {
   let last: Readiness = waitingFor('no node is running');
   for (const base of bases) {
     try {
       const response = await send({ method: 'GET', url: `${base}/readyz`, headers: {}, timeoutMs: PROBE_MS });
       if (response.status !== 200) return waitingFor(`${base} is not ready${detailSuffix(response)}`);
-      const client = new QuorateClient({ endpoints: [base], send, timeoutMs: PROBE_MS, direct: false });
+      const client = new QuorateClient({ endpoints: [base], send, token, timeoutMs: PROBE_MS, direct: false });
       last = checkLeaders(await client.cluster());
       if (!last.ready) return last;
     } catch {

@@ -2,14 +2,15 @@
 
 import { resolve } from 'node:path';
 import { createAxiosSend } from '../../client/index.js';
+import type { LocalSecurity } from '../../tls/cert-directory.js';
 import { UsageError } from '../common/errors.js';
 import { info, type OutputFormat, print, warn } from '../common/output.js';
 import { waitForSignal } from '../common/stop-signals.js';
 import { twoReplicaWarning } from '../render/cluster.js';
 import {
-  baseUrl,
   type DirectoryLock,
   filesOf,
+  isSecured,
   lockDirectory,
   type NodeFiles,
   PEER_PORT_OFFSET,
@@ -29,6 +30,7 @@ export interface DevOptions {
   readonly replicas: number | undefined;
   readonly port: number | undefined;
   readonly data: string;
+  readonly secure: boolean;
   readonly fresh: boolean;
   readonly restart: boolean;
   readonly output: OutputFormat;
@@ -60,6 +62,7 @@ function warnIgnored(options: DevOptions, topology: Topology, directory: string)
 interface Prepared {
   readonly topology: Topology;
   readonly nodes: readonly NodeFiles[];
+  readonly security: LocalSecurity | undefined;
 }
 
 async function prepare(options: DevOptions, directory: string, lock: DirectoryLock): Promise<Prepared> {
@@ -73,33 +76,54 @@ async function prepare(options: DevOptions, directory: string, lock: DirectoryLo
     const first = topology.port + PEER_PORT_OFFSET;
     warn(`HTTP ports now start at ${httpPort}; peer ports cannot change and still start at ${first}`);
   }
-  const nodes = filesOf(directory, topology, httpPort);
+  const secure = options.secure || isSecured(directory);
+  const nodes = filesOf(directory, topology, httpPort, secure);
   const ports = nodes.flatMap((node) => [node.httpPort, node.peerPort]);
   const highest = Math.max(...ports);
   if (highest > 65_535) throw new UsageError(`--port: the cluster would need port ${highest}, above 65535`);
   if (new Set(ports).size < ports.length) throw new UsageError('--port: HTTP ports and peer ports would overlap');
   await checkPorts(ports, lock.wasStale ? STALE_LOCK_WAIT_MS : 0);
   if (found === null) writeTopology(directory, topology);
-  writeNodeConfigs(nodes, topology);
-  return { topology, nodes };
+  const tls = secure ? await import('../../tls/cert-directory.js') : undefined;
+  const security = await tls?.secureLocalCluster(
+    directory,
+    nodes.map(({ id }) => id),
+  );
+  writeNodeConfigs(nodes, topology, security?.config);
+  return { topology, nodes, security };
 }
 
-function announce(options: DevOptions, directory: string, { topology, nodes }: Prepared): Promise<void> {
-  const endpoints = nodes.map(baseUrl);
+const shellWord = (text: string): string => (/^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
+
+/** What a shell needs in order to use a secure cluster. Refers to the token's file, so that no log holds the token. */
+function accessHints({ config }: LocalSecurity, endpoints: readonly string[]) {
+  const files = { ca: config.tls.ca_file, token_file: config.auth.root_token_file };
+  const [ca, token] = [shellWord(files.ca), `$(cat ${shellWord(files.token_file)})`];
+  return {
+    files,
+    curl: `curl --cacert ${ca} -H "Authorization: Bearer ${token}"`,
+    lines: [`export QUORATE_ENDPOINTS=${endpoints.join(',')} QUORATE_CA=${ca} QUORATE_TOKEN=${token}`, ''],
+  };
+}
+
+function announce(options: DevOptions, directory: string, { topology, nodes, security }: Prepared): Promise<void> {
+  const endpoints = nodes.map(({ url }) => url);
+  const { files, curl, lines } = security ? accessHints(security, endpoints) : { files: {}, curl: 'curl', lines: [] };
   const at = (i: number): string => endpoints[i % endpoints.length] ?? '';
   const curls = [
-    `curl -X PUT ${at(0)}/v1/kv/greeting -H 'Content-Type: text/plain' --data-binary 'hello'`,
-    `curl ${at(1)}/v1/kv/greeting`,
-    `curl ${at(2)}/v1/cluster`,
+    `${curl} -X PUT ${at(0)}/v1/kv/greeting -H 'Content-Type: text/plain' --data-binary 'hello'`,
+    `${curl} ${at(1)}/v1/kv/greeting`,
+    `${curl} ${at(2)}/v1/cluster`,
   ];
-  const result = { endpoints, data: directory, ...topology, curl: curls };
+  const result = { endpoints, data: directory, ...topology, ...files, curl: curls };
   return print(options.output, result, (colors) =>
     [
       `${colors.green('ready')}: ${topology.nodes} nodes, data in ${directory}`,
-      ...nodes.map((node) => `  ${node.id}  ${baseUrl(node)}  log ${node.log}`),
+      ...nodes.map((node) => `  ${node.id}  ${node.url}  log ${node.log}`),
       '',
       ...curls,
       '',
+      ...lines,
       'Press Ctrl-C to stop',
     ].join('\n'),
   );
@@ -109,11 +133,12 @@ function announce(options: DevOptions, directory: string, { topology, nodes }: P
 export async function runDev(options: DevOptions): Promise<void> {
   const directory = resolve(options.data);
   const lock = lockDirectory(directory);
-  const { send, close } = createAxiosSend();
   try {
     const prepared = await prepare(options, directory, lock);
     const { program, restart } = options;
-    const supervisor = new DevSupervisor({ nodes: prepared.nodes, program, restart, send, report: info });
+    const { ca, token } = prepared.security?.access ?? {};
+    const { send, close } = createAxiosSend(ca);
+    const supervisor = new DevSupervisor({ nodes: prepared.nodes, program, restart, send, token, report: info });
     const signalled = waitForStop(supervisor);
     supervisor.start();
     try {
@@ -127,9 +152,9 @@ export async function runDev(options: DevOptions): Promise<void> {
       await signalled;
     } finally {
       await supervisor.stop();
+      close();
     }
   } finally {
-    close();
     lock.release();
   }
 }

@@ -41,6 +41,8 @@ async function start(config: NodeConfig): ReturnType<typeof startNode> {
 
 /** Exits with 0 after a graceful shutdown, or 1 after a startup failure or fatal error. */
 export async function runNode(config: NodeConfig): Promise<never> {
+  // Service managers and certificate tools send this to request a reload, which happens without it.
+  process.on('SIGHUP', () => {});
   const stopRequested = waitForStop();
   // It is safe to exit during startup: no request has been acknowledged yet.
   const started = await Promise.race([start(config).catch(exitOnStartupError), stopRequested.then(() => null)]);

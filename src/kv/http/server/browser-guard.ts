@@ -15,11 +15,14 @@ const LOCALHOST = /(?:^|\.)localhost$/;
 export class BrowserGuard {
   readonly #cors: CorsPolicy | null;
   readonly #hosts: ReadonlySet<string> | null;
+  readonly #schemes: readonly string[];
   /** Saves parsing: nearly every request has the same `Host` as the one before. */
   #lastAllowedHost = '';
 
   /** @param hosts names allowed in `Host` besides IP addresses and `localhost`, or null to allow all */
-  constructor(cors: CorsPolicy | null, hosts: readonly string[] | null) {
+  constructor(cors: CorsPolicy | null, hosts: readonly string[] | null, tls: boolean) {
+    // A proxy may add TLS. But a page that came without it, which anyone on the path can forge, is another origin.
+    this.#schemes = tls ? ['https'] : ['http', 'https'];
     this.#cors = cors;
     this.#hosts = hosts && new Set(hosts.map((name) => name.toLowerCase().replace(/\.$/, '')));
   }
@@ -51,7 +54,7 @@ export class BrowserGuard {
       return embedded ? 'a page of another origin must use CORS and be listed in cors.origins' : null;
     }
     // Browsers send `Sec-Fetch-*` only to HTTPS and loopback URLs.
-    if (site === undefined && (origin === `http://${host}` || origin === `https://${host}`)) return null;
+    if (site === undefined && this.#schemes.some((scheme) => origin === `${scheme}://${host}`)) return null;
     return this.#cors?.allows(origin) ? null : `Origin ${origin} is not allowed; add it to cors.origins`;
   }
 }

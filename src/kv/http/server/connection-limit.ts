@@ -6,7 +6,7 @@
  * replaces an idle or stalled connection, or else gets 429.
  */
 import { STALLED_MS } from './body-reader.js';
-import type { ServerSocket } from './connections.js';
+import { type ServerSocket, tcpSocketOf } from './connections.js';
 
 const ADMITTED_SHARE = 7 / 8;
 /** What remains when a lower limit closes connections. Less than is admitted, because all of them may be streams. */
@@ -42,7 +42,9 @@ export class ConnectionLimit {
     this.#trimPending();
   }
 
+  /** Call again with the TLS socket, which then takes the place of its TCP socket. */
   add(socket: ServerSocket): void {
+    this.#pending.delete(tcpSocketOf(socket));
     this.#pending.add(socket);
     socket.once('close', () => this.#forget(socket));
     this.#trimPending();

@@ -12,7 +12,12 @@ export interface ServerSocket extends Duplex {
   readonly bytesRead?: number;
   /** `writeQueueSize`: bytes written but not yet accepted by the kernel. */
   readonly _handle?: { readonly writeQueueSize: number } | null;
+  /** Set on a TLS socket. */
+  readonly _parent?: ServerSocket | null;
 }
+
+/** Returns the socket below a TLS socket, or a plain socket itself. Closing either one closes both. */
+export const tcpSocketOf = (socket: ServerSocket): ServerSocket => socket._parent ?? socket;
 
 /**
  * Delay before idle connections are closed. A busy client's next write may already be in transit while its connection
@@ -26,10 +31,11 @@ export class Connections {
 
   constructor(server: Server) {
     this.#server = server;
-    server.on('connection', (socket) => {
+    const track = (socket: ServerSocket): void => {
       this.#open.add(socket);
       socket.once('close', () => this.#open.delete(socket));
-    });
+    };
+    server.on('connection', track).on('secureConnection', track);
   }
 
   /** Resolves when all connections are closed. Those still open after `graceMs` are destroyed. */

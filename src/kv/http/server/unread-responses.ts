@@ -5,7 +5,7 @@
  */
 import type { ServerResponse } from 'node:http';
 import { PROGRESS_BYTES, STALLED_MS } from './body-reader.js';
-import type { ServerSocket } from './connections.js';
+import { type ServerSocket, tcpSocketOf } from './connections.js';
 
 /** Smaller responses are not tracked. */
 export const LARGE_BYTES = 65_536;
@@ -67,4 +67,4 @@ export class UnreadResponses {
   }
 }
 
-const unsentBytes = ({ _handle: handle }: ServerSocket): number => handle?.writeQueueSize ?? 0;
+const unsentBytes = (socket: ServerSocket): number => tcpSocketOf(socket)._handle?.writeQueueSize ?? 0;

@@ -79,6 +79,7 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
     // Older nodes omit this field.
     ...missingReplicaLines(view.missing_replicas ?? []).map((line) => colors.yellow(line)),
     ...balanceLines(colors, view),
+    ...(view.certificate_warnings ?? []).map((line) => colors.yellow(`warning: ${line}`)),
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),
     `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +
       ` (term ${countText(controller.term)}, members ${controller.members.join(', ')})`,

@@ -43,7 +43,8 @@ async function callUpgradedNode(args: GlobalOptions, call: Call): Promise<Upgrad
   let view = await callAt(args.endpoints);
   if (view !== null) return view;
   const { nodes } = await withClient(args, (client) => client.cluster());
-  for (const { http, state } of nodes) if (state === 'healthy') view ??= await callAt(http);
+  const scheme = args.endpoints.includes('https://') ? 'https://' : '';
+  for (const { http, state } of nodes) if (state === 'healthy') view ??= await callAt(scheme + http);
   if (view === null) throw new CliError('no node has been upgraded yet; restart each node with the new build');
   return view;
 }

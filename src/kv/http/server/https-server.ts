@@ -1,0 +1,37 @@
+/** Creates an HTTPS server that tells a plain HTTP client what is wrong, where Node.js would only disconnect it. */
+import type { ServerOptions } from 'node:http';
+import { createServer, type Server } from 'node:https';
+import type { Socket } from 'node:net';
+
+/** PEM text. */
+export interface ApiCertificate {
+  readonly key: string;
+  readonly cert: string;
+}
+
+/** The first byte of a TLS connection (RFC 8446 section 5.1). */
+const HANDSHAKE_RECORD = 22;
+
+/** @param rejection returns the whole response for a client without TLS */
+export function createHttpsServer(options: ServerOptions & ApiCertificate, rejection: () => string): Server {
+  const server = createServer(options);
+  const [startTls] = server.listeners('connection');
+  server.removeAllListeners('connection');
+  server.on('connection', (socket: Socket) => {
+    socket.on('error', () => socket.destroy());
+    // Waiting also keeps a silent connection from costing the memory of a TLS session.
+    socket.once('data', (chunk) => {
+      if (chunk[0] !== HANDSHAKE_RECORD) return void socket.end(rejection());
+      socket.pause().unshift(chunk);
+      startTls!.call(server, socket);
+    });
+  });
+  // The default listener treats a failed handshake as a malformed request, to which no response can be sent.
+  server.removeAllListeners('tlsClientError');
+  server.on('tlsClientError', (_error, socket) => socket.destroy());
+  server.on('secureConnection', (socket) => {
+    socket.allowHalfOpen = true;
+    socket.disableRenegotiation();
+  });
+  return server;
+}

@@ -1,0 +1,145 @@
+/** The procedures of docs/security.md on real processes: securing a cluster, rotation, joining and bad files. */
+import { once } from 'node:events';
+import { copyFileSync, readFileSync } from 'node:fs';
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { connect } from 'node:tls';
+import { afterEach, expect, it, onTestFinished } from 'vitest';
+import { stringify } from 'yaml';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { openTcpTransport } from '../../src/raft/index.js';
+import { runCli } from '../kv/cli/run-cli.js';
+import { systemClock, systemRandom } from '../raft/transport/system-clock.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { rawRequest, setAccess } from './support/raw-http.js';
+
+const TEST_MS = 150_000;
+const WAIT_MS = 30_000;
+
+let cluster: LocalCluster;
+afterEach(() => cluster.close());
+
+const file = (name: string): string => join(cluster.dir, 'certs', name);
+const text = (name: string): string => readFileSync(file(name), 'utf8');
+const timesLogged = (node: LocalNode, line: string): number => cluster.logOf(node).split(line).length - 1;
+
+async function quorate(...args: string[]): Promise<string> {
+  const { exit, out, err } = await runCli(args, { env: cluster.environment });
+  expect(exit, err).toBe(0);
+  return out;
+}
+const certs = (...args: string[]) => quorate('certs', ...args, '--dir', file(''));
+
+/** The certificate that a new connection to the API sees. */
+async function servedCertificate({ http }: LocalNode): Promise<string> {
+  const socket = connect({ host: '127.0.0.1', port: Number(new URL(http).port), ca: text('ca.crt') });
+  await once(socket, 'secureConnect');
+  const pem = String(socket.getPeerX509Certificate());
+  socket.destroy();
+  return pem;
+}
+
+it('secures an open cluster and keeps its data', { timeout: TEST_MS }, async () => {
+  cluster = await LocalCluster.start();
+  await quorate('put', 'greeting', 'hello');
+  const { config } = JSON.parse(await certs('create', '--days=5', '-o', 'json'));
+  for (const node of cluster.nodes) await appendFile(node.configFile, stringify(config));
+  await Promise.all(cluster.nodes.map((node) => cluster.kill(node, 'SIGTERM')));
+  for (const node of cluster.nodes) cluster.startNode(node);
+
+  const endpoints = cluster.endpoints.map((url) => url.replace('http:', 'https:'));
+  for (const url of endpoints) {
+    setAccess(url, { ca: text('ca.crt'), token: text('root.token').trim() });
+    await until(`${url} to be ready`, WAIT_MS, async () => (await rawRequest(url, '/readyz')).status === 200);
+  }
+  const flags = [`--endpoints=${endpoints}`, `--ca=${file('ca.crt')}`, `--token-file=${file('root.token')}`];
+  expect(await quorate('get', 'greeting', ...flags)).toBe('hello');
+  expect((await quorate('status', ...flags)).match(/warning: the certificate of n\d expires/g)).toHaveLength(3);
+  for (const [given, message] of [
+    [[`--endpoints=${cluster.endpoints}`], /use https:/],
+    [flags.slice(0, 1), /certificate is not trusted.*--ca/],
+  ] as const) {
+    expect(await runCli(['get', 'greeting', ...given])).toMatchObject({ out: '', err: expect.stringMatching(message) });
+  }
+});
+
+it('replaces the CA and all certificates under load with no failed request', { timeout: TEST_MS }, async () => {
+  cluster = await LocalCluster.start({ secure: true });
+  const failures: unknown[] = [];
+  let running = true;
+  let completed = 0;
+  // Without retries or idempotency keys, and mostly forwarded, so that one lost frame shows.
+  const load = [...cluster.endpoints, ...cluster.endpoints].map(async (url) => {
+    for (; running; completed++) {
+      await rawRequest(url, `/v1/kv/k${completed % 100}`, { method: 'PUT', body: 'v' }).then(
+        ({ status, body }) => status < 300 || failures.push(String(body)),
+        (error) => failures.push(error),
+      );
+    }
+  });
+  onTestFinished(() => {
+    running = false;
+  });
+  const stolen = await openPeer('n9');
+  const { nodes } = await cluster.clusterView();
+  stolen.setPeers(new Map(nodes.map(({ id, peer }) => [id, { address: peer, incarnation: null }])));
+  await until('the old certificate to be accepted', WAIT_MS, async () => stolen.stats().connected === 3);
+
+  for (const [step, args] of [['rotate-ca'], ['create', '--renew'], ['prune-ca']].entries()) {
+    await certs(...args);
+    for (const node of cluster.nodes) {
+      setAccess(node.http, { ca: text('ca.crt'), token: cluster.access.token! });
+      await until('a reload', WAIT_MS, async () => timesLogged(node, 'certificates reloaded') > step);
+      expect(await servedCertificate(node)).toBe(text(`${node.id}.crt`));
+    }
+  }
+  // By then, the nodes would also have closed their own connections if those still used the old CA.
+  await until('the old certificate to be dropped', WAIT_MS, async () => stolen.stats().connected === 0);
+  running = false;
+  await Promise.all(load);
+  expect(failures).toEqual([]);
+  expect(completed).toBeGreaterThan(100);
+  for (const node of cluster.nodes) expect(timesLogged(node, 'no longer trusted')).toBe(1);
+});
+
+/** Opens a transport that has the certificate of `holder` and claims to be `self`. */
+async function openPeer(holder: string, self = holder) {
+  await certs('create', `--nodes=${holder}`);
+  const transport = await openTcpTransport({
+    self,
+    listen: { host: '127.0.0.1', port: 0 },
+    incarnation: 'new',
+    clusterId: () => null,
+    clock: systemClock,
+    random: systemRandom,
+    tls: { cert: text(`${holder}.crt`), key: text(`${holder}.key`), ca: text('ca.crt') },
+  });
+  onTestFinished(() => transport.close());
+  return transport;
+}
+
+it('lets a node join, and rejects its certificate once it is removed', { timeout: TEST_MS }, async () => {
+  cluster = await LocalCluster.start({ secure: true });
+  await cluster.whenReady(await cluster.join('n4'));
+  await quorate('nodes', 'drain', 'n4');
+  await until('n4 to be removed', WAIT_MS, async () => (await cluster.map()).nodes.length === 3);
+  const seed = (await cluster.map()).nodes[0]!.peer;
+  const removed = await openPeer('n4');
+  await until('n4 to be rejected', WAIT_MS, async () => (await removed.discover(seed)) === null);
+  expect(await (await openPeer('n4', 'n5')).discover(seed)).toBeNull();
+  expect(await (await openPeer('n5')).discover(seed)).toMatchObject({ node: 'n1' });
+});
+
+it('keeps its certificate when the key is wrong, and does not start with that key', { timeout: TEST_MS }, async () => {
+  cluster = await LocalCluster.start({ secure: true, nodes: 2 });
+  const node = cluster.node('n1');
+  copyFileSync(file('n2.key'), file('n1.key'));
+  node.process!.kill('SIGHUP');
+  await until('the error', WAIT_MS, async () => timesLogged(node, 'does not match the certificate') === 1);
+  expect(await servedCertificate(node)).toBe(text('n1.crt'));
+  const client = new QuorateClient({ endpoints: [node.http], ...cluster.access });
+  await client.put('large', Buffer.alloc(1_000_000)).finally(() => client.close());
+  expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
+  const err = expect.stringMatching(/^quorate: tls.key_file: \S+ does not match .*\n$/);
+  expect(await runCli(['node', '--config', node.configFile])).toMatchObject({ exit: 1, out: '', err });
+});
