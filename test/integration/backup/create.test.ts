@@ -4,6 +4,7 @@ import { backupMethods } from '../../../src/kv/backup/cut/backup-methods.js';
 import { shardMethods } from '../../../src/kv/replica/shard-methods.js';
 import { Rpc } from '../../../src/kv/rpc/rpc.js';
 import { decodeCommand, type KvCommand } from '../../../src/kv/store/index.js';
+import { recordKey } from '../../../src/kv/store/format/key-layout.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { spyOn } from '../../sim/common/spy.js';
 import { type CollectedBackup, type CollectOptions, collectBackup } from '../../support/collect-backup.js';
@@ -153,6 +154,15 @@ describe('the cut', () => {
     expect(await putMs(x, '2')).toBeLessThan(550);
   });
 
+  it('does not let a second pause extend or cut short the first', async () => {
+    const { cluster, x, putMs } = await setUp();
+    const leader = cluster.replica('n1', 1);
+    leader.pauseProposals('first', 200);
+    for (const owner of ['second', 'third']) leader.pauseProposals(owner, 5_000);
+    leader.resumeProposals('third');
+    expect(await putMs(x, '1')).toBeCloseTo(200, -2);
+  });
+
   it('names an unavailable shard, and does not pause the others', async () => {
     const { cluster, start } = await setUp();
     const holds = gateHold(1);
@@ -274,6 +284,14 @@ describe('failures', () => {
     gate.open();
     expect(await values(backup)).toEqual(['0', '0']);
     expect(restarts).toEqual(["n1, which holds the backup's view of s1, did not respond"]);
+  });
+
+  it('fails if the engine has lost a row', async () => {
+    const { cluster, x, start } = await setUp();
+    const leader = cluster.replica('n1', 1);
+    await cluster.settle(leader.settled());
+    await cluster.settle(leader.engine.write([{ key: recordKey(Buffer.from(x)), value: null }]));
+    await expect(cluster.settle(start())).rejects.toThrow('s1 on n1 returned 0 keys instead of 1');
   });
 
   it('serves an abandoned backup through any node until its lease expires, and allows another', async () => {

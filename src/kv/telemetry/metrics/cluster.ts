@@ -1,6 +1,7 @@
 /** The metrics of membership, upgrades and resharding plans. */
 import type { NodeId } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, NEWEST_LEVEL, type PlanState, rebuildsOf } from '../../../shardctrl/index.js';
+import { lastBackupOf } from '../../backup/cut/last-backup.js';
 import { controllerMachineOf } from '../../cluster/controller-service.js';
 import { progressOf } from '../../monitor/plan-observer.js';
 import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
@@ -8,7 +9,7 @@ import type { MetricSources } from './sources.js';
 
 const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done', 'failed', 'cancelled'];
 
-export const clusterMetrics = (self: NodeId, { admin, maps, monitor }: MetricSources): Metric[] => [
+export const clusterMetrics = (self: NodeId, { admin, host, maps, monitor }: MetricSources): Metric[] => [
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
   gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
     monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
@@ -19,6 +20,11 @@ export const clusterMetrics = (self: NodeId, { admin, maps, monitor }: MetricSou
   ),
   gauge('quorate_feature_level', 'Active feature level of the cluster', () => maps.map && maps.level),
   gauge('quorate_feature_level_supported', 'Highest feature level of this build', () => NEWEST_LEVEL),
+  gauge('quorate_backup_last_success_timestamp_seconds', 'Unix time of the last backup, or 0', () => {
+    const last = lastBackupOf(host);
+    if (last === undefined) return null;
+    return last === null ? 0 : Date.parse(last.created) / 1000;
+  }),
 ];
 
 export function planMetrics({ host, monitor }: MetricSources): Metric[] {
