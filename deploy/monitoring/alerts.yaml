@@ -1,0 +1,181 @@
+# Prometheus alert rules for Quorate; see docs/monitoring.md. The labels `job` and `namespace` identify a cluster.
+groups:
+  - name: quorate-availability
+    rules:
+      - alert: QuorateNodeDown
+        expr: max by (job, namespace, peer) (quorate_peer_up) == 0
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "No node receives heartbeats from {{ $labels.peer }}."
+          runbook_url: docs/runbooks/alerts.md#quoratenodedown
+      - alert: QuorateLinkDown
+        expr: quorate_peer_up == 0 and on (job, namespace, peer) quorate_peer_up == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} receives no heartbeats from {{ $labels.peer }}, but other nodes do."
+          runbook_url: docs/runbooks/alerts.md#quoratelinkdown
+      - alert: QuorateScrapeFailing
+        expr: up{job=~".*quorate.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook_url: docs/runbooks/alerts.md#quoratescrapefailing
+      - alert: QuorateClusterDown
+        expr: max by (job, namespace) (up{job=~".*quorate.*"}) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus cannot scrape any node of {{ $labels.job }}."
+          runbook_url: docs/runbooks/alerts.md#quorateclusterdown
+      - alert: QuorateNoLeader
+        expr: max by (job, namespace, group) (quorate_raft_has_leader) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "Group {{ $labels.group }} has no leader."
+          runbook_url: docs/runbooks/alerts.md#quoratenoleader
+      - alert: QuorateNodeNotReady
+        expr: quorate_ready == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} is running but not ready."
+          runbook_url: docs/runbooks/alerts.md#quoratenodenotready
+      - alert: QuorateRequestErrors
+        expr: |-
+          sum by (job, namespace) (rate(quorate_http_requests_total{operation!~"admin|probe", status=~"429|5.."}[5m]))
+            / sum by (job, namespace) (rate(quorate_http_requests_total{operation!~"admin|probe"}[5m])) > 0.05
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of requests fail."
+          runbook_url: docs/runbooks/alerts.md#quoraterequesterrors
+      - alert: QuorateSlowRequests
+        expr: |-
+          histogram_quantile(0.99, sum by (job, namespace, node, le) (
+            rate(quorate_http_request_duration_seconds_bucket{operation=~"get|head|put|update|delete"}[5m])
+          )) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Over 1% of single-key requests to {{ $labels.node }} take more than 500 ms."
+          runbook_url: docs/runbooks/alerts.md#quorateslowrequests
+  - name: quorate-replication
+    rules:
+      - alert: QuorateFrequentLeaderChanges
+        expr: max by (job, namespace, group) (increase(quorate_raft_leader_changes_total[15m])) > 8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The leader of {{ $labels.group }} keeps changing."
+          runbook_url: docs/runbooks/alerts.md#quoratefrequentleaderchanges
+      - alert: QuorateReplicationLag
+        expr: |-
+          max by (job, namespace, group, peer) (quorate_raft_replication_lag_entries) > 10000
+            and on (job, namespace, peer) quorate_peer_up == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replica of {{ $labels.group }} on {{ $labels.peer }} is not catching up."
+          runbook_url: docs/runbooks/alerts.md#quoratereplicationlag
+      - alert: QuorateProposalsFailing
+        expr: sum by (job, namespace, node, reason) (rate(quorate_raft_proposals_failed_total[5m])) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Proposals keep failing on {{ $labels.node }} with reason {{ $labels.reason }}."
+          runbook_url: docs/runbooks/alerts.md#quorateproposalsfailing
+      - alert: QuorateReplicaStopped
+        expr: quorate_raft_damaged + quorate_raft_unsupported > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The replica of {{ $labels.group }} on {{ $labels.node }} has stopped."
+          runbook_url: docs/runbooks/alerts.md#quoratereplicastopped
+      - alert: QuoratePlanStalled
+        expr: quorate_plan_state{state="running"} == 1 and ignoring (state) changes(quorate_map_epoch[15m]) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The resharding plan has made no progress for at least 15 minutes."
+          runbook_url: docs/runbooks/alerts.md#quorateplanstalled
+      - alert: QuoratePlanFailed
+        expr: max by (job, namespace) (quorate_plan_state{state="failed"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The latest resharding plan has failed."
+          runbook_url: docs/runbooks/alerts.md#quorateplanfailed
+  - name: quorate-resources
+    rules:
+      - alert: QuorateDiskFilling
+        expr: quorate_disk_free_bytes / quorate_disk_size_bytes < 0.15
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} has {{ $value | humanizePercentage }} of its disk left."
+          runbook_url: docs/runbooks/alerts.md#quoratediskfilling
+      - alert: QuorateDiskFull
+        expr: quorate_disk_low == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.node }} has too little disk space for new data."
+          runbook_url: docs/runbooks/alerts.md#quoratediskfull
+      - alert: QuorateSlowDisk
+        expr: |-
+          histogram_quantile(0.99, sum by (job, namespace, node, le) (
+            rate(quorate_log_fsync_duration_seconds_bucket[5m])
+          )) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Over 1% of fsyncs on {{ $labels.node }} take more than 250 ms."
+          runbook_url: docs/runbooks/alerts.md#quorateslowdisk
+      - alert: QuorateEventLoopSaturated
+        expr: rate(quorate_event_loop_busy_seconds_total[5m]) > 0.9
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The event loop of {{ $labels.node }} is over 90% busy."
+          runbook_url: docs/runbooks/alerts.md#quorateeventloopsaturated
+      - alert: QuorateConnectionsNearLimit
+        expr: quorate_budget_used{resource="connections"} / quorate_budget_limit > 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} uses {{ $value | humanizePercentage }} of its client connections."
+          runbook_url: docs/runbooks/alerts.md#quorateconnectionsnearlimit
+  - name: quorate-protection
+    rules:
+      - alert: QuorateCertificateExpiring
+        expr: quorate_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires within 14 days."
+          runbook_url: docs/runbooks/alerts.md#quoratecertificateexpiring
+      - alert: QuorateCertificateReloadFailed
+        expr: increase(quorate_tls_reload_failures_total[1h]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} could not load its changed TLS files."
+          runbook_url: docs/runbooks/alerts.md#quoratecertificatereloadfailed
+      - alert: QuorateAccessDenials
+        expr: sum by (job, namespace, reason) (rate(quorate_auth_denials_total[5m])) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests keep being denied with reason {{ $labels.reason }}."
+          runbook_url: docs/runbooks/alerts.md#quorateaccessdenials
+      - alert: QuorateBackupOverdue
+        expr: time() - max by (job, namespace) (quorate_backup_last_success_timestamp_seconds) > 25 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "No backup has completed for over a day."
+          runbook_url: docs/runbooks/alerts.md#quoratebackupoverdue

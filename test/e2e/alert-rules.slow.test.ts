@@ -1,0 +1,108 @@
+/** Evaluates every alert rule on synthetic series, and checks its runbook. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { HAS_PROMETHEUS, promtool, RULES, RULES_FILE, readRepositoryFile } from './support/prometheus.js';
+
+/** Values are a number, or `start+increase` per minute. */
+type Input = readonly [series: string, healthy: number | string, failing?: number | string];
+
+const latency = (metric: string): Input[] => [
+  [`${metric}_bucket{operation="get",le="0.1"}`, '0+100', '0+90'],
+  [`${metric}_bucket{operation="get",le="1"}`, '0+100'],
+  [`${metric}_bucket{operation="get",le="+Inf"}`, '0+100'],
+];
+const DAY_S = 86_400;
+
+const INPUTS: Record<string, Input[]> = {
+  QuorateNodeDown: [
+    ['quorate_peer_up{node="n1",peer="n3"}', 0],
+    ['quorate_peer_up{node="n2",peer="n3"}', 1, 0],
+  ],
+  QuorateLinkDown: [
+    ['quorate_peer_up{node="n1",peer="n3"}', 0],
+    ['quorate_peer_up{node="n2",peer="n3"}', 0, 1],
+  ],
+  QuorateScrapeFailing: [
+    ['up{job="quorate"}', 1, 0],
+    ['up{job="other"}', 0],
+  ],
+  QuorateClusterDown: [
+    ['up{job="quorate",instance="a"}', 0],
+    ['up{job="quorate",instance="b"}', 1, 0],
+  ],
+  QuorateNoLeader: [
+    ['quorate_raft_has_leader{group="s1",node="n1"}', 0],
+    ['quorate_raft_has_leader{group="s1",node="n2"}', 1, 0],
+    ['quorate_raft_has_leader{group="s2",node="n2"}', 1],
+  ],
+  QuorateNodeNotReady: [['quorate_ready', 1, 0]],
+  QuorateRequestErrors: [
+    ['quorate_http_requests_total{operation="get",status="404"}', '0+100'],
+    ['quorate_http_requests_total{operation="probe",status="503"}', '0+100'],
+    ['quorate_http_requests_total{operation="put",status="503"}', '0+1', '0+10'],
+  ],
+  QuorateSlowRequests: latency('quorate_http_request_duration_seconds'),
+  QuorateFrequentLeaderChanges: [['quorate_raft_leader_changes_total', 50, '0+1']],
+  QuorateReplicationLag: [
+    ['quorate_raft_replication_lag_entries{group="s1",peer="n2"}', 100, 20_000],
+    ['quorate_peer_up{peer="n2"}', 1],
+  ],
+  QuorateProposalsFailing: [['quorate_raft_proposals_failed_total', '0+1', '0+100']],
+  QuorateReplicaStopped: [
+    ['quorate_raft_damaged', 0, 1],
+    ['quorate_raft_unsupported', 0],
+  ],
+  QuoratePlanStalled: [
+    ['quorate_plan_state{state="running"}', 1],
+    ['quorate_map_epoch', '5+1', 5],
+  ],
+  QuoratePlanFailed: [['quorate_plan_state{state="failed"}', 0, 1]],
+  QuorateDiskFilling: [
+    ['quorate_disk_free_bytes', 20, 10],
+    ['quorate_disk_size_bytes', 100],
+  ],
+  QuorateDiskFull: [['quorate_disk_low', 0, 1]],
+  QuorateSlowDisk: latency('quorate_log_fsync_duration_seconds'),
+  QuorateEventLoopSaturated: [['quorate_event_loop_busy_seconds_total', '0+50', '0+59']],
+  QuorateConnectionsNearLimit: [
+    ['quorate_budget_used{resource="connections"}', 70, 90],
+    ['quorate_budget_limit{resource="connections"}', 100],
+  ],
+  QuorateCertificateExpiring: [['quorate_tls_certificate_expiry_timestamp_seconds', 15 * DAY_S, 13 * DAY_S]],
+  QuorateCertificateReloadFailed: [['quorate_tls_reload_failures_total', 1, '0+1']],
+  QuorateAccessDenials: [['quorate_auth_denials_total', '0+1', '0+100']],
+  // The test's clock starts at 0.
+  QuorateBackupOverdue: [['quorate_backup_last_success_timestamp_seconds', -DAY_S, -2 * DAY_S]],
+};
+
+function ruleTest(alert: string, fires: boolean): object {
+  const expr = `count(ALERTS{alertname="${alert}",alertstate="firing"})`;
+  return {
+    interval: '1m',
+    input_series: INPUTS[alert]!.map(([series, healthy, failing = healthy]) => ({
+      series,
+      values: `${fires ? failing : healthy}x70`,
+    })),
+    promql_expr_test: [{ expr, eval_time: '65m', exp_samples: fires ? [{ labels: '{}', value: 1 }] : [] }],
+  };
+}
+
+it.skipIf(!HAS_PROMETHEUS)('fires each alert on its failure, and not otherwise', () => {
+  expect(Object.keys(INPUTS)).toEqual(RULES.map(({ alert }) => alert));
+  const dir = mkdtempSync(join(tmpdir(), 'quorate-rules-'));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const tests = RULES.flatMap(({ alert }) => [ruleTest(alert, false), ruleTest(alert, true)]);
+  writeFileSync(
+    join(dir, 'tests.json'),
+    JSON.stringify({ rule_files: [RULES_FILE], evaluation_interval: '5m', tests }),
+  );
+  expect(promtool(['test', 'rules', join(dir, 'tests.json')])).toBeNull();
+});
+
+it('links each alert to its runbook', () => {
+  const path = 'docs/runbooks/alerts.md';
+  expect(readRepositoryFile(path).match(/(?<=^### ).*/gm)).toEqual(RULES.map(({ alert }) => alert));
+  for (const { alert, annotations } of RULES) expect(annotations.runbook_url).toBe(`${path}#${alert.toLowerCase()}`);
+});
