@@ -23,6 +23,9 @@ export interface ChaosOptions {
   readonly network: Network;
   /** Endpoints of an external cluster; empty to start a local one. */
   readonly endpoints: readonly string[];
+  /** Credentials of a secure external cluster. Default: the CLI's environment variables. */
+  readonly caFile: string | undefined;
+  readonly tokenFile: string | undefined;
   /** Report directory. */
   readonly out: string;
   /** Time allowed for every shard to recover after a fault heals. */
@@ -47,6 +50,8 @@ const OPTIONS = {
   replicas: { type: 'string' },
   network: { type: 'string' },
   endpoints: { type: 'string' },
+  ca: { type: 'string' },
+  'token-file': { type: 'string' },
   out: { type: 'string', default: 'chaos-report' },
   limit: { type: 'string', default: '10s' },
   list: { type: 'boolean', default: false },
@@ -90,17 +95,25 @@ function optionsOf(values: Values, drawSeed: () => string): ChaosOptions {
     replicas,
     network: networkOf(values.network ?? 'auto'),
     endpoints,
+    caFile: values.ca,
+    tokenFile: values['token-file'],
     out: values.out === '' ? fail('--out: must name a directory') : values.out,
     limitMs: parseDuration('limit', values.limit, 1_000),
   };
 }
+
+const optional = (flag: string, value?: string): string[] => (value === undefined ? [] : [`--${flag} ${value}`]);
 
 /** Builds the command that repeats a run. Spells out defaults, since they may differ in another build. */
 export function commandOf(options: ChaosOptions): string {
   const { timeMs, limitMs, nemesisNames, workloads, seed, nodes, shards, replicas, network, endpoints } = options;
   const shape =
     endpoints.length > 0
-      ? [`--endpoints ${endpoints.join(',')}`]
+      ? [
+          `--endpoints ${endpoints.join(',')}`,
+          ...optional('ca', options.caFile),
+          ...optional('token-file', options.tokenFile),
+        ]
       : [`--nodes ${nodes} --shards ${shards} --replicas ${replicas} --network ${network}`];
   return [
     `npm run chaos -- --time ${durationOf(timeMs)} --nemesis ${nemesisNames.join(',') || 'all'}`,
@@ -183,7 +196,7 @@ function networkOf(text: string): Network {
 function endpointsOf(text: string | undefined): readonly string[] {
   if (text === undefined) return [];
   return parseList('endpoints', text).map((endpoint) => {
-    if (!/^http:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint))
+    if (!/^https?:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint))
       fail(`--endpoints ${endpoint}: must look like http://127.0.0.1:7001`);
     return endpoint.replace(/\/+$/, '');
   });

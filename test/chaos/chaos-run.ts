@@ -7,6 +7,7 @@ import { setMaxListeners } from 'node:events';
 import { availableParallelism, loadavg } from 'node:os';
 import { SimRandom } from '../support/random.js';
 import { type ChaosOptions, commandOf } from './arguments.js';
+import { connect } from './connect.js';
 import { runFaults } from './drivers/fault-driver.js';
 import { changeLeaders } from './drivers/leader-driver.js';
 import { MembershipDriver } from './drivers/membership-driver.js';
@@ -14,7 +15,6 @@ import { ReshardDriver } from './drivers/reshard-driver.js';
 import { Journal } from './journal.js';
 import { AvailabilityProbe } from './monitor/availability-probe.js';
 import { ClusterMonitor } from './monitor/cluster-monitor.js';
-import { removeKeys } from './remove-keys.js';
 import { type RunRecord, timingOf } from './report/run-record.js';
 import type { RunPlan } from './run-plan.js';
 import { sleep } from './sleep.js';
@@ -229,7 +229,8 @@ class ChaosRun {
 
   async #removeKeys(): Promise<void> {
     try {
-      await removeKeys(this.#endpoints, this.#prefix);
+      const client = connect({ endpoints: this.#endpoints });
+      await client.deletePrefix(this.#prefix).finally(() => client.close());
     } catch (error) {
       this.#ports.journal.note(`could not delete keys with prefix ${this.#prefix}: ${(error as Error).message}`);
     }

@@ -12,6 +12,7 @@ export const HELP = `npm run chaos -- [options]: inject faults into a real clust
   --network auto         peer network: proxy, namespaces (Linux, root) or auto
   --limit 10s            time allowed for every shard to recover after a fault heals
   --endpoints http://…   test an existing cluster; supports only ${RESHARD}, ${MEMBERS} (leaders) or none
+  --ca, --token-file     its CA certificate and admin token, if it is secure (or QUORATE_CA, QUORATE_TOKEN)
   --out chaos-report     report directory
   --list                 all nemeses and workloads
 

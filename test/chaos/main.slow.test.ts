@@ -6,8 +6,9 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { readHistory } from '../checker/history-file.js';
+import { LocalCluster } from '../e2e/support/local-cluster.js';
 import { EXIT } from './exit-codes.js';
 
 const PROGRAM = join(import.meta.dirname, 'main.ts');
@@ -59,8 +60,25 @@ describe('npm run chaos', () => {
     expect([code, stdout, stderr]).toEqual([
       EXIT.usage,
       '',
-      'chaos: --endpoints http://127.0.0.1:1: no node responded\n',
+      expect.stringMatching(/^chaos: --endpoints: .*127\.0\.0\.1:1.*\n$/),
     ]);
+  });
+
+  it('tests a secure cluster, given its CA and a token', { timeout: 120_000 }, async () => {
+    const cluster = await LocalCluster.start({ secure: true });
+    onTestFinished(() => cluster.close());
+    const certs = join(cluster.dir, 'certs');
+    const args = [
+      `--endpoints=${cluster.endpoints}`,
+      `--ca=${certs}/ca.crt`,
+      '--time=3s',
+      '--limit=60s',
+      `--out=${cluster.dir}/report`,
+    ];
+    expect(await chaos(args)).toMatchObject({ code: EXIT.usage, stderr: expect.stringContaining('token') });
+    const { code, stdout } = await chaos([...args, `--token-file=${certs}/root.token`, '--nemesis=reshard,members']);
+    expect(code, stdout).toBe(EXIT.ok);
+    expect(stdout).toMatch(/register +[1-9]/);
   });
 
   it('lists nemeses and workloads', async () => {

@@ -2,9 +2,9 @@
 import { randomInt } from 'node:crypto';
 import { type ChaosOptions, parseArguments } from './arguments.js';
 import { type ChaosPorts, runChaos } from './chaos-run.js';
+import { useExternalCluster } from './connect.js';
 import { EXIT } from './exit-codes.js';
 import { HELP, renderList } from './help.js';
-import { viewOf } from './monitor/cluster-monitor.js';
 import { keepLogs, removePreviousReport, writeFiles } from './report/files.js';
 import { renderSummary } from './report/terminal.js';
 import { verdictOf } from './report/verdict.js';
@@ -49,9 +49,11 @@ async function run(options: ChaosOptions): Promise<number> {
   if (isIsolated()) enableLoopback();
   const checked = planRun(options, detectMachine(isIsolated()));
   if (!checked.ok) return usageError(checked.message);
-  const { endpoints } = options;
-  if (endpoints.length > 0 && (await Promise.all(endpoints.map(viewOf))).every((view) => view === null))
-    return usageError(`--endpoints ${endpoints.join(',')}: no node responded`);
+  try {
+    if (options.endpoints.length > 0) await useExternalCluster(options);
+  } catch (error) {
+    return usageError(`--endpoints: ${(error as Error).message}`);
+  }
   const { plan } = checked;
   for (const skipped of plan.skipped) print(`skipped: ${skipped}`);
   removePreviousReport(options.out);

@@ -2,8 +2,10 @@
  * The `reshard` nemesis. Runs grow, shrink and move plans one at a time, alongside other faults. Plans have a deadline
  * only in the recovery phase.
  */
-import { OutcomeUnknown, type PlanView, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
+
+import { OutcomeUnknown, type PlanView, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import type { SimRandom } from '../../support/random.js';
+import { connect } from '../connect.js';
 import type { FaultSpan, Journal } from '../journal.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
 import { sleep } from '../sleep.js';
@@ -42,7 +44,7 @@ export class ReshardDriver {
 
   constructor(options: ReshardDriverOptions) {
     this.#options = options;
-    this.#client = new QuorateClient({ endpoints: options.endpoints, timeoutMs: CALL_MS });
+    this.#client = connect({ endpoints: options.endpoints, timeoutMs: CALL_MS });
     this.#initialShards = options.monitor.shards.length;
   }
 

@@ -1,5 +1,6 @@
 /** Polls all nodes for the shard map and leaders. Ignores older epochs and terms, which partitioned nodes report. */
 import type { ClusterView } from '../../../src/kv/client/index.js';
+import { jsonOf, rawRequest } from '../../e2e/support/raw-http.js';
 import type { Journal } from '../journal.js';
 import { sleep } from '../sleep.js';
 
@@ -11,10 +12,10 @@ const SERVER_TIMEOUT_MS = 700;
 /** Returns null on any failure. */
 export async function viewOf(endpoint: string): Promise<ClusterView | null> {
   try {
-    const response = await fetch(`${endpoint}/v1/cluster?timeout=${SERVER_TIMEOUT_MS}ms`, {
-      signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+    const response = await rawRequest(endpoint, `/v1/cluster?timeout=${SERVER_TIMEOUT_MS}ms`, {
+      timeoutMs: REQUEST_TIMEOUT_MS,
     });
-    return response.ok ? ((await response.json()) as ClusterView) : null;
+    return response.status === 200 ? jsonOf<ClusterView>(response) : null;
   } catch {
     return null;
   }

@@ -1,7 +1,9 @@
 /** Wraps QuorateClient and records each operation and its outcome in a history. */
-import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
+
+import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import type { Answer, Condition, HistoryRecorder, Invocation } from '../../checker/history.js';
 import { REJECTIONS } from '../../workloads/workload.js';
+import { connect } from '../connect.js';
 
 const TIMEOUT_MS = 10_000;
 /** Shorter, since a pinned client cannot fail over. */
@@ -35,8 +37,8 @@ export class RecordingClient {
     this.name = name;
     this.#history = history;
     this.#client = pinned
-      ? new QuorateClient({ endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: PINNED_TIMEOUT_MS })
-      : new QuorateClient({ endpoints, timeoutMs: TIMEOUT_MS });
+      ? connect({ endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: PINNED_TIMEOUT_MS })
+      : connect({ endpoints, timeoutMs: TIMEOUT_MS });
   }
 
   get plain(): QuorateClient {

@@ -39,19 +39,25 @@ export interface Access {
   readonly token: string;
 }
 
-const secureNodes = new Map<string, { readonly agent: Agent; readonly token: string }>();
+type ClientAccess = { readonly [Name in keyof Access]?: string | undefined };
+
+const secureNodes = new Map<string, { readonly agent: Agent; readonly access: ClientAccess }>();
 
 /** Makes `rawRequest` trust the CA for `base`, and send the token unless a request has its own or is `anonymous`. */
-export function setAccess(base: string, { ca, token }: Access): void {
-  secureNodes.set(base, { agent: new HttpsAgent({ keepAlive: true, ca }), token });
+export function setAccess(base: string, { ca, token }: ClientAccess): void {
+  const own = base.startsWith('https:') ? new HttpsAgent({ keepAlive: true, ca }) : agent;
+  secureNodes.set(base, { agent: own, access: { ca, token } });
 }
+
+/** Returns the client options that `setAccess` recorded for `base`. */
+export const accessOf = (base: string): ClientAccess => secureNodes.get(base)?.access ?? {};
 
 /** Sends one request for `target` (path and query) to `base` (`http://host:port`). Throws `NoResponseError`. */
 export function rawRequest(base: string, target: string, options: RawRequest = {}): Promise<RawResponse> {
   const { method = 'GET', headers = {}, body, timeoutMs = 15_000 } = options;
   const { protocol, hostname, port } = new URL(base);
   const secure = secureNodes.get(base);
-  const bearer = secure && !options.anonymous ? { Authorization: `Bearer ${secure.token}` } : {};
+  const bearer = secure?.access.token && !options.anonymous ? { Authorization: `Bearer ${secure.access.token}` } : {};
   return new Promise((resolve, reject) => {
     const length = body === undefined ? {} : { 'Content-Length': String(Buffer.byteLength(body)) };
     const request = httpRequest({
