@@ -6,20 +6,20 @@ import { build } from 'hdr-histogram-js';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster } from '../e2e/support/local-cluster.js';
+import { compare } from './compare.js';
 import { targetOf } from './foreground.js';
 import { type LoadResult, runLoad } from './http-load.js';
 
 const KEYS = 20_000;
 const WATCHERS = 1_000;
 const BATCH_OPS = 100;
-const ROUNDS = 3;
 const VALUE = 'v'.repeat(100);
 const CHECKOUT = resolve(import.meta.dirname, '../..');
 
 const flags = readFlags(
   { script: 'bench:features', about: 'Measure batches, transactions, watch and the client relative to a plain PUT.' },
   {
-    seconds: { ...whole('duration of each case in each of three rounds'), default: '3' },
+    seconds: { ...whole('duration of each case in each round'), default: '3' },
     baseline: { type: 'string', default: CHECKOUT, describe: 'a built checkout to compare PUT and the client with' },
   },
 );
@@ -101,17 +101,6 @@ async function clientCpu(checkout: string, endpoints: readonly string[]): Promis
   const { user, system } = process.cpuUsage(before);
   client.close();
   return (user + system) / calls;
-}
-
-/** Alternates the two sides of a comparison. Prints the round with the median ratio, after one round of warm-up. */
-async function compare(name: string, measure: () => Promise<[number, number]>): Promise<void> {
-  await measure();
-  const rounds: [number, number][] = [];
-  while (rounds.length < ROUNDS) rounds.push(await measure());
-  rounds.sort(([a, b], [c, d]) => a / b - c / d);
-  const [lowest, median, highest] = rounds.map(([a, b]) => (a / b).toFixed(2));
-  const figures = rounds[1]!.map((figure) => Number(figure.toPrecision(3))).join(' / ');
-  console.log(`${name.padEnd(54)}${figures.padStart(16)} = ${median} (${lowest} to ${highest})`);
 }
 
 const cluster = await LocalCluster.start();

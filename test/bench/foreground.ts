@@ -15,7 +15,11 @@ export const targetOf = (endpoint: string): Target => {
 };
 
 /** Writes every key before measuring, so that no GET returns 404. */
-export async function fillForeground(cluster: LocalCluster, keys: number): Promise<void> {
+export async function fillForeground(
+  cluster: LocalCluster,
+  keys: number,
+  valueAt?: (i: number) => Buffer,
+): Promise<void> {
   let next = 0;
   const through = new Set<number>();
   let done = (): void => {};
@@ -27,7 +31,7 @@ export async function fillForeground(cluster: LocalCluster, keys: number): Promi
     const i = next++;
     // A client requests more only after its last response. Rewrite the first keys until all clients have finished.
     if (i >= keys && through.add(connection).size === FILLERS) done();
-    return putOf(target(connection), path(i % keys));
+    return putOf(target(connection), path(i % keys), valueAt?.(i % keys));
   };
   const { errors } = await runLoad({ connections: FILLERS, warmupMs: 0, durationMs: 0, target, request }, over);
   if (errors > 0) throw new Error(`failed to write ${errors} of ${keys} keys`);
@@ -38,9 +42,9 @@ const targetsOf = (cluster: LocalCluster): LoadOptions['target'] => {
   return (connection) => targets[connection % targets.length]!;
 };
 
-function putOf({ host, port }: Target, key: string): Buffer {
-  const head = `PUT ${key} HTTP/1.1\r\nHost: ${host}:${port}\r\nContent-Length: ${VALUE.length}\r\n\r\n`;
-  return Buffer.concat([Buffer.from(head), VALUE]);
+function putOf({ host, port }: Target, key: string, value: Buffer = VALUE): Buffer {
+  const head = `PUT ${key} HTTP/1.1\r\nHost: ${host}:${port}\r\nContent-Length: ${value.length}\r\n\r\n`;
+  return Buffer.concat([Buffer.from(head), value]);
 }
 
 /** Builds the load for the cluster's current nodes. */

@@ -3,11 +3,14 @@
  * and parses only the status and length.
  */
 import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import { build, type Histogram } from 'hdr-histogram-js';
 
 export interface Target {
   readonly host: string;
   readonly port: number;
+  /** Enables TLS. */
+  readonly ca?: string | undefined;
 }
 
 export interface LoadOptions {
@@ -53,12 +56,13 @@ class Connection {
     this.#options = options;
     this.#index = index;
     this.#record = record;
-    const { host, port } = options.target(index);
+    const { host, port, ca } = options.target(index);
     const onread = {
       buffer: READ_BUFFER,
       callback: (bytes: number, buffer: Uint8Array) => this.#onRead(bytes, buffer),
     };
-    this.#socket = connect({ host, port, noDelay: true, onread });
+    const address = { host, port, onread };
+    this.#socket = (ca === undefined ? connect(address) : connectTls({ ...address, ca })).setNoDelay();
     this.#socket.on('error', () => record(0, false));
     this.#socket.on('connect', () => this.#send());
   }

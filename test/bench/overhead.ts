@@ -1,0 +1,68 @@
+/** `npm run bench:overhead`: compares a secure cluster with an open one, and this build with another. */
+import { resolve } from 'node:path';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { readFlags, whole } from '../command-line.js';
+import { LocalCluster } from '../e2e/support/local-cluster.js';
+import { compare } from './compare.js';
+import { targetOf } from './foreground.js';
+import { runLoad } from './http-load.js';
+
+const KEYS = 5_000;
+const BODIES = { PUT: 'v'.repeat(100), GET: '' };
+
+const flags = readFlags(
+  { script: 'bench:overhead', about: 'Measure the cost of TLS with tokens, or compare two builds.' },
+  {
+    seconds: { ...whole('duration of each case in each round'), default: '3' },
+    baseline: { type: 'string', describe: 'compare with this built checkout instead, both without TLS' },
+  },
+);
+
+/** Returns the header with an application's token, which unlike the root token is checked against grants. */
+async function authorization({ endpoints, access }: LocalCluster): Promise<string> {
+  if (access.token === undefined) return '';
+  const client = new QuorateClient({ endpoints, ...access });
+  await client.request('PUT /v1/admin/roles/{name}', {
+    name: 'bench',
+    grants: [{ prefix: 'k/', access: 'readwrite' }],
+  });
+  const { token } = await client.request('POST /v1/admin/tokens', { name: 'bench', roles: ['bench'] });
+  client.close();
+  return `Authorization: Bearer ${token}\r\n`;
+}
+
+/** Returns a function that measures requests per second with 64 connections spread over all nodes. */
+async function meterFor(cluster: LocalCluster): Promise<(method: keyof typeof BODIES) => Promise<number>> {
+  const head = `HTTP/1.1\r\nHost: 127.0.0.1\r\n${await authorization(cluster)}`;
+  const targets = cluster.endpoints.map((endpoint) => ({ ...targetOf(endpoint), ca: cluster.access.ca }));
+  let next = 0;
+  return async (method) => {
+    const tail = `Content-Length: ${BODIES[method].length}\r\n\r\n${BODIES[method]}`;
+    const requests = Array.from({ length: KEYS }, (_, i) => Buffer.from(`${method} /v1/kv/k/${i} ${head}${tail}`));
+    const { errors, perSecond } = await runLoad({
+      connections: 64,
+      warmupMs: 1_000,
+      durationMs: flags.seconds * 1_000,
+      target: (i) => targets[i % targets.length]!,
+      request: () => requests[next++ % KEYS]!,
+    });
+    if (errors > 0) throw new Error(`${errors} requests failed`);
+    return perSecond;
+  };
+}
+
+const { baseline } = flags;
+const subject = await LocalCluster.start({ secure: !baseline });
+const control = await LocalCluster.start(
+  baseline ? { launch: () => ({ main: resolve(baseline, 'dist/kv/cli/main.js') }) } : {},
+);
+try {
+  const [measured, reference] = [await meterFor(subject), await meterFor(control)];
+  for (const warmUp of [measured, reference, measured, reference]) await warmUp('PUT');
+  for (const method of ['PUT', 'GET'] as const) {
+    const name = `${method}/s, ${baseline ? 'against the baseline' : 'secure against open'}`;
+    await compare(name, async () => [await measured(method), await reference(method)]);
+  }
+} finally {
+  await Promise.all([subject.close(), control.close()]);
+}
