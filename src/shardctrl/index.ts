@@ -38,3 +38,5 @@ export type { ControllerResult } from './state/commands/result.js';
 export { ControllerStateMachine } from './state/controller-state-machine.js';
 export * from './state/driver-ports.js';
 export { startUpgradeDriver } from './upgrade/upgrade-driver.js';
+export * from './model/restore.js';
+export { type DriverOptions, IGNORE_STALLS, LeaderScope } from './leader-scope.js';

@@ -104,6 +104,20 @@ export class LeaderScope {
     return wake;
   }
 
+  /** Like `reconcileOnChange`, for one supervised task at a time. `start` returns null if there is nothing to do. */
+  runOnChange(name: string, start: () => Promise<void> | null): void {
+    let running = false;
+    const wake = this.reconcileOnChange(() => {
+      const task = running ? null : start();
+      if (task === null) return;
+      running = true;
+      void this.supervise(name, task).then(() => {
+        running = false;
+        wake();
+      });
+    });
+  }
+
   /** Awaits a task. A failure must not crash the node, so it is logged and followed by a backoff. */
   async supervise(name: string, task: Promise<void>): Promise<void> {
     try {

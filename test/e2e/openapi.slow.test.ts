@@ -26,6 +26,8 @@ const ARGUMENTS = [
   '--no-color',
   // Its response never ends.
   '--exclude-operation-id=watch',
+  // It would close an empty cluster for the rest of the run.
+  '--exclude-operation-id=beginRestore',
 ];
 
 it.skipIf(MISSING)('returns no server error and nothing that the document omits', { timeout: 600_000 }, async () => {

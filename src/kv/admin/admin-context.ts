@@ -25,6 +25,7 @@ import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { LossReports } from '../peers/loss-reports.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { Readmission } from '../peers/readmission.js';
+import type { ShardClient } from '../replica/shard-client.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { VerifyService } from '../verify/verify-service.js';
@@ -47,6 +48,7 @@ export interface AdminContext {
   readonly rpc: Rpc;
   readonly transport: Transport;
   readonly shards: ShardPort;
+  readonly shardClient: ShardClient;
   readonly addressBook: AddressBook;
   readonly registrar: JoinRegistrar;
   readonly readmission: Readmission;

@@ -4,31 +4,22 @@
  */
 
 import * as z from 'zod';
-import type { GroupId, NodeId, Replica } from '../../raft/index.js';
-import {
-  CONTROLLER_GROUP,
-  countSlots,
-  formatSlots,
-  groupLabel,
-  isNewIncarnation,
-  rebuildsOf,
-  type ShardEntry,
-  type ShardMap,
-  shardName,
-} from '../../shardctrl/index.js';
+import { type GroupId, type NodeId, type Replica } from '../../raft/index.js';
+import { CONTROLLER_GROUP, countSlots, formatSlots, groupLabel, isNewIncarnation, rebuildsOf, type ShardEntry, type ShardMap, shardName, isRestoring } from '../../shardctrl/index.js';
 import { lastBackup } from '../api/admin/backup.js';
 import { balanceSummary } from '../api/admin/balance.js';
-import type { ClusterView, NodeView } from '../api/index.js';
+import { type ClusterView, type NodeView } from '../api/index.js';
 import { lastBackupOf } from '../backup/cut/last-backup.js';
-import type { PlanShards } from '../cluster/controller-methods.js';
+import { type PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay } from '../rpc/waiting.js';
-import type { AdminContext } from './admin-context.js';
+import { type AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { certificateWarnings, nodeView } from './node-view.js';
 import { upgradeView } from './upgrade-view.js';
+import { restoreView } from './restore-handlers.js';
 
 const replicaSchema = z.object({
   group: z.number(),
@@ -166,6 +157,7 @@ export class ClusterReporter {
       balance: leading?.balance ?? null,
       ...(leading && { last_backup: leading.last_backup ?? null }),
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
+      ...(isRestoring(map) && { restore: restoreView(map.restore!) }),
       missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, this.#context) : [],
       rebuilds: rebuildsOf(map).map(({ group, node, cause }) => ({ group: groupLabel(group), node, cause })),
     };
@@ -292,11 +284,12 @@ function healthOf(
   const add = (ids: readonly string[], singular: string, plural: string): void => {
     if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
   };
+  if (isRestoring(map)) parts.push(`a restore is in progress (${map.restore!.phase}): keys are not served`);
   add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
   add(fullShards, 'rejects writes other than deletions', 'reject writes other than deletions');
   add(inState('degraded'), 'is degraded but still serving', 'are degraded but still serving');
   if (controllerLeader === null) {
-    const served = leaderless.length === 0 ? 'keys are served, ' : '';
+    const served = leaderless.length === 0 && !isRestoring(map) ? 'keys are served, ' : '';
     parts.push(`the controller has no leader: ${served}the map cannot change`);
   }
   for (const [node, state] of nodes) if (state !== 'healthy') parts.push(`${node} is ${state}`);

@@ -18,3 +18,4 @@ export type * from './kv-service.js';
 export type * from './ops.js';
 export type * from './result.js';
 export type * from './watch.js';
+export type * from './admin/restore.js';

@@ -3,16 +3,7 @@
 import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
 import { readVersion } from '../resources/version.js';
-import {
-  checkBooleanFlags,
-  checkRepeatedFlags,
-  checkShortFlags,
-  joinRepeated,
-  markLiterals,
-  unmarkArguments,
-  withFlagNames,
-  withoutMarks,
-} from './args/argv.js';
+import { checkBooleanFlags, checkRepeatedFlags, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withFlagNames, withoutMarks } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { backupCommand } from './commands/backup/backup.js';
 import { certsCommand } from './commands/certs.js';
@@ -45,6 +36,7 @@ import { importCommand } from './commands/transfer/import.js';
 import { mirrorCommand } from './commands/transfer/mirror.js';
 import { describeError, ExitCode, UsageError } from './common/errors.js';
 import { info } from './common/output.js';
+import { restoreCommand } from './commands/backup/restore.js';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,
@@ -77,6 +69,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   backupCommand,
   compactCommand,
   verifyCommand,
+  restoreCommand,
 ];
 
 /** Flags that take a list, and so may be given several times. */

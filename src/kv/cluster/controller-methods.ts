@@ -18,6 +18,7 @@ import {
   type ShardMap,
   type ShardMember,
   type SlotRanges,
+  restoreSchema,
   type StoredReceipt,
   type Tombstone,
   WEIGHT_DEFAULT,
@@ -107,6 +108,7 @@ const mapResponse: z.ZodType<MapResponse> = z.object({
     replaced: z.array(z.string()).optional(),
     level: count.optional(),
     targetLevel: count.optional(),
+    restore: restoreSchema.optional(),
     nodes: z.array(
       z.object({
         id: z.string(),

@@ -71,6 +71,12 @@ export class ShardMapCache {
     return { code: 'unavailable', detail: `cannot use ${feature} yet: 'quorate upgrade finalize' has not completed` };
   }
 
+  /** While a restore is loading, the error for a request that found its slots closed and need not wait. Else null. */
+  get restoreError(): ApiError | null {
+    if (this.#map?.restore?.phase !== 'loading') return null;
+    return { code: 'unavailable', detail: 'the cluster is closed while a backup is being restored' };
+  }
+
   /** Returns the shard to route the slot to, or 0 before the first map. */
   ownerOf(slot: number): GroupId {
     return this.#owner[slot]!;

@@ -5,6 +5,7 @@
 
 import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
+import { serveRestores } from '../backup/restore/restore-driver.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
 import type { AdminService, KvService } from '../api/index.js';
@@ -164,6 +165,7 @@ export class ClusterNode {
       bootstrap: setup.bootstrap,
       supportedLevel: context.pledge.supported,
       initialVoters,
+      startRestoreDriver: serveRestores(context),
       clock,
       random,
       host,
@@ -217,6 +219,7 @@ export class ClusterNode {
       capacity,
       diskSpace: diskGuard,
       shards,
+      shardClient,
       addressBook,
       registrar,
       readmission,

@@ -22,6 +22,7 @@ import {
   type ControllerResult,
   type ControllerStateMachine,
   controllerMembers,
+  type DriverOptions,
   type LoadPort,
   MemberDriver,
   type NodeEntry,
@@ -64,6 +65,8 @@ interface ControllerLeaderTasksOptions {
   readonly initialVoters: () => readonly NodeId[];
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly losses: LossReports;
+  /** Returns a function that stops the driver. */
+  readonly startRestoreDriver: (options: DriverOptions) => () => void;
   readonly tracer: Tracer | undefined;
   readonly pauses: DurationHistogram;
   readonly event: EventSink;
@@ -75,7 +78,7 @@ export class ControllerLeaderTasks {
   #plans: PlanDriver | null = null;
   #members: MemberDriver | null = null;
   #balance: BalanceDriver | null = null;
-  #stopUpgrades: (() => void) | null = null;
+  readonly #driverStops: (() => void)[] = [];
   #driverTerm = 0;
   /** The bootstrap parameters that the controller last rejected, so that they are not proposed again. */
   #rejectedBootstrap: string | null = null;
@@ -229,7 +232,9 @@ export class ControllerLeaderTasks {
     this.#driverTerm = replica.term;
     this.#plans = new PlanDriver({ clock, shards, controller, event, tracer, pauses });
     this.#plans.start();
-    this.#stopUpgrades = startUpgradeDriver({ clock, shards, controller, event });
+    for (const start of [startUpgradeDriver, this.#options.startRestoreDriver]) {
+      this.#driverStops.push(start({ clock, shards, controller, event }));
+    }
     const healthy = (node: NodeId): boolean => node === self.id || liveness.isReachable(node);
     const confirm = (): Promise<boolean> => readBarrier(replica, clock, READ_BARRIER_TIMEOUT_MS);
     const downForMs = (node: NodeId): number | null => (node === self.id ? null : liveness.downForMs(node));
@@ -272,8 +277,7 @@ export class ControllerLeaderTasks {
   #stopDrivers(): void {
     this.#plans?.stop();
     this.#plans = null;
-    this.#stopUpgrades?.();
-    this.#stopUpgrades = null;
+    for (const stop of this.#driverStops.splice(0)) stop();
     this.#members?.stop();
     this.#members = null;
     this.#balance?.stop();

@@ -144,9 +144,10 @@ export class ListService {
   }
 
   async #list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
-    const { clock } = this.#options;
+    const { clock, maps } = this.#options;
     const deadlineMs = clock.monotonicMs() + context.timeoutMs;
-    const coverage = new ListCoverage();
+    let coverage = new ListCoverage();
+    let restore = maps.map?.restore;
     let timeouts = 0;
     let lockedOn: GroupId | undefined;
     for (let attempt = 1; ; attempt++) {
@@ -157,7 +158,13 @@ export class ListService {
       const failedShards = await this.#runRound(request, coverage, round);
       if (timedOut(clock.monotonicMs() - startMs, attemptMs)) timeouts++;
       lockedOn ??= round.lockedOn;
+      // Pages from before and after a restore would together show only part of it.
+      if (restore?.id !== maps.map?.restore?.id || restore?.phase !== maps.map?.restore?.phase) {
+        coverage = new ListCoverage();
+        restore = maps.map?.restore;
+      }
       if (coverage.complete) return this.#merge(coverage, request);
+      if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
       if (clock.monotonicMs() + round.retryDelayMs >= deadlineMs) {
         if (lockedOn !== undefined) return { kind: 'failed', error: lockedError(lockedOn, context.timeoutMs) };
         return { kind: 'failed', error: this.#timeoutError(coverage, failedShards, context) };

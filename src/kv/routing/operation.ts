@@ -189,7 +189,6 @@ export class Operation {
 
   /** Fails with an error that the shard did not record, and that thus says nothing about other attempts. */
   reject(epoch: number, error: ApiError): void {
-    this.maybeApplied--;
     if (this.#mayHaveWritten) this.#outcomeUnknown(epoch, `only a retry got a response (${error.code})`);
     else this.fail(error);
   }

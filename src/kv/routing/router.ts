@@ -406,6 +406,7 @@ export class Router implements AttemptOwner {
     operation.inFlight = false;
     const { shard, slot } = operation;
     const { maps } = this.#options;
+    if (maps.restoreError !== null) return this.#failUnapplied(operation, maps.restoreError);
     // A replica that is still importing may only be lagging, so the ownership hint stays.
     if (result.state !== SlotState.Importing) maps.dropHint(slot, shard);
     // A newer map may have arrived during the attempt.
@@ -462,7 +463,13 @@ export class Router implements AttemptOwner {
     operation.abandon(this.#options.maps.epoch, 'this node was suspended or paused');
   }
 
+  /** Fails the operation after the shard has rejected an attempt. */
   #reject(operation: Operation, error: ApiError): void {
+    operation.maybeApplied--;
+    this.#failUnapplied(operation, error);
+  }
+
+  #failUnapplied(operation: Operation, error: ApiError): void {
     this.#release(operation);
     operation.reject(this.#options.maps.epoch, error);
   }

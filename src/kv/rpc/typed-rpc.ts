@@ -1,6 +1,6 @@
 /** Declarations of typed RPC methods: MessagePack bodies, validated with zod on both ends. */
 import { Packr } from 'msgpackr';
-import type { z } from 'zod';
+import { type z } from 'zod';
 
 /** Method numbers on the wire. Never reuse one. */
 export const Method = {
@@ -31,6 +31,7 @@ export const Method = {
   Watch: 30,
   AccessChanged: 33,
   Backup: 36,
+  Restore: 40,
   Stats: 47,
   Events: 48,
   Traced: 50,

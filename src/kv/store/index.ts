@@ -51,3 +51,5 @@ export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/c
 export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';
 export type { ScanThrottle } from './verify/throttled-scan.js';
+export { idempotencyExpires } from './format/idempotency-codec.js';
+export { decodeRecord, setRevision } from './format/record-codec.js';

@@ -172,7 +172,7 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.txns;
   }
 
-  get history(): Omit<History, 'open' | 'beginEntry' | 'append' | 'endRound' | 'trim'> {
+  get history(): Omit<History, 'open' | 'beginEntry' | 'append' | 'endRound' | 'trim' | 'expire'> {
     return this.#opened.history;
   }
 

@@ -13,6 +13,7 @@ import type { Malformed } from './format/types.js';
 import { forget } from './migration/forget-command.js';
 import { page } from './migration/page-command.js';
 import { purge } from './migration/purge-command.js';
+import { restoreCancel, restoreClose, restoreOpen } from './migration/restore-commands.js';
 import {
   abortImport,
   bar,
@@ -58,6 +59,9 @@ const COMMANDS = [
   txnFinish,
   txnForget,
   trim,
+  restoreClose,
+  restoreOpen,
+  restoreCancel,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

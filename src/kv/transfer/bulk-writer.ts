@@ -8,6 +8,8 @@ export interface Item {
   readonly contentType: string | null;
   /** Positive, or null if the key does not expire. */
   readonly expiresInMs: number | null;
+  /** Skip the item if its key exists. */
+  readonly ifAbsent?: boolean;
 }
 
 const WINDOW_ITEMS = 1_000;
@@ -48,11 +50,12 @@ export class BulkWriter<T extends Item = Item> {
     this.#window = [];
     this.#windowBytes = 0;
     const results = await this.#client.batch(
-      items.map((item) => ({ op: 'put', key: item.key, value: item.value, ...valueOptionsOf(item) })),
+      items.map((item) => ({ op: 'put', key: item.key, value: item.value, ifNoneMatch: item.ifAbsent ? '*' : undefined, ...valueOptionsOf(item) })),
     );
     this.#written += results.filter(({ status }) => status === 'fulfilled').length;
     for (const [index, result] of results.entries()) {
-      if (result.status === 'rejected') throw this.#errorOf(result.reason, items[index]!);
+      if (result.status === 'fulfilled' || result.reason.code === 'precondition_failed') continue;
+      throw this.#errorOf(result.reason, items[index]!);
     }
   }
 }

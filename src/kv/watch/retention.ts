@@ -35,7 +35,7 @@ export class Retention {
     run: async (shard) => {
       const { history } = shard.machine;
       const end = history.floorFor(this.#limits(shard, 1));
-      while (shard.isCurrent() && history.floor < end) {
+      while (shard.isCurrent() && history.hasRowsUpTo(end)) {
         if (!(await shard.propose({ kind: 'trim', floor: history.stepTowards(end) }))) return;
       }
     },

@@ -73,6 +73,7 @@ export async function startNow(
       return ok({ cursor: { newestShard, positions }, pinned: pin ? samples : [] });
     }
     client.release(samples);
+    if (maps.restoreError !== null) return { ok: false, error: maps.restoreError };
     if (!failure && slot !== null) maps.dropHint(slot, shards[0]!);
     if (limit.cancelled() || clock.monotonicMs() + RETRY_MS >= limit.deadlineMs) {
       return failure ?? fail('slot_moving', 'the watched slots were still migrating when the request timed out');

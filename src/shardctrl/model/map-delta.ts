@@ -1,6 +1,7 @@
 /** The changes that turn the shard map of one epoch into the next. Deltas are stored as JSON in the epoch history. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
+import type { Restore } from './restore.js';
 import {
   CONTROLLER_GROUP,
   compareNodeIds,
@@ -38,6 +39,7 @@ export type MapDelta =
   | { readonly kind: 'replicas'; readonly group: GroupId; readonly replicas: number }
   /** Unlisted shards keep their weight. */
   | { readonly kind: 'weights'; readonly weights: readonly ShardWeight[] }
+  | { readonly kind: 'restore'; readonly restore: Restore }
   | { readonly kind: 'level'; readonly level: number; readonly targetLevel: number }
   /** Replaces the group's list of in-place rebuilds. */
   | { readonly kind: 'rebuilds'; readonly group: GroupId; readonly rebuilds: readonly InPlaceRebuild[] }
@@ -117,6 +119,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       const weights = new Map(delta.weights);
       return { shards: map.shards.map((shard) => ({ ...shard, weight: weights.get(shard.id) ?? shard.weight })) };
     }
+    case 'restore':
+      return { restore: delta.restore };
     case 'level':
       return { level: delta.level, targetLevel: delta.targetLevel };
     case 'rebuilds':

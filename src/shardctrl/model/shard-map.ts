@@ -5,6 +5,7 @@
 
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
 import { REPLICAS_DEFAULT, WEIGHT_DEFAULT } from './limits.js';
+import type { Restore } from './restore.js';
 import type { SlotRanges } from './slot-ranges.js';
 
 export interface ShardMember {
@@ -80,6 +81,8 @@ export interface ShardMap {
   readonly replacing?: readonly NodeId[] | undefined;
   /** The most recently replaced incarnations, which may never connect again. Absent until first used. */
   readonly replaced?: readonly string[] | undefined;
+  /** The latest restore, if there has been one. */
+  readonly restore?: Restore | undefined;
   /** Both are absent at level 0, whose rows predate them. Read them with `activeLevel` and `targetLevel`. */
   readonly level?: number | undefined;
   readonly targetLevel?: number | undefined;

@@ -7,15 +7,9 @@ import type { ShardMap } from '../model/shard-map.js';
 /** Starts the driver and returns a function that stops it. */
 export function startUpgradeDriver(options: DriverOptions): () => void {
   const scope = new LeaderScope(options);
-  let running = false;
-  const wake = scope.reconcileOnChange(() => {
+  scope.runOnChange('upgrade finalization', () => {
     const map = scope.controller.state().map();
-    if (running || map === null || activeLevel(map) === targetLevel(map)) return;
-    running = true;
-    void scope.supervise('upgrade finalization', activate(scope, map)).then(() => {
-      running = false;
-      wake();
-    });
+    return map === null || activeLevel(map) === targetLevel(map) ? null : activate(scope, map);
   });
   return () => scope.end();
 }

@@ -21,6 +21,19 @@ it('returns responses that match the schemas, without undeclared fields', async 
     input: NoInfer<Input>,
   ) => unwrap(await cluster.settle(handler(input, TIMEOUT_MS)));
 
+  const emptyBackup = { backup: '0123456789abcdef', keys: 0, revision: 0, clock_ms: 0 };
+  const untilRestore = (phase: string) =>
+    cluster.until(() => cluster.node('n1').maps.map?.restore?.phase === phase, `the restore to be ${phase}`);
+  const aborted = await call(admin.beginRestore, { ...emptyBackup, after: null });
+  await call(admin.abortRestore, { id: aborted.id });
+  await untilRestore('aborted');
+  const restore = await call(admin.beginRestore, { ...emptyBackup, after: aborted.id });
+  await untilRestore('loading');
+  expect((await call(admin.cluster, {})).restore).toEqual((await call(admin.latestRestore, {})).restore);
+  await call(admin.loadRestore, { id: restore.id, upload: Buffer.alloc(0) });
+  await call(admin.commitRestore, { id: restore.id });
+  await untilRestore('done');
+
   for (let i = 0; i < 100; i++) await cluster.put('n1', i % 2 === 0 ? 'hot' : `key-${i}`, 'value');
   await cluster.scheduler.runFor(5_000);
   expect((await call(admin.hot, { limit: 10 })).keys[0]).toMatchObject({ key: 'hot', key_encoding: 'utf8' });

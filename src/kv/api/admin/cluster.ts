@@ -3,6 +3,7 @@
 import * as z from 'zod';
 import { lastBackup } from './backup.js';
 import { balanceSummary } from './balance.js';
+import { restore } from './restore.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
 import { upgrade } from './upgrade.js';
@@ -62,6 +63,7 @@ const cluster = component('Cluster', {
     .optional()
     .describe('Null if there is none; absent if the controller has no leader'),
   upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),
+  restore: restore.optional().describe('Present while a restore keeps the cluster closed'),
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),
   rebuilds: z
     .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))

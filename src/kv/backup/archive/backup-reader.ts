@@ -1,13 +1,16 @@
 /** Reads and verifies a backup, one file at a time. Every method rejects with `BackupError`. */
 import { gunzipSync } from 'node:zlib';
 import { containsSlot } from '../../../shardctrl/index.js';
-import { DecodeError, decodeStoredItem, RecordTally, type StoredItem, splitRecords } from '../../store/index.js';
+import { DecodeError, decodeStoredItem, RecordTally, splitRecords } from '../../store/index.js';
 import { Cipher, sha256 } from './cipher.js';
 import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
 import { BackupError, type Target } from './target.js';
 
 /** The limit is far above any file that a writer produces. It keeps a forged file from exhausting memory. */
 const GUNZIP_OPTIONS = { maxOutputLength: 1024 * 1024 * 1024, chunkSize: 1024 * 1024 };
+
+/** Receives the share of the files that have been processed, from 0 to 1. */
+type ProgressListener = (share: number) => void;
 
 export class BackupReader {
   readonly manifest: Manifest;
@@ -29,21 +32,20 @@ export class BackupReader {
   }
 
   /** Yields the encoded records of each file, after checking the file's checksum. */
-  async *records(): AsyncGenerator<Iterable<Buffer>> {
-    for (const file of this.manifest.files) yield splitRecords(await this.#read(file));
+  async *records(onProgress?: ProgressListener): AsyncGenerator<Iterable<Buffer>> {
+    for (const file of this.#files(onProgress)) yield splitRecords(await this.#read(file));
   }
 
-  /** Checks every file, every record and each shard's totals. Passes each record to `onItem`. */
-  async verify(onItem?: (item: StoredItem) => void): Promise<void> {
+  /** Checks every file, every record and each shard's totals. */
+  async verify(onProgress?: ProgressListener): Promise<void> {
     const shards = new Map(this.manifest.shards.map((saved) => [saved.shard, { ...saved, tally: new RecordTally() }]));
-    for (const file of this.manifest.files) {
+    for (const file of this.#files(onProgress)) {
       const shard = shards.get(file.shard);
       try {
         for (const record of splitRecords(await this.#read(file))) {
           const item = decodeStoredItem(record);
           if (!shard || !containsSlot(shard.slots, item.slot)) throw new DecodeError('has a record of another shard');
           shard.tally.add(item);
-          onItem?.(item);
         }
       } catch (error) {
         throw error instanceof DecodeError ? fileError(file, error.message) : error;
@@ -53,6 +55,14 @@ export class BackupReader {
       const found = tally.totals();
       if (found.keys === keys && found.bytes === bytes && found.digest === digest) continue;
       throw new BackupError(`the records of ${shard} do not match the manifest (${found.keys} of ${keys} keys found)`);
+    }
+  }
+
+  *#files(onProgress?: ProgressListener): Generator<DataFile> {
+    const { files } = this.manifest;
+    for (const [index, file] of files.entries()) {
+      yield file;
+      onProgress?.((index + 1) / files.length);
     }
   }
 

@@ -57,6 +57,12 @@ export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8
   return row;
 }
 
+/** Changes the revision of a verified row in place. */
+export function setRevision(key: Uint8Array, row: Buffer, revision: number): void {
+  row.writeDoubleLE(revision, REVISION_AT);
+  row.writeUInt32LE(headCrc(key, row, valueStart(row)), HEAD_CRC_AT);
+}
+
 function headCrc(key: Uint8Array, row: Buffer, valueAt: number): number {
   const start = crc32cOf(row, 0, HEAD_CRC_AT, crc32cOf(key, 0, key.length));
   return crc32cOf(row, VALUE_CRC_AT, valueAt, start);

@@ -67,7 +67,7 @@ function defineStep<Command extends SlotCommand>(spec: StepSpec<Command>): Comma
   });
 }
 
-const MOVE_CODEC: BodyCodec<{ move: MoveId; slots: SlotRanges }> = {
+export const MOVE_CODEC: BodyCodec<{ move: MoveId; slots: SlotRanges }> = {
   write: (writer, { move, slots }) => writeSlots(writer.f64(move), slots),
   read: (reader) => ({ move: reader.count('move'), slots: readSlots(reader) }),
 };
@@ -251,7 +251,7 @@ export const init = defineCommand<{ readonly kind: 'init'; readonly slots: SlotR
   },
 });
 
-function endImport(state: StoreState, slots: SlotRanges): void {
+export function endImport(state: StoreState, slots: SlotRanges): void {
   clearChanges(state, state.tombstones, slots);
   for (const slot of eachSlot(slots)) state.importMarks.close(slot);
 }

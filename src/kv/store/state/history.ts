@@ -71,7 +71,7 @@ export class History {
     this.#loadEnds();
   }
 
-  /** Events up to this log index have been trimmed. */
+  /** Events up to this log index can no longer be read. */
   get floor(): number {
     return this.#floor;
   }
@@ -144,6 +144,11 @@ export class History {
     return kept === this.#firstRow ? this.#floor : this.#row(kept - 1).last;
   }
 
+  /** True if a trim to `floor` would delete a row. */
+  hasRowsUpTo(floor: number): boolean {
+    return this.#oldest !== null && this.#oldest.last <= floor;
+  }
+
   /** Limits the work of one trim. It is counted in entries, because another replica may have a row for each. */
   stepTowards(floor: number): number {
     return Math.min(floor, (this.#oldest?.last ?? floor) + ENTRIES_PER_TRIM);
@@ -157,12 +162,17 @@ export class History {
   trim(floor: number, clockMs: number): void {
     // A replica that is catching up can apply an event and its trim in the same round.
     this.#writeRow(clockMs);
-    this.#floor = Math.max(this.#floor, floor);
-    const kept = this.#rowAfter(this.#floor);
+    const kept = this.#rowAfter(floor);
     while (this.#firstRow < kept) this.#rows.delete(historyKey(this.#firstRow++));
-    const head = writeCheckedRow(HEAD_KEY, (writer) => writer.f64(this.#floor).f64(kept));
-    this.#rows.put(HEAD_KEY, head);
+    this.expire(floor);
     this.#loadEnds();
+  }
+
+  /** Raises the floor in constant time. The rows below it stay until they are trimmed. */
+  expire(floor: number): void {
+    this.#floor = Math.max(this.#floor, floor);
+    const head = writeCheckedRow(HEAD_KEY, (writer) => writer.f64(this.#floor).f64(this.#firstRow));
+    this.#rows.put(HEAD_KEY, head);
   }
 
   #loadEnds(): void {

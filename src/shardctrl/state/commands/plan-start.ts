@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { targetLevel } from '../../model/feature-level.js';
 import { WEIGHT_MAX, WEIGHT_MIN } from '../../model/limits.js';
 import { isNoop, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
+import { isRestoring } from '../../model/restore.js';
 import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
 import type { ShardMap } from '../../model/shard-map.js';
 import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.js';
@@ -131,6 +132,7 @@ function startPlan(
       detail: `plan ${running.id} is not finished; one plan runs at a time`,
     };
   }
+  if (isRestoring(state.map)) return { kind: 'nothing', detail: 'a restore is in progress' };
   // Slots must not move between shards of different levels.
   if (state.level < targetLevel(state.map)) return { kind: 'nothing', detail: 'an upgrade is being finalized' };
   const drafted = draftFrom(state.requireMap());

@@ -14,6 +14,7 @@ import * as members from './members.js';
 import * as planLifecycle from './plan-lifecycle.js';
 import * as planStart from './plan-start.js';
 import * as replacement from './replacement.js';
+import * as restore from './restore.js';
 import type { ControllerResult } from './result.js';
 import * as upgrade from './upgrade.js';
 
@@ -26,6 +27,7 @@ const COMMANDS = Object.values({
   ...planLifecycle,
   ...planStart,
   ...replacement,
+  ...restore,
   ...upgrade,
 });
 const BY_KIND = new Map(COMMANDS.map((command) => [command.kind, command]));

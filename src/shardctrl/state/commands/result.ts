@@ -1,6 +1,7 @@
 /** The results of applying a controller command. They are sent between nodes as they are. */
 
 import type { PlanId } from '../../model/plan.js';
+import type { Restore } from '../../model/restore.js';
 import type { BalanceSettings } from '../../model/settings.js';
 
 export type ControllerResult =
@@ -17,6 +18,7 @@ export type ControllerResult =
   | { readonly kind: 'plan_impossible'; readonly missing: string }
   | { readonly kind: 'unknown_plan'; readonly plan: PlanId }
   | { readonly kind: 'balance_settings'; readonly settings: BalanceSettings }
+  | { readonly kind: 'restore'; readonly restore: Restore }
   | { readonly kind: 'change_started'; readonly change: number; readonly epoch: number }
   /** The group already has a membership change in flight. */
   | { readonly kind: 'change_conflict'; readonly detail: string }

@@ -39,6 +39,9 @@ const touchesNoSlot = (command: KvCommand): command is SlotlessCommand =>
   command.kind === 'trim' ||
   command.kind.startsWith('txn');
 
+const isRestoreStep = (command: KvCommand): command is Extract<KvCommand, { readonly kind: `restore_${string}` }> =>
+  command.kind.startsWith('restore_');
+
 export const STATES: Readonly<Record<SlotStateName, SlotState>> = {
   none: SlotState.None,
   own: SlotState.Own,
@@ -75,6 +78,7 @@ export class SlotModel {
   read(command: KvCommand, result: KvResult, before: Before, machine: MachineView): string | null {
     if (isWrite(command)) return this.#write(slotOfKey(command.key), result);
     if (result.kind === 'malformed' || touchesNoSlot(command)) return null;
+    if (isRestoreStep(command)) return `${command.kind} in a cluster that is in use`;
     if (command.kind === 'expire') return this.#expire(command, result);
     const violation =
       command.kind === 'init'

@@ -92,10 +92,14 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
 }
 
 /** Returns an error if some keys cannot be served. A cluster that is only degraded still serves all of them. */
-function outage({ shards, full_shards: full }: ClusterView): CliError | null {
+function outage({ shards, full_shards: full, restore }: ClusterView): CliError | null {
   const ids = shards.filter(({ state }) => state === 'no_leader').map(({ id }) => id);
   if (ids.length > 0)
     return new CliError(`${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`);
+  if (restore !== undefined) {
+    const hint = restore.phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
+    return new CliError(`the cluster is closed for the restore of backup ${restore.backup}${hint}`);
+  }
   return full ? new CliError(`${full.join(', ')} cannot store more data; delete keys or add disk space`) : null;
 }
 

@@ -1,0 +1,42 @@
+/** `quorate backup verify`: reads a whole backup and checks it, without a cluster. */
+import type { Argv } from 'yargs';
+import type { BackupReader } from '../../../backup/archive/backup-reader.js';
+import { openTarget } from '../../../backup/archive/open-target.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { print } from '../../common/output.js';
+import { byteText, percentText, plural } from '../../render/format.js';
+import { progressLine } from '../../render/progress-line.js';
+import { secretOf, withTarget } from './options.js';
+
+/** Shows a progress bar while `work` reports its completed share, from 0 to 1. */
+export async function withProgress<T>(label: string, work: (report: (share: number) => void) => Promise<T>): Promise<T> {
+  const line = await progressLine(1);
+  return work((share) => line.show(`${label}: ${percentText(share)}`, share)).finally(() => line.end());
+}
+
+export async function openVerified(location: string, keyFile: string | undefined): Promise<BackupReader> {
+  const { BackupReader } = await import('../../../backup/archive/backup-reader.js');
+  const backup = await BackupReader.open(await openTarget(location), await secretOf({ keyFile }));
+  await withProgress('verifying the backup', (report) => backup.verify(report));
+  return backup;
+}
+
+export const verifyBackupCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'verify <target>',
+    'Check every file and record of a backup; needs no cluster',
+    (command) => withTarget(command).example('$0 backup verify s3://backups/monday', 'Check a backup in S3'),
+    async (args) => {
+      const { id, cluster_id, created, shards, files } = (await openVerified(args.target, args.keyFile)).manifest;
+      const keys = shards.reduce((sum, shard) => sum + shard.keys, 0);
+      const storedBytes = files.reduce((sum, file) => sum + file.bytes, 0);
+      const encrypted = args.keyFile !== undefined;
+      const summary = { id, cluster_id, created, keys, files: files.length, stored_bytes: storedBytes, encrypted };
+      await print(args.output, summary, (colors) =>
+        [
+          colors.green(`backup ${id} is intact: ${plural(keys, 'key')}, ${byteText(storedBytes)} stored`),
+          `taken ${created} from cluster ${cluster_id}${encrypted ? ', encrypted' : ''}`,
+        ].join('\n'),
+      );
+    },
+  );

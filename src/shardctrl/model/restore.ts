@@ -1,0 +1,26 @@
+/** The state of a restore, which is part of the shard map. See "Restore" in docs/design/backup.md. */
+import * as z from 'zod';
+
+const count = z.int().min(0);
+
+export const restoreSchema = z.object({
+  /** The index of the entry that began the restore. The shards use it as a move id. */
+  id: count,
+  /** The backup's id, number of keys and highest clock. */
+  backup: z.string().min(1).max(255),
+  keys: count,
+  clock_ms: count,
+  phase: z.enum(['closing', 'loading', 'opening', 'done', 'aborting', 'aborted']),
+  /** The revision of every restored key. Final from `loading` on. */
+  revision: count,
+  /** True once the shards may have received records. */
+  loaded: z.boolean(),
+  /** Why the restore was aborted. */
+  reason: z.string().max(2_000).nullable(),
+});
+
+export type Restore = Readonly<z.output<typeof restoreSchema>>;
+
+/** True while shards may be closed for a restore. */
+export const isRestoring = (map: { readonly restore?: Restore | undefined } | null): boolean =>
+  map?.restore !== undefined && map.restore.phase !== 'done' && map.restore.phase !== 'aborted';

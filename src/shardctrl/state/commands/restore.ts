@@ -1,0 +1,60 @@
+/** Commands that begin a restore and change its phase. A restore and a plan exclude each other. */
+import { isRestoring, type Restore, restoreSchema } from '../../model/restore.js';
+import { defineCommand, field } from './define.js';
+
+/** A cluster that averages fewer writes per millisecond never overtakes a revision derived from the time. */
+const REVISIONS_PER_MS = 1_024;
+
+const NEXT_PHASES: Readonly<Record<Restore['phase'], readonly Restore['phase'][]>> = {
+  closing: ['loading', 'aborting'],
+  loading: ['opening', 'aborting'],
+  opening: ['done'],
+  aborting: ['aborted'],
+  done: [],
+  aborted: [],
+};
+
+const { shape } = restoreSchema;
+
+/** `after` is the id of the previous restore, or 0. It keeps a late duplicate from beginning another restore. */
+export const beginRestore = defineCommand(
+  'begin_restore',
+  { after: field.count, backup: shape.backup, keys: field.count, revision: field.count, clock_ms: field.count },
+  (state, { after, backup, keys, revision: saved, clock_ms }, { index, stampMs }) => {
+    const map = state.requireMap();
+    if (map.restore !== undefined && (isRestoring(map) || map.restore.id !== after)) {
+      if (map.restore.backup === backup) return { kind: 'restore', restore: map.restore };
+      return { kind: 'nothing', detail: `the restore of another backup (${map.restore.backup}) has begun` };
+    }
+    const plan = state.runningPlan();
+    if (plan !== null) return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} is not finished` };
+    // Exceeds the revisions issued after the backup, including those of earlier restores of it.
+    const revision = Math.max(saved + 1, Math.floor(stampMs) * REVISIONS_PER_MS);
+    const initial = { phase: 'closing', loaded: false, reason: null } as const;
+    const restore = { id: index, backup, keys, clock_ms, revision, ...initial };
+    state.changeMap({ kind: 'restore', restore });
+    return { kind: 'restore', restore };
+  },
+  { level: 1 },
+);
+
+/** Enters `phase` if it may follow the current one. Returns the restore either way. */
+export const advanceRestore = defineCommand(
+  'advance_restore',
+  { id: field.count, phase: shape.phase, minRevision: field.count.default(0), reason: shape.reason.default(null) },
+  (state, { id, phase, minRevision, reason }) => {
+    const current = state.requireMap().restore;
+    if (current?.id !== id) return { kind: 'nothing', detail: `restore ${id} is not the latest restore` };
+    if (!NEXT_PHASES[current.phase].includes(phase)) return { kind: 'restore', restore: current };
+    const restore = {
+      ...current,
+      phase,
+      revision: Math.max(current.revision, minRevision),
+      loaded: current.loaded || phase === 'loading',
+      reason: reason ?? current.reason,
+    };
+    state.changeMap({ kind: 'restore', restore });
+    return { kind: 'restore', restore };
+  },
+  { level: 1 },
+);

@@ -1,0 +1,66 @@
+/** A simulated cluster with a client that restores backups into it. */
+import { BackupReader } from '../../../src/kv/backup/archive/backup-reader.js';
+import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/backup/restore/restore-cluster.js';
+import type { QuorateClient } from '../../../src/kv/client/index.js';
+import type { PageRecord } from '../../../src/kv/store/index.js';
+import { ALL_SLOTS } from '../../../src/shardctrl/index.js';
+import { MemoryTarget } from '../../kv/backup/memory-target.js';
+import { writeBackup } from '../../kv/backup/sample-backup.js';
+import { SimCluster } from '../../support/sim-cluster.js';
+
+export const INTERRUPTED = new Error('interrupted');
+
+export async function backupOf(records: readonly PageRecord[], shard = {}): Promise<BackupReader> {
+  const target = new MemoryTarget();
+  await writeBackup(target, records, null, shard);
+  return BackupReader.open(target, null);
+}
+
+export class Destination {
+  readonly cluster: SimCluster;
+  readonly client: QuorateClient;
+
+  private constructor(cluster: SimCluster) {
+    this.cluster = cluster;
+    const endpoints = [...cluster.machines.keys()].map((id) => `http://${id}:80`);
+    this.client = cluster.http.client({ endpoints, timeoutMs: 10_000, direct: false, random: cluster.random.fork('cli') });
+  }
+
+  static async start(shape: Partial<Parameters<typeof SimCluster.healthy>[0]> = {}): Promise<Destination> {
+    return new Destination(await SimCluster.healthy({ nodes: 3, shards: 2, ...shape }));
+  }
+
+  sleep(delayMs: number): Promise<void> {
+    return new Promise((resolve) => this.cluster.scheduler.after(delayMs, resolve));
+  }
+
+  /** With these, a restore throws `INTERRUPTED` after reading the share `stopAt` of its backup. */
+  options(stopAt = Number.POSITIVE_INFINITY): RestoreOptions {
+    return {
+      client: this.client,
+      pageBytes: 500,
+      poll: async ({ initial, fetch, isDone }) => {
+        let restore = initial;
+        while (!isDone(restore)) restore = await this.sleep(50).then(fetch);
+        return restore;
+      },
+      onProgress(share) {
+        if (share >= stopAt) throw INTERRUPTED;
+      },
+    };
+  }
+
+  restore(backup: BackupReader, stopAt?: number) {
+    return this.cluster.settle(restoreCluster(backup, this.options(stopAt)));
+  }
+
+  abort() {
+    return this.cluster.settle(abortRestore(this.options()));
+  }
+
+  /** Counts the keys that the leaders hold, whether they are served or not. */
+  storedKeys(): number {
+    const { shards } = this.cluster.controller().map()!;
+    return shards.reduce((sum, { id }) => sum + this.cluster.shard(id).slotTotals(ALL_SLOTS).keys, 0);
+  }
+}

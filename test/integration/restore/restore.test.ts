@@ -1,0 +1,197 @@
+/** Restores into a simulated cluster, through the client and the admin routes. */
+import { describe, expect, it } from 'vitest';
+import { restorePrefix } from '../../../src/kv/backup/restore/restore-prefix.js';
+import { encodeIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
+import { idempotencyId } from '../../../src/kv/store/format/key-layout.js';
+import { encodePageRecord, PageKind } from '../../../src/kv/store/format/page-codec.js';
+import { joinRecords } from '../../../src/kv/store/index.js';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { keyRecord, keyRecords } from '../../kv/backup/sample-backup.js';
+import { get, put, type SimCluster } from '../../support/sim-cluster.js';
+import { call, rejection, TestWatch } from '../watch/test-watch.js';
+import { backupOf, Destination, INTERRUPTED } from './destination.js';
+
+const KEYS = 100;
+const backup = await backupOf(keyRecords(KEYS));
+
+const nowOf = (cluster: SimCluster): number => Math.floor(cluster.machine('n1').clock!.wallMs());
+
+async function writeRevision({ cluster, client }: Destination): Promise<number> {
+  return Number((await cluster.settle(client.put('k0', 'new'))).revision);
+}
+
+async function interrupted(): Promise<Destination> {
+  const destination = await Destination.start();
+  await expect(destination.restore(backup, 0.5)).rejects.toBe(INTERRUPTED);
+  expect(destination.storedKeys()).toBeGreaterThan(0);
+  return destination;
+}
+
+describe('a restore', () => {
+  it('keeps content types, versions, expiry times and idempotent results, and allows a reshard', async () => {
+    const destination = await Destination.start({ shards: 3 });
+    const { cluster, client } = destination;
+    const [key, soonMs] = [Buffer.from('k1'), nowOf(cluster) + 2_000];
+    const slot = slotOfKey(key);
+    const stored = { kind: 'stored', created: false, revision: 7, version: 3 } as const;
+    const row = encodeIdempotency(idempotencyId(slot, key, 'once'), slot, Buffer.alloc(16, 1), soonMs, stored);
+    const extras = [keyRecord('soon', soonMs), keyRecord('past', 2), encodePageRecord(PageKind.Idempotency, key, 'once', row)];
+    const { revision } = await destination.restore(await backupOf([...keyRecords(KEYS), ...extras]));
+
+    expect(await cluster.put('n2', 'k1', 'x', { token: 'once' })).toMatchObject(stored);
+    const restored = { value: Buffer.from('value of k1'), contentType: 'text/x-sample', version: 3 };
+    expect(await cluster.execute('n2', get('k1'))).toMatchObject({ ...restored, revision: Number(revision) });
+    expect([await cluster.value('n1', 'past'), await cluster.value('n1', 'soon')]).toEqual([null, 'value of soon']);
+    await cluster.scheduler.runFor(soonMs - nowOf(cluster) + 500);
+    expect(destination.storedKeys()).toBe(KEYS);
+
+    await cluster.settle(client.reshard({ shards: 2 }));
+    await cluster.untilPlanEnds();
+    expect(cluster.controller().map()!.shards).toHaveLength(2);
+    expect(destination.storedKeys()).toBe(KEYS);
+    await cluster.settle(client.put('k1', 'new', { ifMatch: revision }));
+    expect(cluster.errors).toEqual([]);
+  });
+
+  it('does not repeat revisions, cursors or sessions when a backup is restored twice', async () => {
+    const first = await Destination.start();
+    const { revision } = await first.restore(backup);
+    const issued = await writeRevision(first);
+    expect(issued).toBeGreaterThan(Number(revision));
+    const watch = await TestWatch.bookmark(first.cluster, 'prefix=');
+
+    const second = await Destination.start({ seed: 2, scheduler: first.cluster.scheduler });
+    expect(Number((await second.restore(backup)).revision)).toBeGreaterThan(issued);
+    expect(await rejection(second.cluster, 'n1', watch)).toMatchObject({ code: 'invalid_argument' });
+    const session = { 'X-Quorate-Session': first.client.sessionToken };
+    expect(String((await call(second.cluster, 'n1', 'GET /v1/kv/k0', session)).body)).toContain('another cluster');
+  });
+
+  it('exceeds the counters of the backup and of the destination when the clock is behind them', async () => {
+    const destination = await Destination.start();
+    const clockMs = nowOf(destination.cluster) + 60_000;
+    await destination.restore(await backupOf([], { revision: 3e15, clock_ms: clockMs }));
+    expect(destination.cluster.shard(1).clockMs).toBeGreaterThanOrEqual(clockMs);
+    const issued = await writeRevision(destination);
+    expect(issued).toBeGreaterThan(3e15);
+    await destination.cluster.settle(destination.client.delete('k0'));
+    expect(Number((await destination.restore(backup)).revision)).toBeGreaterThan(issued);
+  });
+
+  it("ends the destination's watches, expires their cursors and still trims the old history", async () => {
+    const destination = await Destination.start({ shards: 1 });
+    const { cluster, client } = destination;
+    await cluster.settle(client.put('a', '1').then(() => client.delete('a')));
+    const watch = await TestWatch.open(cluster, 'n2', 'prefix=');
+    await destination.restore(backup);
+    await watch.next('error');
+    expect(await rejection(cluster, 'n1', `prefix=&cursor=${watch.cursor}`)).toMatchObject({ code: 'cursor_expired' });
+    expect((await TestWatch.open(cluster, 'n1', 'prefix=&initial=true')).changes).toHaveLength(KEYS);
+    expect(cluster.shard(1).history.bytes).toBeGreaterThan(0);
+    cluster.watch.retentionMs = 1;
+    await cluster.until(() => cluster.shard(1).history.bytes === 0, 'the history to be trimmed');
+  });
+
+  it('does not complete while a replica that missed it still serves stale reads', async () => {
+    const destination = await Destination.start();
+    const { cluster } = destination;
+    await cluster.scheduler.runFor(1_000);
+    const staleRead = async () => (await call(cluster, 'n3', 'GET /v1/kv/k0?consistency=stale&max_staleness=10s')).status;
+    cluster.isolate('n3');
+    expect(await staleRead()).toBe(404);
+    await destination.restore(backup);
+    expect(await staleRead()).toBe(503);
+  });
+});
+
+describe('a restore is rejected', () => {
+  it('without any change if the cluster has keys', async () => {
+    const destination = await Destination.start();
+    await destination.cluster.put('n1', 'mine', '1');
+    await expect(destination.restore(backup)).rejects.toThrow('the cluster is not empty: it has 1 key');
+    expect(destination.cluster.controller().map()!.restore).toBeUndefined();
+  });
+
+  it('if a write commits between the first check and the closing of its shard', async () => {
+    const destination = await Destination.start();
+    const { cluster } = destination;
+    await cluster.scheduler.runFor(1_000);
+    const leader = cluster.leaderOf(cluster.node('n1').maps.ownerOf(slotOfKey(Buffer.from('mine'))))!;
+    const unsubscribe = cluster.controller().onChange(() => {
+      unsubscribe();
+      void cluster.send(leader, put('mine', '1'));
+    });
+    await expect(destination.restore(backup)).rejects.toThrow('aborted: the cluster is not empty');
+    const { items } = JSON.parse(String((await call(cluster, 'n1', 'GET /v1/kv')).body));
+    expect(items).toMatchObject([{ key: 'mine', value: '1' }]);
+  });
+
+  it('during a plan, before the upgrade is finalized, and for a backup from the future', async () => {
+    const destination = await Destination.start();
+    const { cluster, client } = destination;
+    await cluster.settle(client.reshard({ shards: 3 }));
+    await expect(destination.restore(backup)).rejects.toThrow('plan p1 is not finished');
+    await expect(destination.restore(await backupOf([], { clock_ms: 9e12 }))).rejects.toThrow('a day ahead');
+    await expect((await Destination.start({ level: 0 })).restore(backup)).rejects.toThrow('upgrade finalize');
+  });
+});
+
+describe('an interrupted restore', () => {
+  it('keeps the cluster closed, says so, and completes when it is run again', async () => {
+    const destination = await interrupted();
+    const { cluster, client } = destination;
+    const reads = ['linearizable', 'session', 'stale'].flatMap((level) =>
+      ['/v1/kv/k0', '/v1/kv'].map((path) => `GET ${path}?consistency=${level}`),
+    );
+    for (const line of [...reads, 'PUT /v1/kv/a', 'DELETE /v1/kv/k0', 'GET /v1/watch?prefix=&initial=true']) {
+      const { status, body } = await call(cluster, 'n2', line);
+      expect([status, String(body)], line).toEqual([503, expect.stringContaining('a backup is being restored')]);
+    }
+    expect((await cluster.settle(client.cluster())).health).toContain('a restore is in progress');
+    await expect(cluster.settle(client.reshard({ shards: 3 }))).rejects.toThrow('a restore is in progress');
+    await expect(destination.restore(await backupOf([]))).rejects.toThrow('another backup');
+
+    await destination.restore(backup);
+    expect(destination.storedKeys()).toBe(KEYS);
+    await expect(destination.restore(backup)).rejects.toThrow('this backup was restored into it');
+    await expect(destination.abort()).rejects.toThrow('no restore is in progress');
+  });
+
+  it('rejects a corrupt page and a premature commit', async () => {
+    const { cluster, client } = await interrupted();
+    const id = `r${cluster.controller().map()!.restore!.id}`;
+    const upload = joinRecords([keyRecord('a').fill(0, 20, 30)]);
+    const load = client.request('PUT /v1/admin/restore/{id}/records', { id, upload });
+    await expect(cluster.settle(load)).rejects.toMatchObject({ code: 'invalid_body' });
+    const commit = client.request('PUT /v1/admin/restore/{id}/commit', { id });
+    await expect(cluster.settle(commit)).rejects.toThrow(/has loaded \d+ of 100 keys/);
+  });
+
+  it('can be aborted, which leaves an empty cluster that ignores a late duplicate', async () => {
+    const destination = await interrupted();
+    const { cluster, client } = destination;
+    const aborted = await destination.abort();
+    const begin = { after: null, backup: backup.manifest.id, keys: KEYS, revision: 7, clock_ms: 1 };
+    expect(await cluster.settle(client.request('PUT /v1/admin/restore', begin))).toEqual(aborted);
+    expect([destination.storedKeys(), await cluster.value('n1', 'k0')]).toEqual([0, null]);
+    await destination.restore(await backupOf([keyRecord('other')]));
+    expect(destination.storedKeys()).toBe(1);
+  });
+});
+
+it('restores a prefix into a live cluster as ordinary writes', async () => {
+  const { cluster, client } = await Destination.start();
+  const nowMs = () => nowOf(cluster);
+  const part = await backupOf([keyRecord('a/1'), keyRecord('a/2', nowMs() + 60_000), keyRecord('a/3', 2), keyRecord('b')]);
+  const restore = (prefix: string, keepExisting: boolean) =>
+    cluster.settle(restorePrefix(part, { client, prefix: Buffer.from(prefix), keepExisting, nowMs }));
+  await cluster.put('n1', 'a/1', 'newer');
+
+  expect(await restore('a/', true)).toEqual({ restored: 1, kept: 1, expired: 1 });
+  expect(await cluster.value('n1', 'a/1')).toBe('newer');
+  const expected = { contentType: 'text/x-sample', expiresInMs: expect.closeTo(60_000, -4) };
+  expect(await cluster.execute('n1', get('a/2'))).toMatchObject(expected);
+  expect(await restore('a/', false)).toEqual({ restored: 2, kept: 0, expired: 1 });
+  expect([await cluster.value('n1', 'a/1'), await cluster.value('n1', 'b')]).toEqual(['value of a/1', null]);
+  await expect(restore('c', false)).rejects.toThrow('no key with this prefix');
+});
