@@ -70,7 +70,8 @@ class RestoreRequest {
     const keys = isRestoring(map.value) ? 0 : await this.#countKeys(map.value);
     if (keys === 0) return this.#propose({ kind: 'begin_restore', ...input, after: numberOf(input.after) });
     const { restore } = map.value;
-    const note = restore?.backup === input.backup && isCommitted(restore) ? ', and this backup was restored into it' : '';
+    const note =
+      restore?.backup === input.backup && isCommitted(restore) ? ', and this backup was restored into it' : '';
     return fail('conflict', `the cluster is not empty: it has ${keys} ${keys === 1 ? 'key' : 'keys'}${note}`);
   }
 
@@ -105,7 +106,9 @@ class RestoreRequest {
     const map = await this.#newestMap();
     if (!map.ok) return map;
     const { restore } = map.value;
-    return restore?.id === numberOf(id) ? use(restore, map.value) : fail('not_found', `${id} is not the latest restore`);
+    return restore?.id === numberOf(id)
+      ? use(restore, map.value)
+      : fail('not_found', `${id} is not the latest restore`);
   }
 
   async #newestMap(): Promise<Result<ShardMap>> {
@@ -116,7 +119,9 @@ class RestoreRequest {
 
   async #countKeys({ shards }: ShardMap): Promise<number> {
     const { remainingMs } = this.#deadline;
-    const stats = await Promise.all(shards.map(({ id, slots }) => this.#context.shards.slotStats(id, slots, remainingMs)));
+    const stats = await Promise.all(
+      shards.map(({ id, slots }) => this.#context.shards.slotStats(id, slots, remainingMs)),
+    );
     return stats.flat().reduce((sum, { keys }) => sum + keys, 0);
   }
 

@@ -1,6 +1,6 @@
 /** Declarations of typed RPC methods: MessagePack bodies, validated with zod on both ends. */
 import { Packr } from 'msgpackr';
-import { type z } from 'zod';
+import type { z } from 'zod';
 
 /** Method numbers on the wire. Never reuse one. */
 export const Method = {

@@ -29,6 +29,8 @@ export { DecodeError } from './format/byte-reader.js';
 export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { CorruptStateError } from './format/corrupt-state-error.js';
 export { decodeEvents, type HistoryEvent } from './format/event-codec.js';
+export { idempotencyExpires } from './format/idempotency-codec.js';
+export { decodeRecord, setRevision } from './format/record-codec.js';
 export { keysOf, type LockKey, lockKey } from './format/txn-keys.js';
 export type { Committed, Decision, TxnId, TxnPart, Vote } from './format/txn-types.js';
 export type { ListPage, ListRequest, LookupResult, NotServing, PageRecord } from './format/types.js';
@@ -51,5 +53,3 @@ export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/c
 export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';
 export type { ScanThrottle } from './verify/throttled-scan.js';
-export { idempotencyExpires } from './format/idempotency-codec.js';
-export { decodeRecord, setRevision } from './format/record-codec.js';

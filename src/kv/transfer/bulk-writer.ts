@@ -50,7 +50,13 @@ export class BulkWriter<T extends Item = Item> {
     this.#window = [];
     this.#windowBytes = 0;
     const results = await this.#client.batch(
-      items.map((item) => ({ op: 'put', key: item.key, value: item.value, ifNoneMatch: item.ifAbsent ? '*' : undefined, ...valueOptionsOf(item) })),
+      items.map((item) => ({
+        op: 'put',
+        key: item.key,
+        value: item.value,
+        ifNoneMatch: item.ifAbsent ? '*' : undefined,
+        ...valueOptionsOf(item),
+      })),
     );
     this.#written += results.filter(({ status }) => status === 'fulfilled').length;
     for (const [index, result] of results.entries()) {

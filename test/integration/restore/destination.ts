@@ -23,7 +23,12 @@ export class Destination {
   private constructor(cluster: SimCluster) {
     this.cluster = cluster;
     const endpoints = [...cluster.machines.keys()].map((id) => `http://${id}:80`);
-    this.client = cluster.http.client({ endpoints, timeoutMs: 10_000, direct: false, random: cluster.random.fork('cli') });
+    this.client = cluster.http.client({
+      endpoints,
+      timeoutMs: 10_000,
+      direct: false,
+      random: cluster.random.fork('cli'),
+    });
   }
 
   static async start(shape: Partial<Parameters<typeof SimCluster.healthy>[0]> = {}): Promise<Destination> {

@@ -35,7 +35,12 @@ function observe(cluster: SimCluster) {
     const consistency = random.pick(['linearizable', 'session', 'stale&max_staleness=10s']);
     const url = `/v1/kv?limit=1000&timeout=300ms&consistency=${consistency}`;
     const wasRestored = seen.lists.has(KEYS);
-    const { body } = await handleApi(random.pick(cluster.nodes).kv, { method: 'GET', url, headers: {}, body: Buffer.of() });
+    const { body } = await handleApi(random.pick(cluster.nodes).kv, {
+      method: 'GET',
+      url,
+      headers: {},
+      body: Buffer.of(),
+    });
     const count = JSON.parse(String(body)).items?.length ?? 'error';
     if (wasRestored && count === 0) seen.violations.add(`a ${consistency} list was empty after the restore`);
     seen.lists.add(count);

@@ -35,7 +35,11 @@ describe('a restore', () => {
     const slot = slotOfKey(key);
     const stored = { kind: 'stored', created: false, revision: 7, version: 3 } as const;
     const row = encodeIdempotency(idempotencyId(slot, key, 'once'), slot, Buffer.alloc(16, 1), soonMs, stored);
-    const extras = [keyRecord('soon', soonMs), keyRecord('past', 2), encodePageRecord(PageKind.Idempotency, key, 'once', row)];
+    const extras = [
+      keyRecord('soon', soonMs),
+      keyRecord('past', 2),
+      encodePageRecord(PageKind.Idempotency, key, 'once', row),
+    ];
     const { revision } = await destination.restore(await backupOf([...keyRecords(KEYS), ...extras]));
 
     expect(await cluster.put('n2', 'k1', 'x', { token: 'once' })).toMatchObject(stored);
@@ -96,7 +100,8 @@ describe('a restore', () => {
     const destination = await Destination.start();
     const { cluster } = destination;
     await cluster.scheduler.runFor(1_000);
-    const staleRead = async () => (await call(cluster, 'n3', 'GET /v1/kv/k0?consistency=stale&max_staleness=10s')).status;
+    const staleRead = async () =>
+      (await call(cluster, 'n3', 'GET /v1/kv/k0?consistency=stale&max_staleness=10s')).status;
     cluster.isolate('n3');
     expect(await staleRead()).toBe(404);
     await destination.restore(backup);
@@ -182,7 +187,12 @@ describe('an interrupted restore', () => {
 it('restores a prefix into a live cluster as ordinary writes', async () => {
   const { cluster, client } = await Destination.start();
   const nowMs = () => nowOf(cluster);
-  const part = await backupOf([keyRecord('a/1'), keyRecord('a/2', nowMs() + 60_000), keyRecord('a/3', 2), keyRecord('b')]);
+  const part = await backupOf([
+    keyRecord('a/1'),
+    keyRecord('a/2', nowMs() + 60_000),
+    keyRecord('a/3', 2),
+    keyRecord('b'),
+  ]);
   const restore = (prefix: string, keepExisting: boolean) =>
     cluster.settle(restorePrefix(part, { client, prefix: Buffer.from(prefix), keepExisting, nowMs }));
   await cluster.put('n1', 'a/1', 'newer');

@@ -25,7 +25,16 @@ export async function writeBackup(
   const writer = await BackupWriter.open(target, secret, 2_000);
   const tally = new RecordTally();
   for (const record of records) tally.add(decodeStoredItem(record));
-  await writer.part('s1', records.map((record) => joinRecords([record])));
+  await writer.part(
+    's1',
+    records.map((record) => joinRecords([record])),
+  );
   const shards = [{ shard: 's1', slots: ALL_SLOTS, revision: 7, clock_ms: 1, ...tally.totals(), ...shard }];
-  return writer.finish({ cluster_id: 'source-cluster', level: 1, created: '2026-01-01T00:00:00Z', access: null, shards });
+  return writer.finish({
+    cluster_id: 'source-cluster',
+    level: 1,
+    created: '2026-01-01T00:00:00Z',
+    access: null,
+    shards,
+  });
 }

@@ -10,12 +10,12 @@ import { compactionRoutes } from './compaction.js';
 import { memberRoutes } from './members.js';
 import { monitoringRoutes } from './monitoring.js';
 import { planRoutes } from './plans.js';
+import { restoreRoutes } from './restore.js';
 import { accessRoutes } from './roles-and-tokens.js';
-import { type Handlers } from './route.js';
+import type { Handlers } from './route.js';
 import { settingsRoutes } from './settings.js';
 import { upgradeRoutes } from './upgrade.js';
 import { verificationRoutes } from './verification.js';
-import { restoreRoutes } from './restore.js';
 
 export const ADMIN_ROUTES = {
   ...clusterRoutes,

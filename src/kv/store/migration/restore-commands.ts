@@ -73,7 +73,11 @@ export const restoreOpen = defineCommand<OpenCommand, SlotResponse>({
     MOVE_CODEC.write(writer, command);
     writer.f64(command.revision).f64(command.clockMs);
   },
-  read: (reader) => ({ ...MOVE_CODEC.read(reader), revision: reader.count('revision'), clockMs: reader.count('clock') }),
+  read: (reader) => ({
+    ...MOVE_CODEC.read(reader),
+    revision: reader.count('revision'),
+    clockMs: reader.count('clock'),
+  }),
   apply(state, command, index) {
     if (progressOf(state, command) !== 'frozen') return { kind: 'stale' };
     leaveImport(state, command, SlotState.Own, MoveOutcome.Installed);

@@ -134,7 +134,10 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
   [{ kind: 'delete', move: 2, slots: SLOTS }, bytesOf('0111', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'trim', floor: 3 }, bytesOf('0123', STAMP, THREE)],
   [{ kind: 'restore_close', move: 2, slots: SLOTS }, bytesOf('012e', STAMP, TWO, SLOTS_BYTES)],
-  [{ kind: 'restore_open', move: 2, slots: SLOTS, revision: 3, clockMs: 1 }, bytesOf('012f', STAMP, TWO, SLOTS_BYTES, THREE, ONE)],
+  [
+    { kind: 'restore_open', move: 2, slots: SLOTS, revision: 3, clockMs: 1 },
+    bytesOf('012f', STAMP, TWO, SLOTS_BYTES, THREE, ONE),
+  ],
   [{ kind: 'restore_cancel', move: 2, slots: SLOTS, discard: true }, bytesOf('0130', STAMP, TWO, SLOTS_BYTES, '01')],
 ];
 

@@ -37,7 +37,11 @@ it.each<[string, KvCommand[], string]>([
     [INIT, deleteOnce(1), CLOSE, CANCEL, deleteOnce(2)],
     'ok missing frozen ok conflict',
   ],
-  ['ignores the steps of an earlier restore', [INIT, { ...CLOSE, move: 6 }, PAGE, OPEN, CANCEL], 'ok frozen stale stale stale'],
+  [
+    'ignores the steps of an earlier restore',
+    [INIT, { ...CLOSE, move: 6 }, PAGE, OPEN, CANCEL],
+    'ok frozen stale stale stale',
+  ],
 ])('%s', async (_, commands, results) => {
   const shard = await Machine.create();
   shard.apply({ kind: 'set_level', level: 1 });

@@ -13,7 +13,12 @@ import { withTarget } from './options.js';
 import { openVerified, withProgress } from './verify.js';
 
 const RERUN = "see 'quorate status', then run the command again";
-const HINTS = { conflict: "see 'quorate restore --help'", unavailable: RERUN, no_leader: RERUN, outcome_unknown: RERUN };
+const HINTS = {
+  conflict: "see 'quorate restore --help'",
+  unavailable: RERUN,
+  no_leader: RERUN,
+  outcome_unknown: RERUN,
+};
 
 const pollRestore: RestoreOptions['poll'] = (options) =>
   poll({
@@ -71,6 +76,8 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
       }
       if (target === undefined) throw new UsageError('missing target: a directory, or s3://bucket/path');
       const backup = await openVerified(target, args.keyFile);
-      await withHints(HINTS, () => (prefix ? restorePart(args, backup, prefix, keepExisting) : restoreAll(args, backup)));
+      await withHints(HINTS, () =>
+        prefix ? restorePart(args, backup, prefix, keepExisting) : restoreAll(args, backup),
+      );
     },
   );

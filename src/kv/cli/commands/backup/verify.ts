@@ -9,7 +9,10 @@ import { progressLine } from '../../render/progress-line.js';
 import { secretOf, withTarget } from './options.js';
 
 /** Shows a progress bar while `work` reports its completed share, from 0 to 1. */
-export async function withProgress<T>(label: string, work: (report: (share: number) => void) => Promise<T>): Promise<T> {
+export async function withProgress<T>(
+  label: string,
+  work: (report: (share: number) => void) => Promise<T>,
+): Promise<T> {
   const line = await progressLine(1);
   return work((share) => line.show(`${label}: ${percentText(share)}`, share)).finally(() => line.end());
 }

@@ -97,7 +97,8 @@ function outage({ shards, full_shards: full, restore }: ClusterView): CliError |
   if (ids.length > 0)
     return new CliError(`${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`);
   if (restore !== undefined) {
-    const hint = restore.phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
+    const hint =
+      restore.phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
     return new CliError(`the cluster is closed for the restore of backup ${restore.backup}${hint}`);
   }
   return full ? new CliError(`${full.join(', ')} cannot store more data; delete keys or add disk space`) : null;
