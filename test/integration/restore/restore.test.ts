@@ -7,6 +7,7 @@ import { encodePageRecord, PageKind } from '../../../src/kv/store/format/page-co
 import { joinRecords } from '../../../src/kv/store/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { keyRecord, keyRecords } from '../../kv/backup/sample-backup.js';
+import { collectBackup } from '../../support/collect-backup.js';
 import { get, put, type SimCluster } from '../../support/sim-cluster.js';
 import { call, rejection, TestWatch } from '../watch/test-watch.js';
 import { backupOf, Destination, INTERRUPTED } from './destination.js';
@@ -155,6 +156,7 @@ describe('an interrupted restore', () => {
     expect((await cluster.settle(client.cluster())).health).toContain('a restore is in progress');
     await expect(cluster.settle(client.reshard({ shards: 3 }))).rejects.toThrow('a restore is in progress');
     await expect(destination.restore(await backupOf([]))).rejects.toThrow('another backup');
+    await expect(cluster.settle(collectBackup(cluster.scheduler, { client }))).rejects.toThrow('cannot start the backup');
 
     await destination.restore(backup);
     expect(destination.storedKeys()).toBe(KEYS);

@@ -1,6 +1,6 @@
 /** The metrics of membership, upgrades and resharding plans. */
 import type { NodeId } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, NEWEST_LEVEL, type PlanState, rebuildsOf } from '../../../shardctrl/index.js';
+import { CONTROLLER_GROUP, isRestoring, NEWEST_LEVEL, type PlanState, rebuildsOf } from '../../../shardctrl/index.js';
 import { lastBackupOf } from '../../backup/cut/last-backup.js';
 import { controllerMachineOf } from '../../cluster/controller-service.js';
 import { progressOf } from '../../monitor/plan-observer.js';
@@ -20,6 +20,7 @@ export const clusterMetrics = (self: NodeId, { admin, host, maps, monitor }: Met
   ),
   gauge('quorate_feature_level', 'Active feature level of the cluster', () => maps.map && maps.level),
   gauge('quorate_feature_level_supported', 'Highest feature level of this build', () => NEWEST_LEVEL),
+  gauge('quorate_restore_in_progress', '1 while a restore keeps the cluster closed', () => Number(isRestoring(maps.map))),
   gauge('quorate_backup_last_success_timestamp_seconds', 'Unix time of the last backup, or 0', () => {
     const last = lastBackupOf(host);
     if (last === undefined) return null;

@@ -2,8 +2,9 @@
 import type { Argv } from 'yargs';
 import type { GlobalOptions } from '../../args/options.js';
 import { backupCreateCommand } from './create.js';
+import { backupVerifyCommand } from './verify.js';
 
 export const backupCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('backup', 'Create and verify backups', (command) =>
-    backupCreateCommand(command).demandCommand(1, 'missing subcommand: create or verify'),
+    backupVerifyCommand(backupCreateCommand(command)).demandCommand(1, 'missing subcommand: create or verify'),
   );

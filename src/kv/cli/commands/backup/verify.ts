@@ -7,6 +7,7 @@ import { print } from '../../common/output.js';
 import { byteText, percentText, plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { secretOf, withTarget } from './options.js';
+import { summaryOf } from './summary.js';
 
 /** Shows a progress bar while `work` reports its completed share, from 0 to 1. */
 export async function withProgress<T>(
@@ -24,17 +25,15 @@ export async function openVerified(location: string, keyFile: string | undefined
   return backup;
 }
 
-export const verifyBackupCommand = (yargs: Argv<GlobalOptions>) =>
+export const backupVerifyCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'verify <target>',
     'Check every file and record of a backup; needs no cluster',
     (command) => withTarget(command).example('$0 backup verify s3://backups/monday', 'Check a backup in S3'),
     async (args) => {
-      const { id, cluster_id, created, shards, files } = (await openVerified(args.target, args.keyFile)).manifest;
-      const keys = shards.reduce((sum, shard) => sum + shard.keys, 0);
-      const storedBytes = files.reduce((sum, file) => sum + file.bytes, 0);
-      const encrypted = args.keyFile !== undefined;
-      const summary = { id, cluster_id, created, keys, files: files.length, stored_bytes: storedBytes, encrypted };
+      const { manifest } = await openVerified(args.target, args.keyFile);
+      const summary = summaryOf(manifest, args.keyFile !== undefined);
+      const { id, cluster_id, created, keys, stored_bytes: storedBytes, encrypted } = summary;
       await print(args.output, summary, (colors) =>
         [
           colors.green(`backup ${id} is intact: ${plural(keys, 'key')}, ${byteText(storedBytes)} stored`),
