@@ -1,9 +1,9 @@
 /** Assembles a node's admin API from the handlers of each area. A route without a handler does not compile. */
 
-import { type AdminService } from '../api/index.js';
+import type { AdminService } from '../api/index.js';
 import { ok } from '../api/result.js';
 import { accessHandlers } from './access-handlers.js';
-import { type AdminContext } from './admin-context.js';
+import type { AdminContext } from './admin-context.js';
 import { backupHandlers } from './backup-handlers.js';
 import { balanceHandlers } from './balance-handlers.js';
 import { clusterHandlers } from './cluster-handlers.js';
@@ -11,9 +11,9 @@ import { compactionHandlers } from './compaction-handlers.js';
 import { memberHandlers } from './member-handlers.js';
 import { planHandlers } from './plan-handlers.js';
 import { readiness } from './readiness.js';
+import { restoreHandlers } from './restore-handlers.js';
 import { settingsHandlers } from './settings-handlers.js';
 import { upgradeHandlers } from './upgrade-handlers.js';
-import { restoreHandlers } from './restore-handlers.js';
 
 export function createAdminService(context: AdminContext): AdminService {
   const { monitor, verifier } = context;

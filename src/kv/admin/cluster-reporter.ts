@@ -4,22 +4,33 @@
  */
 
 import * as z from 'zod';
-import { type GroupId, type NodeId, type Replica } from '../../raft/index.js';
-import { CONTROLLER_GROUP, countSlots, formatSlots, groupLabel, isNewIncarnation, rebuildsOf, type ShardEntry, type ShardMap, shardName, isRestoring } from '../../shardctrl/index.js';
+import type { GroupId, NodeId, Replica } from '../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  countSlots,
+  formatSlots,
+  groupLabel,
+  isNewIncarnation,
+  isRestoring,
+  rebuildsOf,
+  type ShardEntry,
+  type ShardMap,
+  shardName,
+} from '../../shardctrl/index.js';
 import { lastBackup } from '../api/admin/backup.js';
 import { balanceSummary } from '../api/admin/balance.js';
-import { type ClusterView, type NodeView } from '../api/index.js';
+import type { ClusterView, NodeView } from '../api/index.js';
 import { lastBackupOf } from '../backup/cut/last-backup.js';
-import { type PlanShards } from '../cluster/controller-methods.js';
+import type { PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay } from '../rpc/waiting.js';
-import { type AdminContext } from './admin-context.js';
+import type { AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { certificateWarnings, nodeView } from './node-view.js';
-import { upgradeView } from './upgrade-view.js';
 import { restoreView } from './restore-handlers.js';
+import { upgradeView } from './upgrade-view.js';
 
 const replicaSchema = z.object({
   group: z.number(),

@@ -3,36 +3,36 @@
  * same code as production.
  */
 
-import { type GroupId, type Identity, type ReplicaHost } from '../../raft/index.js';
+import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
-import { serveRestores } from '../backup/restore/restore-driver.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
-import { type AdminService, type KvService } from '../api/index.js';
-import { type Authenticator } from '../auth/authenticator.js';
+import type { AdminService, KvService } from '../api/index.js';
+import type { Authenticator } from '../auth/authenticator.js';
 import { CutCoordinator } from '../backup/cut/cut-coordinator.js';
+import { serveRestores } from '../backup/restore/restore-driver.js';
 import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
-import { type ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { Compactor } from '../compaction/compactor.js';
 import { BalanceService } from '../load/balance-service.js';
-import { type LoadMeter } from '../load/load-meter.js';
+import type { LoadMeter } from '../load/load-meter.js';
 import { LoadService } from '../load/load-service.js';
 import { Monitor } from '../monitor/monitor.js';
 import { PeerManager } from '../peers/peer-manager.js';
 import { installRpcRelay } from '../peers/rpc-relay.js';
 import { ReplicaReconciler } from '../replica/replica-reconciler.js';
 import { transferLeaderships } from '../replica/transfer-leaderships.js';
-import { type Router } from '../routing/router.js';
+import type { Router } from '../routing/router.js';
 import { delay } from '../rpc/waiting.js';
-import { type Transactions } from '../txn/transactions.js';
+import type { Transactions } from '../txn/transactions.js';
 import { VerifyService } from '../verify/verify-service.js';
-import { type WatchService } from '../watch/watch-service.js';
+import type { WatchService } from '../watch/watch-service.js';
 import { createAuthenticator } from './auth-services.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
 import { KeyServices } from './key-services.js';
 import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
-import { type NodeHooks, type NodePorts, type NodeSetup } from './node-options.js';
+import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 import { ShardServices } from './shard-services.js';
 import { WatchServices } from './watch-services.js';
 

@@ -156,7 +156,9 @@ describe('an interrupted restore', () => {
     expect((await cluster.settle(client.cluster())).health).toContain('a restore is in progress');
     await expect(cluster.settle(client.reshard({ shards: 3 }))).rejects.toThrow('a restore is in progress');
     await expect(destination.restore(await backupOf([]))).rejects.toThrow('another backup');
-    await expect(cluster.settle(collectBackup(cluster.scheduler, { client }))).rejects.toThrow('cannot start the backup');
+    await expect(cluster.settle(collectBackup(cluster.scheduler, { client }))).rejects.toThrow(
+      'cannot start the backup',
+    );
 
     await destination.restore(backup);
     expect(destination.storedKeys()).toBe(KEYS);

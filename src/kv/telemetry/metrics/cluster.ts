@@ -20,7 +20,9 @@ export const clusterMetrics = (self: NodeId, { admin, host, maps, monitor }: Met
   ),
   gauge('quorate_feature_level', 'Active feature level of the cluster', () => maps.map && maps.level),
   gauge('quorate_feature_level_supported', 'Highest feature level of this build', () => NEWEST_LEVEL),
-  gauge('quorate_restore_in_progress', '1 while a restore keeps the cluster closed', () => Number(isRestoring(maps.map))),
+  gauge('quorate_restore_in_progress', '1 while a restore keeps the cluster closed', () =>
+    Number(isRestoring(maps.map)),
+  ),
   gauge('quorate_backup_last_success_timestamp_seconds', 'Unix time of the last backup, or 0', () => {
     const last = lastBackupOf(host);
     if (last === undefined) return null;

@@ -1,0 +1,123 @@
+/** Backs up, verifies and restores with the built program, from an open cluster into a secure one of another shape. */
+import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { runCli } from '../kv/cli/run-cli.js';
+import { LocalCluster } from './support/local-cluster.js';
+import { hasSeaweed, startSeaweed } from './support/seaweed.js';
+
+let source: LocalCluster;
+let destination: LocalCluster;
+let backup: string;
+let key: string[];
+let appToken: string;
+
+const run = (cluster: LocalCluster, args: string[], env = {}) =>
+  runCli(args, { env: { ...(cluster.environment as Record<string, string>), ...env } });
+
+async function succeed(...call: Parameters<typeof run>): Promise<string> {
+  const { exit, out, err } = await run(...call);
+  expect(exit, err).toBe(0);
+  return out;
+}
+
+const failure = (text: string) => ({ exit: 1, err: expect.stringMatching(`^quorate: .*${text}.*\n$`) });
+const contentsOf = async (cluster: LocalCluster) =>
+  (await succeed(cluster, ['export'])).replaceAll(/"revision":"\d+"/g, '');
+
+function keyFlags(name: string): string[] {
+  writeFileSync(join(source.dir, name), name.repeat(32));
+  return ['--key-file', join(source.dir, name)];
+}
+
+beforeAll(async () => {
+  source = await LocalCluster.start({ nodes: 1, shards: 2, replicas: 1 });
+  destination = await LocalCluster.start({ nodes: 3, shards: 3, secure: true });
+  const client = new QuorateClient({ endpoints: source.endpoints });
+  await Promise.all(Array.from({ length: 500 }, (_, i) => client.put(`users/${i}`, `user ${i}`)));
+  await client.put(Buffer.of(0xff), Buffer.alloc(1024 * 1024, 0xfe), { contentType: 'image/x-test' });
+  await client.putRole('app', [{ prefix: 'users/', access: 'readwrite' }]);
+  appToken = (await client.createToken({ name: 'app', roles: ['app'] })).token;
+  client.close();
+  backup = join(source.dir, 'backup');
+  key = keyFlags('right');
+  await succeed(source, ['backup', 'create', backup, ...key]);
+}, 90_000);
+afterAll(() => Promise.all([source?.close(), destination?.close()]));
+
+function flipBit(file: string): void {
+  const bytes = readFileSync(file);
+  bytes[50]! ^= 1;
+  writeFileSync(file, bytes);
+}
+
+it('changes nothing for a truncated, corrupt or missing file, or a wrong key', async () => {
+  const damages = { truncated: (file: string) => truncateSync(file, 50), corrupt: flipBit, missing: rmSync };
+  const lastDataFile = readdirSync(backup).sort().at(-2)!;
+  for (const [problem, damage] of Object.entries(damages)) {
+    const copy = join(source.dir, problem);
+    cpSync(backup, copy, { recursive: true });
+    damage(join(copy, lastDataFile));
+    for (const command of [['backup', 'verify'], ['restore'], ['restore', '--prefix', 'users/']]) {
+      expect(await run(destination, [...command, copy, ...key])).toMatchObject(
+        failure(`${lastDataFile} is ${problem}`),
+      );
+    }
+  }
+  expect(await run(destination, ['restore', backup, ...keyFlags('wrong')])).toMatchObject(failure('wrong key'));
+  expect(await run(destination, ['restore', '--abort'])).toMatchObject(failure('no restore is in progress'));
+  expect(await contentsOf(destination)).toBe('');
+});
+
+it('changes nothing in a cluster that has keys', async () => {
+  await succeed(destination, ['put', 'mine', '1']);
+  const before = await succeed(destination, ['export']);
+  expect(await run(destination, ['restore', backup, ...key])).toMatchObject(failure('not empty: it has 1 key'));
+  expect(await succeed(destination, ['export'])).toBe(before);
+  expect(await succeed(destination, ['roles', 'list'])).not.toContain('users/');
+  await succeed(destination, ['del', 'mine']);
+});
+
+it('shows an abandoned restore in the status, and aborts it', async () => {
+  const client = new QuorateClient({ endpoints: destination.endpoints, ...destination.access });
+  onTestFinished(() => client.close());
+  await client.request('PUT /v1/admin/restore', {
+    after: null,
+    backup: '0'.repeat(16),
+    keys: 1,
+    revision: 1,
+    clock_ms: 1,
+  });
+  await expect.poll(() => run(destination, ['status']), { timeout: 30_000 }).toMatchObject(failure('restore --abort'));
+  expect(await succeed(destination, ['restore', '--abort'])).toContain('the cluster is open');
+});
+
+it("restores keys, roles and tokens, and keeps the destination's id and admin token", async () => {
+  const { cluster_id: id } = await destination.map();
+  expect(await succeed(destination, ['restore', backup, ...key])).toContain('restored 501 keys');
+  expect(await contentsOf(destination)).toBe(await contentsOf(source));
+  expect((await destination.map()).cluster_id).toBe(id);
+  expect(await succeed(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toContain('user 7');
+  expect(await succeed(destination, ['verify', '--watch'])).toContain('clean');
+});
+
+it("undoes a mistaken delete with the application's token", async () => {
+  await succeed(destination, ['del', '--prefix', 'users/1']);
+  const args = ['restore', backup, ...key, '--prefix', 'users/', '--keep-existing'];
+  expect(await succeed(destination, args, { QUORATE_TOKEN: appToken })).toMatch(/restored 111 keys.*kept 389/);
+  expect(await contentsOf(destination)).toBe(await contentsOf(source));
+});
+
+it('keeps a backup in S3-compatible storage', { timeout: 120_000 }, async ({ skip }) => {
+  skip(!hasSeaweed(), 'needs weed (SeaweedFS)');
+  const env = await startSeaweed('backups');
+  const url = 's3://backups/a b/monday';
+  const verify = (target: string, more = {}) => run(source, ['backup', 'verify', target], { ...env, ...more });
+  expect(await verify(url)).toMatchObject(failure('manifest.json is missing'));
+  await succeed(source, ['backup', 'create', url], env);
+  expect((await verify(`${url}/`)).out).toContain('intact: 501 keys');
+  expect(await verify(url, { AWS_SECRET_ACCESS_KEY: 'wrong' })).toMatchObject(failure('signature'));
+  expect(await verify('s3://elsewhere')).toMatchObject(failure('bucket does not exist'));
+  expect(await succeed(source, ['restore', url, '--prefix', ''], env)).toContain('restored 501 keys');
+});
