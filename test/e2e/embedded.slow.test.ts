@@ -14,7 +14,7 @@ async function run(body: string): Promise<void> {
   onTestFinished(() => rmSync(TMPDIR, { recursive: true }));
   const script = `
     import assert from 'node:assert/strict';
-    import { QuorateError } from 'quorate';
+    import { QuorateClient, QuorateError } from 'quorate';
     import { startCluster } from 'quorate/embedded';
     ${body}`;
   const options = { cwd: join(import.meta.dirname, '../..'), env: { ...process.env, TMPDIR }, timeout: 80_000 };
@@ -53,6 +53,15 @@ it('runs independent clusters side by side and closes one during a restart', () 
     await assert.rejects(a.stopNode('n3'), /the nodes are n1 to n2/);
     await Promise.all([a.stopNode('n1'), a.startNode('n1'), a.close(), a.close(), b.close()]);
     await assert.rejects(a.startNode('n1'), /closed/);
+  `));
+
+it('runs a secure cluster', () =>
+  run(`
+    const { client, endpoints, ca, token, close } = await startCluster({ nodes: 2, secure: true });
+    await client.put('k', 'v');
+    assert.ok(await new QuorateClient({ endpoints, ca, token }).get('k'));
+    await assert.rejects(new QuorateClient({ endpoints, ca }).get('k'), { code: 'unauthenticated' });
+    await close();
   `));
 
 it('rejects invalid options', () =>

@@ -1,4 +1,5 @@
 /** The procedures of docs/security.md on real processes: securing a cluster, rotation, joining and bad files. */
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
@@ -58,6 +59,7 @@ it('secures an open cluster and keeps its data', { timeout: TEST_MS }, async () 
   for (const [given, message] of [
     [[`--endpoints=${cluster.endpoints}`], /use https:/],
     [flags.slice(0, 1), /certificate is not trusted.*--ca/],
+    [flags.slice(0, 2), /--token-file/],
   ] as const) {
     expect(await runCli(['get', 'greeting', ...given])).toMatchObject({ out: '', err: expect.stringMatching(message) });
   }
@@ -137,6 +139,10 @@ it('keeps its certificate when the key is wrong, and does not start with that ke
   node.process!.kill('SIGHUP');
   await until('the error', WAIT_MS, async () => timesLogged(node, 'does not match the certificate') === 1);
   expect(await servedCertificate(node)).toBe(text('n1.crt'));
+  const metrics = String((await rawRequest(node.http, '/metrics')).body);
+  const expiry = Date.parse(new X509Certificate(text('n1.crt')).validTo) / 1_000;
+  expect(metrics).toMatch(new RegExp(`^quorate_tls_certificate_expiry_timestamp_seconds.* ${expiry}$`, 'm'));
+  expect(metrics).toMatch(/^quorate_tls_reload_failures_total.* 1$/m);
   const client = new QuorateClient({ endpoints: [node.http], ...cluster.access });
   await client.put('large', Buffer.alloc(1_000_000)).finally(() => client.close());
   expect(await cluster.kill(node, 'SIGTERM')).toBe(0);

@@ -38,6 +38,8 @@ export interface HttpApiOptions {
     readonly cors: { readonly origins: readonly string[] } | null;
     /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
     readonly hosts: readonly string[] | null;
+    /** True with TLS or tokens. Limits connections until they have passed both. */
+    readonly secure?: boolean;
   };
   /** Enables TLS. */
   readonly certificate?: ApiCertificate | undefined;
@@ -123,7 +125,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const limit = new ConnectionLimit((socket) => {
     if (https === undefined || 'encrypted' in socket) socket.write(rawProblem(TOO_MANY_CONNECTIONS));
   });
-  const anonymous = https && new AnonymousConnections();
+  const anonymous = config.secure ? new AnonymousConnections() : null;
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
     if (!isFirstInPipeline(res)) {
@@ -151,17 +153,17 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       return;
     }
     if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
-    const overload = checkCapacity(req, res);
-    if (overload !== null && !PROBE.test(target)) {
-      rejectUnread(req, res, overload);
-      return;
-    }
     const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
     const caller = options.auth.authenticate(req.headers.authorization, origin);
     if (caller instanceof Promise) void caller.then((found) => req.destroyed || serve(req, res, target, found));
     else serve(req, res, target, caller);
   };
   const serve = (req: IncomingMessage, res: ServerResponse, target: string, caller: Caller): void => {
+    const overload = checkCapacity(req, res, caller);
+    if (overload !== null && !PROBE.test(target)) {
+      rejectUnread(req, res, overload);
+      return;
+    }
     const resource = resourceOf(target);
     if (resource !== undefined) {
       listener.serve(req, res, resource, target, caller);
@@ -170,7 +172,12 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       app(req, res, caller);
     }
   };
-  const checkCapacity = (req: IncomingMessage, res: ServerResponse): ApiError | null => {
+  const checkCapacity = (req: IncomingMessage, res: ServerResponse, { principal }: Caller): ApiError | null => {
+    if (principal === null) {
+      // Never admitted, so that it cannot take the place of a client that has a token.
+      res.shouldKeepAlive = false;
+      return null;
+    }
     anonymous?.release(req.socket);
     if (limit.admit(req.socket)) return unread.isFull() ? TOO_MANY_RESPONSES : null;
     res.shouldKeepAlive = false;

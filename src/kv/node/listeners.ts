@@ -59,6 +59,7 @@ export async function listenHttp(
       responseBytes: budget.responseBytes,
       cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
       hosts: allowedHosts(config, address),
+      secure: config.tls !== null || config.auth !== null,
     },
     certificate,
     log,

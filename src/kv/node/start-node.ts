@@ -19,6 +19,7 @@ import { nodeMetrics } from '../telemetry/metrics/node.js';
 import { processMetrics } from '../telemetry/metrics/process.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
+import { tlsMetrics } from '../telemetry/metrics/tls.js';
 import { CredentialStore } from '../tls/credential-store.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
@@ -176,6 +177,7 @@ async function openNode(
     http?.setCertificate(api);
   });
   lifecycle.onStop(() => reloading?.cancel());
+  if (tls !== null) telemetry.register(tlsMetrics(tls));
 
   const { host, maps } = node;
   const usage = new Usage({ self: config.id, budget, host, maps, connections: http?.connections ?? null, event });

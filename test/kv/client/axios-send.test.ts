@@ -6,7 +6,7 @@ import { type AddressInfo, connect, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
 import { afterEach, expect, test } from 'vitest';
 import { createAxiosSend, NotSent } from '../../../src/kv/client/index.js';
-import { newAuthority } from '../../support/certificates.js';
+import { credentialsOf, newAuthority } from '../../support/certificates.js';
 
 let server: Server | undefined;
 const { send, close } = createAxiosSend();
@@ -123,7 +123,7 @@ test('reports NotSent when the TLS handshake fails', async () => {
 
 test.each(['TLSv1.2', 'TLSv1.3'] as const)('reports NotSent for an untrusted certificate: %s', async (maxVersion) => {
   let bytes = 0;
-  const foreign = createTlsServer({ ...(await newAuthority()), maxVersion }, (socket) =>
+  const foreign = createTlsServer({ ...(await credentialsOf(await newAuthority(), 'n1')), maxVersion }, (socket) =>
     socket.on('data', (data) => (bytes += data.length)).on('error', () => undefined),
   );
   await new Promise<void>((resolve) => foreign.listen(0, '127.0.0.1', resolve));

@@ -36,7 +36,7 @@ export class ApiFixture {
   port = 0;
   readonly #agent = new Agent({ keepAlive: true });
 
-  constructor(config: Partial<HttpApiOptions['config']> = {}, prometheus?: HttpApiOptions['prometheus']) {
+  constructor(config: Partial<HttpApiOptions['config']> = {}, options: Partial<HttpApiOptions> = {}) {
     const line =
       (level: string) =>
       (fields: object, message: string): void => {
@@ -58,7 +58,7 @@ export class ApiFixture {
       metrics: {
         recordRequest: (operation, status, durationMs) => this.recorded.push({ operation, status, durationMs }),
       },
-      ...(prometheus === undefined ? {} : { prometheus }),
+      ...options,
     });
   }
 

@@ -24,7 +24,7 @@ export class AnonymousConnections {
     this.#agesMs.set(socket, 0);
     socket.once('close', () => this.#agesMs.delete(socket));
     if (this.#agesMs.size > ANONYMOUS_LIMITS.connections) this.#close(this.#agesMs.keys().next().value!);
-    this.#timer ??= setTimeout(() => this.#sweep(), SWEEP_MS).unref();
+    this.#schedule();
   }
 
   /** Lifts the limits from a connection. */
@@ -32,13 +32,17 @@ export class AnonymousConnections {
     if (this.#agesMs.size > 0) this.#agesMs.delete(tcpSocketOf(socket));
   }
 
+  #schedule(): void {
+    this.#timer ??= setTimeout(() => this.#sweep(), SWEEP_MS).unref();
+  }
+
   #sweep(): void {
     for (const [socket, ageMs] of this.#agesMs) {
       if (ageMs >= ANONYMOUS_LIMITS.ageMs || (socket.bytesRead ?? 0) > ANONYMOUS_LIMITS.bytes) this.#close(socket);
       else this.#agesMs.set(socket, ageMs + SWEEP_MS);
     }
-    if (this.#agesMs.size > 0) this.#timer?.refresh();
-    else this.#timer = null;
+    this.#timer = null;
+    if (this.#agesMs.size > 0) this.#schedule();
   }
 
   #close(socket: ServerSocket): void {

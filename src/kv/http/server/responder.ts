@@ -95,8 +95,9 @@ export class Responder {
   /** Responds without reading the body. Keeps the connection only if the declared length is at most `keepBytes`. */
   sendBeforeBody(call: Call, response: HttpResponse, keepBytes: number): void {
     const declaredBytes = declaredLength(call.req);
+    const maxBytes = call.res.shouldKeepAlive ? keepBytes : 0;
     if (expectsContinue(call.req)) this.sendAndClose(call, response);
-    else if (declaredBytes === null || declaredBytes > keepBytes) this.sendAndLinger(call, response);
+    else if (declaredBytes === null || declaredBytes > maxBytes) this.sendAndLinger(call, response);
     else this.send(call, response);
   }
 
