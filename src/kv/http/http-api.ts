@@ -176,12 +176,13 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     if (principal === null) {
       // Never admitted, so that it cannot take the place of a client that has a token.
       res.shouldKeepAlive = false;
-      return null;
+    } else if (limit.admit(req.socket)) {
+      anonymous?.release(req.socket);
+    } else {
+      res.shouldKeepAlive = false;
+      return TOO_MANY_CONNECTIONS;
     }
-    anonymous?.release(req.socket);
-    if (limit.admit(req.socket)) return unread.isFull() ? TOO_MANY_RESPONSES : null;
-    res.shouldKeepAlive = false;
-    return TOO_MANY_CONNECTIONS;
+    return unread.isFull() ? TOO_MANY_RESPONSES : null;
   };
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));

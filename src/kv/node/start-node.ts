@@ -17,9 +17,9 @@ import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
 import { nodeMetrics } from '../telemetry/metrics/node.js';
 import { processMetrics } from '../telemetry/metrics/process.js';
+import { tlsMetrics } from '../telemetry/metrics/tls.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
-import { tlsMetrics } from '../telemetry/metrics/tls.js';
 import { CredentialStore } from '../tls/credential-store.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';

@@ -53,10 +53,15 @@ describe('probes', () => {
   it('/metrics uses the configured handler, or is 404', async () => {
     await expectCode('GET', '/metrics', 404, 'not_found');
     await api.stop();
-    api = await new ApiFixture({}, { prometheus: (_req, res) => {
-      res.setHeader('Content-Type', 'text/plain');
-      res.end('up 1\n');
-    }}).start();
+    api = await new ApiFixture(
+      {},
+      {
+        prometheus: (_req, res) => {
+          res.setHeader('Content-Type', 'text/plain');
+          res.end('up 1\n');
+        },
+      },
+    ).start();
     const reply = await api.call('GET', '/metrics');
     expect([reply.status, reply.text, reply.headers['x-quorate-epoch']]).toEqual([200, 'up 1\n', '7']);
     await expectCode('POST', '/metrics', 405, 'method_not_allowed', '');
