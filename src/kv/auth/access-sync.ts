@@ -1,7 +1,8 @@
 /** Reads roles and tokens from the controller, and tells nodes when they have changed. */
 import * as z from 'zod';
-import { type AccessTable, targetLevel } from '../../shardctrl/index.js';
+import type { AccessTable } from '../../shardctrl/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
+import type { LevelPledge } from '../cluster/level-pledge.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { Rpc } from '../rpc/rpc.js';
@@ -15,6 +16,7 @@ export const accessChangedMethod = defineMethod(Method.AccessChanged, z.object({
 
 interface Cluster {
   readonly maps: ShardMapCache;
+  readonly pledge: LevelPledge;
   readonly controller: ControllerClient;
   readonly liveness: NodeLiveness;
   readonly rpc: Rpc;
@@ -22,12 +24,13 @@ interface Cluster {
 
 /** Returns null if the controller is unavailable. Feature level 0 has neither tokens nor the query for them. */
 export async function readAccess(
-  { maps, controller }: Cluster,
+  { maps, pledge, controller }: Cluster,
   known: AccessTable | null,
   timeoutMs: number,
 ): Promise<AccessTable | null> {
   if (maps.map === null) return null;
-  return targetLevel(maps.map) === 0 ? EMPTY_TABLE : controller.access(known, timeoutMs);
+  // The map's level may be out of date, but the cluster cannot have left level 0 without this node's pledge.
+  return pledge.level === 0 ? EMPTY_TABLE : controller.access(known, timeoutMs);
 }
 
 /** Makes a change take effect on healthy nodes before it is acknowledged. The others find it by polling. */
