@@ -3,16 +3,7 @@
 import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
 import { readVersion } from '../resources/version.js';
-import {
-  checkBooleanFlags,
-  checkRepeatedFlags,
-  checkShortFlags,
-  joinRepeated,
-  markLiterals,
-  unmarkArguments,
-  withFlagNames,
-  withoutMarks,
-} from './args/argv.js';
+import { checkBooleanFlags, checkRepeatedFlags, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withFlagNames, withoutMarks } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { backupCommand } from './commands/backup/backup.js';
 import { restoreCommand } from './commands/backup/restore.js';
@@ -46,6 +37,8 @@ import { importCommand } from './commands/transfer/import.js';
 import { mirrorCommand } from './commands/transfer/mirror.js';
 import { describeError, ExitCode, UsageError } from './common/errors.js';
 import { info } from './common/output.js';
+import { rolesCommand } from './commands/access/roles.js';
+import { tokensCommand } from './commands/access/tokens.js';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,
@@ -73,6 +66,8 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   balanceCommand,
   nodesCommand,
   shardsCommand,
+  rolesCommand,
+  tokensCommand,
   settingsCommand,
   upgradeCommand,
   backupCommand,
@@ -90,6 +85,9 @@ const REPEATED: readonly string[] = [
   'shard',
   'add',
   'remove',
+  'read',
+  'readwrite',
+  'roles',
   ...SETTINGS.filter(({ kind }) => kind === 'list' || kind === 'map').map(({ path }) => flagName(path)),
 ];
 /** For these the last value counts, so that a command line can override a shell alias. */

@@ -1,0 +1,83 @@
+/** `quorate roles`: lists, stores and deletes roles. */
+import type { Argv } from 'yargs';
+import type { Grant } from '../../../client/index.js';
+import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseKey } from '../../args/values.js';
+import { UsageError, withHints } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { renderRoles } from '../../render/access.js';
+import { keyFields } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+
+const NAME = { type: 'string', demandOption: true, describe: 'Name of the role' } as const;
+const ACCESS = ['read', 'readwrite'] as const;
+const SEE_LIST = "see 'quorate roles list'";
+const HINTS = { not_found: SEE_LIST, conflict: SEE_LIST };
+
+function parseGrants(access: Grant['access'], prefixes: string | undefined, enc: string): Grant[] {
+  return (prefixes?.split(',') ?? []).map((text) => {
+    // An unset variable in a script must not grant all keys.
+    if (text === '') throw new UsageError(`--${access}: a prefix is empty; to grant all keys, use --all ${access}`);
+    const { key: prefix, key_encoding: encoding } = keyFields(parseKey(text, enc));
+    return encoding === 'utf8' ? { prefix, access } : { prefix, prefix_encoding: 'base64', access };
+  });
+}
+
+const listCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'list',
+    'List roles with their grants',
+    (command) => command,
+    async (args) => {
+      const roles = await withClient(args, (client) => client.roles());
+      await print(args.output, { roles }, (colors) => renderRoles(colors, roles));
+    },
+  );
+
+const getCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'get <name>',
+    'Show a role',
+    (command) => command.positional('name', NAME),
+    async (args) => {
+      const role = await withClient(args, (client) => withHints(HINTS, () => client.role(args.name)));
+      await print(args.output, role, (colors) => renderRoles(colors, [role]));
+    },
+  );
+
+const putCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'put <name>',
+    'Create a role, or replace its grants',
+    (command) =>
+      command
+        .positional('name', NAME)
+        .option('read', valueOption('Comma-separated prefixes that the role may read'))
+        .option('readwrite', valueOption('Comma-separated prefixes that the role may read and write'))
+        .option('all', { choices: ACCESS, requiresArg: true, describe: 'Grant this access to all keys' })
+        .option('enc', ENC_OPTION)
+        .example('$0 roles put app --readwrite app/ --read shared/', 'A role for one application'),
+    async (args) => {
+      const grants = ACCESS.flatMap((access) => parseGrants(access, args[access], args.enc));
+      if (args.all !== undefined) grants.push({ prefix: '', access: args.all });
+      if (grants.length === 0) throw new UsageError('roles put: give --read, --readwrite or --all');
+      const role = await withClient(args, (client) => withHints(HINTS, () => client.putRole(args.name, grants)));
+      await print(args.output, role, (colors) => renderRoles(colors, [role]));
+    },
+  );
+
+const deleteCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'delete <name>',
+    'Delete a role and take it from all tokens',
+    (command) => command.positional('name', NAME),
+    async ({ name, ...args }) => {
+      await withClient(args, (client) => withHints(HINTS, () => client.deleteRole(name)));
+      await print(args.output, { name, deleted: true }, () => `deleted role ${name}`);
+    },
+  );
+
+export const rolesCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command('roles', 'Manage roles, which grant access by key prefix', (command) =>
+    deleteCommand(putCommand(getCommand(listCommand(command)))).demandCommand(1, 'missing subcommand: list, get, put or delete'),
+  );

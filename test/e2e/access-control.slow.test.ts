@@ -1,0 +1,71 @@
+/** Roles, tokens, token files and the audit log on real nodes, managed through the command line. */
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { tmpdir } from 'node:os';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { LocalCluster, nodeEnvironment } from './support/local-cluster.js';
+import { PROGRAM } from './support/program.js';
+import { rawRequest } from './support/raw-http.js';
+
+const MONITOR = 'the-static-monitor-token';
+const dir = mkdtempSync(join(tmpdir(), 'quorate-access-'));
+let cluster: LocalCluster;
+
+beforeAll(async () => {
+  writeFileSync(join(dir, 'monitor.token'), MONITOR);
+  const environment = { QUORATE_AUTH_MONITOR_TOKEN_FILE: join(dir, 'monitor.token'), QUORATE_LOG_LEVEL: 'error' };
+  cluster = await LocalCluster.start({ secure: true, launch: () => ({ environment }) });
+});
+afterAll(async () => {
+  await cluster?.close();
+  rmSync(dir, { recursive: true });
+});
+
+function quorate(line: string, token = cluster.access.token) {
+  const connection = { QUORATE_ENDPOINTS: `${cluster.endpoints}`, QUORATE_CA: join(cluster.dir, 'certs/ca.crt') };
+  const env = { ...nodeEnvironment(), ...connection, QUORATE_TOKEN: token };
+  return spawnSync(process.execPath, [PROGRAM, ...line.split(' ')], { cwd: dir, env, encoding: 'utf8' });
+}
+
+const get = (path: string, token: string) =>
+  rawRequest(cluster.endpoints[0]!, path, { headers: { Authorization: `Bearer ${token}` } });
+
+it('issues, uses and revokes a token, and audits that without revealing a secret', async () => {
+  expect(quorate('roles put app --readwrite app/,').status).toBe(2);
+  expect(quorate('roles put app --readwrite app/ --read a/ --read b/').stdout).toMatch(/a\/.*b\/.*readwrite +app\//s);
+  expect(quorate('tokens create lost --roles app --file no/such').stderr).toContain('the token was revoked');
+  const { id } = JSON.parse(quorate('tokens create web --roles app --ttl 1h --file web.token -o json').stdout);
+  expect(statSync(join(dir, 'web.token')).mode & 0o777).toBe(0o600);
+  const token = readFileSync(join(dir, 'web.token'), 'utf8').trim();
+  expect(quorate('tokens list').stdout).toMatch(new RegExp(`EXPIRES\n${id} +web +app .*\n$`));
+  expect(quorate('tokens whoami', token).stdout).toContain('readwrite app/');
+  expect(quorate('put other hunter2', token)).toMatchObject({ status: 1, stderr: expect.stringContaining('may not write') });
+
+  const client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access, token });
+  await client.put('app/k', 'hunter2');
+  const events = client.watch({ prefix: 'app/' });
+  expect((await events.next()).value).toMatchObject({ type: 'synced' });
+  expect(quorate(`tokens revoke ${id}`).status).toBe(0);
+  await expect(events.next()).rejects.toMatchObject({ code: 'unauthenticated' });
+  client.close();
+
+  expect((await get('/v1/kv/app/k', MONITOR)).status).toBe(403);
+  const metrics = String((await get('/metrics', MONITOR)).body);
+  expect(metrics).toMatch(/^quorate_auth_denials_total\{.*reason="permission".*\} [1-9]/m);
+  const logs = cluster.nodes.map((node) => cluster.logOf(node)).join('');
+  expect(logs).toMatch(new RegExp(`"audit":true.*"root".*"DELETE","path":"/v1/admin/tokens/${id}","status":200`));
+  const config = quorate(`config print --config ${cluster.nodes[0]!.configFile}`).stdout;
+  expect(config).toContain('auth.root_token_file');
+  expect(logs + metrics + config).not.toMatch(new RegExp(`qrt_|hunter2|${MONITOR}`));
+  expect(spawnSync('grep', ['-rqF', token, cluster.dir]).status).toBe(1);
+});
+
+it('replaces a lost root token without a restart', async () => {
+  const lost = cluster.access.token!;
+  const replacement = 'a-brand-new-root-token';
+  writeFileSync(join(cluster.dir, 'certs/root.token'), replacement);
+  await expect.poll(async () => (await get('/v1/admin/roles', replacement)).status, { timeout: 10_000 }).toBe(200);
+  expect((await get('/v1/admin/roles', lost)).status).toBe(401);
+});
