@@ -109,6 +109,8 @@ export class SimNode {
   readonly id: string;
   /** Short enough that every run trims its history and some cursors expire. The running node sees changes. */
   readonly watch = { retentionMs: 20_000, historyBytes: 2 ** 28 };
+  /** Used from the next start. */
+  auth: NodeSetup['auth'];
   readonly #options: SimNodeOptions;
   #disk: SimDisk;
   /** One record per disk, current last. Wiped disks are kept because earlier commits relied on them. */
@@ -317,6 +319,7 @@ export class SimNode {
       maxOperations: 10_000,
       maxWatchers: 100,
       watch: this.watch,
+      auth: this.auth,
       inflightBytes: 64 * 1024 * 1024,
       journal,
     };

@@ -455,6 +455,22 @@ export const MUTANTS: readonly Mutant[] = [
 
   // Two-phase commit
   {
+    name: 'token-cache-trusted-forever',
+    property: 'a node that is cut off stops accepting a revoked token',
+    file: 'src/kv/auth/authenticator.ts',
+    find: 'cache.ageMs > cacheMs',
+    replace: 'false',
+    seed: 2,
+  },
+  {
+    name: 'token-miss-is-final',
+    property: 'a new token is valid on every node at once',
+    file: 'src/kv/auth/authenticator.ts',
+    find: 'cached.principal !== null ||',
+    replace: 'true ||',
+    seed: 2,
+  },
+  {
     name: 'decision-forgotten-early',
     property: 'a decision outlives the locks of its participants',
     file: 'src/kv/txn/finisher.ts',

@@ -11,7 +11,7 @@ import { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
 import { SimHttp } from '../../support/sim-http.js';
-import type { ClusterView } from '../cluster/cluster-view.js';
+import { type ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
 import { SimNode } from '../cluster/sim-node.js';
@@ -37,6 +37,7 @@ import { type SimWatcher, startWatchers } from '../workload/watchers.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
 import { Invariants } from './all-invariants.js';
 import { type ClusterShape, drawShape } from './cluster-shape.js';
+import { Tokens } from '../workload/tokens.js';
 
 export interface SimulationOptions {
   readonly seed: number;
@@ -63,6 +64,8 @@ export interface SimulationResult {
 const START_LIMIT_MS = 60_000;
 /** Share of runs that start a plan as soon as a map exists. */
 const EARLY_PLAN_PROBABILITY = 0.15;
+/** Share of runs in which nodes require tokens. */
+const SECURE_PROBABILITY = 0.3;
 /** How far a stale read may exceed its bound: an election timeout of leader uncertainty, plus clock drift. */
 const STALE_TOLERANCE_MS = 2_000;
 
@@ -202,6 +205,7 @@ export class Simulation {
           failed: (what) => this.#fail(what),
         })
       : null;
+    const tokens = this.#drawTokens(http);
     for (const node of this.#nodes) if (node.isInitialMember) node.start();
     const early = this.#random.fork('early plan');
     if (early.chance(EARLY_PLAN_PROBABILITY)) {
@@ -219,6 +223,7 @@ export class Simulation {
     );
     if (!(await this.#until(() => written, START_LIMIT_MS))) return this.#fail('initial writes timed out');
     workload.start();
+    void tokens?.run();
     const readers = {
       scheduler: this.#scheduler,
       http,
@@ -266,7 +271,9 @@ export class Simulation {
     workload.stop();
     if (!(await this.#until(() => backups.finished, RECOVERY_TIMEOUT_MS)))
       this.#fail(`no backup succeeded after the faults; ${this.#cluster.describe()}`);
+    tokens?.finish();
     await this.#checkWatchers(watchers);
+    await this.#until(() => tokens?.done !== false, RECOVERY_TIMEOUT_MS);
     const settled = await this.#until(
       () => workload.open === 0 && healed() && this.#cluster.replicasAgree() && this.#cluster.leftovers().length === 0,
       RECOVERY_TIMEOUT_MS,
@@ -278,6 +285,13 @@ export class Simulation {
       );
     await this.#finalChecks(http);
     backups.check();
+  }
+
+  #drawTokens(http: SimHttp): Tokens | null {
+    const random = this.#random.fork('tokens');
+    if (!random.chance(SECURE_PROBABILITY)) return null;
+    const failed = (what: string): void => this.#fail(what);
+    return new Tokens({ scheduler: this.#scheduler, http, nodes: this.#nodes, random, failed });
   }
 
   async #checkWatchers(watchers: readonly SimWatcher[]): Promise<void> {
