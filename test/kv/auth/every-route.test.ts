@@ -1,0 +1,92 @@
+/** Tries every route of the route tables with every kind of token. A new admin route needs no change here. */
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { createEndpoints } from '../../../src/kv/http/admin/endpoints.js';
+import { DATA_ROUTES } from '../../../src/kv/http/data/routes.js';
+import { ROOT_TOKEN } from '../../support/sim-auth.js';
+import { SecureFixture } from './secure-fixture.js';
+
+const api = new SecureFixture();
+const TOKENS = {
+  none: null,
+  malformed: 'guess',
+  expired: api.issue(['admin'], 1),
+  revoked: api.issue(['admin']),
+  roleless: api.issue([]),
+  other: api.issue(['other']),
+  reader: api.issue(['reader']),
+  app: api.issue(['app']),
+  monitor: api.issue(['monitor']),
+  admin: api.issue(['admin']),
+  root: ROOT_TOKEN,
+};
+const INVALID = ['none', 'malformed', 'expired', 'revoked'];
+const ADMINS = ['admin', 'root'];
+const ALLOWED = {
+  public: Object.keys(TOKENS),
+  authenticated: ['roleless', 'other', 'reader', 'app', 'monitor', ...ADMINS],
+  keys: ['other', 'reader', 'app', ...ADMINS],
+  read: ['reader', 'app', ...ADMINS],
+  write: ['app', ...ADMINS],
+  monitor: ['monitor', ...ADMINS],
+  admin: ADMINS,
+};
+
+const PUT = { op: 'put', key: 'app/k', value: 'v' };
+/** What makes a request of a data route valid, by route name. */
+const BODIES: Record<string, object> = { batch: { ops: [PUT] }, txn: { success: [PUT] } };
+const queryOf = (query: object): string => ('prefix' in query ? 'prefix=app/' : 'op' in query ? 'op=incr' : '');
+
+const endpoints = createEndpoints(api.admin.service, () => 0);
+const cases: { line: string; needs: keyof typeof ALLOWED; body?: object | undefined }[] = [
+  ...DATA_ROUTES.map(({ name, method, path, query }) => ({
+    line: `${method} ${path.replace('{key}', 'app/k')}?${queryOf(query)}`,
+    needs: method === 'GET' || method === 'HEAD' ? ('read' as const) : ('write' as const),
+    body: BODIES[name],
+  })),
+  ...endpoints.map(({ method, path, permission }) => ({
+    line: `${method} ${path.replace(/\{\w+\}/g, 's1')}`,
+    needs: permission,
+  })),
+  { line: 'GET /metrics', needs: 'monitor' },
+  { line: 'HEAD /metrics', needs: 'monitor' },
+  { line: 'HEAD /v1/admin/tokens', needs: 'admin' },
+  { line: 'GET /readyz?verbose', needs: 'monitor' },
+  { line: 'GET /readyz?%76erbose=true', needs: 'monitor' },
+  { line: 'GET /no/such/path', needs: 'authenticated' },
+  { line: 'GET /livez/../v1/cluster', needs: 'authenticated' },
+  { line: 'PATCH /v1/cluster', needs: 'authenticated' },
+  { line: 'GET /v1/kv/%zz?unknown', needs: 'keys' },
+];
+
+const spies = (['execute', 'transact', 'list', 'deleteRange', 'watch'] as const).map((name) => vi.spyOn(api.kv, name));
+const serviceCalls = (): number => spies.reduce((sum, { mock }) => sum + mock.calls.length, api.admin.calls.length);
+
+beforeAll(async () => {
+  await api.start();
+  expect((await api.callAs(TOKENS.revoked, 'GET /v1/cluster')).status).toBe(200);
+  await api.revoke(TOKENS.revoked);
+});
+afterAll(() => api.stop());
+
+it.each(cases)('$line needs $needs', async ({ line, needs, body }) => {
+  for (const [name, token] of Object.entries(TOKENS)) {
+    const before = serviceCalls();
+    const reply = await api.callAs(token, line, body);
+    const { status } = body === BODIES['batch'] && reply.status === 200 ? JSON.parse(reply.text).results[0] : reply;
+    if (ALLOWED[needs].includes(name)) {
+      expect([401, 403], name).not.toContain(status);
+    } else {
+      expect(status, name).toBe(INVALID.includes(name) ? 401 : 403);
+      expect(reply.headers['www-authenticate'] !== undefined, name).toBe(status === 401);
+      expect(serviceCalls(), name).toBe(before);
+    }
+  }
+});
+
+it('declares no more than intended for callers without the admin role', () => {
+  const open = (permission: string) => endpoints.filter((each) => each.permission === permission).map(({ path }) => path);
+  expect(open('public')).toEqual(['/livez', '/readyz']);
+  expect([...open('authenticated'), ...open('keys')]).toEqual(['/v1/routing', '/v1/whoami', '/openapi.json']);
+  expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);
+  expect(endpoints.filter(({ method, permission }) => method !== 'GET' && permission !== 'admin')).toEqual([]);
+});

@@ -1,0 +1,98 @@
+/** Authorization at the HTTP level: its order relative to the body, redacted responses and what is logged. */
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { ok } from '../../../src/kv/api/result.js';
+import { SecureFixture } from './secure-fixture.js';
+
+let api: SecureFixture;
+beforeEach(async () => {
+  api = await new SecureFixture().start();
+});
+afterEach(() => api.stop());
+
+/** Sends the head of a request and waits for the first response, which may be `100 Continue`. */
+async function announce(line: string, token: string, length: number) {
+  const socket = await api.socket();
+  const headers = ['Host: x', `Authorization: Bearer ${token}`, 'Expect: 100-continue', `Content-Length: ${length}`];
+  socket.write(`${line} HTTP/1.1\r\n${headers.join('\r\n')}\r\nConnection: close\r\n\r\n`);
+  await socket.until((text) => text.includes('\r\n\r\n'));
+  return socket;
+}
+
+it.each([
+  ['PUT /v1/kv/app/k', 'other'],
+  ['POST /v1/txn', 'monitor'],
+  ['PUT /v1/admin/access', 'monitor'],
+])('denies %s before it reads the body', async (line, role) => {
+  expect((await announce(line, 'guess', 10)).received).toMatch(/^HTTP\/1.1 401/);
+  expect((await announce(line, api.issue([role]), 10)).received).toMatch(/^HTTP\/1.1 403/);
+});
+
+it.each([
+  ['PUT /v1/kv/app/k', 'v'],
+  ['POST /v1/batch', '{"ops":[{"op":"delete","key":"k"}]}'],
+  ['POST /v1/admin/tokens', '{"name":"spare","roles":["admin"]}'],
+])('denies %s if the token is revoked during the upload', async (line, body) => {
+  const token = api.issue(['admin']);
+  const socket = await announce(line, token, body.length);
+  await api.revoke(token);
+  socket.write(body);
+  expect(await socket.untilClosed()).toMatch(/^HTTP\/1.1 100.*HTTP\/1.1 401/s);
+});
+
+it('authenticates each pipelined request by itself, also after a half-close', async () => {
+  const socket = await api.socket();
+  const put = (header: string) => `PUT /v1/kv/app/k HTTP/1.1\r\nHost: x\r\n${header}Content-Length: 1\r\n\r\nv`;
+  socket.socket.end(put(`Authorization: bearer ${api.issue(['app'])}\r\n`) + put(''));
+  expect(await socket.untilClosed()).toMatch(/^HTTP\/1.1 201.*HTTP\/1.1 401/s);
+});
+
+it('shows only the hot keys that the caller may read', async () => {
+  const keys = [
+    { key: 'app/k', key_encoding: 'utf8' },
+    { key: 'app/', key_encoding: 'base64' },
+  ];
+  api.admin.result = ok({ keys });
+  const seen = async (...roles: string[]) => (await api.callAs(api.issue(roles), 'GET /v1/cluster/hot')).json()['keys'];
+  expect(await seen('admin')).toEqual(keys);
+  expect(await seen('monitor', 'reader')).toEqual([keys[0]]);
+  expect(await seen('monitor')).toEqual([]);
+});
+
+it('shows the keys and details of a verification only to admins', async () => {
+  api.admin.result = ok({ shards: [{ differences: [{ kind: 'record', key: 'secret', detail: 'secret' }] }] });
+  const seen = async (role: string) => (await api.callAs(api.issue([role]), 'GET /v1/admin/verify/v1')).text;
+  expect(await seen('admin')).toContain('secret');
+  expect(await seen('monitor')).toContain('"kind":"record"');
+  expect(await seen('monitor')).not.toContain('secret');
+});
+
+it('does not tell an anonymous probe why the node is not ready', async () => {
+  api.admin.readiness = { ready: false, checks: [{ name: 's1', ok: false, detail: 'corrupt' }] };
+  expect((await api.callAs(null, 'GET /readyz')).json()).toMatchObject({ status: 503, detail: 'this node is not ready' });
+  expect((await api.callAs(api.issue(['monitor']), 'GET /readyz')).text).toContain('corrupt');
+});
+
+it('audits who did what, from where and with which result', async () => {
+  const [admin, monitor] = [api.issue(['admin']), api.issue(['monitor'])];
+  await api.callAs(monitor, 'GET /v1/cluster');
+  for (const token of [admin, monitor]) await api.callAs(token, 'POST /v1/admin/reshard', { shards: 3 });
+  api.admin.throws = new Error('bug');
+  await api.callAs(admin, 'POST /v1/admin/reshard', { shards: 4 });
+  const common = { audit: true, address: '127.0.0.1', method: 'POST', path: '/v1/admin/reshard' };
+  expect(api.audited).toMatchObject([
+    { ...common, token_name: 'admin', input: { shards: 3 }, status: 202, location: '/v1/admin/reshard/x1' },
+    { ...common, token_name: 'monitor', token_id: expect.any(String), status: 403, reason: 'permission' },
+    { ...common, input: { shards: 4 }, status: 500 },
+  ]);
+});
+
+it('logs no token that was put in the wrong place, and no value', async () => {
+  api.debug = true;
+  const token = api.issue(['admin']);
+  await api.callAs(null, `GET /v1/kv/k?access_token=${token}`);
+  await api.callAs(token, `DELETE /v1/admin/tokens/${token}`);
+  await api.callAs(token, 'POST /v1/admin/tokens', { name: token, roles: ['admin'] });
+  await api.callAs(api.issue(['app']), 'POST /v1/txn', { success: [{ op: 'put', key: 'k', value: 'hunter2' }] });
+  expect([api.audited.length, api.logged.length]).toEqual([4, 4]);
+  expect(JSON.stringify([api.audited, api.logged])).not.toMatch(/qrt_|hunter2/);
+});

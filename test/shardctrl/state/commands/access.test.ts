@@ -1,0 +1,49 @@
+/** The controller's storage of roles and tokens. */
+import { expect, it } from 'vitest';
+import { ACCESS_BYTES_MAX, type StoredRole, type StoredToken } from '../../../../src/shardctrl/index.js';
+import { MemoryController } from '../../support/memory-controller.js';
+
+const role = (name: string, prefix = name): StoredRole => ({ name, grants: [{ prefix, access: 'read' }] });
+const token = (digit: string, roles: string[], expiresMs: number | null = null): StoredToken => ({
+  hash: digit.repeat(64), name: digit, roles, created_ms: 0, expires_ms: expiresMs,
+});
+
+async function start() {
+  const controller = await MemoryController.cluster(3, 2);
+  controller.apply({ kind: 'raise_level', level: 1, pledged: controller.map.nodes.map((node) => node.incarnation) });
+  controller.apply({ kind: 'activate_level', level: 1 });
+  const put = (roles: StoredRole[], tokens: StoredToken[] = []) => controller.apply({ kind: 'put_access', roles, tokens }).kind;
+  return { controller, put };
+}
+
+it('has the same table and version after a restart', async () => {
+  const { controller, put } = await start();
+  const empty = controller.machine.access().version;
+  put([role('b'), role('constructor'), role('a')], [token('f', ['a']), token('1', ['admin']), token('2', ['b'])]);
+  controller.apply({ kind: 'revoke_token', id: '2'.repeat(16) });
+  expect(controller.machine.access().version).not.toBe(empty);
+  expect((await controller.reopened()).machine.access()).toEqual(controller.machine.access());
+});
+
+it('stores nothing of a command that redefines a built-in role or names an unknown one', async () => {
+  const { controller, put } = await start();
+  expect(put([role('a'), role('monitor')])).toBe('nothing');
+  expect(put([role('a')], [token('1', ['a']), token('2', ['b'])])).toBe('unknown_role');
+  expect(controller.machine.access()).toMatchObject({ roles: [], tokens: [] });
+});
+
+it('does not give a recreated role to the tokens of the deleted one, and drops expired tokens', async () => {
+  const { controller, put } = await start();
+  put([role('a')], [token('1', ['a', 'monitor']), token('2', ['a'], 1)]);
+  controller.apply({ kind: 'delete_role', name: 'a' });
+  put([role('a')]);
+  expect(controller.machine.access().tokens).toEqual([token('1', ['monitor'])]);
+});
+
+it('bounds the total size, counting replaced and deleted rows correctly', async () => {
+  const { controller, put } = await start();
+  const putHalf = (name: string) => put([role(name, 'x'.repeat(ACCESS_BYTES_MAX / 2))]);
+  expect(['a', 'a', 'b'].map(putHalf)).toEqual(['ok', 'ok', 'nothing']);
+  controller.apply({ kind: 'delete_role', name: 'a' });
+  expect(putHalf('b')).toBe('ok');
+});
