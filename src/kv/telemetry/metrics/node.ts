@@ -1,5 +1,6 @@
 /** The metrics of a `ClusterNode`. */
 import type { LogStorage, NodeId } from '../../../raft/index.js';
+import { authMetrics } from './auth.js';
 import { clusterMetrics, planMetrics } from './cluster.js';
 import type { Metric } from './metric.js';
 import { raftMetrics } from './raft.js';
@@ -11,6 +12,7 @@ export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage):
   ...requestMetrics(node),
   ...transactionMetrics(node),
   ...watchMetrics(node),
+  ...authMetrics(node),
   ...clusterMetrics(self, node),
   ...raftMetrics(node),
   ...storageMetrics(node, log),

@@ -2,6 +2,7 @@
 import type { Replica, ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.js';
 import type { AdminService } from '../../api/index.js';
+import type { Authenticator } from '../../auth/authenticator.js';
 import type { ShardMapCache } from '../../cluster/shard-map-cache.js';
 import type { LoadMeter } from '../../load/load-meter.js';
 import type { Monitor } from '../../monitor/monitor.js';
@@ -14,6 +15,7 @@ import type { Series } from './metric.js';
 
 export interface MetricSources {
   readonly admin: AdminService;
+  readonly auth: Authenticator;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly monitor: Monitor;
