@@ -1,8 +1,8 @@
 /** Roles, tokens, token files and the audit log on real nodes, managed through the command line. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { LocalCluster, nodeEnvironment } from './support/local-cluster.js';
@@ -41,7 +41,10 @@ it('issues, uses and revokes a token, and audits that without revealing a secret
   const token = readFileSync(join(dir, 'web.token'), 'utf8').trim();
   expect(quorate('tokens list').stdout).toMatch(new RegExp(`EXPIRES\n${id} +web +app .*\n$`));
   expect(quorate('tokens whoami', token).stdout).toContain('readwrite app/');
-  expect(quorate('put other hunter2', token)).toMatchObject({ status: 1, stderr: expect.stringContaining('may not write') });
+  expect(quorate('put other hunter2', token)).toMatchObject({
+    status: 1,
+    stderr: expect.stringContaining('may not write'),
+  });
 
   const client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access, token });
   await client.put('app/k', 'hunter2');

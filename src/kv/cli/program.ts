@@ -3,8 +3,19 @@
 import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
 import { readVersion } from '../resources/version.js';
-import { checkBooleanFlags, checkRepeatedFlags, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withFlagNames, withoutMarks } from './args/argv.js';
+import {
+  checkBooleanFlags,
+  checkRepeatedFlags,
+  checkShortFlags,
+  joinRepeated,
+  markLiterals,
+  unmarkArguments,
+  withFlagNames,
+  withoutMarks,
+} from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import { rolesCommand } from './commands/access/roles.js';
+import { tokensCommand } from './commands/access/tokens.js';
 import { backupCommand } from './commands/backup/backup.js';
 import { restoreCommand } from './commands/backup/restore.js';
 import { certsCommand } from './commands/certs.js';
@@ -37,8 +48,6 @@ import { importCommand } from './commands/transfer/import.js';
 import { mirrorCommand } from './commands/transfer/mirror.js';
 import { describeError, ExitCode, UsageError } from './common/errors.js';
 import { info } from './common/output.js';
-import { rolesCommand } from './commands/access/roles.js';
-import { tokensCommand } from './commands/access/tokens.js';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,

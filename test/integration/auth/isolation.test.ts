@@ -52,11 +52,18 @@ const operations = (key: object) => [
 
 it.each([...OUTSIDE, 'missing'])('denies every operation on %j in every encoding', async (key) => {
   const escaped = Buffer.from(key).toString('hex').replace(/../g, '%$&');
-  for (const [text, enc] of [[encodeURIComponent(key), 'timeout=1s'], [escaped, 'timeout=1s'], [b64(key), 'enc=b64url']]) {
+  for (const [text, enc] of [
+    [encodeURIComponent(key), 'timeout=1s'],
+    [escaped, 'timeout=1s'],
+    [b64(key), 'enc=b64url'],
+  ]) {
     const path = `/v1/kv/${text}?${enc}`;
     for (const method of ['GET', 'HEAD', 'PUT', 'DELETE']) await expectDenied(`${method} ${path}`);
     for (const op of ['incr', 'touch&ttl=1ms']) await expectDenied(`POST ${path}&op=${op}`);
-    await expectDenied(`GET ${path}&consistency=stale`, undefined, { 'If-None-Match': '*', 'X-Quorate-No-Forward': '1' });
+    await expectDenied(`GET ${path}&consistency=stale`, undefined, {
+      'If-None-Match': '*',
+      'X-Quorate-No-Forward': '1',
+    });
     for (const route of ['GET /v1/kv?prefix', 'DELETE /v1/kv?prefix', 'GET /v1/watch?prefix', 'GET /v1/watch?key']) {
       await expectDenied(`${route}=${text}&${enc}`);
     }
@@ -68,7 +75,10 @@ it.each([...OUTSIDE, 'missing'])('denies every operation on %j in every encoding
       for (const branch of ['success', 'failure']) await expectDenied('POST /v1/txn', { [branch]: [op] });
     }
     for (const test of [{ exists: true }, { revision: '1' }, { value: 'guess' }]) {
-      await expectDenied('POST /v1/txn', { compare: [{ ...fields, ...test }], success: [{ op: 'delete', key: 'app/a' }] });
+      await expectDenied('POST /v1/txn', {
+        compare: [{ ...fields, ...test }],
+        success: [{ op: 'delete', key: 'app/a' }],
+      });
     }
   }
 });
@@ -108,7 +118,11 @@ it('filters the initial state of a watch, and the history behind a forged cursor
   for (const query of ['initial=true', `cursor=${forged}`]) {
     const seen = await secure.watch(token, `prefix=app/&${query}`);
     await secure.cluster.until(() => seen.text.includes('app/a') && seen.text.includes('app/b'), 'both keys');
-    expect(parseEvents(seen.text).flatMap(({ key }) => key ?? []).sort()).toEqual(['app/a', 'app/b']);
+    expect(
+      parseEvents(seen.text)
+        .flatMap(({ key }) => key ?? [])
+        .sort(),
+    ).toEqual(['app/a', 'app/b']);
   }
 });
 
@@ -137,7 +151,13 @@ it('lets the client coalesce and route without a denial, and without learning ke
   const denied = denials();
   const urls: string[] = [];
   cluster.http.onSent(({ url }) => urls.push(url));
-  const client = cluster.http.client({ endpoints: ['http://n1'], timeoutMs: 8_000, direct: true, random: cluster.random, token });
+  const client = cluster.http.client({
+    endpoints: ['http://n1'],
+    timeoutMs: 8_000,
+    direct: true,
+    random: cluster.random,
+    token,
+  });
   await cluster.settle(Promise.all(Array.from({ length: 100 }, (_, i) => client.put(`app/c${i}`, 'v'))));
   expect(urls.length).toBeLessThan(20);
   expect(await cluster.settle(client.deletePrefix('app/c'))).toBe(100);

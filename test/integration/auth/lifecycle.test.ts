@@ -1,10 +1,10 @@
 /** How new, changed and revoked tokens reach the nodes, with and without a reachable controller. */
 import { expect, it, vi } from 'vitest';
 import { formatToken } from '../../../src/kv/api/token.js';
+import { hashToken } from '../../../src/kv/auth/authenticator.js';
 import { ControllerClient } from '../../../src/kv/cluster/controller-client.js';
 import { propose } from '../../../src/kv/rpc/waiting.js';
 import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.js';
-import { hashToken } from '../../../src/kv/auth/authenticator.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 import { APP_GRANTS, CACHE_MS, secureCluster } from './secure-cluster.js';
@@ -102,7 +102,9 @@ it('bounds the controller reads that unknown tokens cause', async () => {
 it('accepts only the root token at feature level 0, and sends older nodes nothing new', async () => {
   const reads = vi.spyOn(ControllerClient.prototype, 'access');
   const { issue, statusAt } = await secureCluster({ level: 0 });
-  expect([await statusAt('n1', ''), await statusAt('n1', UNKNOWN), await statusAt('n1', ROOT_TOKEN)]).toEqual([401, 401, 200]);
+  expect([await statusAt('n1', ''), await statusAt('n1', UNKNOWN), await statusAt('n1', ROOT_TOKEN)]).toEqual([
+    401, 401, 200,
+  ]);
   expect(await issue()).toMatchObject({ code: 'upgrade_required' });
   expect(reads).not.toHaveBeenCalled();
   reads.mockRestore();
@@ -123,7 +125,9 @@ it("imports another cluster's tokens and keeps its own", async () => {
 
 it('rejects invalid roles and tokens', async () => {
   const { asRoot } = await secureCluster();
-  const grants = (prefix: string, encoding = 'utf8') => ({ grants: [{ prefix, prefix_encoding: encoding, access: 'read' }] });
+  const grants = (prefix: string, encoding = 'utf8') => ({
+    grants: [{ prefix, prefix_encoding: encoding, access: 'read' }],
+  });
   for (const [line, body, status, detail] of [
     ['PUT /v1/admin/roles/r', grants('!', 'base64'), 400, 'grants[0].prefix'],
     ['PUT /v1/admin/roles/r', grants('\ud800'), 400, 'grants[0].prefix'],

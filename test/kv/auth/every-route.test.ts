@@ -84,7 +84,8 @@ it.each(cases)('$line needs $needs', async ({ line, needs, body }) => {
 });
 
 it('declares no more than intended for callers without the admin role', () => {
-  const open = (permission: string) => endpoints.filter((each) => each.permission === permission).map(({ path }) => path);
+  const open = (permission: string) =>
+    endpoints.filter((each) => each.permission === permission).map(({ path }) => path);
   expect(open('public')).toEqual(['/livez', '/readyz']);
   expect([...open('authenticated'), ...open('keys')]).toEqual(['/v1/routing', '/v1/whoami', '/openapi.json']);
   expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);

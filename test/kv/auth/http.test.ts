@@ -68,7 +68,10 @@ it('shows the keys and details of a verification only to admins', async () => {
 
 it('does not tell an anonymous probe why the node is not ready', async () => {
   api.admin.readiness = { ready: false, checks: [{ name: 's1', ok: false, detail: 'corrupt' }] };
-  expect((await api.callAs(null, 'GET /readyz')).json()).toMatchObject({ status: 503, detail: 'this node is not ready' });
+  expect((await api.callAs(null, 'GET /readyz')).json()).toMatchObject({
+    status: 503,
+    detail: 'this node is not ready',
+  });
   expect((await api.callAs(api.issue(['monitor']), 'GET /readyz')).text).toContain('corrupt');
 });
 

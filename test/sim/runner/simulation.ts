@@ -11,7 +11,7 @@ import { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
 import { SimHttp } from '../../support/sim-http.js';
-import { type ClusterView } from '../cluster/cluster-view.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
 import { SimNode } from '../cluster/sim-node.js';
@@ -33,11 +33,11 @@ import { type AuditContext, auditQuiescent } from '../final-checks/quiescent-aud
 import { NoUnsafeRetry } from '../invariants/idempotency/no-unsafe-retry.js';
 import { runScenarios } from '../scenarios/all.js';
 import { Backups } from '../workload/backups.js';
+import { Tokens } from '../workload/tokens.js';
 import { type SimWatcher, startWatchers } from '../workload/watchers.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
 import { Invariants } from './all-invariants.js';
 import { type ClusterShape, drawShape } from './cluster-shape.js';
-import { Tokens } from '../workload/tokens.js';
 
 export interface SimulationOptions {
   readonly seed: number;

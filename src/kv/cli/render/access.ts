@@ -23,7 +23,13 @@ export const renderTokens = (colors: Colors, tokens: readonly TokenView[]): Prom
   renderTable(
     colors,
     columns('ID', 'NAME', 'ROLES', 'CREATED', 'EXPIRES'),
-    tokens.map(({ id, name, roles, created, expires }) => [id, name, roles.join(',') || '-', created, expires ?? 'never']),
+    tokens.map(({ id, name, roles, created, expires }) => [
+      id,
+      name,
+      roles.join(',') || '-',
+      created,
+      expires ?? 'never',
+    ]),
   );
 
 export function renderIdentity({ auth_enabled, id, name, roles, expires, grants }: IdentityView): string {

@@ -3,7 +3,9 @@ import { byLabel, counter, gauge, type Metric } from './metric.js';
 import type { MetricSources } from './sources.js';
 
 export const authMetrics = ({ auth }: MetricSources): Metric[] => [
-  counter('quorate_auth_denials_total', 'Requests and batch operations denied', () => byLabel('reason', auth.audit.denials)),
+  counter('quorate_auth_denials_total', 'Requests and batch operations denied', () =>
+    byLabel('reason', auth.audit.denials),
+  ),
   gauge('quorate_auth_cache_age_seconds', 'Time since the controller confirmed the roles and tokens', () => {
     const ageMs = auth.cacheAgeMs;
     return ageMs === null ? null : ageMs / 1_000;

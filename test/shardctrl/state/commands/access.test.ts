@@ -5,14 +5,19 @@ import { MemoryController } from '../../support/memory-controller.js';
 
 const role = (name: string, prefix = name): StoredRole => ({ name, grants: [{ prefix, access: 'read' }] });
 const token = (digit: string, roles: string[], expiresMs: number | null = null): StoredToken => ({
-  hash: digit.repeat(64), name: digit, roles, created_ms: 0, expires_ms: expiresMs,
+  hash: digit.repeat(64),
+  name: digit,
+  roles,
+  created_ms: 0,
+  expires_ms: expiresMs,
 });
 
 async function start() {
   const controller = await MemoryController.cluster(3, 2);
   controller.apply({ kind: 'raise_level', level: 1, pledged: controller.map.nodes.map((node) => node.incarnation) });
   controller.apply({ kind: 'activate_level', level: 1 });
-  const put = (roles: StoredRole[], tokens: StoredToken[] = []) => controller.apply({ kind: 'put_access', roles, tokens }).kind;
+  const put = (roles: StoredRole[], tokens: StoredToken[] = []) =>
+    controller.apply({ kind: 'put_access', roles, tokens }).kind;
   return { controller, put };
 }
 

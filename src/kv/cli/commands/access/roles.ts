@@ -79,5 +79,8 @@ const deleteCommand = (yargs: Argv<GlobalOptions>) =>
 
 export const rolesCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('roles', 'Manage roles, which grant access by key prefix', (command) =>
-    deleteCommand(putCommand(getCommand(listCommand(command)))).demandCommand(1, 'missing subcommand: list, get, put or delete'),
+    deleteCommand(putCommand(getCommand(listCommand(command)))).demandCommand(
+      1,
+      'missing subcommand: list, get, put or delete',
+    ),
   );

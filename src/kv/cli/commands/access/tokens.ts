@@ -1,11 +1,11 @@
 /** `quorate tokens`: creates, lists and revokes tokens, and describes the one in use. */
 import type { Argv } from 'yargs';
 import type { NewTokenView, QuorateClient } from '../../../client/index.js';
+import { writeSecretFile } from '../../../config/secret-file.js';
 import { type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseNameLists } from '../../args/values.js';
 import { CliError, withHints } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
-import { writeSecretFile } from '../../common/secret-file.js';
 import { renderIdentity, renderTokens } from '../../render/access.js';
 import { withClient } from '../with-client.js';
 
@@ -82,5 +82,8 @@ const whoamiCommand = (yargs: Argv<GlobalOptions>) =>
 
 export const tokensCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('tokens', 'Create, list and revoke tokens', (command) =>
-    whoamiCommand(revokeCommand(listCommand(createCommand(command)))).demandCommand(1, 'missing subcommand: create, list, revoke or whoami'),
+    whoamiCommand(revokeCommand(listCommand(createCommand(command)))).demandCommand(
+      1,
+      'missing subcommand: create, list, revoke or whoami',
+    ),
   );
