@@ -28,6 +28,8 @@ export function useDevDirectory(): void {
       bundle: true,
       format: 'esm',
       platform: 'node',
+      // Loaded only with --secure, and depends on a native addon.
+      external: ['*/cert-directory.js'],
       banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
     });
   });
