@@ -33,7 +33,7 @@ export class SecureFixture extends ApiFixture {
   });
 
   constructor() {
-    super({}, (_, res) => res.end('metrics'));
+    super({ secure: true }, { prometheus: (_, res) => res.end('metrics') });
   }
 
   issue(roles: string[], expiresMs: number | null = null): string {
