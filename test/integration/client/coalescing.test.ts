@@ -1,6 +1,6 @@
 /** Coalesced calls behave like single ones. */
 import { expect, test } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
+import type { HttpSend, QuorateClient } from '../../../src/kv/client/index.js';
 import { problem } from '../../kv/client/fake-cluster.js';
 import { keysNamed, mapOf, ownerOf } from '../scenarios/helpers.js';
 import { loseResponse, simulate, TappedClient } from './tapped-client.js';
@@ -29,6 +29,18 @@ test.each([true, false])('coalesces the first burst of a new client with direct:
     if (!direct) expect(tap.sent.filter(({ url }) => !url.startsWith('http://n2/'))).toEqual([]);
   }),
 );
+
+test('coalesces a burst while the shard map is slow to arrive', () =>
+  simulate(async ({ cluster, sleep }) => {
+    let requests = 0;
+    const send: HttpSend = async (request) => {
+      if (request.method === 'GET') await sleep(1_000);
+      requests++;
+      return cluster.http.send(request);
+    };
+    await putAll(new TappedClient(cluster, { send }).client);
+    expect(requests).toBeLessThan(15);
+  }));
 
 test('returns the results and errors of single calls, and shares their idempotency records', () =>
   simulate(async ({ cluster, client, tap }) => {

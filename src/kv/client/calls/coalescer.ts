@@ -72,6 +72,7 @@ export class Coalescer {
   /** Holds only queues that are in use. */
   readonly #queues = new Map<string, Queue>();
   #unmapped = 0;
+  #mapWait: Promise<void> | null = null;
   #suspendedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(dispatcher: Dispatcher, directory: LeaderDirectory, clock: ClientClock) {
@@ -91,14 +92,13 @@ export class Coalescer {
     if (!eligible || sinceMs < this.#suspendedUntilMs) return this.#dispatcher.attempt(call, plan);
     return new Promise((resolve) => {
       const waiting = { call, plan, sinceMs, resolve };
-      if (!this.#enqueue(waiting)) void this.#sendUnmapped(waiting);
+      const shard = this.#directory.shardOf(call.slot!);
+      if (shard === undefined) void this.#sendUnmapped(waiting);
+      else this.#enqueue(waiting, shard);
     });
   }
 
-  /** Returns false if the call's shard is unknown. */
-  #enqueue(waiting: Waiting): boolean {
-    const shard = this.#directory.shardOf(waiting.call.slot!);
-    if (shard === undefined) return false;
+  #enqueue(waiting: Waiting, shard = 'unknown'): void {
     const { nominalMs, trace } = waiting.plan;
     // Reads do not wait for the disk. One request has one timeout, one sampling decision and one parent span.
     const parent = trace?.isSampled ? trace.headers.traceparent : trace?.isSampled;
@@ -109,13 +109,14 @@ export class Coalescer {
     if (length === BATCH_CALLS_MAX) void this.#flush(queue);
     else if (queue.inFlight >= IN_FLIGHT_MAX) queue.linger ??= this.#clock.after(LINGER_MS, () => this.#flush(queue));
     else if (length === 1) void Promise.resolve().then(() => this.#flush(queue));
-    return true;
   }
 
   async #sendUnmapped(waiting: Waiting): Promise<void> {
     if (this.#unmapped >= UNMAPPED_MAX) {
-      await this.#awaitMap();
-      if (this.#enqueue(waiting)) return;
+      this.#mapWait ??= this.#awaitMap().finally(() => (this.#mapWait = null));
+      await this.#mapWait;
+      // If the map is still missing, a batch across shards costs less than a connection per call.
+      return this.#enqueue(waiting, this.#directory.shardOf(waiting.call.slot!));
     }
     this.#unmapped++;
     await this.#sendAlone(waiting);
