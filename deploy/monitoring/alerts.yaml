@@ -24,7 +24,7 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
           runbook_url: docs/runbooks/alerts.md#quoratescrapefailing
       - alert: QuorateClusterDown
-        expr: max by (job, namespace) (up{job=~".*quorate.*"}) == 0
+        expr: max by (job, namespace) (up{job=~".*quorate.*", job!="quorate-mirror"}) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -179,3 +179,17 @@ groups:
         annotations:
           summary: "No backup has completed for over a day."
           runbook_url: docs/runbooks/alerts.md#quoratebackupoverdue
+      - alert: QuorateMirrorLagging
+        expr: quorate_mirror_lag_seconds > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The mirror is {{ $value | humanizeDuration }} behind."
+          runbook_url: docs/runbooks/alerts.md#quoratemirrorlagging
+      - alert: QuorateRestoreUnfinished
+        expr: max by (job, namespace) (quorate_restore_in_progress) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A restore has kept the cluster closed for an hour."
+          runbook_url: docs/runbooks/alerts.md#quoraterestoreunfinished

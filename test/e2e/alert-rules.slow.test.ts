@@ -75,6 +75,8 @@ const INPUTS: Record<string, Input[]> = {
   QuorateAccessDenials: [['quorate_auth_denials_total', '0+1', '0+100']],
   // The test's clock starts at 0.
   QuorateBackupOverdue: [['quorate_backup_last_success_timestamp_seconds', -DAY_S, -2 * DAY_S]],
+  QuorateMirrorLagging: [['quorate_mirror_lag_seconds', 2, 600]],
+  QuorateRestoreUnfinished: [['quorate_restore_in_progress', 0, 1]],
 };
 
 function ruleTest(alert: string, fires: boolean): object {

@@ -1,0 +1,107 @@
+/** A real Prometheus scrapes a secure cluster and evaluates the shipped alert rules and dashboard. */
+import { execFile } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { LocalCluster, until } from './support/local-cluster.js';
+import { PROGRAM } from './support/program.js';
+import { HAS_PROMETHEUS, type Prometheus, promtool, RULES, readRepositoryFile, startPrometheus } from './support/prometheus.js';
+import { rawRequest } from './support/raw-http.js';
+
+const POLLING = { timeout: 30_000, interval: 500 };
+
+let cluster: LocalCluster;
+let client: QuorateClient;
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start({ secure: true });
+  client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
+});
+
+afterAll(async () => {
+  client.close();
+  await cluster.close();
+});
+
+const quorate = async (...args: string[]) =>
+  (await promisify(execFile)(process.execPath, [PROGRAM, ...args], { env: cluster.environment })).stdout;
+
+/** The controller's leader exports every metric. */
+const scrape = async () => String((await rawRequest((await cluster.leaderOf('controller')).http, '/metrics')).body);
+
+it('exports exactly the documented metrics, types and labels from the start', async () => {
+  const rows = readRepositoryFile('docs/monitoring.md').matchAll(/^\| `(\w+)` \| (counter|gauge|histogram) \|(.*?)\|/gm);
+  const documented = [...rows].map(([, name, type, labels]) => [name, type, 'node', ...(labels!.match(/\w+/g) ?? [])]);
+  const exported = async () =>
+    [...(await scrape()).matchAll(/^# TYPE (?!target_info)(\w+) (\w+)\n(.*)/gm)]
+      .map(([, name, type, series]) => [name, type, ...(series!.match(/\w+(?==")/g) ?? [])])
+      .sort();
+  await expect.poll(exported, { timeout: 10_000 }).toEqual(documented.sort());
+});
+
+describe.skipIf(!HAS_PROMETHEUS)('Prometheus', () => {
+  let prometheus: Prometheus;
+  const labelsOf = async (query: string) => (await prometheus.query(query)).map(({ metric }) => metric);
+
+  async function withoutData(queries: readonly string[]): Promise<string[]> {
+    const results = await Promise.all(queries.map(prometheus.query));
+    return queries.filter((_, i) => results[i]!.length === 0);
+  }
+
+  beforeAll(async () => {
+    const { token } = await client.request('POST /v1/admin/tokens', { name: 'prometheus', roles: ['monitor'] });
+    writeFileSync(join(cluster.dir, 'monitor.token'), token);
+    writeFileSync(join(cluster.dir, 'ca.crt'), cluster.access.ca!);
+    prometheus = await startPrometheus(cluster.dir, cluster.endpoints);
+    return prometheus.close;
+  });
+
+  it('finds nothing to lint', async () => {
+    expect(promtool(['check', 'metrics'], await scrape())).toBeNull();
+  });
+
+  it('times every request, and agrees with the statistics API', async () => {
+    await until('the first scrapes', 30_000, async () => (await labelsOf('up == 1')).length === 3, POLLING.interval);
+    for (let i = 0; i < 400; i++) {
+      await client.put(`key-${i}`, 'value');
+      await client.get(`key-${i}`);
+    }
+    const timed = 'sum by (operation) (quorate_http_request_duration_seconds_count{operation=~"get|put"}) == 400';
+    await expect.poll(() => labelsOf(timed), POLLING).toHaveLength(2);
+    const reads = async () => {
+      const { samples, interval_ms } = await client.stats();
+      return samples.reduce((sum, sample) => sum + (sample.reads.per_s * interval_ms) / 1_000, 0);
+    };
+    await expect.poll(reads, POLLING).toBe(400);
+  });
+
+  it('has data for every dashboard query, and for every selector of the alert rules', async () => {
+    await quorate('move', '--slots=0-99', '--to=s2', '--watch');
+    await quorate('backup', 'create', join(cluster.dir, 'backup'));
+    const dashboard = readRepositoryFile('deploy/monitoring/dashboard.json')
+      .replaceAll('$job', 'quorate')
+      .replaceAll('$namespace', '.*')
+      .replaceAll('$__rate_interval', '5m');
+    const panels: { targets?: { expr: string }[] }[] = JSON.parse(dashboard).panels;
+    const queries = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
+    // No mirror is running.
+    const selectors = RULES.flatMap(({ expr }) => expr.match(/\b(quorate_(?!mirror)\w+|up)(\{.*?\})?/g) ?? []);
+    expect(queries.length).toBeGreaterThan(30);
+    await expect.poll(() => withoutData([...queries, ...selectors]), POLLING).toEqual([]);
+  });
+
+  it('fires an alert for a stopped node, and clears it when the node returns', async () => {
+    const nodeDown = () => labelsOf('ALERTS{alertname="QuorateNodeDown"}');
+    expect(await nodeDown()).toEqual([]);
+    await cluster.kill(cluster.node('n3'));
+    await expect
+      .poll(() => labelsOf('ALERTS{alertstate="firing"}'), { ...POLLING, timeout: 60_000 })
+      .toMatchObject([{ alertname: 'QuorateNodeDown', peer: 'n3' }]);
+    expect(cluster.logOf(cluster.node('n1')).match(/"msg":"peer n3 is unreachable"/g)).toHaveLength(1);
+    expect(await quorate('events', '--level=warn')).toMatch(/warn +n1,n2 +peer n3 is unreachable$/m);
+    await cluster.whenReady(cluster.node('n3'));
+    await expect.poll(nodeDown, POLLING).toEqual([]);
+  }, 120_000);
+});
