@@ -7,7 +7,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
-import { HAS_PROMETHEUS, type Prometheus, promtool, RULES, readRepositoryFile, startPrometheus } from './support/prometheus.js';
+import {
+  HAS_PROMETHEUS,
+  type Prometheus,
+  promtool,
+  RULES,
+  readRepositoryFile,
+  startPrometheus,
+} from './support/prometheus.js';
 import { rawRequest } from './support/raw-http.js';
 
 const POLLING = { timeout: 30_000, interval: 500 };
@@ -32,7 +39,9 @@ const quorate = async (...args: string[]) =>
 const scrape = async () => String((await rawRequest((await cluster.leaderOf('controller')).http, '/metrics')).body);
 
 it('exports exactly the documented metrics, types and labels from the start', async () => {
-  const rows = readRepositoryFile('docs/monitoring.md').matchAll(/^\| `(\w+)` \| (counter|gauge|histogram) \|(.*?)\|/gm);
+  const rows = readRepositoryFile('docs/monitoring.md').matchAll(
+    /^\| `(\w+)` \| (counter|gauge|histogram) \|(.*?)\|/gm,
+  );
   const documented = [...rows].map(([, name, type, labels]) => [name, type, 'node', ...(labels!.match(/\w+/g) ?? [])]);
   const exported = async () =>
     [...(await scrape()).matchAll(/^# TYPE (?!target_info)(\w+) (\w+)\n(.*)/gm)]

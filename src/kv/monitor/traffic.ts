@@ -1,4 +1,4 @@
-/** Request totals that can be added over nodes and subtracted over time. They hold buckets, as percentiles cannot be. */
+/** Request totals that can be added over nodes and subtracted over time, which percentiles cannot. */
 import * as z from 'zod';
 import { DURATION_BOUNDS_MS } from '../../raft/index.js';
 import type { StatsView } from '../api/index.js';
