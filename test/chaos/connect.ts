@@ -2,13 +2,16 @@
 import { connectionOptions } from '../../src/kv/cli/args/connection.js';
 import { QuorateClient, type QuorateClientOptions } from '../../src/kv/client/index.js';
 import { accessOf, setAccess } from '../e2e/support/raw-http.js';
-import type { ChaosOptions } from './arguments.js';
 
 export const connect = (options: QuorateClientOptions): QuorateClient =>
   new QuorateClient({ ...accessOf(options.endpoints[0]!), ...options });
 
 /** Reads the credentials for all later requests. Throws if the cluster is unreachable or rejects them. */
-export async function useExternalCluster({ endpoints, caFile, tokenFile }: ChaosOptions): Promise<void> {
+export async function useExternalCluster(
+  endpoints: readonly string[],
+  caFile?: string,
+  tokenFile?: string,
+): Promise<void> {
   const flags = { endpoints: endpoints.join(), ca: caFile, 'token-file': tokenFile };
   const { ca, token } = connectionOptions(flags, process.env);
   for (const endpoint of endpoints) setAccess(endpoint, { ca: ca?.toString(), token: token?.trim() });

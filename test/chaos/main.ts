@@ -50,7 +50,7 @@ async function run(options: ChaosOptions): Promise<number> {
   const checked = planRun(options, detectMachine(isIsolated()));
   if (!checked.ok) return usageError(checked.message);
   try {
-    if (options.endpoints.length > 0) await useExternalCluster(options);
+    if (options.endpoints.length > 0) await useExternalCluster(options.endpoints, options.caFile, options.tokenFile);
   } catch (error) {
     return usageError(`--endpoints: ${(error as Error).message}`);
   }
