@@ -15,6 +15,8 @@ export * from './model/driver-settings.js';
 export * from './model/feature-level.js';
 export { withMapDefaults } from './model/legacy-rows.js';
 export * from './model/limits.js';
+export { declareLost, isDeclaredLost } from './model/map-delta.js';
+export * from './model/map-schema.js';
 export * from './model/member-change.js';
 export * from './model/plan.js';
 export * from './model/restore.js';

@@ -11,8 +11,8 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
-    'api client config tls resources store rpc cluster peers auth replica compaction load routing txn watch transfer migration verify backup monitor admin telemetry http node embedded cli',
-  'src/kv/store': 'engine format state commands txn migration verify backup',
+    'api client config tls resources store rpc cluster peers auth replica compaction load routing txn watch transfer migration verify recovery backup monitor admin telemetry http node embedded cli',
+  'src/kv/store': 'engine format state commands txn migration verify recovery backup',
 };
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */

@@ -9,6 +9,7 @@ import {
   type ShardPort,
   shardName,
 } from '../../shardctrl/index.js';
+import type { AdminService } from '../api/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../api/result.js';
 import type { CutCoordinator } from '../backup/cut/cut-coordinator.js';
 import type { ControllerClient, ControllerOutcome } from '../cluster/controller-client.js';
@@ -59,6 +60,7 @@ export interface AdminContext {
   readonly balance: BalanceService;
   readonly controllerNodes: () => readonly NodeId[];
   readonly verifier: VerifyService;
+  readonly recover: AdminService['recover'];
 }
 
 /** Returns the nodes known to be down. A node that has only just joined is not among them. */

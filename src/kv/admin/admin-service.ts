@@ -30,6 +30,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...upgradeHandlers(context),
     stats: async ({ window_s }, timeoutMs) => ok(await monitor.stats(window_s, timeoutMs)),
     events: async (query, timeoutMs) => ok(await monitor.events(query, timeoutMs)),
+    recover: context.recover,
     verify: (request, timeoutMs) => verifier.start(request, timeoutMs),
     verifications: (_, timeoutMs) => verifier.list(timeoutMs),
     verification: ({ id }, timeoutMs) => verifier.show(id, timeoutMs),

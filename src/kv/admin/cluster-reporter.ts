@@ -11,6 +11,7 @@ import {
   formatSlots,
   groupLabel,
   isNewIncarnation,
+  isRecovering,
   isRestoring,
   rebuildsOf,
   type ShardEntry,
@@ -290,12 +291,14 @@ function healthOf(
 ): string {
   const inState = (state: string): string[] => shards.filter((shard) => shard.state === state).map(({ id }) => id);
   const leaderless = inState('no_leader');
-  const pairs = map.shards.filter((shard) => shard.members.length === 2).map((shard) => shardName(shard.id));
+  const ofSize = (size: number): string[] =>
+    map.shards.filter((shard) => shard.members.length === size).map((shard) => shardName(shard.id));
   const parts: string[] = [];
   const add = (ids: readonly string[], singular: string, plural: string): void => {
     if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
   };
   if (isRestoring(map)) parts.push(`a restore is in progress (${map.restore!.phase}): keys are not served`);
+  if (isRecovering(map)) parts.push("'quorate recover' has not finished: run it again if it was interrupted");
   add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
   add(fullShards, 'rejects writes other than deletions', 'reject writes other than deletions');
   add(inState('degraded'), 'is degraded but still serving', 'are degraded but still serving');
@@ -305,7 +308,8 @@ function healthOf(
   }
   for (const [node, state] of nodes) if (state !== 'healthy') parts.push(`${node} is ${state}`);
   add([...new Set(rebuildsOf(map).map(({ node }) => node))], 'has replicas to rebuild', 'have replicas to rebuild');
-  add(pairs, 'has two replicas: writes stop if one node fails', 'have two replicas: writes stop if one node fails');
+  add(ofSize(1), 'has only one replica', 'have only one replica');
+  add(ofSize(2), 'has two replicas: writes stop if one node fails', 'have two replicas: writes stop if one node fails');
   if (parts.length === 0) {
     const serving = shards.length === 1 ? 'the only shard serves' : `all ${shards.length} shards serve`;
     return `${serving} on ${nodes.size} healthy nodes`;

@@ -6,6 +6,7 @@ export type * from './admin/compaction.js';
 export type * from './admin/members.js';
 export type * from './admin/monitoring.js';
 export type * from './admin/plans.js';
+export type * from './admin/recovery.js';
 export type * from './admin/restore.js';
 export type * from './admin/roles-and-tokens.js';
 export type * from './admin/route.js';

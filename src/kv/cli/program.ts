@@ -23,6 +23,7 @@ import { compactCommand } from './commands/cluster/compact.js';
 import { eventsCommand } from './commands/cluster/events.js';
 import { mapCommand } from './commands/cluster/map.js';
 import { nodesCommand } from './commands/cluster/nodes.js';
+import { recoverCommand } from './commands/cluster/recover.js';
 import { settingsCommand } from './commands/cluster/settings.js';
 import { shardsCommand } from './commands/cluster/shards.js';
 import { statusCommand } from './commands/cluster/status.js';
@@ -78,6 +79,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   rolesCommand,
   tokensCommand,
   settingsCommand,
+  recoverCommand,
   upgradeCommand,
   backupCommand,
   compactCommand,

@@ -25,6 +25,7 @@ export type {
   PlanMoveView,
   PlanView,
   ReceiptView,
+  RecoveryView,
   ReplacementView,
   RoleView,
   SettingsView,

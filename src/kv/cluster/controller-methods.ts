@@ -8,20 +8,18 @@ import {
   type ClusterSettings,
   type ControllerCommand,
   type ControllerResult,
-  isNormalized,
   type LaterPlan,
   type MemberChange,
+  membersSchema,
   type PlanId,
   type PlanState,
   type PlanSummary,
   type PlanThroughput,
-  restoreSchema,
   type ShardMap,
   type ShardMember,
-  type SlotRanges,
   type StoredReceipt,
+  shardMapSchema,
   type Tombstone,
-  WEIGHT_DEFAULT,
 } from '../../shardctrl/index.js';
 import { Method } from '../rpc/typed-rpc.js';
 import { defineLeaderMethod } from './leader-call.js';
@@ -75,53 +73,13 @@ export interface PlanAudit {
 }
 
 const count = z.int().min(0);
-const members = z.array(z.object({ node: z.string(), replica: count }));
-const groupMembers = {
-  members,
-  joining: members,
-  replicas: count,
-  asFounded: z.boolean(),
-  pinned: z.boolean(),
-  avoids: z.array(z.string()).default([]),
-  rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),
-};
 
 /** Validated in full, because routing depends on it. */
 const mapResponse: z.ZodType<MapResponse> = z.object({
-  map: z.object({
-    clusterId: z.string(),
-    epoch: count,
-    shards: z.array(
-      z.object({
-        id: count,
-        slots: z.custom<SlotRanges>(
-          (slots) => Array.isArray(slots) && slots.every((range) => Array.isArray(range)) && isNormalized(slots),
-        ),
-        ...groupMembers,
-        weight: z.number().default(WEIGHT_DEFAULT),
-      }),
-    ),
-    controller: z.object(groupMembers),
-    draining: z.array(z.string()),
-    gone: z.array(z.string()),
-    replacing: z.array(z.string()).optional(),
-    replaced: z.array(z.string()).optional(),
-    level: count.optional(),
-    targetLevel: count.optional(),
-    restore: restoreSchema.optional(),
-    nodes: z.array(
-      z.object({
-        id: z.string(),
-        http: z.string(),
-        peer: z.string(),
-        labels: z.record(z.string(), z.string()),
-        incarnation: z.string(),
-      }),
-    ),
-  }),
+  map: shardMapSchema,
   retired: z.array(count),
   histories: z
-    .array(z.object({ shard: count, members, epoch: count, retired_ms: z.number(), historyEnd: count }))
+    .array(z.object({ shard: count, members: membersSchema, epoch: count, retired_ms: z.number(), historyEnd: count }))
     .optional(),
 });
 

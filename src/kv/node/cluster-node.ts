@@ -4,7 +4,7 @@
  */
 
 import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
 import type { AdminService, KvService } from '../api/index.js';
@@ -21,6 +21,8 @@ import { LoadService } from '../load/load-service.js';
 import { Monitor } from '../monitor/monitor.js';
 import { PeerManager } from '../peers/peer-manager.js';
 import { installRpcRelay } from '../peers/rpc-relay.js';
+import { recover } from '../recovery/coordinator.js';
+import { serveRecovery } from '../recovery/survivor.js';
 import { ReplicaReconciler } from '../replica/replica-reconciler.js';
 import { transferLeaderships } from '../replica/transfer-leaderships.js';
 import type { Router } from '../routing/router.js';
@@ -87,6 +89,7 @@ export class ClusterNode {
     installRpcRelay({ host, rpc, liveness });
     serveController({ clock, host, rpc, proposalClock, capacity });
     this.auth = createAuthenticator(context, setup, hooks);
+    serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
     this.#watches = new WatchServices(context, setup);
     this.#keys = new KeyServices(context, setup, this.#watches.service);
     const { meter, router } = this.#keys;
@@ -181,6 +184,9 @@ export class ClusterNode {
       event,
       failed,
     });
+    maps.onChange(() => {
+      if (isRecovering(maps.map)) this.#controllerTasks.check();
+    });
     const balance = new BalanceService({
       clock,
       host,
@@ -230,6 +236,8 @@ export class ClusterNode {
       balance,
       controllerNodes,
       verifier: this.#verifier,
+      recover: (request, timeoutMs) =>
+        recover({ clock, rpc, event, nowMs: () => clusterClock.nowMs() }, request, timeoutMs),
     });
     ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved({ kv: this.#keys.kv, admin }, self, decommission));
   }

@@ -23,6 +23,7 @@ import {
   type ControllerStateMachine,
   controllerMembers,
   type DriverOptions,
+  isRecovering,
   type LoadPort,
   MemberDriver,
   type NodeEntry,
@@ -109,7 +110,12 @@ export class ControllerLeaderTasks {
   /** Starts or stops the work to match the current leadership. Also runs periodically. */
   check(): void {
     const replica = this.#options.host.get(CONTROLLER_GROUP);
-    if (this.#closed || replica === undefined || !replica.isReadyLeader) {
+    if (
+      this.#closed ||
+      replica === undefined ||
+      !replica.isReadyLeader ||
+      isRecovering(controllerMachineOf(replica).map())
+    ) {
       this.#stopDrivers();
       return;
     }

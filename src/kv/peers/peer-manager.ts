@@ -212,6 +212,8 @@ export class PeerManager {
     if (clusterId !== null && clusterId === this.#clusterId) {
       addressBook.learnControllers(controllers, epoch);
       mapWatcher.observeEpoch(epoch);
+      // If the controller has lost its majority, no map will tell us about a member that joined meanwhile.
+      if (epoch > maps.epoch) addressBook.addDiscovered(node.id, node.peer);
     }
     const isMember = maps.map?.nodes.some(({ id }) => id === self.id) === true;
     if (isMember && joins) this.registrar.register(heartbeat);

@@ -1,6 +1,6 @@
 /** Makes each shard of a new cluster claim its slots from the first map. Later shards get theirs by migration. */
 import type { GroupId } from '../../raft/index.js';
-import { intersectSlots, type SlotRanges, SlotState } from '../../shardctrl/index.js';
+import { intersectSlots, isRecovering, type SlotRanges, SlotState } from '../../shardctrl/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LedShard, MaintenanceTask } from './shard-maintenance.js';
@@ -26,7 +26,7 @@ export function initialSlotsTask(maps: ShardMapCache, controller: ControllerClie
   }
 
   return {
-    isDue: ({ id }) => unclaimed.get(id)?.length !== 0,
+    isDue: ({ id }) => unclaimed.get(id)?.length !== 0 && !isRecovering(maps.map),
     async run(shard) {
       const { id, machine } = shard;
       const slots = unclaimed.get(id) ?? (await fetchInitialSlots(shard));

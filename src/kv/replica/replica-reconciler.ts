@@ -9,7 +9,14 @@
  * replica starts empty and waits for a snapshot. A decommissioned node keeps its data for the operator to inspect.
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../raft/index.js';
-import { CONTROLLER_GROUP, type GroupMembers, groupsOf, isIdTaken, type ShardMap } from '../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  type GroupMembers,
+  groupsOf,
+  isIdTaken,
+  isRecovering,
+  type ShardMap,
+} from '../../shardctrl/index.js';
 import type { MapResponse } from '../cluster/controller-methods.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
@@ -125,9 +132,12 @@ export class ReplicaReconciler {
     const latest = await newestMap(FETCH_TIMEOUT_MS);
     if (latest === null) return this.#scheduleRetry();
     maps.offer(latest.map, latest.retired, latest.histories);
+    if (latest.map.recovery?.generation !== maps.map?.recovery?.generation) return this.#scheduleRetry();
     if (this.#isExcluded(maps.map) || this.#isExcluded(latest.map)) return;
     for (const [group, members] of groupsOf(latest.map)) {
       if (this.#closed || maps.retired.includes(group)) continue;
+      // Until a recovery ends, the map may not list the replica that holds a shard's only copy.
+      if (group !== CONTROLLER_GROUP && isRecovering(latest.map)) continue;
       const action = this.#actionFor(group, members);
       if (action === 'remove') this.#remove(group);
       if (action !== 'create' || !this.#options.canCreate()) continue;

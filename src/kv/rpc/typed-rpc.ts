@@ -35,6 +35,7 @@ export const Method = {
   Stats: 47,
   Events: 48,
   Traced: 50,
+  Recovery: 43,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

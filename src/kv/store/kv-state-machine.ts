@@ -33,6 +33,7 @@ import type { ListPage, ListRequest, LookupResult, Malformed } from './format/ty
 import { type ExportCursor, type ExportPage, exportRecords } from './migration/export-scan.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
+import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
 import type { AnyDefinition, KvCommand, KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
 import type { History } from './state/history.js';
@@ -235,6 +236,10 @@ export class KvStateMachine implements StateMachine {
       }
     }
     return stats;
+  }
+
+  slotCopies(): SlotCopy[] {
+    return slotCopies(this.#opened);
   }
 
   slotTotals(ranges: SlotRanges): SlotTotals {

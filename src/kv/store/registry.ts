@@ -25,6 +25,7 @@ import {
   thaw,
   unfreeze,
 } from './migration/slot-commands.js';
+import { fenceMoves, reassign } from './recovery/recovery-commands.js';
 import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.js';
 import { txnFinish, txnPrepare } from './txn/participant-commands.js';
 import { txn } from './txn/txn-command.js';
@@ -62,6 +63,8 @@ const COMMANDS = [
   restoreClose,
   restoreOpen,
   restoreCancel,
+  fenceMoves,
+  reassign,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

@@ -220,6 +220,11 @@ export class RaftCore {
     this.#core.forgetLeader();
   }
 
+  /** Commits the whole log without a quorum. Unsafe unless the group can never elect a leader again. */
+  commitAll(): void {
+    this.#core.log.commitTo(this.#core.log.last);
+  }
+
   /** Appends all payloads as consecutive entries, or none. The payloads must not be mutated afterwards. */
   propose(payloads: readonly Uint8Array[]): ProposeResult {
     const core = this.#core;

@@ -3,6 +3,7 @@ export { appliedIndexOf } from './apply/applied-state.js';
 export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
 export { isUnreadable, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
 export type { EventSink, RaftSettings } from './context/environment.js';
+export { forcedReplicaId, generationOf } from './forced-log.js';
 export { ClockJumpDetector, wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';
 export type { Replica } from './replica.js';

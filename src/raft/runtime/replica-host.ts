@@ -29,7 +29,7 @@ import {
 } from '../ports.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../transport/index.js';
 import { RowCache } from './apply/row-cache.js';
-import { isCorruption, UnsupportedFormatError } from './context/corruption.js';
+import { asError, isCorruption, UnsupportedFormatError } from './context/corruption.js';
 import {
   type EventSink,
   type RaftSettings,
@@ -37,6 +37,7 @@ import {
   TICKS_PER_HEARTBEAT,
 } from './context/environment.js';
 import { RaftStats } from './context/raft-stats.js';
+import { forcedLog, forcedReplicaId } from './forced-log.js';
 import { PauseDetector } from './read/pause-detector.js';
 import { ReadBudget } from './read/read-budget.js';
 import { Replica, type SharedResources } from './replica.js';
@@ -282,6 +283,39 @@ export class ReplicaHost {
     if (campaign) replica.campaignAsPreferredLeader();
     this.#options.changed(group);
     return undefined;
+  }
+
+  /**
+   * Makes a replica the only voter of its group and commits `commands`, atomically across crashes. Its `seal` must have
+   * returned true, and `generation` must be new to the group. Does nothing while the group is busy.
+   */
+  force(group: GroupId, generation: number, commands: readonly Uint8Array[]): Promise<void> {
+    const sealed = this.#replicas.get(group);
+    if (sealed === undefined || this.#busy.has(group) || this.#closed) return Promise.resolve();
+    return this.#runExclusive(group, () =>
+      this.#force(sealed, generation, commands).catch((error: unknown) => {
+        if (!this.#closed) this.#options.fatal(asError(error));
+      }),
+    );
+  }
+
+  async #force(sealed: Replica, generation: number, commands: readonly Uint8Array[]): Promise<void> {
+    const { log, transport, event, changed } = this.#options;
+    const { group } = sealed;
+    // The new log lacks the old entries, so their effects must be durable first.
+    await sealed.settled();
+    await sealed.engine.flush();
+    if (this.#closed || sealed.damage !== null) return;
+    await sealed.stop();
+    const forced = forcedLog(sealed, transport.self, generation, commands);
+    await log.append(forced);
+    if (this.#closed) return;
+    const replica = await this.#openReplica(forcedReplicaId(generation), forced);
+    if (this.#closed) return replica.stop();
+    this.#replicas.set(group, replica);
+    event('warn', 'replica continues as the only voter', { group, replica: replica.id });
+    replica.campaignAsPreferredLeader();
+    changed(group);
   }
 
   /** Stops a replica, damaged or not, and deletes its log and data. */

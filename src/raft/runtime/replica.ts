@@ -96,6 +96,7 @@ export class Replica {
   readonly #installer: SnapshotInstaller;
   readonly #readyLoop: ReadyLoop;
   #preferredLeaderTicks = 0;
+  #sealed = false;
   #stopping: Promise<void> | null = null;
   #reported: RoleStatus | null = null;
 
@@ -196,6 +197,10 @@ export class Replica {
 
   get engine(): StateEngine {
     return this.#applier.state.rows.engine;
+  }
+
+  get engineName(): string {
+    return this.#applier.state.engineName;
   }
 
   get role(): Role {
@@ -387,6 +392,7 @@ export class Replica {
 
   /** An invariant failure stops only this replica. */
   #step(message: Message): void {
+    if (this.#sealed) return;
     try {
       this.#core.step(message);
     } catch (error) {
@@ -405,7 +411,7 @@ export class Replica {
 
   /** See `RaftCore.tick`. */
   tick(beat: boolean): void {
-    if (!this.#lifecycle.active) return;
+    if (!this.#lifecycle.active || this.#sealed) return;
     if (this.#preferredLeaderTicks > 0 && --this.#preferredLeaderTicks % TICKS_PER_HEARTBEAT === 0)
       this.#campaignIfLeaderless();
     try {
@@ -459,6 +465,22 @@ export class Replica {
     const result = this.#core.proposeConfChange(change, seenAt);
     this.#schedule();
     return result;
+  }
+
+  /**
+   * Stops taking part in the group until the next restart, and commits the whole log, because a lost majority may have
+   * acknowledged any entry. Returns true once all are applied. Has no effect on a leader.
+   */
+  seal(): boolean {
+    if (this.isLeader) return false;
+    this.#sealed = true;
+    this.#core.commitAll();
+    this.#schedule();
+    return this.applied === this.lastIndex;
+  }
+
+  get sealed(): boolean {
+    return this.#sealed;
   }
 
   /** Processes everything queued since the last turn. Called by the host. */

@@ -4,10 +4,12 @@ import type { RecoveredGroup, StateEngine } from '../ports.js';
 import { type AppliedMeta, AppliedState } from './apply/applied-state.js';
 import { ReplicaCorruptError } from './context/corruption.js';
 import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
+import { isForcedFrom } from './forced-log.js';
 
 /** Returns the engine's applied position. Throws `ReplicaCorruptError` if the log does not cover it. */
 export function recoverMeta(engine: StateEngine, recovered: RecoveredGroup): AppliedMeta {
   const meta = AppliedState.readMeta(engine) ?? { index: index(0), term: term(0), conf: recovered.snapshot.conf };
+  if (isForcedFrom(recovered, meta.index)) return { ...recovered.compacted, conf: recovered.snapshot.conf };
   const last = recovered.entries.at(-1)?.index ?? recovered.compacted.index;
   if (meta.index > last || meta.index < recovered.compacted.index) {
     throw new ReplicaCorruptError(

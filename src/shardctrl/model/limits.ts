@@ -12,3 +12,6 @@ export const WEIGHT_DEFAULT = 1;
 /** Beyond these bounds a shard would get nearly nothing or nearly everything. */
 export const WEIGHT_MIN = 0.01;
 export const WEIGHT_MAX = 100;
+
+/** A cluster that averages fewer writes per millisecond never overtakes a revision derived from the time. */
+export const REVISIONS_PER_MS = 1_024;

@@ -46,6 +46,8 @@ export type MapDelta =
   | { readonly kind: 'replacing'; readonly node: NodeId }
   /** Ends a replacement. The incarnation is unchanged if the original node has returned. */
   | { readonly kind: 'readmitted'; readonly node: NodeId; readonly incarnation: string }
+  /** Replaces the whole map, including its epoch. */
+  | { readonly kind: 'recovered'; readonly map: ShardMap }
   | { readonly kind: 'draining'; readonly node: NodeId }
   | { readonly kind: 'gone'; readonly node: NodeId }
   | { readonly kind: 'retired'; readonly shard: GroupId };
@@ -129,6 +131,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       return { replacing: [...(map.replacing ?? []), delta.node] };
     case 'readmitted':
       return { ...withoutReplacement(map, delta.node), ...withIncarnation(map, delta.node, delta.incarnation) };
+    case 'recovered':
+      return delta.map;
     case 'draining':
       return { draining: [...map.draining, delta.node], ...withoutReplacement(map, delta.node) };
     case 'gone':
@@ -150,6 +154,20 @@ function withIncarnation(map: ShardMap, id: NodeId, incarnation: string): Partia
     nodes: map.nodes.map((node) => (node.id === id ? { ...node, incarnation } : node)),
     replaced: [...(map.replaced ?? []), previous].slice(-REPLACED_KEPT),
   };
+}
+
+const LOST_PREFIX = 'lost-';
+
+export const isDeclaredLost = ({ incarnation }: NodeEntry): boolean => incarnation.startsWith(LOST_PREFIX);
+
+/** Starts replacing the nodes, and fences their disks at once by registering incarnations that no process has. */
+export function declareLost(map: ShardMap, lost: readonly NodeId[]): ShardMap {
+  let next: ShardMap = { ...map, replacing: lost };
+  for (const node of map.nodes) {
+    if (!lost.includes(node.id) || isDeclaredLost(node)) continue;
+    next = { ...next, ...withIncarnation(next, node.id, LOST_PREFIX + node.incarnation) };
+  }
+  return next;
 }
 
 function withGroup(map: ShardMap, group: GroupId, change: Partial<GroupMembers>): Partial<ShardMap> {

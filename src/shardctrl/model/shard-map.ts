@@ -83,6 +83,8 @@ export interface ShardMap {
   readonly replaced?: readonly string[] | undefined;
   /** The latest restore, if there has been one. */
   readonly restore?: Restore | undefined;
+  /** The latest recovery from a lost majority. Until it ends, `fence` is a move id above all earlier ones. */
+  readonly recovery?: { readonly generation: number; readonly fence: number | null } | undefined;
   /** Both are absent at level 0, whose rows predate them. Read them with `activeLevel` and `targetLevel`. */
   readonly level?: number | undefined;
   readonly targetLevel?: number | undefined;
@@ -145,6 +147,9 @@ export const isNewIncarnation = ({ nodes, replaced = [] }: ShardMap, incarnation
   !replaced.includes(incarnation) && nodes.every((node) => node.incarnation !== incarnation);
 
 export const isReplacing = (map: ShardMap, node: NodeId): boolean => map.replacing?.includes(node) === true;
+
+/** While true, the map's shards may not match their logs, and only the recovery may change anything. */
+export const isRecovering = (map: ShardMap | null): boolean => (map?.recovery?.fence ?? null) !== null;
 
 /** The in-place rebuilds of all groups, the controller's first. */
 export const rebuildsOf = (map: ShardMap): readonly (InPlaceRebuild & { readonly group: GroupId })[] =>

@@ -226,6 +226,18 @@ export class ControllerState {
     return map.epoch;
   }
 
+  /** Deletes every epoch but the first, before the map skips to the epoch `next`, which must store a full map. */
+  pruneAllEpochs(next: number): void {
+    this.#pruneEpochs(this.#requireMeta().epoch + 1);
+    this.#putMeta({ prunedBelow: next });
+  }
+
+  #pruneEpochs(end: number): void {
+    const { prunedBelow = 0 } = this.#requireMeta();
+    for (let at = Math.max(2, prunedBelow); at < end; at++) this.#rows.delete(rowKey(RowKind.Epoch, at));
+    this.#putMeta({ prunedBelow: end });
+  }
+
   #isPruned(epoch: number): boolean {
     return epoch > 1 && epoch < (this.#meta?.prunedBelow ?? 0);
   }
@@ -280,6 +292,11 @@ export class ControllerState {
   putTombstone(tombstone: Tombstone): void {
     this.#tombstones.set(tombstone.shard, tombstone);
     this.#rows.put(rowKey(RowKind.Tombstone, tombstone.shard), tombstone);
+    if (tombstone.shard >= this.nextShard) this.#putMeta({ nextShard: tombstone.shard + 1 });
+  }
+
+  dropTombstone(shard: GroupId): void {
+    if (this.#tombstones.delete(shard)) this.#rows.delete(rowKey(RowKind.Tombstone, shard));
   }
 
   /** Membership changes in flight. */
@@ -412,8 +429,7 @@ export class ControllerState {
     const { epoch, prunedBelow = 0 } = this.#requireMeta();
     const end = prunedBelow + FULL_MAP_EVERY;
     if (end > epoch - EPOCHS_KEPT || end > this.#oldestPlanEpoch()) return;
-    for (let at = Math.max(2, prunedBelow); at < end; at++) this.#rows.delete(rowKey(RowKind.Epoch, at));
-    this.#putMeta({ prunedBelow: end });
+    this.#pruneEpochs(end);
   }
 
   /** The oldest epoch that the latest plan holds on to, or infinity. */

@@ -30,3 +30,6 @@ def before_call(context, case, kwargs):
     # The node under test would return 503 after its own removal.
     if (case.path_parameters or {}).get("id") == "n1":
         case.path_parameters["id"] = "n9"
+    # The node would wait several seconds for a running member to become unreachable.
+    if isinstance(body.get("lost"), list):
+        body["lost"] = ["n9" if node in ("n1", "n2", "n3") else node for node in body["lost"]]

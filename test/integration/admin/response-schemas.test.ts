@@ -47,6 +47,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.stats, { window_s: 10 });
   await call(admin.events, { limit: 10, level: 'info' });
   await call(admin.upgrade, {});
+  await call(admin.recover, { lost: [] });
   await call(admin.finalizeUpgrade, {});
   await call(admin.changeSettings, { rebuild_after: '1h' });
 

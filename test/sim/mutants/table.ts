@@ -453,6 +453,17 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
 
+  // Recovery from a lost majority
+  {
+    name: 'lost-nodes-not-fenced',
+    property: 'a node that was declared lost is rejected',
+    file: 'src/kv/recovery/recovered-map.ts',
+    find: 'declareLost(opening, lost)',
+    replace: '{ ...opening, replacing: lost }',
+    caughtBy: 'the lost nodes to be rejected',
+    seed: 5,
+  },
+
   // Two-phase commit
   {
     name: 'token-cache-trusted-forever',

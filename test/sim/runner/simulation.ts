@@ -17,6 +17,7 @@ import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
 import { SimNode } from '../cluster/sim-node.js';
 import { withSpies } from '../common/spy.js';
 import { CHECKOUT, Trace } from '../common/trace.js';
+import { runDisaster } from '../disaster/disaster.js';
 import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
 import { lostFinishes } from '../faults/client/lost-finishes.js';
@@ -68,6 +69,9 @@ const EARLY_PLAN_PROBABILITY = 0.15;
 const SECURE_PROBABILITY = 0.3;
 /** How far a stale read may exceed its bound: an election timeout of leader uncertainty, plus clock drift. */
 const STALE_TOLERANCE_MS = 2_000;
+
+/** A disaster costs about a third of a run. */
+const DISASTER_EVERY = 5;
 
 /** Polling interval of `#until`. */
 const POLL_MS = 25;
@@ -167,6 +171,8 @@ export class Simulation {
         this.#fail(`linearizability: ${verdict.kind === 'violation' ? verdict.violation.message : verdict.message}`);
       }
     }
+    const { seed } = this.#options;
+    if (this.#violation === null && seed % DISASTER_EVERY === 0) await this.#guarded(() => runDisaster(seed));
     return {
       seed: this.#options.seed,
       violation: this.#violation,
@@ -181,7 +187,7 @@ export class Simulation {
   }
 
   /** Reports exceptions and unhandled rejections as violations. */
-  async #guarded(run: () => Promise<void>): Promise<void> {
+  async #guarded(run: () => Promise<unknown>): Promise<void> {
     const onRejection = (error: unknown): void => {
       if (!(error instanceof ProcessGone))
         this.#fail(`unhandled rejection: ${(error as Error)?.stack ?? String(error)}`);

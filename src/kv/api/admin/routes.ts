@@ -10,6 +10,7 @@ import { compactionRoutes } from './compaction.js';
 import { memberRoutes } from './members.js';
 import { monitoringRoutes } from './monitoring.js';
 import { planRoutes } from './plans.js';
+import { recoveryRoutes } from './recovery.js';
 import { restoreRoutes } from './restore.js';
 import { accessRoutes } from './roles-and-tokens.js';
 import type { Handlers } from './route.js';
@@ -27,6 +28,7 @@ export const ADMIN_ROUTES = {
   ...compactionRoutes,
   ...accessRoutes,
   ...restoreRoutes,
+  ...recoveryRoutes,
   ...settingsRoutes,
   ...upgradeRoutes,
   ...verificationRoutes,

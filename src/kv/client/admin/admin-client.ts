@@ -14,6 +14,7 @@ import type {
   PlanView,
   ReceiptsView,
   ReceiptView,
+  RecoveryView,
   ReplacementView,
   SettingsView,
   StatsView,
@@ -42,6 +43,7 @@ import type {
   EventsOptions,
   MoveOptions,
   PlanAction,
+  RecoverOptions,
   ReshardOptions,
   SettingsOptions,
   StatsOptions,
@@ -364,6 +366,17 @@ export class AdminClient {
    */
   async finalizeUpgrade(options: CallOptions = {}): Promise<UpgradeView> {
     return this.#admin('POST /v1/admin/upgrade/finalize', {}, options, 'newest_level', IDEMPOTENT);
+  }
+
+  /**
+   * Previews the recovery from a lost majority or, with `confirm`, performs it. Acknowledged writes can be lost.
+   * @param options the lost nodes, and the code from the preview
+   * @throws OutcomeUnknown if it stopped halfway; start again with a new preview
+   * @example const { groups, confirm } = await client.recover({ lost: ['n2', 'n3'] });
+   */
+  async recover({ lost, confirm, ...options }: RecoverOptions): Promise<RecoveryView> {
+    const call = { safety: confirm === undefined ? 'read' : 'once', longRunning: true } as const;
+    return this.#admin('POST /v1/admin/recover', { lost, confirm }, options, 'groups', call);
   }
 
   /**

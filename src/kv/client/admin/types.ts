@@ -87,3 +87,10 @@ export interface VerifyOptions extends CallOptions {
 }
 
 export type PlanAction = 'pause' | 'resume' | 'cancel';
+
+export interface RecoverOptions extends CallOptions {
+  /** The nodes whose data is permanently lost. */
+  readonly lost: readonly string[];
+  /** The code from the preview. Without it, nothing changes. */
+  readonly confirm?: string | undefined;
+}

@@ -1,6 +1,13 @@
 /** The metrics of membership, upgrades and resharding plans. */
 import type { NodeId } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, isRestoring, NEWEST_LEVEL, type PlanState, rebuildsOf } from '../../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  isRecovering,
+  isRestoring,
+  NEWEST_LEVEL,
+  type PlanState,
+  rebuildsOf,
+} from '../../../shardctrl/index.js';
 import { lastBackupOf } from '../../backup/cut/last-backup.js';
 import { controllerMachineOf } from '../../cluster/controller-service.js';
 import { progressOf } from '../../monitor/plan-observer.js';
@@ -17,6 +24,9 @@ export const clusterMetrics = (self: NodeId, { admin, host, maps, monitor }: Met
   gauge('quorate_map_epoch', 'Epoch of the newest known shard map', () => maps.epoch),
   gauge('quorate_replica_rebuilds', 'Lost or corrupt replicas of this node that are being rebuilt', () =>
     maps.map === null ? 0 : rebuildsOf(maps.map).filter(({ node }) => node === self).length,
+  ),
+  gauge('quorate_recovering', '1 while a recovery from a lost majority is unfinished', () =>
+    Number(isRecovering(maps.map)),
   ),
   gauge('quorate_feature_level', 'Active feature level of the cluster', () => maps.map && maps.level),
   gauge('quorate_feature_level_supported', 'Highest feature level of this build', () => NEWEST_LEVEL),

@@ -22,7 +22,7 @@ interface CommandTraits<Command> {
  * Defines a command by its tag, its fields and its effect.
  *
  * `apply` must be deterministic and tolerate late or duplicate commands. Any text it writes into a row is part of the
- * state digest, so it cannot be reworded. Except for `init`, it runs only once the cluster is initialised.
+ * state digest, so it cannot be reworded. Except for `init` and `recover`, it runs only once there is a map.
  */
 export function defineCommand<Kind extends string, Fields extends z.ZodRawShape>(
   kind: Kind,

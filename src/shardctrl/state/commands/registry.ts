@@ -4,6 +4,7 @@
  */
 
 import * as z from 'zod';
+import { isRecovering } from '../../model/shard-map.js';
 import type { ControllerState } from '../controller-state.js';
 import * as access from './access.js';
 import * as backup from './backup.js';
@@ -13,6 +14,7 @@ import type { EntryContext } from './define.js';
 import * as members from './members.js';
 import * as planLifecycle from './plan-lifecycle.js';
 import * as planStart from './plan-start.js';
+import * as recovery from './recovery.js';
 import * as replacement from './replacement.js';
 import * as restore from './restore.js';
 import type { ControllerResult } from './result.js';
@@ -26,6 +28,7 @@ const COMMANDS = Object.values({
   ...members,
   ...planLifecycle,
   ...planStart,
+  ...recovery,
   ...replacement,
   ...restore,
   ...upgrade,
@@ -51,7 +54,10 @@ export function requiredLevel(command: CheckedCommand): number {
 }
 
 export function applyCommand(state: ControllerState, command: CheckedCommand, entry: EntryContext): ControllerResult {
-  if (state.map === null && command.kind !== 'init') return { kind: 'not_initialised' };
+  if (command.kind !== 'init' && command.kind !== 'recover') {
+    if (state.map === null) return { kind: 'not_initialised' };
+    if (isRecovering(state.map)) return { kind: 'nothing', detail: "'quorate recover' has not finished" };
+  }
   if (requiredLevel(command) > state.level) return { kind: 'upgrade_required' };
   // TypeScript cannot tell that the definition found by `kind` accepts this member of the union.
   return BY_KIND.get(command.kind)!.apply(state, command as never, entry);

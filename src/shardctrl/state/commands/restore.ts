@@ -1,9 +1,7 @@
 /** Commands that begin a restore and change its phase. A restore and a plan exclude each other. */
+import { REVISIONS_PER_MS } from '../../model/limits.js';
 import { isRestoring, type Restore, restoreSchema } from '../../model/restore.js';
 import { defineCommand, field } from './define.js';
-
-/** A cluster that averages fewer writes per millisecond never overtakes a revision derived from the time. */
-const REVISIONS_PER_MS = 1_024;
 
 const NEXT_PHASES: Readonly<Record<Restore['phase'], readonly Restore['phase'][]>> = {
   closing: ['loading', 'aborting'],

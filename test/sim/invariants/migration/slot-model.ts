@@ -79,6 +79,7 @@ export class SlotModel {
     if (isWrite(command)) return this.#write(slotOfKey(command.key), result);
     if (result.kind === 'malformed' || touchesNoSlot(command)) return null;
     if (isRestoreStep(command)) return `${command.kind} in a cluster that is in use`;
+    if (command.kind === 'fence_moves' || command.kind === 'reassign') return 'a recovery without a lost majority';
     if (command.kind === 'expire') return this.#expire(command, result);
     const violation =
       command.kind === 'init'

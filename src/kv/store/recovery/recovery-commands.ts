@@ -1,0 +1,101 @@
+/**
+ * The commands that settle slot ownership after a lost majority. See docs/design/recovery.md. Their `move` exceeds the
+ * id of every move that began before the recovery.
+ *
+ *   fence_moves := move:f64
+ *   reassign    := move:f64 revision:f64 forced:u8 serves:u8 [slots]
+ */
+import {
+  containsSlot,
+  type MoveId,
+  MoveOutcome,
+  NO_SLOTS,
+  SLOT_COUNT,
+  type SlotRanges,
+  SlotState,
+} from '../../../shardctrl/index.js';
+import { defineCommand } from '../commands/definition.js';
+import { readSlots, writeSlots } from '../format/command-fields.js';
+import { stepSlot } from '../migration/slot-transitions.js';
+import type { StoreState } from '../state/store-state.js';
+
+const { None, Own, Frozen, Purging, Importing } = SlotState;
+
+type Outcome = { readonly kind: 'ok' } | { readonly kind: 'stale' };
+
+interface ReassignCommand {
+  readonly kind: 'reassign';
+  readonly move: MoveId;
+  /** The new minimum of the revision counter. */
+  readonly revision: number;
+  /** The shard may have lost entries. */
+  readonly forced: boolean;
+  readonly slots: SlotRanges;
+}
+
+const isSuperseded = ({ slots }: StoreState, move: MoveId): boolean =>
+  slots.control.highestMove.some((highest) => highest > move);
+
+/**
+ * Keeps earlier moves from installing or deleting slots. Slots with a usable copy keep their `highestMove`, by which
+ * the copies are compared.
+ */
+export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly move: MoveId }, Outcome>({
+  kind: 'fence_moves',
+  tag: 50,
+  level: 1,
+  results: ['ok', 'stale'],
+  write: (writer, { move }) => writer.f64(move),
+  read: (reader) => ({ move: reader.count('move') }),
+  apply(state, { move }) {
+    if (isSuperseded(state, move)) return { kind: 'stale' };
+    for (const [slot, current] of state.slots.control.state.entries()) {
+      // Source and destination get different ids, so that they cannot continue their move under a new one.
+      if (current === Frozen) stepSlot(state, slot, { move, freezeRound: 0 });
+      if (current === Importing) stepSlot(state, slot, { move: 0 });
+      if (current === None || current === Purging)
+        stepSlot(state, slot, { highestMove: move, outcome: MoveOutcome.Open });
+    }
+    return { kind: 'ok' };
+  },
+});
+
+/** Ends all moves and serves exactly `slots`. The records of other slots are purged like those of an aborted import. */
+export const reassign = defineCommand<ReassignCommand, Outcome>({
+  kind: 'reassign',
+  tag: 51,
+  level: 1,
+  results: ['ok', 'stale'],
+  write(writer, { move, revision, forced, slots }) {
+    writer
+      .f64(move)
+      .f64(revision)
+      .u8(Number(forced))
+      .u8(Number(slots.length > 0));
+    if (slots.length > 0) writeSlots(writer, slots);
+  },
+  read: (reader) => ({
+    move: reader.count('move'),
+    revision: reader.count('revision'),
+    forced: reader.u8('forced') === 1,
+    slots: reader.u8('serves') === 1 ? readSlots(reader) : NO_SLOTS,
+  }),
+  apply(state, { move, revision, forced, slots }, index) {
+    if (isSuperseded(state, move)) return { kind: 'stale' };
+    const { control } = state.slots;
+    let breaksHistory = forced;
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const owns = containsSlot(slots, slot);
+      // Watchers cannot follow a slot that arrives or departs without a marker.
+      breaksHistory ||= owns !== control.serves(slot) || control.state[slot] === Frozen;
+      state.importMarks.close(slot);
+      stepSlot(state, slot, { state: owns ? Own : None, outcome: MoveOutcome.Open, move: 0, highestMove: move });
+    }
+    for (const prepared of state.txns.allPrepared()) {
+      if (prepared.keys.some(({ slot }) => !control.serves(slot))) state.txns.unlock(state.rows, prepared);
+    }
+    if (breaksHistory) state.history.expire(index);
+    state.revision = Math.max(state.revision, revision);
+    return { kind: 'ok' };
+  },
+});

@@ -1,0 +1,51 @@
+/** Validates a shard map that comes from another node. Fields that are not listed here are dropped. */
+import * as z from 'zod';
+import { WEIGHT_DEFAULT } from './limits.js';
+import { restoreSchema } from './restore.js';
+import type { ShardMap } from './shard-map.js';
+import { isNormalized, type SlotRanges } from './slot-ranges.js';
+
+const count = z.int().min(0);
+export const membersSchema = z.array(z.object({ node: z.string(), replica: count }));
+const groupMembers = {
+  members: membersSchema,
+  joining: membersSchema,
+  replicas: count,
+  asFounded: z.boolean(),
+  pinned: z.boolean(),
+  avoids: z.array(z.string()).default([]),
+  rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),
+};
+
+export const shardMapSchema: z.ZodType<ShardMap> = z.object({
+  clusterId: z.string(),
+  epoch: count,
+  shards: z.array(
+    z.object({
+      id: count,
+      slots: z.custom<SlotRanges>(
+        (slots) => Array.isArray(slots) && slots.every((range) => Array.isArray(range)) && isNormalized(slots),
+      ),
+      ...groupMembers,
+      weight: z.number().default(WEIGHT_DEFAULT),
+    }),
+  ),
+  controller: z.object(groupMembers),
+  draining: z.array(z.string()),
+  gone: z.array(z.string()),
+  replacing: z.array(z.string()).optional(),
+  replaced: z.array(z.string()).optional(),
+  recovery: z.object({ generation: count, fence: count.nullable() }).optional(),
+  restore: restoreSchema.optional(),
+  level: count.optional(),
+  targetLevel: count.optional(),
+  nodes: z.array(
+    z.object({
+      id: z.string(),
+      http: z.string(),
+      peer: z.string(),
+      labels: z.record(z.string(), z.string()),
+      incarnation: z.string(),
+    }),
+  ),
+});

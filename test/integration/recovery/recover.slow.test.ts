@@ -1,0 +1,209 @@
+/** Recovery from a lost majority, in the situations that test/sim/disaster does not produce or cannot judge. */
+import { describe, expect, it } from 'vitest';
+import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
+import { ReplicaCorruptError } from '../../../src/raft/index.js';
+import { isRecovering, rebuildsOf } from '../../../src/shardctrl/index.js';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { expectRestored, mapOf } from '../replacement/helpers.js';
+import { keyOn, onApply, run, send, startMove, transfer } from '../txn/helpers.js';
+import { keyOf, populatedCluster, slotOf } from '../verify/verify-helpers.js';
+
+const LOST = ['n2', 'n3'];
+
+const request = (cluster: SimCluster, input: { lost: string[]; confirm?: string }, at = 'n1') =>
+  cluster.settle(cluster.node(at).admin.recover(input, 30_000));
+
+async function recover(cluster: SimCluster, lost = LOST, at = 'n1') {
+  for (const id of lost) cluster.kill(id);
+  const { confirm } = unwrap(await request(cluster, { lost }, at));
+  return unwrap(await request(cluster, { lost, confirm: confirm! }, at));
+}
+
+/** Ends the node's log of the group here. */
+async function cutOff(cluster: SimCluster, group: number, id = 'n1'): Promise<void> {
+  await cluster.scheduler.runFor(300);
+  cluster.replica(id, group).step = () => undefined;
+  await cluster.until(() => ![null, id].includes(cluster.leaderOf(group)), 'another leader');
+}
+
+async function restart(cluster: SimCluster, id: string): Promise<void> {
+  cluster.kill(id, 'power-cut');
+  await cluster.start(id);
+}
+
+async function moveKey(cluster: SimCluster, key: string, to: number): Promise<void> {
+  await startMove(cluster, key, to);
+  await cluster.untilPlanEnds();
+}
+
+function watch(cluster: SimCluster, cursor: string | null, at = 'n1') {
+  const filter = { kind: 'prefix', bytes: Buffer.alloc(0) } as const;
+  const context = { timeoutMs: 5_000, noForward: false, requestId: 'test' };
+  const encode = (event: object) => ('cursor' in event ? `${event.cursor}\n` : '');
+  return cluster.settle(cluster.node(at).kv.watch({ filter, cursor, initial: false, encode }, context));
+}
+
+describe('recover', { timeout: 60_000 }, () => {
+  it('changes nothing unless a majority is lost, the lost nodes are exact and the preview is confirmed', async () => {
+    const cluster = await populatedCluster();
+    const refusal = async (lost: string[]) => errorOf(await request(cluster, { lost, confirm: 'guess' })).detail;
+    cluster.kill('n3');
+    expect(unwrap(await request(cluster, { lost: ['n3'] })).state).toBe('not_needed');
+    expect(await refusal(LOST)).toContain('n2 is not lost');
+    cluster.kill('n2');
+    expect(await refusal(['n3'])).toContain('cannot reach n2');
+    expect(await refusal(['n1', ...LOST])).toContain('n1 is not lost');
+    expect(await refusal(['n9', ...LOST])).toContain('no node n9');
+    expect(await refusal(LOST)).toContain('the code is wrong');
+    expect(unwrap(await request(cluster, { lost: LOST })).state).toBe('preview');
+    for (const id of LOST) await cluster.start(id);
+    await expectRestored(cluster, ...LOST);
+  });
+
+  it('is refused at feature level 0', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, level: 0 });
+    cluster.kill('n2');
+    expect(errorOf(await request(cluster, { lost: ['n2'] })).code).toBe('upgrade_required');
+  });
+
+  it('keeps an acknowledged write whose commit the survivor of two nodes has not seen', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1 });
+    const [leader, survivor] = cluster.leaderOf(1) === 'n1' ? ['n1', 'n2'] : ['n2', 'n1'];
+    await cluster.settle(cluster.send(leader, put('key', 'last')).then(() => cluster.kill(leader)));
+    await cluster.scheduler.runFor(1_000);
+    expect(kvMachineOf(cluster.replica(survivor, 1)).lookup(Buffer.from('key')).kind).toBe('missing');
+    await recover(cluster, [leader], survivor);
+    await restart(cluster, survivor);
+    expect(await cluster.value(survivor, 'key')).toBe('last');
+  });
+
+  it('chooses the most advanced survivor of each group', async () => {
+    const cluster = await populatedCluster({ nodes: 5, replicas: 5 });
+    await cutOff(cluster, 1, 'n1');
+    await cutOff(cluster, 2, 'n2');
+    for (const shard of [1, 2]) await cluster.put('n3', keyOf(cluster, shard), 'new');
+    const { groups } = await recover(cluster, ['n3', 'n4', 'n5']);
+    expect(groups.slice(1).map(({ node }) => node)).toEqual(['n2', 'n1']);
+    for (const shard of [1, 2]) expect(await cluster.value('n1', keyOf(cluster, shard))).toBe('new');
+  });
+
+  it('continues after most replicas of a shard have become corrupt', async () => {
+    const cluster = await populatedCluster();
+    for (const id of LOST) cluster.replica(id, 1).reportReadError(new ReplicaCorruptError('injected'));
+    const { groups } = await recover(cluster, []);
+    expect(groups.map(({ state }) => state)).toEqual(['intact', 'forced', 'intact']);
+    await cluster.until(() => cluster.node('n1').maps.membersOf(1).length === 1, 'the closing map');
+    await cluster.until(() => cluster.node('n1').maps.membersOf(1).length === 3, 'three replicas');
+    await expectRestored(cluster, ...LOST);
+  });
+
+  it('repeats no revision, expires cursors and accepts session tokens from beyond the surviving log', async () => {
+    const cluster = await populatedCluster();
+    const key = keyOf(cluster, 1);
+    await cutOff(cluster, 1);
+    const clientAt = (id: string) =>
+      cluster.http.client({ endpoints: [`http://${id}:80`], timeoutMs: 8_000, direct: false, random: cluster.random });
+    const [before, after] = [clientAt('n2'), clientAt('n1')];
+    const lost = await cluster.settle(before.put(key, 'lost'));
+    const cursor = (await cluster.settle(unwrap(await watch(cluster, null, 'n2')).next()))!.split('\n')[0]!;
+    await recover(cluster);
+    after.joinSession(before.sessionToken);
+    expect(String((await cluster.settle(after.get(key, { consistency: 'session' })))?.value)).toBe('v');
+    expect(Number((await cluster.settle(after.put(key, 'new'))).revision)).toBeGreaterThan(Number(lost.revision));
+    expect(errorOf(await watch(cluster, cursor)).code).toBe('cursor_expired');
+    unwrap(await watch(cluster, null));
+  });
+
+  it('takes a slot from a source that has forgotten giving it away', async () => {
+    const cluster = await populatedCluster();
+    const key = keyOf(cluster, 1);
+    await cutOff(cluster, 1);
+    await moveKey(cluster, key, 2);
+    await cluster.put('n2', key, 'moved');
+    await recover(cluster);
+    expect(cluster.shard(1).serves(slotOf(key))).toBe(false);
+    expect(await cluster.value('n1', key)).toBe('moved');
+  });
+
+  it('reports a slot that the source has purged and the destination has forgotten', async () => {
+    const cluster = await populatedCluster();
+    const key = keyOf(cluster, 1);
+    await cutOff(cluster, 2);
+    await moveKey(cluster, key, 2);
+    expect((await recover(cluster)).slots).toEqual([{ slots: String(slotOf(key)), owner: 's2', data: 'none' }]);
+    expect(await cluster.value('n1', key)).toBeNull();
+  });
+
+  it('adopts a shard that the surviving controller has not heard of', async () => {
+    const cluster = await populatedCluster();
+    await cutOff(cluster, 0);
+    unwrap(await cluster.settle(cluster.node('n2').admin.reshard({ shards: 3, dry_run: false }, 8_000)));
+    await cluster.untilPlanEnds();
+    await cluster.scheduler.runFor(10_000);
+    const { epoch, shards } = mapOf(cluster);
+    for (const id of LOST) cluster.kill(id);
+    await restart(cluster, 'n1');
+    await recover(cluster);
+    expect(mapOf(cluster).epoch).toBeGreaterThan(epoch);
+    expect(mapOf(cluster).shards.map(({ slots }) => slots)).toEqual(shards.map(({ slots }) => slots));
+  });
+
+  it('rebuilds the controller when neither a replica nor a map survives', async () => {
+    const cluster = await populatedCluster({ nodes: 4, replicas: 4 });
+    const lost = ['n1', ...LOST];
+    for (const id of lost) cluster.kill(id);
+    await restart(cluster, 'n4');
+    expect((await recover(cluster, lost, 'n4')).groups[0]!.state).toBe('empty');
+    for (const id of lost) cluster.wipe(id, 'everything');
+    for (const id of lost) await cluster.start(id);
+    await cluster.until(() => mapOf(cluster).shards.every(({ members }) => members.length === 4), 'four replicas');
+    await expectRestored(cluster, ...lost);
+  });
+
+  it.each([
+    { lagging: 2, outcome: 'committed', at: 'txn_finish', values: ['-1', null] },
+    { lagging: 1, outcome: 'aborted', at: 'txn_decide', values: [null, null] },
+  ])('reports a transaction that s$lagging has missed as $outcome', async ({ lagging, outcome, at, values }) => {
+    const cluster = await populatedCluster();
+    const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
+    await cutOff(cluster, lagging);
+    onApply(({ kind }) => {
+      if (kind === at) for (const id of LOST) cluster.isolate(id);
+    });
+    await cluster.settle(send(cluster, transfer(...keys), { node: 'n2' }));
+    expect((await recover(cluster)).transactions).toMatchObject([{ outcome }]);
+    expect([await cluster.value('n1', keys[0]), await cluster.value('n1', keys[1])]).toEqual(values);
+    expect((await run(cluster, transfer(...keys))).status).toBe(200);
+  });
+
+  it('suspends the controller after an interruption, and finishes on the next run', async () => {
+    const cluster = await populatedCluster();
+    for (const id of LOST) cluster.kill(id);
+    const { confirm } = unwrap(await request(cluster, { lost: LOST }));
+    void cluster.node('n1').admin.recover({ lost: LOST, confirm: confirm! }, 30_000);
+    await cluster.until(() => isRecovering(mapOf(cluster)), 'the opening map');
+    await restart(cluster, 'n1');
+    for (const id of LOST) await cluster.start(id);
+    await cluster.scheduler.runFor(5_000);
+    for (const id of LOST) expect(errorOf(await cluster.put(id, 'key', 'v')).detail).toContain('was replaced');
+    const { admin } = cluster.node('n1');
+    expect(errorOf(await cluster.settle(admin.changeSettings({ auto_replace: true }, 5_000))).code).toBe('conflict');
+    expect(unwrap(await cluster.settle(admin.cluster({}, 5_000))).health).toContain('run it again');
+    await recover(cluster);
+    expect(await cluster.value('n1', 'key-1')).toBe('v');
+  });
+
+  it('returns to three replicas on nodes with new ids', async () => {
+    const cluster = await populatedCluster();
+    await recover(cluster);
+    for (const id of ['n4', 'n5']) await cluster.join(id, ['n1']);
+    await cluster.until(() => mapOf(cluster).nodes.length === 5, 'the new nodes');
+    for (const id of LOST) unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id }, 5_000)));
+    await cluster.until(
+      () => mapOf(cluster).gone.length === 2 && rebuildsOf(mapOf(cluster)).length === 0,
+      'the drains',
+    );
+    await cluster.until(() => mapOf(cluster).shards.every(({ members }) => members.length === 3), 'three replicas');
+    await expectRestored(cluster, 'n4', 'n5');
+  });
+});

@@ -1,0 +1,10 @@
+import { expect, it } from 'vitest';
+import { runDisaster } from './disaster.js';
+
+it.each(Array.from({ length: 14 }, (_, i) => i + 1))(
+  'recovers from disaster %i',
+  { timeout: 120_000 },
+  async (seed) => {
+    expect(await runDisaster(seed)).not.toEqual([]);
+  },
+);
