@@ -139,6 +139,11 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
     bytesOf('012f', STAMP, TWO, SLOTS_BYTES, THREE, ONE),
   ],
   [{ kind: 'restore_cancel', move: 2, slots: SLOTS, discard: true }, bytesOf('0130', STAMP, TWO, SLOTS_BYTES, '01')],
+  [{ kind: 'fence_moves', move: 2 }, bytesOf('0132', STAMP, TWO)],
+  [
+    { kind: 'reassign', move: 2, revision: 3, forced: false, slots: SLOTS },
+    bytesOf('0133', STAMP, TWO, THREE, '0001', SLOTS_BYTES),
+  ],
 ];
 
 const problem = (...parts: readonly string[]): string => {
