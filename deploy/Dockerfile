@@ -8,18 +8,20 @@ COPY src src
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 
 FROM node:20-bookworm-slim
-ENV NODE_ENV=production
+ENV NODE_ENV=production QUORATE_CONFIG=/etc/quorate/node.yaml
 WORKDIR /app
 COPY --from=build --chown=root:root /app/package.json ./
 COPY --from=build --chown=root:root /app/node_modules node_modules
 COPY --from=build --chown=root:root /app/dist dist
-RUN mkdir -p /var/lib/quorate && chown node:node /var/lib/quorate
-USER node
+COPY deploy/node.yaml /etc/quorate/node.yaml
+# A named volume takes the owner of the directory that it is mounted on.
+RUN ln -s /app/dist/kv/cli/main.js /usr/local/bin/quorate \
+  && install -d -o node -g node /var/lib/quorate /etc/quorate/certs
+# The user `node`, by number so that Kubernetes can verify runAsNonRoot.
+USER 1000:1000
 VOLUME /var/lib/quorate
 EXPOSE 7001 7101
-# The exec-form entry point receives SIGTERM directly and shuts down gracefully.
-STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=2s --start-period=20s \
-  CMD ["node", "-e", "fetch('http://127.0.0.1:7001/livez').then(r => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
-ENTRYPOINT ["node", "dist/kv/cli/main.js"]
-CMD ["node", "--config", "/etc/quorate/node.yaml"]
+HEALTHCHECK --interval=15s --timeout=15s --start-period=60s CMD ["quorate", "probe"]
+# The exec form receives SIGTERM directly and shuts down gracefully.
+ENTRYPOINT ["quorate"]
+CMD ["node"]

@@ -1,28 +1,66 @@
-# Three nodes on one Docker host: `docker compose -f deploy/compose.yaml up --build`, then http://127.0.0.1:7001.
-# Each node's configuration comes from the environment (QUORATE_*, see docs/configuration.md) on top of deploy/node.yaml.
+# Three nodes with TLS and tokens on one host. See docs/deployment.md.
+#
+#   docker compose -f deploy/compose.yaml up --build
+#   docker compose -f deploy/compose.yaml exec n1 quorate status
+x-build: &build
+  context: ..
+  dockerfile: deploy/Dockerfile
+
+x-environment: &environment
+  QUORATE_BOOTSTRAP_NODES: n1=n1:7101,n2=n2:7101,n3=n3:7101
+  QUORATE_TLS_CERT_FILE: /etc/quorate/certs/{id}.crt
+  QUORATE_TLS_KEY_FILE: /etc/quorate/certs/{id}.key
+  QUORATE_TLS_CA_FILE: /etc/quorate/certs/ca.crt
+  QUORATE_AUTH_ROOT_TOKEN_FILE: /etc/quorate/certs/root.token
+  # For the CLI inside a container.
+  QUORATE_ENDPOINTS: https://localhost:7001
+  QUORATE_CA: /etc/quorate/certs/ca.crt
+  QUORATE_TOKEN_FILE: /etc/quorate/certs/root.token
+
 x-node: &node
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
+  build: *build
+  depends_on:
+    certs: { condition: service_completed_successfully }
   restart: unless-stopped
+  # Lets `up --wait` and dependent services wait until the cluster has formed.
+  healthcheck:
+    test: [CMD, quorate, probe, --ready]
   # Long enough for in-flight requests to finish.
   stop_grace_period: 15s
 
 services:
+  # Creates the CA, the node certificates and the root token, unless they exist.
+  certs:
+    build: *build
+    command: certs create --dir /etc/quorate/certs --nodes n1,n2,n3
+    healthcheck: { disable: true }
+    volumes: ["certs:/etc/quorate/certs"]
   n1:
     <<: *node
-    environment: { QUORATE_ID: n1, QUORATE_ADVERTISE_HTTP: "127.0.0.1:7001", QUORATE_ADVERTISE_PEER: "n1:7101" }
+    environment:
+      <<: *environment
+      QUORATE_ID: n1
+      QUORATE_ADVERTISE_HTTP: n1:7001
+      QUORATE_ADVERTISE_PEER: n1:7101
     ports: ["127.0.0.1:7001:7001"]
-    volumes: ["./node.yaml:/etc/quorate/node.yaml:ro", "n1:/var/lib/quorate"]
+    volumes: ["certs:/etc/quorate/certs:ro", "n1:/var/lib/quorate"]
   n2:
     <<: *node
-    environment: { QUORATE_ID: n2, QUORATE_ADVERTISE_HTTP: "127.0.0.1:7002", QUORATE_ADVERTISE_PEER: "n2:7101" }
+    environment:
+      <<: *environment
+      QUORATE_ID: n2
+      QUORATE_ADVERTISE_HTTP: n2:7001
+      QUORATE_ADVERTISE_PEER: n2:7101
     ports: ["127.0.0.1:7002:7001"]
-    volumes: ["./node.yaml:/etc/quorate/node.yaml:ro", "n2:/var/lib/quorate"]
+    volumes: ["certs:/etc/quorate/certs:ro", "n2:/var/lib/quorate"]
   n3:
     <<: *node
-    environment: { QUORATE_ID: n3, QUORATE_ADVERTISE_HTTP: "127.0.0.1:7003", QUORATE_ADVERTISE_PEER: "n3:7101" }
+    environment:
+      <<: *environment
+      QUORATE_ID: n3
+      QUORATE_ADVERTISE_HTTP: n3:7001
+      QUORATE_ADVERTISE_PEER: n3:7101
     ports: ["127.0.0.1:7003:7001"]
-    volumes: ["./node.yaml:/etc/quorate/node.yaml:ro", "n3:/var/lib/quorate"]
+    volumes: ["certs:/etc/quorate/certs:ro", "n3:/var/lib/quorate"]
 
-volumes: { n1: {}, n2: {}, n3: {} }
+volumes: { certs: {}, n1: {}, n2: {}, n3: {} }

@@ -1,0 +1,41 @@
+{{- define "quorate.settings" }}
+data_dir: /var/lib/quorate
+listen: { http: "0.0.0.0:7001", peer: "0.0.0.0:7101" }
+{{- if .Values.insecure }}
+insecure: true
+{{- else }}
+tls:
+  cert_file: /etc/quorate/certs/{id}.crt
+  key_file: /etc/quorate/certs/{id}.key
+  ca_file: /etc/quorate/access/ca.crt
+auth:
+  root_token_file: /etc/quorate/access/root.token
+  monitor_token_file: /etc/quorate/access/monitor.token
+{{- end }}
+{{- end }}
+
+{{- $first := int .Values.firstOrdinal }}
+{{- $seeds := dict }}
+{{- range until (int .Values.bootstrap.members) }}
+  {{- $pod := printf "%s-%d" (include "quorate.name" $) (add $first .) }}
+  {{- $_ := set $seeds $pod (printf "%s.%s:7101" $pod (include "quorate.podDomain" $)) }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "quorate.metadata" (list . "") | nindent 2 }}
+data:
+  node.yaml: |
+    {{- mergeOverwrite (include "quorate.settings" . | fromYaml) .Values.config | toYaml | nindent 4 }}
+    {{- if eq $first 0 }}
+    bootstrap:
+      nodes:
+        {{- toYaml $seeds | nindent 8 }}
+      shards: {{ .Values.bootstrap.shards }}
+      replicas: {{ .Values.bootstrap.replicas }}
+      auto_join: true
+      auto_replace: {{ .Values.bootstrap.autoReplace }}
+    {{- else }}
+    join:
+      {{- values $seeds | sortAlpha | toYaml | nindent 6 }}
+    {{- end }}

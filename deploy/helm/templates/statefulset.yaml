@@ -1,0 +1,129 @@
+{{- $name := include "quorate.name" . }}
+{{- $podHost := print "$(QUORATE_ID)." (include "quorate.podDomain" .) }}
+{{- $scheme := include "quorate.scheme" . | upper }}
+{{- $issuesCertificate := not (or .Values.insecure .Values.tls.nodeSecret) }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "quorate.metadata" (list . "") | nindent 2 }}
+spec:
+  serviceName: {{ $name }}-pods
+  replicas: {{ .Values.replicaCount }}
+  ordinals: { start: {{ .Values.firstOrdinal }} }
+  # No pod becomes ready alone. Updates still restart one pod at a time.
+  podManagementPolicy: Parallel
+  # Time for a restarted pod to catch up before the next one stops.
+  minReadySeconds: 15
+  selector:
+    matchLabels:
+      {{- include "quorate.selector" . | nindent 6 }}
+  # Nothing in the template depends on the number of pods, so scaling restarts none.
+  template:
+    metadata:
+      labels:
+        {{- merge (include "quorate.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      annotations:
+        checksum/config: {{ print (include "quorate.settings" .) (toJson .Values.config) | sha256sum | quote }}
+        kubectl.kubernetes.io/default-container: quorate
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      {{- include "quorate.pod" . | nindent 6 }}
+      priorityClassName: {{ .Values.priorityClassName | quote }}
+      affinity: {{ toJson .Values.affinity }}
+      topologySpreadConstraints:
+        {{- range $key, $action := .Values.topologySpread }}
+        - topologyKey: {{ $key }}
+          whenUnsatisfiable: {{ $action }}
+          maxSkew: 1
+          labelSelector:
+            matchLabels:
+              {{- include "quorate.selector" $ | nindent 14 }}
+        {{- end }}
+      {{- if $issuesCertificate }}
+      {{- $service := include "quorate.serviceHost" . }}
+      {{- $hosts := list $podHost $name (trimSuffix ".svc" $service) $service (print $service "." .Values.clusterDomain) }}
+      initContainers:
+        # Gives each new pod its own key and certificate. Only this container sees the CA's key.
+        - name: certificate
+          {{- include "quorate.container" . | nindent 10 }}
+          args:
+            - certs
+            - create
+            - --dir=/etc/quorate/certs
+            - --nodes=$(QUORATE_ID)
+            - {{ concat $hosts .Values.tls.extraHosts | join "," | print "--hosts=" | quote }}
+          env:
+            - { name: QUORATE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: certs, mountPath: /etc/quorate/certs }
+            - { name: ca, mountPath: /etc/quorate/certs/ca.crt, subPath: tls.crt }
+            - { name: ca, mountPath: /etc/quorate/certs/ca.key, subPath: tls.key }
+      {{- end }}
+      containers:
+        - name: quorate
+          {{- include "quorate.container" . | nindent 10 }}
+          args: [node]
+          env:
+            - { name: HOST_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            - { name: QUORATE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: QUORATE_CONFIG, value: /etc/quorate/config/node.yaml }
+            - { name: QUORATE_ADVERTISE_HTTP, value: "{{ $podHost }}:7001" }
+            - { name: QUORATE_ADVERTISE_PEER, value: "{{ $podHost }}:7101" }
+            - { name: QUORATE_LABELS, value: host=$(HOST_NAME) }
+            {{- include "quorate.clientEnv" (list . "localhost") | nindent 12 }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - { name: api, containerPort: 7001 }
+            - { name: peer, containerPort: 7101 }
+          # Holds back rollouts and evictions until the pod's replicas are complete and know their leaders. It never
+          # gives up, because a restart would neither restore a majority nor speed up a rebuild.
+          startupProbe:
+            httpGet: { path: /readyz, port: api, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 100000000
+          # With plain /readyz, one shard without a leader would take all of its pods out of the Service.
+          readinessProbe:
+            httpGet: { path: "/readyz?serving", port: api, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: { path: /livez, port: api, scheme: {{ $scheme }} }
+            timeoutSeconds: 10
+            failureThreshold: 6
+          lifecycle:
+            # Keeps serving until the Service has stopped sending new connections.
+            preStop: { exec: { command: [sleep, "5"] } }
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/quorate }
+            - { name: config, mountPath: /etc/quorate/config }
+            {{- if not .Values.insecure }}
+            - { name: access, mountPath: /etc/quorate/access }
+            - { name: certs, mountPath: /etc/quorate/certs, readOnly: true }
+            {{- end }}
+      volumes:
+        - { name: config, configMap: { name: {{ $name }} } }
+        {{- if not .Values.insecure }}
+        {{- include "quorate.accessVolume" . | nindent 8 }}
+        {{- if $issuesCertificate }}
+        - { name: ca, secret: { secretName: {{ include "quorate.caSecret" . }}, defaultMode: 0440 } }
+        - { name: certs, emptyDir: { medium: Memory } }
+        {{- else }}
+        - { name: certs, secret: { secretName: {{ .Values.tls.nodeSecret }}, defaultMode: 0440 } }
+        {{- end }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ .Values.persistence.size }} }

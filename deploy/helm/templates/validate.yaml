@@ -1,0 +1,19 @@
+{{- /* Rules that values.schema.json cannot express. Renders nothing. */}}
+{{- $end := add .Values.firstOrdinal .Values.replicaCount }}
+{{- if gt (int .Values.bootstrap.members) $end }}
+  {{- fail "replicaCount: must be at least bootstrap.members" }}
+{{- end }}
+{{- if gt (int .Values.bootstrap.replicas) (int .Values.bootstrap.members) }}
+  {{- fail "bootstrap.replicas: must be at most bootstrap.members" }}
+{{- end }}
+{{- if and .Values.tls.nodeSecret (or .Values.tls.caSecret .Values.tls.extraHosts) }}
+  {{- fail "tls.nodeSecret: cannot be combined with tls.caSecret or tls.extraHosts" }}
+{{- end }}
+{{- if and .Values.backup.enabled (eq (empty .Values.backup.target) (empty .Values.backup.claimName)) }}
+  {{- fail "backup: set either target or claimName" }}
+{{- end }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) }}
+  {{- if lt $end (add (dig "ordinals" "start" 0 .spec) .spec.replicas) }}
+    {{- fail "replicaCount: to scale down, drain the first pod and also raise firstOrdinal (see docs/deployment.md)" }}
+  {{- end }}
+{{- end }}

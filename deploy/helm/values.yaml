@@ -1,0 +1,103 @@
+# See docs/deployment.md.
+
+# Build it from deploy/Dockerfile and push it to your registry.
+image:
+  repository: quorate
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of pods. Added pods join the cluster and receive replicas.
+replicaCount: 3
+# The ID of a removed node cannot be reused. To scale down, drain the pod with this ordinal, then raise this value and
+# lower replicaCount together.
+firstOrdinal: 0
+
+# These shape a new cluster and must not be changed afterwards.
+bootstrap:
+  # How many of the pods create the cluster. The others join it.
+  members: 3
+  shards: 2
+  # Replicas per shard.
+  replicas: 3
+  # Replace a pod that returns with an empty volume.
+  autoReplace: true
+
+# Further node settings, such as `log: { level: debug }`. See docs/configuration.md.
+config: {}
+# Further variables of the nodes, such as OTEL_EXPORTER_OTLP_ENDPOINT.
+env: []
+
+# Turns off TLS and tokens. Anyone who reaches a pod then controls the cluster.
+insecure: false
+
+tls:
+  # A Secret with the CA that signs the pods' certificates (tls.crt, tls.key) and the CAs to trust (ca.crt).
+  # Default: generated at installation.
+  caSecret: ""
+  # Further names and IP addresses by which clients reach the cluster.
+  extraHosts: []
+  # Instead of both: a Secret with ca.crt, and POD.crt and POD.key for every pod.
+  nodeSecret: ""
+
+auth:
+  # A Secret with root.token and monitor.token. Default: generated at installation.
+  tokenSecret: ""
+
+persistence:
+  size: 20Gi
+  # Default: the default storage class.
+  storageClass: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+clusterDomain: cluster.local
+
+# A node sizes its caches from the memory limit. A CPU limit would pause it and cause elections.
+resources:
+  requests: { cpu: 500m, memory: 2Gi }
+  limits: { memory: 2Gi }
+
+# Spreads the pods over each topology key: DoNotSchedule requires it, ScheduleAnyway prefers it.
+topologySpread:
+  kubernetes.io/hostname: ScheduleAnyway
+  topology.kubernetes.io/zone: ScheduleAnyway
+affinity: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+
+# Needs the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+
+backup:
+  enabled: false
+  schedule: "0 2 * * *"
+  # Each backup goes into a new folder of either target (s3://bucket/path) or the PersistentVolumeClaim claimName.
+  target: ""
+  claimName: ""
+  # A Secret with AWS_* variables.
+  envSecret: ""
+  # A Secret whose backup.key encrypts the backups.
+  keySecret: ""
+  serviceAccountName: ""
+  timeoutSeconds: 21600
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
