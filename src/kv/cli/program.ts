@@ -3,16 +3,7 @@
 import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
 import { readVersion } from '../resources/version.js';
-import {
-  checkBooleanFlags,
-  checkRepeatedFlags,
-  checkShortFlags,
-  joinRepeated,
-  markLiterals,
-  unmarkArguments,
-  withFlagNames,
-  withoutMarks,
-} from './args/argv.js';
+import { checkBooleanFlags, checkRepeatedFlags, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withFlagNames, withoutMarks } from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { rolesCommand } from './commands/access/roles.js';
 import { tokensCommand } from './commands/access/tokens.js';
@@ -40,7 +31,7 @@ import { putCommand } from './commands/keys/put.js';
 import { touchCommand } from './commands/keys/touch.js';
 import { txnCommand } from './commands/keys/txn.js';
 import { watchCommand } from './commands/keys/watch.js';
-import { configCommand, nodeCommand } from './commands/node.js';
+import { configCommand, nodeCommand, probeCommand } from './commands/node.js';
 import { balanceCommand } from './commands/reshard/balance.js';
 import { moveCommand } from './commands/reshard/move.js';
 import { reshardCommand } from './commands/reshard/reshard.js';
@@ -55,6 +46,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   nodeCommand,
   configCommand,
   certsCommand,
+  probeCommand,
   putCommand,
   getCommand,
   delCommand,

@@ -56,6 +56,8 @@ export const configSchema = z.strictObject({
       nodes: z.record(nodeId, address),
       shards: integer(1, CLUSTER_SHARDS_MAX).default(2),
       replicas: integer(1, CLUSTER_REPLICAS_MAX).optional(),
+      auto_join: z.boolean().default(false),
+      auto_replace: z.boolean().default(false),
     })
     .optional(),
   join: z
@@ -178,7 +180,7 @@ function checkBootstrap(config: CheckedConfig): string | null {
   if (bootstrap === undefined) return null;
   const ids = Object.keys(bootstrap.nodes);
   if (ids.length < 2) return `bootstrap.nodes: must list at least two nodes, not ${ids.length}`;
-  if (bootstrap.nodes[config.id] === undefined) {
+  if (!ids.includes(config.id) && !bootstrap.auto_join) {
     return `bootstrap.nodes: must contain this node's id ${config.id}; found ${ids.join(', ')}`;
   }
   const seen = new Map<string, string>();

@@ -32,6 +32,8 @@ export const SETTINGS: readonly Setting[] = [
     kind: 'integer',
     describe: 'Replicas per shard (default: 3, or 2 with two nodes)',
   },
+  { path: 'bootstrap.auto_join', kind: 'boolean', describe: 'Join bootstrap.nodes if this node is not one of them' },
+  { path: 'bootstrap.auto_replace', kind: 'boolean', describe: 'Create the cluster with auto-replace on' },
   {
     path: 'join',
     kind: 'list',
@@ -69,6 +71,7 @@ const OTHER_VARIABLES = new Set([
   'QUORATE_ENDPOINTS',
   'QUORATE_CA',
   'QUORATE_TOKEN',
+  'QUORATE_TOKEN_FILE',
   'QUORATE_CONFIG',
   'QUORATE_OUTPUT',
   'QUORATE_DEV_CHILD',

@@ -29,6 +29,7 @@ export interface BootstrapConfig {
   readonly shards: number;
   /** Replicas per shard. Null means min(3, nodes), growing to three as nodes join. */
   readonly replicas: number | null;
+  readonly autoReplace: boolean;
 }
 
 export interface AuthConfig {
@@ -155,21 +156,24 @@ function tlsFilesOf({ id, tls }: CheckedConfig): TlsFiles | null {
   return Object.fromEntries(files) as TlsFiles;
 }
 
+function membershipOf(checked: CheckedConfig): Pick<NodeConfig, 'bootstrap' | 'join'> {
+  const bootstrap = bootstrapOf(checked);
+  if (bootstrap === undefined) return { bootstrap: null, join: checked.join };
+  const { nodes, shards, replicas = null, auto_join: autoJoin, auto_replace: autoReplace } = bootstrap;
+  if (autoJoin && !Object.hasOwn(nodes, checked.id)) return { bootstrap: null, join: Object.values(nodes) };
+  return { bootstrap: { nodes, shards, replicas, autoReplace }, join: [] };
+}
+
 function toNodeConfig(checked: CheckedConfig): NodeConfig {
   const listen = { http: checked.listen.http ?? '127.0.0.1:7001', peer: checked.listen.peer ?? '127.0.0.1:7101' };
   const { raft, limits } = checked;
-  const bootstrap = bootstrapOf(checked);
   return {
     id: checked.id,
     dataDir: checked.data_dir,
     listen,
     advertise: { http: checked.advertise.http ?? listen.http, peer: checked.advertise.peer ?? listen.peer },
     labels: checked.labels,
-    bootstrap:
-      bootstrap === undefined
-        ? null
-        : { nodes: bootstrap.nodes, shards: bootstrap.shards, replicas: bootstrap.replicas ?? null },
-    join: checked.join,
+    ...membershipOf(checked),
     tls: tlsFilesOf(checked),
     raft: {
       heartbeatMs: raft.heartbeat_ms,
@@ -188,7 +192,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
 /** Returns the effective configuration under the file's field names. */
 function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
   const { listen, advertise, tls } = config;
-  const bootstrap = config.bootstrap === null ? {} : { ...config.bootstrap, replicas: replicasOf(config.bootstrap) };
+  const bootstrap = { ...bootstrapOf(checked), ...(config.bootstrap && { replicas: replicasOf(config.bootstrap) }) };
   return { ...checked, listen, advertise, bootstrap, tls };
 }
 

@@ -182,6 +182,7 @@ export class ControllerLeaderTasks {
       shards,
       replicas,
       level,
+      ...(bootstrap.autoReplace && level > 0 ? { autoReplace: true } : {}),
     });
     // If the outcome is unknown, a later tick checks whether a map exists.
     if (proposed.kind !== 'applied') return;

@@ -50,6 +50,8 @@ export interface BootstrapSpec {
   readonly shards: number;
   /** Replicas per shard. Null means one per node, growing to at most three as nodes join. */
   readonly replicas: number | null;
+  /** The initial value of the cluster-wide setting. Default: off. */
+  readonly autoReplace?: boolean;
 }
 
 export interface NodeSetup {

@@ -227,14 +227,7 @@ function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory, b
     },
     clusterId: identity.clusterId,
     pledgedLevel: identity.pledgedLevel,
-    bootstrap:
-      config.bootstrap === null
-        ? null
-        : {
-            nodes: new Map(Object.entries(config.bootstrap.nodes)),
-            shards: config.bootstrap.shards,
-            replicas: config.bootstrap.replicas,
-          },
+    bootstrap: config.bootstrap && { ...config.bootstrap, nodes: new Map(Object.entries(config.bootstrap.nodes)) },
     join: config.join,
     knownPeers: identity.peers,
     raft,

@@ -60,6 +60,7 @@ describe('valid configuration', () => {
           nodes: { n1: '127.0.0.1:7101', n2: '127.0.0.1:7102', n3: '127.0.0.1:7103' },
           shards: 2,
           replicas: 3,
+          autoReplace: false,
         },
         join: [],
         raft: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 67_108_864 },
@@ -177,6 +178,14 @@ describe('join', () => {
     const loaded = load(`${JOINING_NODE}join: ["h:1"]\nbootstrap: { nodes: {}, shards: 4 }\n`);
     expect(loaded).toMatchObject({ ok: true, config: { bootstrap: null, join: ['h:1'] } });
     if (loaded.ok) expect(loaded.provenance.some(({ path }) => path.startsWith('bootstrap'))).toBe(false);
+  });
+
+  test.each([
+    ['n1', { bootstrap: { autoReplace: true }, join: [] }],
+    ['n3', { bootstrap: null, join: ['h:1', 'h:2'] }],
+  ])('bootstrap.auto_join lets %s use a shared file', (id, config) => {
+    const bootstrap = '{ nodes: { n1: "h:1", n2: "h:2" }, auto_join: true, auto_replace: true }';
+    expect(load(`id: ${id}\ndata_dir: d\nbootstrap: ${bootstrap}\n`)).toMatchObject({ ok: true, config });
   });
 });
 

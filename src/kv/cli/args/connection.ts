@@ -19,9 +19,11 @@ export function connectionOptions(
   env: NodeJS.ProcessEnv,
 ): Pick<QuorateClientOptions, 'endpoints' | 'ca' | 'token'> {
   const { endpoints, ca: caFile = env['QUORATE_CA'], 'token-file': tokenFile } = flags;
+  const inlineToken = env['QUORATE_TOKEN'] || undefined;
+  const file = tokenFile ?? (inlineToken ? undefined : env['QUORATE_TOKEN_FILE'] || undefined);
   return {
     endpoints: parseEndpoints(endpoints, caFile ? 'https' : 'http'),
     ca: caFile ? readText('CA', caFile) : undefined,
-    token: tokenFile === undefined ? env['QUORATE_TOKEN'] || undefined : readText('token', tokenFile),
+    token: file === undefined ? inlineToken : readText('token', file),
   };
 }

@@ -35,7 +35,7 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
       default: endpoints === undefined || endpoints === '' ? DEFAULT_ENDPOINTS : endpoints,
     })
     .option('ca', valueOption('CA certificate file of a cluster with TLS (env: QUORATE_CA)'))
-    .option('token-file', valueOption('File with an access token (or set QUORATE_TOKEN to the token)'))
+    .option('token-file', valueOption('File with an access token (env: QUORATE_TOKEN_FILE, or QUORATE_TOKEN)'))
     .option('output', {
       alias: 'o',
       choices: FORMATS,

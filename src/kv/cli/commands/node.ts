@@ -1,7 +1,8 @@
-/** `quorate node` and `quorate config print`, which take the same configuration flags. */
+/** `quorate node`, `quorate probe` and `quorate config print`, which take the same configuration flags. */
 import type { Argv } from 'yargs';
 import type { ConfigValue } from '../../config/config.js';
-import type { GlobalOptions } from '../args/options.js';
+import { booleanOption, type GlobalOptions } from '../args/options.js';
+import { parseDuration } from '../args/values.js';
 import { type Colors, print } from '../common/output.js';
 import { loadConfig, withConfigFlags } from '../node/config-flags.js';
 import { renderTable } from '../render/table.js';
@@ -12,6 +13,18 @@ export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
     const { runNode } = await import('../node/run-node.js');
     await runNode(loaded.config);
   });
+
+export const probeCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'probe',
+    'Check that the local node responds, for health checks',
+    (command) => withConfigFlags(command).option('ready', booleanOption('Also require it to be ready')),
+    async (args) => {
+      const { config } = await loadConfig(args);
+      const { probe } = await import('../node/probe.js');
+      await probe(config, args.ready ? '/readyz' : '/livez', parseDuration('--timeout', args.timeout));
+    },
+  );
 
 const valueText = (value: unknown): string =>
   typeof value === 'string' || typeof value === 'number' ? String(value) : JSON.stringify(value);

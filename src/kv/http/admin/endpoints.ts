@@ -111,12 +111,18 @@ function serialize(value: object): Buffer {
   return json;
 }
 
+/** The checks that concern no replica. A node that passes them can forward requests to every available shard. */
+const NODE_CHECKS = ['cluster', 'map'];
+
 function readinessResponse(admin: AdminService, query: Query, caller: Caller, epoch: number): HttpResponse {
   const verbose = flagParameter(query, 'verbose');
   if (!verbose.ok) return problemResponse(verbose.error, epoch);
   const denial = verbose.value ? caller.check(['monitor']) : null;
   if (denial !== null) return problemResponse(denial.error, epoch);
-  const { ready, checks } = admin.readiness();
+  const serving = flagParameter(query, 'serving');
+  if (!serving.ok) return problemResponse(serving.error, epoch);
+  const checks = admin.readiness().checks.filter(({ name }) => !serving.value || NODE_CHECKS.includes(name));
+  const ready = checks.every(({ ok }) => ok);
   const body = verbose.value ? { ready, checks } : { ready };
   if (ready) return jsonResponse(200, JSON.stringify(body), epoch);
   const failing = checks.filter((check) => !check.ok).map((check) => `${check.name}: ${check.detail}`);

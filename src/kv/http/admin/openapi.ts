@@ -107,11 +107,12 @@ function probeOperations(): Operation[] {
   const live = { 200: json('The process is running', z.object({ status: z.string() })) };
   const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })).optional();
   const ready = { 200: json('Ready', z.object({ ready: z.boolean(), checks })), 503: problem('Not ready') };
+  const serving = z.boolean().optional().describe('Ignore the state of the replicas');
   const verbose = z.boolean().optional().describe('List the individual checks');
   const metrics = { 200: { description: 'Text exposition format', content: { 'text/plain': {} } } };
   return [
     probe('livez', '/livez', 'Liveness probe', live),
-    probe('readyz', '/readyz', 'Readiness probe', ready, { verbose }),
+    probe('readyz', '/readyz', 'Readiness probe', ready, { verbose, serving }),
     probe('metrics', '/metrics', 'Prometheus metrics', metrics),
     probe('openapi', '/openapi.json', 'This document', { 200: json('OpenAPI 3.1', z.object({ openapi: z.string() })) }),
   ];

@@ -35,6 +35,8 @@ export const init = defineCommand(
     replicas: z.int().nullable(),
     /** The highest feature level that all of the nodes support. */
     level: field.level.default(0),
+    /** Proposed only with a level of at least 1. */
+    autoReplace: z.boolean().optional(),
   },
   (state, command, { stampMs }) => {
     if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
@@ -59,6 +61,7 @@ export const init = defineCommand(
       ...(level === 0 ? {} : { level }),
     };
     state.initialise(map, stampMs);
+    if (command.autoReplace) state.putSettings({ ...state.settings, autoReplace: true });
     return { kind: 'initialised', epoch: 1 };
   },
 );
