@@ -1,5 +1,5 @@
 /** Traces from an application, through the client and real nodes, to an OTLP receiver. */
-import { NodeTracerProvider } from '@opentelemetry/sdk-trace-node';
+import { traceApplication } from '../support/traced-application.js';
 import { expect, onTestFinished, test } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { startCollector } from '../support/otlp-collector.js';
@@ -33,10 +33,9 @@ test('one trace spans two nodes, and is exported at shutdown', async () => {
   onTestFinished(() => client.close());
   for (const key of keys) await client.put(key, 'untraced');
 
-  const application = new NodeTracerProvider();
-  application.register();
+  const application = traceApplication();
   const traced = (work: () => Promise<unknown>) =>
-    application.getTracer('test').startActiveSpan('work', (span) => work().then(() => span.spanContext()));
+    application.startActiveSpan('work', (span) => work().then(() => span.spanContext()));
   const write = await traced(() => client.put(keys[0], 'secret'));
   const txn = await traced(() => client.txn().put(keys[0], 'secret').put(keys[1], 'secret').commit());
   const admin = await traced(() => client.cluster());

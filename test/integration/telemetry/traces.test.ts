@@ -1,11 +1,12 @@
 /** The spans of requests and migrations on a simulated cluster, and the client's part in propagation. */
 import { context, trace } from '@opentelemetry/api';
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { createOtelTracer } from '../../../src/kv/telemetry/traces/otel-tracer.js';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
 import { loseResponse, simulate } from '../client/tapped-client.js';
 import { keyOn, startMove } from '../txn/helpers.js';
+import { traceApplication } from '../../support/traced-application.js';
 
 async function tracedCluster({ level = 1, nodesTrace = true } = {}) {
   const exporter = new InMemorySpanExporter();
@@ -64,8 +65,7 @@ test('traces the steps of a migration', async () => {
 });
 
 test('the client coalesces sampled calls only within a span, and keeps the span for retries', () => {
-  new NodeTracerProvider().register();
-  onTestFinished(() => context.disable());
+  traceApplication();
   const traceId = 'a'.repeat(32);
   const within = <T>(digit: string, traceFlags: number, run: () => T): T =>
     context.with(trace.setSpanContext(context.active(), { traceId, spanId: digit.repeat(16), traceFlags }), run);

@@ -1,0 +1,100 @@
+/** A cluster whose nodes run with the Helm chart's rendered configuration. The tests build on each other. */
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeEach, describe, expect, test } from 'vitest';
+import type { ClusterView } from '../../../src/kv/client/index.js';
+import { until } from '../support/until.js';
+import { find, hasHelm, type Manifest, render } from './chart.js';
+import { LocalPod } from './local-pod.js';
+
+const WAIT_MS = 90_000;
+const VALUES = { config: { limits: { value_bytes: 2_097_152 } }, backup: { enabled: true, claimName: 'backups' } };
+
+const dir = mkdtempSync(join(tmpdir(), 'quorate-helm-'));
+const pods = new Map<number, LocalPod>();
+const pod = (ordinal: number): LocalPod => pods.get(ordinal)!;
+let manifests: Manifest[] = [];
+
+/** The earlier Secrets come first and so stay in force, which in a real upgrade is the work of Helm's `lookup`. */
+function upgrade(values: object): void {
+  manifests = [...manifests.filter(({ kind }) => kind === 'Secret'), ...render({ ...VALUES, ...values })];
+}
+
+/** Starts a pod at a new IP address, which DNS learns only after the node is running. */
+async function startPod(ordinal: number): Promise<void> {
+  const { serviceName, template } = find(manifests, 'StatefulSet').spec;
+  const started = new LocalPod(dir, manifests, `quorate-${ordinal}`, template.spec);
+  pods.set(ordinal, started);
+  await started.start();
+  await until(`${started.name} to run`, WAIT_MS, () => started.passes('livenessProbe'));
+  started.publish(`${started.name}.${serviceName}.test.svc.cluster.local`);
+  await until(`${started.name} to be ready`, WAIT_MS, () => started.passes('startupProbe'));
+}
+
+async function hasReplica({ name }: LocalPod): Promise<boolean> {
+  const { shards }: ClusterView = JSON.parse(await pod(2).exec(['status', '-o', 'json']));
+  return shards.some(({ members }) => members.some(({ node, role }) => node === name && role !== 'learner'));
+}
+
+beforeEach(({ skip }) => skip(!hasHelm || process.platform !== 'linux', 'needs helm and Linux'));
+
+afterAll(async () => {
+  await Promise.all([...pods.values()].map((each) => each.kill()));
+  rmSync(dir, { recursive: true });
+});
+
+describe('a release', { timeout: 2 * WAIT_MS }, () => {
+test('three pods form a secure cluster', async () => {
+  upgrade({});
+  await Promise.all([0, 1, 2].map(startPod));
+  await pod(0).exec(['put', 'greeting', 'hello']);
+  await pod(0).exec(['probe', '--ready']);
+  const monitor = '--token-file=/etc/quorate/access/monitor.token';
+  await pod(1).exec(['status', monitor]);
+  await expect(pod(1).exec(['get', 'greeting', monitor])).rejects.toThrow(/permission/);
+});
+
+test('a fourth pod joins and receives a replica', async () => {
+  await startPod(3);
+  expect(await pod(3).exec(['get', 'greeting'])).toBe('hello');
+  await until('a replica on the new pod', WAIT_MS, () => hasReplica(pod(3)), 1_000);
+});
+
+test('the backup job reaches the cluster through its Service', async () => {
+  pod(1).publish('quorate.test.svc');
+  const { spec } = find(manifests, 'CronJob', 'quorate-backup').spec.jobTemplate.spec.template;
+  const job = new LocalPod(dir, manifests, 'backup', spec);
+  await job.run(spec.containers[0]);
+  await job.exec(['backup', 'verify', join(job.claim, readdirSync(job.claim).sort()[0]!)]);
+});
+
+test('a pod that lost its volume is replaced', async () => {
+  await pod(1).kill();
+  await expect(pod(1).exec(['probe'])).rejects.toThrow('ECONNREFUSED');
+  rmSync(pod(1).claim, { recursive: true });
+  await startPod(1);
+  expect(await hasReplica(pod(1))).toBe(true);
+});
+
+test('a drained pod leaves the Service', async () => {
+  await pod(2).exec(['nodes', 'drain', 'quorate-0']);
+  await until('the pod to fail its probe', WAIT_MS, async () => !(await pod(0).passes('readinessProbe')));
+  await pod(0).kill();
+  upgrade({ firstOrdinal: 1 });
+});
+
+test('a pod without a majority stays in the Service', async () => {
+  await Promise.all([pod(1).kill(), pod(2).kill()]);
+  await until('the pod to lose its leaders', WAIT_MS, async () => !(await pod(3).passes('startupProbe')));
+  await expect(pod(3).exec(['probe', '--ready'])).rejects.toThrow('status 503');
+  expect(await pod(3).passes('readinessProbe')).toBe(true);
+  expect(await pod(3).passes('livenessProbe')).toBe(true);
+});
+
+test('the cluster returns at new addresses, and grows again after scaling down', async () => {
+  await pod(3).kill();
+  await Promise.all([1, 2, 3, 4].map(startPod));
+  expect(await pod(4).exec(['get', 'greeting'])).toBe('hello');
+});
+});

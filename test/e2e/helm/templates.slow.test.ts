@@ -1,0 +1,46 @@
+/** What the Helm chart renders and rejects. */
+import { beforeEach, expect, test } from 'vitest';
+import manifest from '../../../package.json' with { type: 'json' };
+import { find, hasHelm, helm, render } from './chart.js';
+
+const EXTRAS = {
+  serviceMonitor: { enabled: true, labels: { release: 'prometheus' } },
+  backup: { enabled: true, target: 's3://bucket/path', envSecret: 'aws', keySecret: 'key' },
+  env: [{ name: 'OTEL_SERVICE_NAME', value: 'kv' }],
+  podAnnotations: { team: 'storage' },
+};
+const podOf = (values: object) => find(render(values), 'StatefulSet').spec.template;
+
+beforeEach(({ skip }) => skip(!hasHelm, 'helm is not installed'));
+
+test.each([
+  ['the defaults', {}],
+  ['all options', EXTRAS],
+  ['insecure', { ...EXTRAS, insecure: true }],
+  ['existing certificates', { ...EXTRAS, tls: { nodeSecret: 'nodes' } }],
+])('passes helm lint with %s', (_, values) => {
+  expect(helm(['lint', '--strict'], values)).toContain('0 chart(s) failed');
+  expect(podOf(values).spec.containers).toMatchObject([{ image: `quorate:${manifest.version}` }]);
+});
+
+test.each([
+  [{ replicas: 5 }, 'replicas'],
+  [{ replicaCount: 2 }, 'replicaCount'],
+  [{ config: { join: [] } }, 'join'],
+  [{ bootstrap: { members: 5 } }, 'replicaCount: must be at least bootstrap.members'],
+  [{ bootstrap: { replicas: 5 } }, 'bootstrap.replicas: must be at most'],
+  [{ backup: { enabled: true } }, 'set either target or claimName'],
+])('rejects %j', (values, message) => {
+  expect(() => render(values)).toThrow(message);
+});
+
+test('restarts pods for a changed setting, but not for scaling', () => {
+  const pod = podOf({});
+  expect(podOf({ replicaCount: 5, firstOrdinal: 1 })).toEqual(pod);
+  expect(podOf({ config: { log: { level: 'debug' } } })).not.toEqual(pod);
+});
+
+test('renders the same every time with existing Secrets, as GitOps tools need', () => {
+  const values = { ...EXTRAS, tls: { caSecret: 'ca' }, auth: { tokenSecret: 'tokens' } };
+  expect(render(values)).toEqual(render(values));
+});
