@@ -18,8 +18,6 @@ spec:
       relabelings:
         # The default is the pod's IP address, which changes.
         - { action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance }
-        # The alert rules tell clusters apart by job.
-        - { action: replace, replacement: {{ .Release.Namespace }}/{{ include "quorate.name" . }}, targetLabel: job }
       {{- if not .Values.insecure }}
       authorization:
         credentials: { name: {{ include "quorate.tokenSecret" . }}, key: monitor.token }
