@@ -33,7 +33,7 @@ env: []
 insecure: false
 
 tls:
-  # A Secret with the P-256 CA that signs the pods' certificates (tls.crt, tls.key) and the CAs to trust (ca.crt).
+  # A Secret with the CA that signs the pods' certificates (tls.crt, tls.key) and the CAs to trust (ca.crt).
   # Default: generated at installation.
   caSecret: ""
   # Further names and IP addresses by which clients reach the cluster.

@@ -1,8 +1,9 @@
 /** Traces from an application, through the client and real nodes, to an OTLP receiver. */
-import { traceApplication } from '../support/traced-application.js';
+
 import { expect, onTestFinished, test } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { startCollector } from '../support/otlp-collector.js';
+import { traceApplication } from '../support/traced-application.js';
 import { LocalCluster } from './support/local-cluster.js';
 
 interface ResourceSpans {

@@ -3,7 +3,16 @@
 import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
 import { readVersion } from '../resources/version.js';
-import { checkBooleanFlags, checkRepeatedFlags, checkShortFlags, joinRepeated, markLiterals, unmarkArguments, withFlagNames, withoutMarks } from './args/argv.js';
+import {
+  checkBooleanFlags,
+  checkRepeatedFlags,
+  checkShortFlags,
+  joinRepeated,
+  markLiterals,
+  unmarkArguments,
+  withFlagNames,
+  withoutMarks,
+} from './args/argv.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { rolesCommand } from './commands/access/roles.js';
 import { tokensCommand } from './commands/access/tokens.js';

@@ -45,56 +45,56 @@ afterAll(async () => {
 });
 
 describe('a release', { timeout: 2 * WAIT_MS }, () => {
-test('three pods form a secure cluster', async () => {
-  upgrade({});
-  await Promise.all([0, 1, 2].map(startPod));
-  await pod(0).exec(['put', 'greeting', 'hello']);
-  await pod(0).exec(['probe', '--ready']);
-  const monitor = '--token-file=/etc/quorate/access/monitor.token';
-  await pod(1).exec(['status', monitor]);
-  await expect(pod(1).exec(['get', 'greeting', monitor])).rejects.toThrow(/permission/);
-});
+  test('three pods form a secure cluster', async () => {
+    upgrade({});
+    await Promise.all([0, 1, 2].map(startPod));
+    await pod(0).exec(['put', 'greeting', 'hello']);
+    await pod(0).exec(['probe', '--ready']);
+    const monitor = '--token-file=/etc/quorate/access/monitor.token';
+    await pod(1).exec(['status', monitor]);
+    await expect(pod(1).exec(['get', 'greeting', monitor])).rejects.toThrow('no access to keys');
+  });
 
-test('a fourth pod joins and receives a replica', async () => {
-  await startPod(3);
-  expect(await pod(3).exec(['get', 'greeting'])).toBe('hello');
-  await until('a replica on the new pod', WAIT_MS, () => hasReplica(pod(3)), 1_000);
-});
+  test('a fourth pod joins and receives a replica', async () => {
+    await startPod(3);
+    expect(await pod(3).exec(['get', 'greeting'])).toBe('hello');
+    await until('a replica on the new pod', WAIT_MS, () => hasReplica(pod(3)), 1_000);
+  });
 
-test('the backup job reaches the cluster through its Service', async () => {
-  pod(1).publish('quorate.test.svc');
-  const { spec } = find(manifests, 'CronJob', 'quorate-backup').spec.jobTemplate.spec.template;
-  const job = new LocalPod(dir, manifests, 'backup', spec);
-  await job.run(spec.containers[0]);
-  await job.exec(['backup', 'verify', join(job.claim, readdirSync(job.claim).sort()[0]!)]);
-});
+  test('the backup job reaches the cluster through its Service', async () => {
+    pod(1).publish('quorate.test.svc');
+    const { spec } = find(manifests, 'CronJob', 'quorate-backup').spec.jobTemplate.spec.template;
+    const job = new LocalPod(dir, manifests, 'backup', spec);
+    await job.run(spec.containers[0]);
+    await job.exec(['backup', 'verify', join(job.claim, readdirSync(job.claim).sort()[0]!)]);
+  });
 
-test('a pod that lost its volume is replaced', async () => {
-  await pod(1).kill();
-  await expect(pod(1).exec(['probe'])).rejects.toThrow('ECONNREFUSED');
-  rmSync(pod(1).claim, { recursive: true });
-  await startPod(1);
-  expect(await hasReplica(pod(1))).toBe(true);
-});
+  test('a pod that lost its volume is replaced', async () => {
+    await pod(1).kill();
+    await expect(pod(1).exec(['probe'])).rejects.toThrow('ECONNREFUSED');
+    rmSync(pod(1).claim, { recursive: true });
+    await startPod(1);
+    expect(await hasReplica(pod(1))).toBe(true);
+  });
 
-test('a drained pod leaves the Service', async () => {
-  await pod(2).exec(['nodes', 'drain', 'quorate-0']);
-  await until('the pod to fail its probe', WAIT_MS, async () => !(await pod(0).passes('readinessProbe')));
-  await pod(0).kill();
-  upgrade({ firstOrdinal: 1 });
-});
+  test('a drained pod leaves the Service', async () => {
+    await pod(2).exec(['nodes', 'drain', 'quorate-0']);
+    await until('the pod to fail its probe', WAIT_MS, async () => !(await pod(0).passes('readinessProbe')));
+    await pod(0).kill();
+    upgrade({ firstOrdinal: 1 });
+  });
 
-test('a pod without a majority stays in the Service', async () => {
-  await Promise.all([pod(1).kill(), pod(2).kill()]);
-  await until('the pod to lose its leaders', WAIT_MS, async () => !(await pod(3).passes('startupProbe')));
-  await expect(pod(3).exec(['probe', '--ready'])).rejects.toThrow('status 503');
-  expect(await pod(3).passes('readinessProbe')).toBe(true);
-  expect(await pod(3).passes('livenessProbe')).toBe(true);
-});
+  test('a pod without a majority stays in the Service', async () => {
+    await Promise.all([pod(1).kill(), pod(2).kill()]);
+    await until('the pod to lose its leaders', WAIT_MS, async () => !(await pod(3).passes('startupProbe')));
+    await expect(pod(3).exec(['probe', '--ready'])).rejects.toThrow('status 503');
+    expect(await pod(3).passes('readinessProbe')).toBe(true);
+    expect(await pod(3).passes('livenessProbe')).toBe(true);
+  });
 
-test('the cluster returns at new addresses, and grows again after scaling down', async () => {
-  await pod(3).kill();
-  await Promise.all([1, 2, 3, 4].map(startPod));
-  expect(await pod(4).exec(['get', 'greeting'])).toBe('hello');
-});
+  test('the cluster returns at new addresses, and grows again after scaling down', async () => {
+    await pod(3).kill();
+    await Promise.all([1, 2, 3, 4].map(startPod));
+    expect(await pod(4).exec(['get', 'greeting'])).toBe('hello');
+  });
 });

@@ -4,9 +4,9 @@ import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@
 import { expect, test } from 'vitest';
 import { createOtelTracer } from '../../../src/kv/telemetry/traces/otel-tracer.js';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
+import { traceApplication } from '../../support/traced-application.js';
 import { loseResponse, simulate } from '../client/tapped-client.js';
 import { keyOn, startMove } from '../txn/helpers.js';
-import { traceApplication } from '../../support/traced-application.js';
 
 async function tracedCluster({ level = 1, nodesTrace = true } = {}) {
   const exporter = new InMemorySpanExporter();

@@ -35,7 +35,11 @@ describe('probes', () => {
     expect((await api.call('GET', '/readyz?verbose')).json()).toEqual(api.admin.readiness);
   });
 
-  it.each([['s1', 200], ['map', 503], ['cluster', 503]])('/readyz?serving with a failing %s check returns %i', async (name, status) => {
+  it.each([
+    ['s1', 200],
+    ['map', 503],
+    ['cluster', 503],
+  ])('/readyz?serving with a failing %s check returns %i', async (name, status) => {
     api.admin.readiness = { ready: false, checks: [{ name, ok: false, detail: 'failed' }] };
     expect((await api.call('GET', '/readyz?serving')).status).toBe(status);
   });
