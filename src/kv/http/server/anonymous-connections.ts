@@ -2,14 +2,15 @@
  * Limits connections that have not yet sent an authenticated request, in number, time and bytes. It works on TCP
  * sockets, so that it also covers TLS handshakes and bytes that never form a request.
  */
+import { JSON_BODY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { type ServerSocket, tcpSocketOf } from './connections.js';
 
 export const ANONYMOUS_LIMITS = {
   /** The oldest is closed for a new one. Rejecting the newest would let silent connections lock out real clients. */
   connections: 1_024,
   ageMs: 10_000,
-  /** Lets a client that writes a whole value before it reads see its 401. Nothing beyond the headers is kept. */
-  bytes: 2 * 1_048_576,
+  /** Lets a client that writes a whole batch before it reads see its 401. Nothing beyond the headers is kept. */
+  bytes: JSON_BODY_BYTES_MAX + 1_048_576,
 } as const;
 
 /** Node.js reads in native code, so the byte count can only be polled. */

@@ -5,6 +5,7 @@ import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { TRUSTED_CALLER } from '../../../../src/kv/api/access.js';
+import { JSON_BODY_BYTES_MAX } from '../../../../src/kv/api/cluster-limits.js';
 import { fail } from '../../../../src/kv/api/result.js';
 import { QuorateClient, type QuorateClientOptions } from '../../../../src/kv/client/index.js';
 import { ANONYMOUS_LIMITS } from '../../../../src/kv/http/server/anonymous-connections.js';
@@ -66,6 +67,17 @@ describe('anonymous connections', () => {
     while (api.connections[0]!.bytesRead <= ANONYMOUS_LIMITS.bytes) await new Promise(setImmediate);
     vi.advanceTimersByTime(100);
     expect(closed()).toEqual([true]);
+  });
+
+  it('may send the largest batch before they read their 401', async () => {
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    const socket = await open(true);
+    socket.write(`POST /v1/batch HTTP/1.1\r\nHost: kv\r\nContent-Length: ${JSON_BODY_BYTES_MAX}\r\n\r\n`);
+    socket.write(Buffer.alloc(JSON_BODY_BYTES_MAX - 1));
+    while (api.connections[0]!.bytesRead < JSON_BODY_BYTES_MAX) await new Promise(setImmediate);
+    vi.advanceTimersByTime(100);
+    expect(closed()).toEqual([false]);
+    expect(await statusOf(socket, ' ')).toBe(401);
   });
 
   it.each([8, Number.POSITIVE_INFINITY])('displace only each other, with a limit of %s in total', async (limit) => {
