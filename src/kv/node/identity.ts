@@ -47,6 +47,9 @@ export interface Identity {
   readonly peers: ReadonlyMap<string, PeerAddress>;
 }
 
+/** Other users of the host could otherwise read every value without a token. */
+export const DATA_DIR_MODE = 0o700;
+
 export const newIncarnation = (): string => randomBytes(16).toString('hex');
 
 function createIdentity(dataDir: string, id: string): Identity {
@@ -55,7 +58,7 @@ function createIdentity(dataDir: string, id: string): Identity {
     throw new Error(`${dataDir} has a log but no node.json: restore the file, or empty data_dir and replace the node`);
   }
   try {
-    mkdirSync(dataDir, { recursive: true });
+    mkdirSync(dataDir, { recursive: true, mode: DATA_DIR_MODE });
   } catch (error) {
     throw new Error(`cannot create data_dir ${dataDir}: ${(error as Error).message}`);
   }

@@ -28,6 +28,11 @@ describe('node.json', () => {
     expect(openIdentity(join(directory, 'other'), 'n1').incarnation).not.toBe(first.incarnation);
   });
 
+  it('is created in a directory that other users cannot read', () => {
+    openIdentity(join(directory, 'data'), 'n1');
+    expect(statSync(join(directory, 'data')).mode & 0o777).toBe(0o700);
+  });
+
   it('stores peers and is rewritten only when they change', () => {
     const file = join(directory, 'node.json');
     const first = { ...openIdentity(directory, 'n4'), clusterId: 'c' };

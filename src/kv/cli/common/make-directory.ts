@@ -7,12 +7,13 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { CliError } from './errors.js';
 
-export function makeDirectory(path: string): void {
+/** @param mode applies neither to the parents nor to a directory that exists */
+export function makeDirectory(path: string, mode = 0o777): void {
   const directory = resolve(path);
   if (existsSync(directory)) return;
   makeDirectory(dirname(directory));
   try {
-    mkdirSync(directory);
+    mkdirSync(directory, mode);
   } catch (error) {
     // Another process may have created it.
     if (existsSync(directory)) return;

@@ -1,6 +1,7 @@
 /** Runs a node until a signal arrives, its dev supervisor exits or a fatal error occurs. */
 
 import type { NodeConfig } from '../../config/config.js';
+import { DATA_DIR_MODE } from '../../node/identity.js';
 import { startNode } from '../../node/index.js';
 import { describeError } from '../common/errors.js';
 import { makeDirectory } from '../common/make-directory.js';
@@ -35,7 +36,7 @@ function exitOnStartupError(error: unknown): never {
 }
 
 async function start(config: NodeConfig): ReturnType<typeof startNode> {
-  makeDirectory(config.dataDir);
+  makeDirectory(config.dataDir, DATA_DIR_MODE);
   return startNode(config);
 }
 
