@@ -1,10 +1,30 @@
-/** Writes files that hold keys or tokens. */
-import { renameSync, rmSync, writeFileSync } from 'node:fs';
+/** Reads and writes files that hold keys or tokens. */
+import { lstatSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { withoutTokens } from '../api/token.js';
 
 /** Replaces a file atomically. It has `mode` from the start, whatever the mode of the file that it replaces. */
 export function writeSecretFile(file: string, content: string | Uint8Array, mode = 0o600): void {
+  // Renaming would replace a device or a link, such as /dev/stdout, instead of writing to it.
+  if (lstatSync(file, { throwIfNoEntry: false })?.isFile() === false) throw new Error(`${file} is not a regular file`);
   const temporary = `${file}.tmp`;
   rmSync(temporary, { force: true });
   writeFileSync(temporary, content, { mode, flag: 'wx', flush: true });
   renameSync(temporary, file);
+}
+
+/** Reads a file that a client needs to connect. An error omits a token that was given in place of the path. */
+export function readCredentialFile(what: string, file: string): string {
+  try {
+    return readFileSync(file, 'utf8');
+  } catch (error) {
+    throw new Error(`cannot read the ${what} file ${withoutTokens(file)}: ${(error as NodeJS.ErrnoException).code}`);
+  }
+}
+
+/** Returns the first token, skipping the comments and hashes that a node's token file may have. */
+export function readTokenFile(file: string): string {
+  const lines = readCredentialFile('token', file).split('\n');
+  const token = lines.map((line) => line.trim()).find((line) => !/^(?:$|#|sha256:)/.test(line));
+  if (token === undefined) throw new Error(`${file} has no token; comments and hashes do not count`);
+  return token;
 }

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { alternativeNames, isIssuedBy, NODE_NAME_SUFFIX, namesNode, parseCertificates } from '../../raft/index.js';
 import { CERTIFICATE_DAYS, DAY_MS } from '../api/certificate-days.js';
 import { formatToken, TOKEN_BYTES } from '../api/token.js';
-import { writeSecretFile } from '../config/secret-file.js';
+import { readTokenFile, writeSecretFile } from '../config/secret-file.js';
 import { checkCredentials, readPemFiles } from './credentials.js';
 import { issueAuthority, issueCertificate, type KeyPair } from './issue.js';
 
@@ -38,10 +38,9 @@ const canonical = (host: string): string =>
   isIPv6(host) ? new SocketAddress({ address: host, family: 'ipv6' }).address : host;
 const inDays = (days: number): number => Date.now() + days * DAY_MS;
 
-/** Returns the token in a file, which is created if it does not exist. */
-export function ensureTokenFile(file: string): string {
+/** Writes a new token unless the file exists. */
+export function ensureTokenFile(file: string): void {
   if (!existsSync(file)) writeSecretFile(file, `${formatToken(randomBytes(TOKEN_BYTES))}\n`);
-  return readFileSync(file, 'utf8').trim().split(/\s/)[0]!;
 }
 
 export class CertDirectory {
@@ -71,6 +70,8 @@ export class CertDirectory {
   /** Creates what is missing, and renews certificates that are invalid, expire soon or lack a host. */
   async ensure(nodes: readonly string[], options: IssueOptions = {}): Promise<NodeCertificate[]> {
     if (!existsSync(this.#path('ca.crt')) && !existsSync(this.#path('ca.key'))) {
+      // Nodes that were given the files of a new CA would be cut off from their peers and clients.
+      if (options.renew) throw new Error(`cannot renew: ${this.#directory} has no CA; check --dir`);
       this.#write('ca', await issueAuthority(inDays(CERTIFICATE_DAYS.authority)));
     }
     const results: NodeCertificate[] = [];
@@ -158,11 +159,12 @@ export async function secureLocalCluster(directory: string, nodes: readonly stri
   const certs = new CertDirectory(join(directory, 'certs'));
   await certs.ensure(nodes, options);
   const tokenFile = join(directory, 'root.token');
+  ensureTokenFile(tokenFile);
   return {
     /** Sections of each node's configuration. */
     config: { tls: certs.files(), auth: { root_token_file: tokenFile } },
     /** Client options. */
-    access: { ca: certs.bundle(), token: ensureTokenFile(tokenFile) },
+    access: { ca: certs.bundle(), token: readTokenFile(tokenFile) },
   };
 }
 

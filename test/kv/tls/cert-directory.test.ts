@@ -1,10 +1,10 @@
 /** The files behind `quorate certs`. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
-import { CertDirectory, ensureTokenFile } from '../../../src/kv/tls/cert-directory.js';
+import { CertDirectory, ensureTokenFile, secureLocalCluster } from '../../../src/kv/tls/cert-directory.js';
 import { parseCertificates } from '../../../src/raft/index.js';
 
 let root: string;
@@ -20,7 +20,10 @@ const actions = async (...args: Parameters<CertDirectory['ensure']>) =>
   (await certs.ensure(...args)).map(({ action }) => action);
 
 it('keeps what exists and adds nodes under the same CA', async () => {
-  const state = () => [certs.bundle(), readFileSync(join(root, 'n1.key')), ensureTokenFile(join(root, 'root.token'))];
+  const state = () => {
+    ensureTokenFile(join(root, 'root.token'));
+    return ['ca.crt', 'n1.key', 'root.token'].map((file) => readFileSync(join(root, file)));
+  };
   const before = state();
   expect(await actions(['n1', 'n2'], { hosts: ['FD00:0::1'] })).toEqual(['kept', 'created']);
   expect(state()).toEqual(before);
@@ -65,4 +68,15 @@ it.for(['rsa:2048', 'ec -pkeyopt ec_paramgen_curve:P-384'])("issues under openss
   openssl(`req -x509 -newkey ${key} -nodes -keyout ca.key -out ca.crt -subj /O=Other/CN=CA -days 99 ${extensions}`);
   expect([...(await actions(['n1'])), ...(await actions(['n1']))]).toEqual(['renewed', 'kept']);
   openssl('verify -purpose sslclient -CAfile ca.crt n1.crt');
+});
+
+it('does not create a CA when asked to renew in the wrong directory', async () => {
+  const other = mkdtempSync(join(root, 'other-'));
+  await expect(new CertDirectory(other).ensure(['n1'], { renew: true })).rejects.toThrow('has no CA');
+  expect(readdirSync(other)).toEqual([]);
+});
+
+it("skips comments in a local cluster's token file", async () => {
+  writeFileSync(join(root, 'root.token'), '# rotated\nsecret\n');
+  expect((await secureLocalCluster(root, [])).access.token).toBe('secret');
 });

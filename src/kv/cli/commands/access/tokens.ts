@@ -17,7 +17,8 @@ async function saveOrRevoke(client: QuorateClient, { id, token }: NewTokenView, 
     writeSecretFile(file, `${token}\n`);
   } catch (error) {
     await client.revokeToken(id);
-    throw new CliError(`cannot write ${file} (${(error as NodeJS.ErrnoException).code}); the token was revoked`);
+    const { code, message } = error as NodeJS.ErrnoException;
+    throw new CliError(`cannot write ${file} (${code ?? message}); the token was revoked`);
   }
 }
 

@@ -1,0 +1,27 @@
+/** `--token-file` takes the same files as a node. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import { connectionOptions } from '../../../../src/kv/cli/args/connection.js';
+
+const root = mkdtempSync(join(tmpdir(), 'quorate-token-'));
+afterAll(() => rmSync(root, { recursive: true }));
+
+const file = join(root, 'root.token');
+const HASH = `sha256:${'0'.repeat(64)}`;
+const tokenIn = (path: string) => connectionOptions({ endpoints: 'kv:1', ca: undefined, 'token-file': path }, {}).token;
+
+it('uses the first token', () => {
+  writeFileSync(file, `# being rotated\r\n\r\n${HASH}\r\nold\r\nnew\r\n`);
+  expect(tokenIn(file)).toBe('old');
+});
+
+it.each(['', HASH])('names a file without a token: "%s"', (text) => {
+  writeFileSync(file, text);
+  expect(() => tokenIn(file)).toThrow(`${file} has no token`);
+});
+
+it('does not print a token that was given as the path', () => {
+  expect(() => tokenIn(`qrt_${'a'.repeat(43)}`)).toThrow('cannot read the token file [token]: ENOENT');
+});
