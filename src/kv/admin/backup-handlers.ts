@@ -1,5 +1,5 @@
 /** Handles the routes that take a backup. */
-import { parseShardName } from '../../shardctrl/index.js';
+import { isRestoring, parseShardName } from '../../shardctrl/index.js';
 import type { backupRoutes, Handlers } from '../api/index.js';
 import { type Failure, fail, ok } from '../api/result.js';
 import { type AdminContext, noMap, propose, rejectedCommand } from './admin-context.js';
@@ -19,7 +19,11 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
   }
 
   return {
-    startBackup: async (input, timeoutMs) => checkAvailable() ?? backups.cut(input.max_pause_ms, timeoutMs),
+    async startBackup({ max_pause_ms: maxPauseMs }, timeoutMs) {
+      if (isRestoring(maps.map)) return fail('conflict', 'cannot back up a cluster whose restore is not finished');
+      return checkAvailable() ?? backups.cut(maxPauseMs, timeoutMs);
+    },
+
     renewBackup: async ({ id }) => checkAvailable() ?? broadcast('renew', id),
     releaseBackup: async ({ id }) => checkAvailable() ?? broadcast('release', id),
 

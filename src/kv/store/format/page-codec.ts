@@ -50,7 +50,7 @@ export function encodePageRecord(kind: PageKind, key: Uint8Array, token: string,
   record.writeUInt16LE(key.length, 2);
   record[4] = token.length;
   record.set(key, HEAD_BYTES);
-  record.write(token, HEAD_BYTES + key.length, 'latin1');
+  if (token !== '') record.write(token, HEAD_BYTES + key.length, 'latin1');
   record.set(body, HEAD_BYTES + key.length + token.length);
   return record;
 }
