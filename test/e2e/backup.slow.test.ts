@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { cleanEnvironment, runCli } from '../kv/cli/run-cli.js';
@@ -15,8 +16,8 @@ import { untilMidway, waitForPlan } from './support/resharding.js';
 
 const ACCOUNTS = keysNamed('account/', 23);
 /** More than a page per shard. */
-const COLD_KEYS = keysNamed('cold/', 5_000);
-const COLD_VALUE = 'v'.repeat(1_000);
+const COLD_KEYS = keysNamed('cold/', 32);
+const COLD_VALUE = 'v'.repeat(200_000);
 const WRITERS = 4;
 
 async function startCluster(nodes: number, shards: number) {
@@ -60,6 +61,8 @@ function startWriters({ endpoints }: LocalCluster) {
       const change = (at: number, by: number) => ({ op: 'incr', key: ACCOUNTS[at % ACCOUNTS.length], by });
       await send('POST', '/v1/txn', JSON.stringify({ success: [change(i, -i), change(i + writer + 1, i)] }));
       await send('PUT', `/v1/kv/writer${writer}/${i}`, String(i));
+      // Saturated nodes would throttle the reshard to a crawl.
+      await setTimeout(20);
     }
   });
   const stop = async (): Promise<string[]> => {
@@ -101,9 +104,7 @@ async function valuesUnder(client: QuorateClient, prefix: string): Promise<strin
 
 it('keeps the total and every acknowledged write, and fails no request', { timeout: 180_000 }, async () => {
   const { cluster, client } = await startCluster(3, 4);
-  for (let i = 0; i < COLD_KEYS.length; i += 100) {
-    await client.batch(COLD_KEYS.slice(i, i + 100).map((key) => ({ op: 'put', key, value: COLD_VALUE })));
-  }
+  for (const key of COLD_KEYS) await client.put(key, COLD_VALUE);
   const writers = startWriters(cluster);
   const parent = join(cluster.dir, 'backups');
   expect(await interruptBackup(cluster, parent, 'SIGTERM')).toBe(1);

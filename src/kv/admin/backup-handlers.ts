@@ -20,7 +20,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
 
   return {
     async startBackup({ max_pause_ms: maxPauseMs }, timeoutMs) {
-      if (isRestoring(maps.map)) return fail('conflict', 'cannot back up a cluster whose restore is not finished');
+      if (isRestoring(maps.map)) return fail('unavailable', 'cannot start the backup: a restore is in progress');
       return checkAvailable() ?? backups.cut(maxPauseMs, timeoutMs);
     },
 

@@ -157,7 +157,7 @@ describe('an interrupted restore', () => {
     await expect(cluster.settle(client.reshard({ shards: 3 }))).rejects.toThrow('a restore is in progress');
     await expect(destination.restore(await backupOf([]))).rejects.toThrow('another backup');
     await expect(cluster.settle(collectBackup(cluster.scheduler, { client }))).rejects.toThrow(
-      'cannot start the backup',
+      'cannot start the backup: a restore is in progress',
     );
 
     await destination.restore(backup);
