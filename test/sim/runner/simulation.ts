@@ -18,6 +18,7 @@ import { SimNode } from '../cluster/sim-node.js';
 import { withSpies } from '../common/spy.js';
 import { CHECKOUT, Trace } from '../common/trace.js';
 import { runDisaster } from '../disaster/disaster.js';
+import { lateHolds } from '../faults/admin/late-holds.js';
 import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
 import { lostFinishes } from '../faults/client/lost-finishes.js';
@@ -163,7 +164,8 @@ export class Simulation {
     const batches = new SmallBatches(this.#random.fork('small batches'));
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
     const finishes = lostFinishes(this.#random.fork('lost finishes'));
-    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [finishes]))));
+    const holds = lateHolds(nodes, this.#random.fork('late holds'));
+    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [finishes, holds]))));
     workload.close();
     if (this.#violation === null) {
       const verdict = checkLinearizable(registerModel, history.operations());
@@ -276,7 +278,7 @@ export class Simulation {
     await this.#until(healed, RECOVERY_TIMEOUT_MS);
     workload.stop();
     if (!(await this.#until(() => backups.finished, RECOVERY_TIMEOUT_MS)))
-      this.#fail(`no backup succeeded after the faults; ${this.#cluster.describe()}`);
+      this.#fail(`backups still fail after the faults; ${this.#cluster.describe()}`);
     tokens?.finish();
     await this.#checkWatchers(watchers);
     await this.#until(() => tokens?.done !== false, RECOVERY_TIMEOUT_MS);

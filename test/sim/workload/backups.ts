@@ -1,6 +1,6 @@
-/** Takes backups throughout a run, and one after the faults, which must succeed. */
+/** Takes backups during transfers throughout a run, and several after the faults, which must succeed. */
 import { BackupError } from '../../../src/kv/backup/archive/target.js';
-import { QuorateError } from '../../../src/kv/client/index.js';
+import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import type { SimRandom } from '../../support/random.js';
@@ -19,8 +19,11 @@ interface BackupsOptions {
   readonly failed: (what: string) => void;
 }
 
-/** The transaction workloads start their steps at multiples of a second. */
-const PERIOD_MS = 3_000;
+const INTERVAL_MS_MAX = 6_000;
+const ACCOUNTS = [...'abcdef'].map((name) => `bank-in-backup/${name}`);
+const TRANSFERS = 3;
+/** Few backups succeed during the faults, because every shard needs a leader. */
+const FINAL_BACKUPS = 6;
 
 const isExpected = (error: unknown): boolean =>
   error instanceof QuorateError
@@ -31,12 +34,15 @@ export class Backups {
   readonly #options: BackupsOptions;
   readonly #taken: TakenBackup[] = [];
   #stopping = false;
-  /** True once a backup has succeeded after `stop`. */
-  finished = false;
+  #savedAfterStop = 0;
 
   constructor(options: BackupsOptions) {
     this.#options = options;
     void this.#run();
+  }
+
+  get finished(): boolean {
+    return this.#savedAfterStop === FINAL_BACKUPS;
   }
 
   stop(): void {
@@ -53,27 +59,50 @@ export class Backups {
   }
 
   async #run(): Promise<void> {
-    const { scheduler, http, nodes, random, committed, trace } = this.#options;
+    const { http, nodes, random } = this.#options;
     const endpoints = nodes.map(({ id }) => `http://${id}:80`);
     const client = http.client({ endpoints, timeoutMs: 2_500, direct: false, random: random.fork('client') });
     while (!this.finished) {
-      const delayMs = PERIOD_MS - (scheduler.nowMs % PERIOD_MS) + random.between(0, 30);
-      await new Promise<void>((resolve) => scheduler.after(delayMs, resolve));
-      // A short pause ends before all shards are held.
-      const maxPauseMs = this.#stopping ? undefined : random.pick([1, 5, 100, 500]);
-      const from = committed.count;
-      try {
-        const { records } = await collectBackup(scheduler, { client, maxPauseMs });
-        const backup = { records, from, to: committed.count };
-        trace.add('backup', `saved ${records.size} keys`);
-        this.#taken.push(backup);
-        this.#report(bankViolation(backup));
-        this.finished = this.#stopping;
-      } catch (error) {
-        trace.add('backup', String(error));
-        if (!isExpected(error)) this.#report(String(error));
-      }
+      if (!this.#stopping) await this.#sleep(INTERVAL_MS_MAX);
+      const [saved] = await Promise.all([this.#sleep(30).then(() => this.#take(client)), this.#transfer(client)]);
+      if (saved && this.#stopping) this.#savedAfterStop++;
     }
     client.close();
+  }
+
+  /** The other workloads hardly ever write during the few milliseconds of a cut. */
+  async #transfer(client: QuorateClient): Promise<void> {
+    try {
+      for (let i = 1; i <= TRANSFERS; i++) {
+        const [from, to] = this.#options.random.shuffle(ACCOUNTS) as [string, string];
+        await client.txn().incr(from, -i).incr(to, i).commit();
+      }
+    } catch (error) {
+      if (!(error instanceof QuorateError)) throw error;
+    }
+  }
+
+  async #take(client: QuorateClient): Promise<boolean> {
+    const { scheduler, random, committed, trace } = this.#options;
+    // A short pause ends before all shards are held.
+    const maxPauseMs = random.pick([10, 500]);
+    const from = committed.count;
+    try {
+      const { records } = await collectBackup(scheduler, { client, maxPauseMs });
+      const backup = { records, from, to: committed.count };
+      trace.add('backup', `saved ${records.size} keys`);
+      this.#taken.push(backup);
+      this.#report(bankViolation(backup));
+      return true;
+    } catch (error) {
+      trace.add('backup', String(error));
+      if (!isExpected(error)) this.#report(String(error));
+      return false;
+    }
+  }
+
+  #sleep(maxMs: number): Promise<void> {
+    const { scheduler, random } = this.#options;
+    return new Promise((resolve) => scheduler.after(random.between(0, maxMs), resolve));
   }
 }

@@ -1,0 +1,23 @@
+/** Delays some of a backup's holds. Otherwise all shards are pinned so close together that no write falls in between. */
+import { backupMethods } from '../../../../src/kv/backup/cut/backup-methods.js';
+import { Rpc } from '../../../../src/kv/rpc/rpc.js';
+import { delay } from '../../../../src/kv/rpc/waiting.js';
+import type { SimRandom } from '../../../support/random.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import { type Spy, spyOn } from '../../common/spy.js';
+
+const DELAY_MS_MAX = 250;
+
+export function lateHolds(nodes: readonly SimNode[], random: SimRandom): Spy {
+  return spyOn(
+    Rpc.prototype,
+    'request',
+    (request) =>
+      function (this: Rpc, ...args) {
+        const send = () => request.apply(this, args) as Promise<never>;
+        if (args[1] !== (backupMethods.hold as object) || random.chance(0.5)) return send();
+        const clock = nodes.find(({ id }) => id === this.self)?.clock;
+        return clock ? delay(clock, random.between(0, DELAY_MS_MAX)).then(send) : send();
+      },
+  );
+}
