@@ -3,6 +3,8 @@ import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync 
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
+import { openTarget } from '../../src/kv/backup/archive/open-target.js';
+import { keyRecords, writeBackup } from '../kv/backup/sample-backup.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { hasSeaweed, startSeaweed } from './support/seaweed.js';
@@ -32,7 +34,7 @@ function keyFlags(name: string): string[] {
 }
 
 beforeAll(async () => {
-  source = await LocalCluster.start({ nodes: 1, shards: 2, replicas: 1 });
+  source = await LocalCluster.start({ nodes: 2, shards: 2, replicas: 1 });
   destination = await LocalCluster.start({ nodes: 3, shards: 3, secure: true });
   const client = new QuorateClient({ endpoints: source.endpoints });
   await Promise.all(Array.from({ length: 500 }, (_, i) => client.put(`users/${i}`, `user ${i}`)));
@@ -120,4 +122,17 @@ it('keeps a backup in S3-compatible storage', { timeout: 120_000 }, async ({ ski
   expect(await verify(url, { AWS_SECRET_ACCESS_KEY: 'wrong' })).toMatchObject(failure('signature'));
   expect(await verify('s3://elsewhere')).toMatchObject(failure('bucket does not exist'));
   expect(await succeed(source, ['restore', url, '--prefix', ''], env)).toContain('restored 501 keys');
+});
+
+it('restores many full-size pages, which survive a crash of every node', async () => {
+  const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
+  onTestFinished(() => cluster.close());
+  const large = join(cluster.dir, 'large');
+  await writeBackup(await openTarget(large), keyRecords(100_000));
+  await succeed(cluster, ['restore', large]);
+  await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
+  for (const node of cluster.nodes) cluster.startNode(node);
+  await cluster.whenHealthy();
+  expect(await succeed(cluster, ['verify', '--watch'])).toContain('clean');
+  expect((await cluster.whenHealthy()).shards.reduce((sum, { keys }) => sum + keys!, 0)).toBe(100_000);
 });

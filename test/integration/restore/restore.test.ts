@@ -1,10 +1,11 @@
 /** Restores into a simulated cluster, through the client and the admin routes. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
+import { restoreCluster } from '../../../src/kv/backup/restore/restore-cluster.js';
 import { restorePrefix } from '../../../src/kv/backup/restore/restore-prefix.js';
 import { encodeIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
 import { idempotencyId } from '../../../src/kv/store/format/key-layout.js';
 import { encodePageRecord, PageKind } from '../../../src/kv/store/format/page-codec.js';
-import { joinRecords } from '../../../src/kv/store/index.js';
+import { joinRecords, type KvStateMachine } from '../../../src/kv/store/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { keyRecord, keyRecords } from '../../kv/backup/sample-backup.js';
 import { collectBackup } from '../../support/collect-backup.js';
@@ -95,6 +96,19 @@ describe('a restore', () => {
     expect(cluster.shard(1).history.bytes).toBeGreaterThan(0);
     cluster.watch.retentionMs = 1;
     await cluster.until(() => cluster.shard(1).history.bytes === 0, 'the history to be trimmed');
+  });
+
+  it('is not seen in part by a list that reads one shard before it and another after it', async () => {
+    const destination = await Destination.start();
+    const { cluster } = destination;
+    await cluster.scheduler.runFor(1_000);
+    const restored = destination.sleep(20).then(() => restoreCluster(backup, destination.options()));
+    for (const node of cluster.nodes) {
+      const machine = node.host.get(2)!.machine as KvStateMachine;
+      const listPage = machine.listPage.bind(machine);
+      vi.spyOn(machine, 'listPage').mockImplementation((request) => restored.then(() => listPage(request)));
+    }
+    expect(JSON.parse(String((await call(cluster, 'n1', 'GET /v1/kv')).body)).items).toHaveLength(KEYS);
   });
 
   it('does not complete while a replica that missed it still serves stale reads', async () => {

@@ -15,14 +15,14 @@ export function keyRecord(name: string, expiresMs = 0): PageRecord {
 
 export const keyRecords = (count: number): PageRecord[] => Array.from({ length: count }, (_, i) => keyRecord(`k${i}`));
 
-/** Writes one shard in small files. `shard` overrides what the manifest says about it. */
+/** Writes one shard in up to ten files. `shard` overrides what the manifest says about it. */
 export async function writeBackup(
   target: Target,
   records: readonly PageRecord[],
   secret: Buffer | null = null,
   shard: Partial<Manifest['shards'][number]> = {},
 ): Promise<Manifest> {
-  const writer = await BackupWriter.open(target, secret, 2_000);
+  const writer = await BackupWriter.open(target, secret, Math.max(2_000, 10 * records.length));
   const tally = new RecordTally();
   for (const record of records) tally.add(decodeStoredItem(record));
   await writer.part(
