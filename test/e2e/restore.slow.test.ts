@@ -34,7 +34,7 @@ function keyFlags(name: string): string[] {
 }
 
 beforeAll(async () => {
-  source = await LocalCluster.start({ nodes: 2, shards: 2, replicas: 1 });
+  source = await LocalCluster.start({ nodes: 2, shards: 2, replicas: 2 });
   destination = await LocalCluster.start({ nodes: 3, shards: 3, secure: true });
   const client = new QuorateClient({ endpoints: source.endpoints });
   await Promise.all(Array.from({ length: 500 }, (_, i) => client.put(`users/${i}`, `user ${i}`)));

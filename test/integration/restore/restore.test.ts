@@ -119,7 +119,9 @@ describe('a restore', () => {
       (await call(cluster, 'n3', 'GET /v1/kv/k0?consistency=stale&max_staleness=10s')).status;
     cluster.isolate('n3');
     expect(await staleRead()).toBe(404);
-    await destination.restore(backup);
+    // Requests that time out at n3 would by themselves outlast its stale reads.
+    const client = cluster.http.client({ endpoints: ['http://n1:80'], timeoutMs: 10_000, direct: false, random: cluster.random });
+    await cluster.settle(restoreCluster(backup, { ...destination.options(), client }));
     expect(await staleRead()).toBe(503);
   });
 });
