@@ -54,7 +54,7 @@ function flipBit(file: string): void {
   writeFileSync(file, bytes);
 }
 
-it('changes nothing for a truncated, corrupt or missing file, or a wrong key', async () => {
+it('changes nothing for a truncated, corrupt or missing file, or a wrong key', { timeout: 60_000 }, async () => {
   const damages = { truncated: (file: string) => truncateSync(file, 50), corrupt: flipBit, missing: rmSync };
   const lastDataFile = readdirSync(backup).sort().at(-2)!;
   for (const [problem, damage] of Object.entries(damages)) {
@@ -124,7 +124,7 @@ it('keeps a backup in S3-compatible storage', { timeout: 120_000 }, async ({ ski
   expect(await succeed(source, ['restore', url, '--prefix', ''], env)).toContain('restored 501 keys');
 });
 
-it('restores many full-size pages, which survive a crash of every node', async () => {
+it('restores many full-size pages, which survive a crash of every node', { timeout: 120_000 }, async () => {
   const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
   onTestFinished(() => cluster.close());
   const large = join(cluster.dir, 'large');
