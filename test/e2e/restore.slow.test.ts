@@ -2,8 +2,8 @@
 import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
 import { openTarget } from '../../src/kv/backup/archive/open-target.js';
+import { QuorateClient } from '../../src/kv/client/index.js';
 import { keyRecords, writeBackup } from '../kv/backup/sample-backup.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { LocalCluster } from './support/local-cluster.js';

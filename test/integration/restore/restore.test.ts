@@ -120,7 +120,12 @@ describe('a restore', () => {
     cluster.isolate('n3');
     expect(await staleRead()).toBe(404);
     // Requests that time out at n3 would by themselves outlast its stale reads.
-    const client = cluster.http.client({ endpoints: ['http://n1:80'], timeoutMs: 10_000, direct: false, random: cluster.random });
+    const client = cluster.http.client({
+      endpoints: ['http://n1:80'],
+      timeoutMs: 10_000,
+      direct: false,
+      random: cluster.random,
+    });
     await cluster.settle(restoreCluster(backup, { ...destination.options(), client }));
     expect(await staleRead()).toBe(503);
   });
