@@ -27,9 +27,9 @@ async function startPod(ordinal: number): Promise<void> {
   const started = new LocalPod(dir, manifests, `quorate-${ordinal}`, template.spec);
   pods.set(ordinal, started);
   await started.start();
-  await until(`${started.name} to run`, WAIT_MS, () => started.passes('livenessProbe'));
+  await started.untilPasses('livenessProbe', WAIT_MS);
   started.publish(`${started.name}.${serviceName}.test.svc.cluster.local`);
-  await until(`${started.name} to be ready`, WAIT_MS, () => started.passes('startupProbe'));
+  await started.untilPasses('startupProbe', WAIT_MS);
 }
 
 async function hasReplica({ name }: LocalPod): Promise<boolean> {

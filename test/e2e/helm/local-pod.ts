@@ -4,15 +4,27 @@
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, mkdirSync, mkdtempSync, openSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  symlinkSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { get } from 'node:https';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodeEnvironment } from '../support/local-cluster.js';
 import { PROGRAM } from '../support/program.js';
+import { until } from '../support/until.js';
 import { type Container, find, type Manifest, type PodSpec, type ProbeName, type VolumeSource } from './chart.js';
 
 const SUBNET = `127.${1 + (process.pid % 250)}.0`;
+const PROBE_INTERVAL_MS = 200;
 let podCount = 0;
 
 export class LocalPod {
@@ -40,9 +52,10 @@ export class LocalPod {
     for (const volume of spec.volumes) this.#fill(this.#volumePath(volume.name), volume);
   }
 
-  /** Points a DNS name at this pod. */
+  /** Points a DNS name at this pod, atomically, because other pods may be reading it. */
   publish(host: string): void {
-    writeFileSync(join(this.#dnsRecords, host), this.ip);
+    writeFileSync(join(this.#dir, host), this.ip);
+    renameSync(join(this.#dir, host), join(this.#dnsRecords, host));
   }
 
   /** Runs a container to completion. */
@@ -62,6 +75,17 @@ export class LocalPod {
     env['QUORATE_DEV_CHILD'] = '1';
     this.#process = spawn(process.execPath, argv, { env, stdio: ['ignore', log, log, 'ipc'] });
     closeSync(log);
+  }
+
+  /** Waits until the probe passes. Fails with the end of the log if it does not, at once if the node has exited. */
+  async untilPasses(probe: ProbeName, timeoutMs: number): Promise<void> {
+    const exit = () => this.#process?.exitCode ?? this.#process?.signalCode ?? null;
+    try {
+      await until(probe, timeoutMs, async () => exit() !== null || this.passes(probe), PROBE_INTERVAL_MS);
+      if (exit() !== null) throw new Error(`exited with ${exit()}`);
+    } catch (error) {
+      throw new Error(`${this.name}: ${error}\n${readFileSync(`${this.claim}.log`, 'utf8').slice(-4_000)}`);
+    }
   }
 
   async kill(): Promise<void> {
