@@ -1,4 +1,4 @@
-/** Decides what a set of roles allows. Keys are compared as decoded bytes, so their encoding in a request is irrelevant. */
+/** Decides what a set of roles allows. Keys are compared as decoded bytes, whatever their encoding in a request. */
 import type { Grant, Principal, Requirement } from '../api/access.js';
 import type { KeyRange } from '../api/index.js';
 import { rangeOf } from '../api/key-range.js';
