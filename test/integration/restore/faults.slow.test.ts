@@ -1,4 +1,4 @@
-/** Interrupts, aborts and repeats restores under crashes, partitions and late requests. No partial data may be served. */
+/** Interrupts, aborts and repeats restores under crashes, partitions and late requests. */
 import { expect, it } from 'vitest';
 import { BackupError } from '../../../src/kv/backup/archive/target.js';
 import { abortRestore, restoreCluster } from '../../../src/kv/backup/restore/restore-cluster.js';
@@ -21,10 +21,14 @@ function observe(cluster: SimCluster) {
   const { shards } = cluster.controller().map()!;
   const shares = shards.map(({ id, slots }) => [id, SLOTS.filter((slot) => containsSlot(slots, slot)).length] as const);
   const seen = { violations: new Set<string>(), lists: new Set<number | 'error'>() };
+  const checkedIndexes = new WeakMap<object, number>();
   const tick = (): void => {
     for (const [shard, share] of shares) {
       for (const node of cluster.nodes) {
-        const keys = (node.host.get(shard)?.machine as KvStateMachine | undefined)?.servedTotals().keys ?? 0;
+        const replica = node.host.get(shard);
+        if (replica === undefined || checkedIndexes.get(replica) === replica.applied) continue;
+        checkedIndexes.set(replica, replica.applied);
+        const { keys } = (replica.machine as KvStateMachine).servedTotals();
         if (keys !== 0 && keys !== share) seen.violations.add(`s${shard} serves ${keys} of ${share} keys`);
       }
     }
