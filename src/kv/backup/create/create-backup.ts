@@ -1,4 +1,4 @@
-/** Takes a backup through the admin API: starts a cut, copies its pages to a writer, and starts over if a view is lost. */
+/** Takes a backup through the admin API: starts a cut, copies its pages, and starts over if a view is lost. */
 import type { BackupCut } from '../../api/index.js';
 import { childController, ignore, sleep } from '../../client/abort.js';
 import { QuorateError } from '../../client/errors.js';

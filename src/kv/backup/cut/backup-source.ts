@@ -1,4 +1,4 @@
-/** The replica's side of a backup: pauses a shard, pins its state and serves pages of it. Nothing here is replicated. */
+/** The replica's side of a backup: pauses a shard, pins its state and serves pages of it. */
 import type { Clock, GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
 import type { LeaderResponse } from '../../cluster/leader-call.js';

@@ -6,7 +6,7 @@
 import type { SlotTotals } from '../../../shardctrl/index.js';
 import { ByteReader, DecodeError } from './byte-reader.js';
 import { ByteWriter } from './byte-writer.js';
-import { addHash, digestText, subtractHash } from './digest.js';
+import { addHash, digestText } from './digest.js';
 import { hashIdempotency } from './idempotency-codec.js';
 import { decodePageRecord, type PageItem } from './page-codec.js';
 import { hashRecord } from './record-codec.js';
@@ -38,21 +38,12 @@ export class RecordTally {
   readonly #digest = new Uint32Array(4);
 
   add(item: StoredItem): void {
-    this.#count(item, 1);
-    addHash(this.#digest, 0);
-  }
-
-  remove(item: StoredItem): void {
-    this.#count(item, -1);
-    subtractHash(this.#digest, 0);
-  }
-
-  #count(item: StoredItem, sign: 1 | -1): void {
     const isKey = item.kind === 'key';
     const id = isKey ? item.key : item.id;
     (isKey ? hashRecord : hashIdempotency)(id, item.row);
-    this.#counts[isKey ? 'keys' : 'idempotencyRecords'] += sign;
-    this.#counts.bytes += sign * (id.length + item.row.length);
+    addHash(this.#digest, 0);
+    this.#counts[isKey ? 'keys' : 'idempotencyRecords']++;
+    this.#counts.bytes += id.length + item.row.length;
   }
 
   totals(): SlotTotals {

@@ -1,4 +1,4 @@
-/** Delays some of a backup's holds. Otherwise all shards are pinned so close together that no write falls in between. */
+/** Delays some of a backup's holds. Otherwise all shards are pinned so close together that no write falls between. */
 import { backupMethods } from '../../../../src/kv/backup/cut/backup-methods.js';
 import { Rpc } from '../../../../src/kv/rpc/rpc.js';
 import { delay } from '../../../../src/kv/rpc/waiting.js';
