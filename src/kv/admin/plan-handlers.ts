@@ -9,6 +9,7 @@ import {
 } from '../../shardctrl/index.js';
 import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../api/index.js';
 import { fail, ok, type Result } from '../api/result.js';
+import type { PlanReport } from '../cluster/controller-methods.js';
 import { noShard } from '../cluster/no-shard.js';
 import { Deadline } from '../rpc/deadline.js';
 import { type AdminContext, controllerTimeout, downNodes, noPlan, propose, rejectedCommand } from './admin-context.js';
@@ -52,16 +53,16 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       return maps.map.shards.some(({ id }) => id === to) ? started : noShard(request.to, maps.map);
     },
 
+    async plans(_, timeoutMs) {
+      const report = await controller.plan(null, timeoutMs);
+      return report === null ? controllerTimeout(context, 'unavailable') : ok({ plans: historyOf(report) });
+    },
+
     async latestPlan(_, timeoutMs) {
       const report = await controller.plan(null, timeoutMs);
       if (report === null) return controllerTimeout(context, 'unavailable');
       if (report.plan === null) return fail('not_found', 'there has been no plan yet');
-      const history = report.history.map((past) => ({
-        id: past.id,
-        state: past.state,
-        created: new Date(past.created_ms).toISOString(),
-      }));
-      return ok({ ...planView(report.plan, report.batches, nowMs()), history });
+      return ok({ ...planView(report.plan, report.batches, nowMs()), history: historyOf(report) });
     },
 
     async plan({ id }, timeoutMs) {
@@ -83,6 +84,9 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
     cancelPlan: ({ id }, timeoutMs) => control(id, 'cancel', timeoutMs),
   };
 }
+
+const historyOf = ({ history }: PlanReport) =>
+  history.map(({ id, state, created_ms }) => ({ id, state, created: new Date(created_ms).toISOString() }));
 
 /** Proposes a command that starts or controls a plan, and returns the plan. */
 export async function proposePlanCommand(

@@ -103,6 +103,8 @@ const predicted = component('Predicted', {
   from: z.string().describe('The assumptions behind the estimate'),
 });
 
+const history = z.array(z.object({ id: z.string(), state: z.string(), created: timestamp }));
+
 export const plan = component('Plan', {
   id: z.string(),
   state: z.enum(['planned', 'running', 'paused', 'done', 'failed', 'cancelled']),
@@ -117,8 +119,7 @@ export const plan = component('Plan', {
   replica_changes: z.array(replicaChange).optional().describe('Existing shards whose number of replicas changes'),
   retired_shards: strings.optional(),
   warnings: strings.optional(),
-  history: z
-    .array(z.object({ id: z.string(), state: z.string(), created: timestamp }))
+  history: history
     .optional()
     .describe('All plans, newest first; only in GET /v1/admin/reshard'),
   by: shareBy.optional(),
@@ -181,6 +182,13 @@ export const planRoutes = {
     audit: 'body',
     body: moveRequest,
     ...startsPlan,
+  },
+  plans: {
+    method: 'GET',
+    path: '/v1/admin/plans',
+    summary: 'List the plans, newest first',
+    permission: 'monitor',
+    response: component('Plans', { plans: history }),
   },
   latestPlan: {
     method: 'GET',

@@ -176,6 +176,11 @@ export class AdminClient {
     return this.#admin('GET /v1/admin/reshard/{id}', { id }, options, 'moves').catch(nullIfNotFound);
   }
 
+  /** Lists the plans, newest first. */
+  async plans(options: CallOptions = {}): Promise<PlanHistory> {
+    return (await this.#admin('GET /v1/admin/plans', {}, options, 'plans')).plans;
+  }
+
   /**
    * Returns the key count, checksums and pause of each migrated batch, oldest first.
    * @param id plan ID
