@@ -4,17 +4,12 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type BuildOptions, build, type Plugin } from 'esbuild';
+import { type BuildOptions, build } from 'esbuild';
+import { FOR_BROWSERS, licensesOf } from './browser-build.js';
 import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '..');
 const DIST = join(ROOT, 'dist');
-
-const browserTransport: Plugin = {
-  name: 'browser-transport',
-  setup: ({ onResolve }) =>
-    onResolve({ filter: /^\.\/node\.js$/ }, ({ resolveDir }) => ({ path: join(resolveDir, 'browser.ts') })),
-};
 
 const VARIANTS: readonly BuildOptions[] = [
   {
@@ -25,25 +20,8 @@ const VARIANTS: readonly BuildOptions[] = [
     banner: { js: 'const require = process.getBuiltinModule;' },
   },
   { outfile: 'dist/cjs/client/index.js', platform: 'node', format: 'cjs' },
-  {
-    outfile: 'dist/kv/client/browser.js',
-    platform: 'browser',
-    format: 'esm',
-    inject: ['deploy/buffer-shim.ts'],
-    plugins: [browserTransport],
-  },
+  { outfile: 'dist/kv/client/browser.js', ...FOR_BROWSERS },
 ];
-
-/** Returns the licenses of the packages that these files belong to. */
-function licensesOf(files: readonly string[]): string {
-  const packages = new Set(files.flatMap((file) => file.match(/^.*node_modules\/(?:@[^/]+\/)?[^/]+/) ?? []));
-  const notices = [...packages].sort().map((directory) => {
-    const names = readdirSync(join(ROOT, directory));
-    const file = names.find((name) => /^licen[sc]e/i.test(name)) ?? names.find((name) => /^readme/i.test(name));
-    return `=== ${directory} ===\n\n${readFileSync(join(ROOT, directory, file ?? 'package.json'), 'utf8')}`;
-  });
-  return notices.join('\n');
-}
 
 const results = await Promise.all(
   VARIANTS.map((variant) =>

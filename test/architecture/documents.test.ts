@@ -12,7 +12,7 @@ const files = [
 ];
 
 it.each([
-  { what: 'document that code cites', within: /\.(ts|pml|yaml)$/, pattern: /[\w/-]+\.md\b/g, relative: false },
+  { what: 'document that code cites', within: /\.(tsx?|pml|yaml)$/, pattern: /[\w/-]+\.md\b/g, relative: false },
   { what: 'link target', within: /\.md$/, pattern: /(?<=\]\()[\w./-]+(?=[#)])/g, relative: true },
   {
     what: 'path that a document names',

@@ -11,7 +11,8 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
-    'api client config tls resources store rpc cluster peers auth replica compaction load routing txn watch transfer migration verify recovery backup monitor admin telemetry http node embedded cli',
+    'api client console config tls resources store rpc cluster peers auth replica compaction load routing txn watch transfer migration verify recovery backup monitor admin telemetry http node embedded cli',
+  'src/kv/console': 'styles lib ui cluster overview reshard keys shell',
   'src/kv/store': 'engine format state commands txn migration verify recovery backup',
 };
 
@@ -21,7 +22,7 @@ const ADAPTERS = [
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
   /^src\/kv\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
-  /^src\/kv\/(store\/engine|tls|http|embedded|cli)\//,
+  /^src\/kv\/(store\/engine|console|tls|http|embedded|cli)\//,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|resources\/(process-limits|version)|telemetry\/telemetry)\.ts$/,
   /^src\/kv\/node\/(data-dir|identity|listeners|start-node|system-ports)\.ts$/,
@@ -52,12 +53,13 @@ function scan(file: string): { file: string; imports: string[]; calls: string[] 
     CallExpression: onCall,
     NewExpression: onCall,
   }).visit(parseSync(file, text).program);
-  return { file, imports, calls };
+  // Import paths do not distinguish the two extensions.
+  return { file: file.replace(/\.tsx$/, '.ts'), imports, calls };
 }
 
 const modules = ['src', 'test']
   .flatMap((top) => readdirSync(join(ROOT, top), { recursive: true }).map((name) => `${top}/${name}`))
-  .filter((file) => file.endsWith('.ts'))
+  .filter((file) => /\.tsx?$/.test(file))
   .map(scan);
 const inSrc = (path: string): boolean => path.startsWith('src/');
 const isAdapter = (file: string): boolean => ADAPTERS.some((pattern) => pattern.test(file));
@@ -104,6 +106,11 @@ it.each(['src/kv/client/', 'src/kv/http/'])('lets %s depend only on the API and 
   const allowed = (path: string): boolean =>
     path.startsWith(folder) || path.startsWith('src/kv/api/') || STANDALONE.test(path);
   expect(importsWhere((from, to) => allowed(from) && inSrc(to) && !allowed(to))).toEqual([]);
+});
+
+it('does not import the console, which runs only in browsers', () => {
+  const inConsole = (path: string): boolean => path.startsWith('src/kv/console/');
+  expect(importsWhere((from, to) => !inConsole(from) && inConsole(to))).toEqual([]);
 });
 
 it('does I/O only in adapters', () => {

@@ -6,6 +6,8 @@ export const CLUSTER_SHARDS_MAX = 1024;
 export const CLUSTER_REPLICAS_MAX = 7;
 /** Maximum length of an address, a label name or a label value. */
 export const CLUSTER_TEXT_MAX = 255;
+/** How many versions of the shard map can be read. */
+export const EPOCHS_KEPT = 1_024;
 
 export const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
 

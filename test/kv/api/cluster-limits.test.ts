@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import * as limits from '../../../src/kv/api/cluster-limits.js';
 import {
+  EPOCHS_KEPT,
   HOLD_S_MAX,
   LIMIT_PERCENT_MAX,
   LIMIT_PERCENT_MIN,
@@ -13,6 +14,7 @@ import {
 
 it('matches the limits that the controller enforces', () => {
   expect({ ...limits }).toMatchObject({
+    EPOCHS_KEPT,
     HOLD_S_MAX,
     LIMIT_PERCENT_MAX,
     LIMIT_PERCENT_MIN,

@@ -1,0 +1,31 @@
+/** How full a node's disk is. */
+import type { StatsView } from '../../client/index.js';
+import { byteText } from '../lib/format.js';
+import { type Query, useQuery } from '../lib/query.js';
+import { useSession } from '../lib/session.js';
+import { Bar } from '../ui/indicators.js';
+
+const WARNING_SHARE = 0.85;
+
+export function useStats(): Query<StatsView> {
+  const { client } = useSession();
+  return useQuery((options) => client.stats(options));
+}
+
+export function DiskUse({ node, stats }: { node: string; stats: StatsView | undefined }) {
+  const disk = stats?.nodes.find(({ id }) => id === node)?.disk;
+  if (disk === undefined) return <small>{stats && 'No response'}</small>;
+  const share = 1 - disk.free_bytes / disk.total_bytes;
+  return (
+    <div class="field">
+      <Bar
+        label={`Disk of ${node}`}
+        share={share}
+        tone={disk.low ? 'error' : share > WARNING_SHARE ? 'warning' : 'info'}
+      />
+      <small>
+        {byteText(disk.data_bytes)} of data · {byteText(disk.free_bytes)} of {byteText(disk.total_bytes)} free
+      </small>
+    </div>
+  );
+}

@@ -1,0 +1,87 @@
+/** The table of nodes, and the details of the selected one. */
+import type { NodeView } from '../../client/index.js';
+import { durationText } from '../lib/format.js';
+import type { Params } from '../lib/route.js';
+import { useCluster, useSession } from '../lib/session.js';
+import { ConfirmButton } from '../ui/dialog.js';
+import { Badge, NodeLink, Time } from '../ui/indicators.js';
+import { Card, Facts, Page } from '../ui/layout.js';
+import { Empty, Notice } from '../ui/states.js';
+import { numeric, Table } from '../ui/table.js';
+import { DiskUse, useStats } from './disk-use.js';
+import type { Shard } from './replica.js';
+import { ShardTable } from './shards-page.js';
+
+const shardsOn = (id: string, shards: readonly Shard[]) =>
+  shards.filter(({ members }) => members.some(({ node }) => node === id));
+
+export function NodesPage({ params }: { params: Params }) {
+  const { admin } = useSession();
+  const { nodes, shards } = useCluster().cluster;
+  const stats = useStats().data;
+  const selected = params.node ? nodes.find(({ id }) => id === params.node) : nodes[0];
+  const uptimesMs = new Map(stats?.nodes.map(({ id, uptime_s }) => [id, uptime_s * 1_000]));
+  return (
+    <Page title="Nodes" subtitle="Select a node to see its replicas.">
+      <section class="card" aria-label="All nodes">
+        <Table<NodeView>
+          rows={nodes}
+          rowKey={({ id }) => id}
+          columns={[
+            { title: 'Node', cell: ({ id }) => <NodeLink id={id} /> },
+            { title: 'State', cell: ({ state }) => <Badge state={state} /> },
+            { title: 'Address', cell: ({ http }) => <code>{http}</code> },
+            { title: 'Disk', cell: ({ id }) => <DiskUse node={id} stats={stats} /> },
+            numeric('Replicas', ({ id }) => shardsOn(id, shards).length),
+            numeric('Leaders', ({ id }) => shards.filter(({ leader }) => leader === id).length),
+            numeric('Uptime', ({ id }) => uptimesMs.get(id), durationText),
+            admin && { title: 'Actions', cell: (node) => <Drain node={node} /> },
+          ]}
+        />
+      </section>
+      {selected ? <NodeDetail node={selected} /> : <Notice tone="info">{params.node} is not in this cluster.</Notice>}
+    </Page>
+  );
+}
+
+function NodeDetail({ node }: { node: NodeView }) {
+  const { shards, controller } = useCluster().cluster;
+  const hosted = shardsOn(node.id, shards);
+  const membership = controller.members.includes(node.id) ? 'member' : 'not a member';
+  const facts = {
+    'Last change of state': <Time at={node.since} />,
+    'Peer address': <code>{node.peer}</code>,
+    'Certificate expires': node.certificate_expires && <Time at={node.certificate_expires} />,
+    Controller: controller.leader === node.id ? 'leader' : membership,
+    Labels:
+      Object.entries(node.labels)
+        .map((label) => label.join('='))
+        .join(', ') || 'none',
+  };
+  return (
+    <Card title={`Node ${node.id}`} actions={<Badge state={node.state} />}>
+      <Facts facts={facts} />
+      {hosted.length === 0 ? <Empty icon="shards" title="No replicas on this node" /> : <ShardTable shards={hosted} />}
+    </Card>
+  );
+}
+
+function Drain({ node: { id, state } }: { node: NodeView }) {
+  const { client } = useSession();
+  const { refresh } = useCluster();
+  return (
+    <ConfirmButton
+      variant="danger"
+      label="Drain"
+      title={`Drain and remove ${id}?`}
+      action="Drain node"
+      disabled={state === 'draining'}
+      onConfirm={() => client.removeNode(id).then(refresh)}
+    >
+      <p>
+        Its replicas move to other nodes. Then {id} is <b>permanently removed</b> from the cluster. A restart needs no
+        drain.
+      </p>
+    </ConfirmButton>
+  );
+}

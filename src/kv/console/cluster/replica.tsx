@@ -1,0 +1,33 @@
+/** One replica as a chip with its role, state and lag. */
+import type { ClusterView } from '../../client/index.js';
+import { countText, rateText } from '../lib/format.js';
+import { Icon } from '../ui/icon.js';
+import { toneOf } from '../ui/indicators.js';
+
+export type Shard = ClusterView['shards'][number];
+type Member = Shard['members'][number];
+
+/** A busy follower is always some entries behind, because replicas do not report at the same instant. */
+const LAG_NORMAL_MAX = 1_000;
+
+function appearanceOf({ state, role, lag }: Member) {
+  if (state !== 'ok')
+    return { tone: toneOf(state), text: state, icon: state === 'snapshot' ? 'events' : 'error' } as const;
+  if (role === 'leader') return { tone: 'leader', text: role, icon: 'leader' } as const;
+  if (lag === null) return { tone: 'warning', text: role, icon: 'warning' } as const;
+  const tone = lag > LAG_NORMAL_MAX || role !== 'follower' ? 'warning' : 'neutral';
+  return { tone, text: `${role}, lag`, icon: null };
+}
+
+/** With `named`, shows the node's id instead of the role and lag. */
+export function Replica({ member, named = false }: { member: Member; named?: boolean }) {
+  const { tone, text, icon } = appearanceOf(member);
+  const description = `${member.node}: ${text}${icon ? '' : ` ${countText(member.lag)}`}`;
+  return (
+    <span class={`replica ${tone}`} role="img" aria-label={description} title={description}>
+      {icon && <Icon name={icon} />}
+      <span>{named ? member.node : text}</span>
+      {!named && !icon && rateText(member.lag)}
+    </span>
+  );
+}

@@ -1,0 +1,64 @@
+/** The table of shards, with leadership transfer. */
+import { useState } from 'preact/hooks';
+import { byteText, rateText } from '../lib/format.js';
+import { useCluster, useSession } from '../lib/session.js';
+import { Select } from '../ui/controls.js';
+import { ConfirmButton } from '../ui/dialog.js';
+import { Badge, ShardName } from '../ui/indicators.js';
+import { Page } from '../ui/layout.js';
+import { type Column, numeric, Table } from '../ui/table.js';
+import { Replica, type Shard } from './replica.js';
+
+const COLUMNS: readonly Column<Shard>[] = [
+  { title: 'Shard', cell: ({ id }) => <ShardName id={id} /> },
+  { title: 'State', cell: ({ state }) => <Badge state={state} /> },
+  {
+    title: 'Replicas',
+    cell: ({ members }) =>
+      members
+        .toSorted((a, b) => a.node.localeCompare(b.node))
+        .map((member) => <Replica key={member.node} member={member} named />),
+  },
+  numeric('Lag', ({ leader, members }) => (leader === null ? null : Math.max(...members.map(({ lag }) => lag ?? 0)))),
+  numeric('Slots', (shard) => shard.slot_count),
+  numeric('Keys', (shard) => shard.keys),
+  numeric('Data', (shard) => shard.bytes, byteText),
+  numeric('Reads/s', (shard) => shard.reads_per_s, rateText),
+  numeric('Writes/s', (shard) => shard.writes_per_s, rateText),
+];
+const ACTIONS: Column<Shard> = { title: 'Leadership', cell: (shard) => <TransferLeader shard={shard} /> };
+
+export const ShardsPage = () => (
+  <Page title="Shards" subtitle="Each shard is a Raft group that stores the keys of its slots.">
+    <div class="card">
+      <ShardTable shards={useCluster().cluster.shards} />
+    </div>
+  </Page>
+);
+
+export const ShardTable = ({ shards }: { shards: readonly Shard[] }) => (
+  <Table columns={[...COLUMNS, useSession().admin && ACTIONS]} rows={shards} rowKey={({ id }) => id} />
+);
+
+function TransferLeader({ shard }: { shard: Shard }) {
+  const { client } = useSession();
+  const { refresh } = useCluster();
+  const followers = shard.members
+    .filter(({ role, state }) => role === 'follower' && state === 'ok')
+    .map(({ node }) => node);
+  // Fixed while the dialog is open, so that the choice does not change under the user.
+  const [choice, setChoice] = useState({ options: followers, value: '' });
+  return (
+    <ConfirmButton
+      label="Transfer"
+      title={`Transfer the leadership of ${shard.id}?`}
+      action="Transfer leadership"
+      disabled={shard.leader === null || followers.length === 0}
+      onOpen={() => setChoice({ options: followers, value: followers[0]! })}
+      onConfirm={() => client.transferLeader(shard.id, choice.value).then(refresh)}
+    >
+      <p>Requests to this shard wait briefly while its leader hands over.</p>
+      <Select label="New leader" {...choice} onChange={(value) => setChoice({ ...choice, value })} />
+    </ConfirmButton>
+  );
+}

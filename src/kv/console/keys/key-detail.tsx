@@ -1,0 +1,93 @@
+/** One key: its metadata and live value, with editing and deletion. */
+import { useState } from 'preact/hooks';
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { byteText, countText } from '../lib/format.js';
+import { parseKey } from '../lib/key-text.js';
+import { useSession } from '../lib/session.js';
+import { Button } from '../ui/controls.js';
+import { ConfirmButton } from '../ui/dialog.js';
+import { ShardName, Time } from '../ui/indicators.js';
+import { Card, Facts } from '../ui/layout.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { allows } from './grants.js';
+import { KeyEditor } from './key-editor.js';
+import { type StoredKey, useLiveKey } from './live-key.js';
+import { ValueView } from './value-view.js';
+
+interface KeyDetailProps {
+  name: string;
+  onDeleted(): void;
+}
+
+export function KeyDetail({ name, onDeleted }: KeyDetailProps) {
+  const { grants } = useSession();
+  const query = useLiveKey(name);
+  const [editing, setEditing] = useState(false);
+  const stopEditing = () => {
+    setEditing(false);
+    query.refresh();
+  };
+  const actions = query.data && !editing && (
+    <>
+      <Button onClick={() => setEditing(true)}>Edit</Button>
+      <DeleteKey name={name} revision={query.data.revision} onDeleted={onDeleted} />
+    </>
+  );
+  return (
+    <Card title={name} actions={allows(grants, 'readwrite', parseKey(name)) ? actions : <small>Read-only</small>}>
+      <Loaded query={query} what="the key">
+        {(stored) =>
+          editing ? (
+            <KeyEditor name={name} current={stored} onSaved={stopEditing} onCancel={stopEditing} />
+          ) : (
+            <Contents name={name} stored={stored} />
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
+function Contents({ name, stored }: { name: string; stored: StoredKey | null }) {
+  if (stored === null) {
+    return (
+      <Empty icon="file" title="This key does not exist">
+        It may have been deleted, or have expired.
+      </Empty>
+    );
+  }
+  const facts = {
+    'Content type': stored.contentType,
+    Size: byteText(stored.value.length),
+    Expires: stored.expiresAtMs === null ? 'never' : <Time at={stored.expiresAtMs} />,
+    Version: countText(stored.version),
+    Revision: stored.revision,
+    Shard: <ShardName id={stored.shard} />,
+    Slot: slotOfKey(parseKey(name)),
+  };
+  return (
+    <>
+      <Facts facts={facts} />
+      <ValueView name={name} value={stored.value} />
+    </>
+  );
+}
+
+function DeleteKey({ name, revision, onDeleted }: KeyDetailProps & { revision: string }) {
+  const { client } = useSession();
+  const [seen, setSeen] = useState(revision);
+  return (
+    <ConfirmButton
+      variant="danger"
+      label="Delete"
+      title="Delete this key?"
+      action="Delete key"
+      onOpen={() => setSeen(revision)}
+      onConfirm={() => client.delete(parseKey(name), { ifMatch: seen }).then(onDeleted)}
+    >
+      <p>
+        <code>{name}</code> will be deleted if it is still at revision {seen}. This cannot be undone.
+      </p>
+    </ConfirmButton>
+  );
+}

@@ -1,0 +1,74 @@
+/** The keys and folders under a prefix. */
+import { durationText } from '../lib/format.js';
+import { keyText, parseKey } from '../lib/key-text.js';
+import { useQuery } from '../lib/query.js';
+import { href, type Params } from '../lib/route.js';
+import { useSession } from '../lib/session.js';
+import { Icon } from '../ui/icon.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { allows, grantedPrefixes } from './grants.js';
+import { type Entry, folderOf, listFolder } from './listing.js';
+
+/** Polls, because a watch on a short prefix would send every write in the cluster to the browser. */
+export function KeyList({ params }: { params: Params }) {
+  const { client, grants } = useSession();
+  const prefix = parseKey(params.prefix ?? '');
+  const start = params.from ? parseKey(params.from) : undefined;
+  const readable = allows(grants, 'read', prefix);
+  const query = useQuery(
+    async (options) => {
+      if (readable) return listFolder(client, { prefix, start, ...options });
+      return { entries: grantedPrefixes(grants, prefix).map((path) => ({ path, item: null })), next: null };
+    },
+    // The selection changes when a key is created or deleted.
+    { input: JSON.stringify([params.key, grants]) },
+  );
+  const empty = readable ? (
+    <Empty icon="keys" title={params.prefix ? 'No keys with this prefix' : 'No keys yet'}>
+      New keys appear here as they are written.
+    </Empty>
+  ) : (
+    <Empty icon="lock" title="Your token cannot read this prefix" />
+  );
+  return (
+    <Loaded query={query} what="the keys">
+      {({ entries, next }) => (
+        <>
+          {entries.length === 0 ? (
+            empty
+          ) : (
+            <ul class="key-list">
+              {entries.map((entry) => (
+                <Row key={keyText(entry.path)} entry={entry} folder={folderOf(prefix)} params={params} />
+              ))}
+            </ul>
+          )}
+          {(start || next) && (
+            <div class="row spread">
+              <span>{start && <a href={href('keys', { ...params, from: undefined })}>First page</a>}</span>
+              {next && <a href={href('keys', { ...params, from: keyText(next) })}>Next page</a>}
+            </div>
+          )}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Row({ entry: { path, item }, folder, params }: { entry: Entry; folder: Buffer; params: Params }) {
+  const name = keyText(path);
+  const target = item ? { ...params, key: name } : { prefix: name };
+  return (
+    <li>
+      <a href={href('keys', target)} title={name} aria-current={item !== null && name === params.key}>
+        <Icon name={item ? 'file' : 'folder'} />
+        <span class="mono">{keyText(Buffer.from(path.subarray(folder.length))) || name}</span>
+        {item === null ? (
+          <Icon name="next" />
+        ) : (
+          item.expiresInMs !== null && <small>TTL {durationText(item.expiresInMs)}</small>
+        )}
+      </a>
+    </li>
+  );
+}

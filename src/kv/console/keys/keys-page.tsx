@@ -1,0 +1,92 @@
+/** The key browser: a list of keys beside the selected one. */
+import { useEffect, useState } from 'preact/hooks';
+import { keyText, parseKey } from '../lib/key-text.js';
+import { href, navigate, type Params } from '../lib/route.js';
+import { useSession } from '../lib/session.js';
+import { Button, Form } from '../ui/controls.js';
+import { Icon } from '../ui/icon.js';
+import { Card, Page } from '../ui/layout.js';
+import { Empty } from '../ui/states.js';
+import { KeyDetail } from './key-detail.js';
+import { KeyEditor } from './key-editor.js';
+import { KeyList } from './key-list.js';
+import { folderOf } from './listing.js';
+
+export function KeysPage({ params }: { params: Params }) {
+  const { grants } = useSession();
+  const { key, from, prefix = keyText(folderOf(parseKey(key ?? ''))) } = params;
+  const create = grants.some(({ access }) => access === 'readwrite') && (
+    <Button class="primary" onClick={() => navigate('keys', { prefix, new: 'true' })}>
+      <Icon name="plus" />
+      New key
+    </Button>
+  );
+  return (
+    <Page title="Keys" subtitle="Browse by prefix. Keys and values update as they change." actions={create}>
+      <div class="key-browser">
+        <section class="card" aria-label="Key list">
+          <PrefixSearch prefix={prefix} />
+          <Breadcrumbs prefix={prefix} />
+          <KeyList key={href('keys', { prefix, from })} params={{ prefix, from, key }} />
+        </section>
+        <Selection params={{ ...params, prefix }} />
+      </div>
+    </Page>
+  );
+}
+
+function Selection({ params }: { params: Params }) {
+  const { key, from, prefix = '' } = params;
+  const deselect = () => navigate('keys', { prefix, from });
+  if (key) return <KeyDetail key={key} name={key} onDeleted={deselect} />;
+  if (params.new) {
+    return (
+      <Card title="New key">
+        <KeyEditor
+          name={prefix}
+          current={null}
+          onSaved={(name) => navigate('keys', { key: name })}
+          onCancel={deselect}
+        />
+      </Card>
+    );
+  }
+  return (
+    <div class="card placeholder">
+      <Empty icon="file" title="No key selected">
+        Choose a key to see its value.
+      </Empty>
+    </div>
+  );
+}
+
+function PrefixSearch({ prefix }: { prefix: string }) {
+  const [text, setText] = useState(prefix);
+  useEffect(() => setText(prefix), [prefix]);
+  return (
+    <Form onSubmit={() => navigate('keys', { prefix: text })}>
+      <input
+        type="search"
+        aria-label="Prefix"
+        placeholder="Type a prefix and press Enter"
+        value={text}
+        onInput={(event) => setText(event.currentTarget.value)}
+      />
+    </Form>
+  );
+}
+
+function Breadcrumbs({ prefix }: { prefix: string }) {
+  const parts = prefix.match(/[^/]*\/|[^/]+/g) ?? [];
+  return (
+    <nav class="breadcrumbs" aria-label="Folders">
+      <a href={href('keys')}>All keys</a>
+      {parts.map((part, i) => (
+        <a key={i} href={href('keys', { prefix: parts.slice(0, i + 1).join('') })}>
+          <Icon name="next" />
+          {part}
+        </a>
+      ))}
+    </nav>
+  );
+}

@@ -1,0 +1,46 @@
+/** Lists keys like a directory, with `/` as the separator. */
+import { prefixSuccessor } from '../../api/key-range.js';
+import type { CallOptions, ListedKey, QuorateClient } from '../../client/index.js';
+
+export interface Entry {
+  /** A key, or the prefix of a folder including its last `/`. */
+  readonly path: Buffer;
+  /** Null for a folder. */
+  readonly item: ListedKey | null;
+}
+
+interface Listing {
+  readonly entries: readonly Entry[];
+  /** Where the next page starts, or null on the last page. */
+  readonly next: Buffer | null;
+}
+
+const ENTRIES_MAX = 100;
+/** Each large folder takes one request, which reads every shard. */
+const REQUESTS_MAX = 16;
+
+/** Returns the prefix up to and including its last `/`. */
+export const folderOf = (path: Buffer): Buffer => Buffer.from(path.subarray(0, path.lastIndexOf('/') + 1));
+
+/** Returns one page of the keys and folders under `prefix`, from `start` on. Skips over the contents of folders. */
+export async function listFolder(
+  client: Pick<QuorateClient, 'listPage'>,
+  range: { readonly prefix: Buffer; readonly start: Buffer | undefined } & CallOptions,
+): Promise<Listing> {
+  const entries: Entry[] = [];
+  let { start } = range;
+  for (let requests = 1; ; requests++) {
+    const { items, cursor } = await client.listPage({ ...range, start, limit: ENTRIES_MAX + 1, keysOnly: true });
+    for (const item of items) {
+      const end = item.key.indexOf('/', range.prefix.length) + 1;
+      const entry = end === 0 ? { path: item.key, item } : { path: Buffer.from(item.key.subarray(0, end)), item: null };
+      if (entries.at(-1)?.path.equals(entry.path)) continue;
+      if (entries.length === ENTRIES_MAX) return { entries, next: entry.path };
+      entries.push(entry);
+    }
+    const last = entries.at(-1);
+    if (cursor === null || last === undefined) return { entries, next: null };
+    if (requests === REQUESTS_MAX) return { entries: entries.slice(0, -1), next: last.path };
+    start = last.item === null ? prefixSuccessor(last.path)! : last.path;
+  }
+}

@@ -1,0 +1,60 @@
+/** Shows a value as JSON, text or a hex dump. Whatever its content type, it only ever becomes text nodes. */
+import { useMemo, useState } from 'preact/hooks';
+import { byteText } from '../lib/format.js';
+import { Button, Segments } from '../ui/controls.js';
+import { Scrollable } from '../ui/layout.js';
+import { Empty } from '../ui/states.js';
+import { formatJson, hexDump, jsonError, textOf } from './value-formats.js';
+
+type Format = 'JSON' | 'Text' | 'Hex';
+
+const SHOWN_BYTES_MAX = 65_536;
+
+/** Returns the formats that can show the value, best first. */
+function formatsOf(value: Buffer): Format[] {
+  const text = textOf(value);
+  if (text === null) return ['Hex'];
+  return value.length <= SHOWN_BYTES_MAX && jsonError(text) === null ? ['JSON', 'Text', 'Hex'] : ['Text', 'Hex'];
+}
+
+function render(value: Buffer, format: Format) {
+  const shown = Buffer.from(value.subarray(0, SHOWN_BYTES_MAX));
+  if (format === 'Hex') return hexDump(shown);
+  if (format === 'Text') return shown.toString();
+  return formatJson(shown.toString()).map(({ kind, text }, i) => (
+    <span key={i} class={`json-${kind}`}>
+      {text}
+    </span>
+  ));
+}
+
+function download(name: string, value: Buffer): void {
+  // A blob shares the console's origin, so it must not get the stored content type.
+  const url = URL.createObjectURL(new Blob([new Uint8Array(value)], { type: 'application/octet-stream' }));
+  Object.assign(document.createElement('a'), { href: url, download: name }).click();
+  URL.revokeObjectURL(url);
+}
+
+export function ValueView({ name, value }: { name: string; value: Buffer }) {
+  const [chosen, setChosen] = useState<Format>('JSON');
+  const formats = useMemo(() => formatsOf(value), [value]);
+  const format = formats.includes(chosen) ? chosen : formats[0]!;
+  const content = useMemo(() => render(value, format), [value, format]);
+  if (value.length === 0) return <Empty icon="file" title="The value is empty" />;
+  return (
+    <>
+      <div class="row spread">
+        <Segments label="Format" options={formats} value={format} onChange={setChosen} />
+        <Button onClick={() => download(name, value)}>Download</Button>
+      </div>
+      <div class="value" data-format={format}>
+        <Scrollable>
+          <pre>{content}</pre>
+        </Scrollable>
+      </div>
+      {value.length > SHOWN_BYTES_MAX && (
+        <small>Showing the first {byteText(SHOWN_BYTES_MAX)}. Download the value to see all of it.</small>
+      )}
+    </>
+  );
+}

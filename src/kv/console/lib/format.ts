@@ -1,0 +1,68 @@
+/** Formats numbers and times for display. An unknown value shows as a dash. */
+
+type Quantity = number | null | undefined;
+/** Sizes with their suffixes, ascending. */
+type Units = readonly (readonly [size: number, suffix: string])[];
+
+export const UNKNOWN = '–';
+
+const grouped = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
+const precise = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
+
+const scaled =
+  (units: Units) =>
+  (value: Quantity): string => {
+    if (value === null || value === undefined) return UNKNOWN;
+    const [size, suffix] = units.findLast(([size]) => value >= size) ?? units[0]!;
+    return (value / size < 100 ? precise : grouped).format(value / size) + suffix;
+  };
+
+export const countText = scaled([[1, '']]);
+export const rateText = scaled([
+  [1, ''],
+  [1e3, 'k'],
+  [1e6, 'M'],
+]);
+/** Takes a fraction of 1. */
+export const percentText = scaled([[0.01, '%']]);
+export const byteText = scaled(['B', 'KiB', 'MiB', 'GiB', 'TiB'].map((unit, power) => [1024 ** power, ` ${unit}`]));
+/** Takes milliseconds. */
+export const durationText = scaled([
+  [1, ' ms'],
+  [1e3, ' s'],
+  [6e4, ' min'],
+  [36e5, ' h'],
+  [864e5, ' d'],
+]);
+
+export const plural = (count: number, noun: string): string => `${countText(count)} ${noun}${count === 1 ? '' : 's'}`;
+
+const relative = new Intl.RelativeTimeFormat('en', { style: 'narrow' });
+const PERIODS = [
+  ['day', 864e5],
+  ['hour', 36e5],
+  ['minute', 6e4],
+  ['second', 1e3],
+] as const;
+
+/** Formats an offset from now as `5m ago` or `in 30d`. */
+export function relativeText(offsetMs: number): string {
+  const period = PERIODS.find(([, ms]) => Math.abs(offsetMs) >= ms);
+  return period === undefined ? 'now' : relative.format(Math.round(offsetMs / period[1]), period[0]);
+}
+
+/** Abbreviates long lists of shards: `s1, s2, s3 and 61 more`. */
+const shortenShardLists = (text: string): string =>
+  text.replace(
+    /(s\d+, s\d+, s\d+)((?:, s\d+){3,})/g,
+    (_, first, rest) => `${first} and ${rest.split(',').length - 1} more`,
+  );
+
+/** Prepares a message of the API for display. Capitalizes it, unless it starts with an id such as `n1`. */
+export const sentence = (text: string): string =>
+  shortenShardLists(text).replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase());
+
+/** Returns null if any term is unknown, because a partial sum would mislead. */
+export function sum(terms: readonly (number | null)[]): number | null {
+  return terms.reduce((total, term) => (total === null || term === null ? null : total + term), 0);
+}

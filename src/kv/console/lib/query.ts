@@ -1,0 +1,42 @@
+/** Loads data for a component and keeps it current. */
+import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
+import { useVisible } from './hooks.js';
+import { Poller } from './poller.js';
+
+export interface Query<T> {
+  /** The last result, which a failure does not discard. Undefined until there is one. */
+  readonly data?: T;
+  /** Set if the last request failed. */
+  readonly error?: Error;
+  refresh(): void;
+}
+
+interface QueryOptions {
+  /** The pause between requests, or null to load once. Default 2 s. */
+  readonly everyMs?: number | null;
+  /** A change reloads at once. The old result stays meanwhile; to discard it, give the component a `key`. */
+  readonly input?: unknown;
+}
+
+export function useQuery<T>(
+  load: (options: { signal: AbortSignal }) => Promise<T>,
+  { everyMs = 2_000, input }: QueryOptions = {},
+): Query<T> {
+  const [result, setResult] = useState<Omit<Query<T>, 'refresh'>>({});
+  const poller = useRef<Poller>(null);
+  const visible = useVisible();
+  useEffect(() => {
+    if (!visible) return;
+    const started = new Poller(async (signal) => {
+      try {
+        const data = await load({ signal });
+        if (!signal.aborted) setResult({ data });
+      } catch (error) {
+        if (!signal.aborted) setResult((last) => ({ ...last, error: error as Error }));
+      }
+    }, everyMs);
+    poller.current = started;
+    return () => started.stop();
+  }, [visible, everyMs, input]);
+  return { ...result, refresh: useCallback(() => poller.current?.refresh(), []) };
+}

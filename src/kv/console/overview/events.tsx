@@ -1,0 +1,73 @@
+/** The cluster's recent events, as a list and as a page. */
+import { useState } from 'preact/hooks';
+import type { EventView } from '../../client/index.js';
+import { sentence } from '../lib/format.js';
+import { useQuery } from '../lib/query.js';
+import { useSession } from '../lib/session.js';
+import { Segments } from '../ui/controls.js';
+import { Icon } from '../ui/icon.js';
+import { Time } from '../ui/indicators.js';
+import { Page } from '../ui/layout.js';
+import { Empty, Loaded } from '../ui/states.js';
+
+const LEVELS = { All: 'info', Warnings: 'warn', Errors: 'error' } as const;
+
+export function EventsPage() {
+  const [filter, setFilter] = useState<keyof typeof LEVELS>('All');
+  return (
+    <Page
+      title="Events"
+      subtitle="Changes of nodes, leaders and plans, newest first."
+      actions={<Segments label="Level" options={['All', 'Warnings', 'Errors']} value={filter} onChange={setFilter} />}
+    >
+      <div class="card">
+        <EventList limit={200} level={LEVELS[filter]} />
+      </div>
+    </Page>
+  );
+}
+
+export function EventList({ limit, level }: { limit: number; level: EventView['level'] }) {
+  const { client } = useSession();
+  const query = useQuery((options) => client.events({ limit, level, ...options }), { input: level });
+  return (
+    <Loaded query={query} what="the events">
+      {({ events, missing_nodes: missing }) => (
+        <>
+          {events.length === 0 ? (
+            <Empty icon="events" title="No recent events" />
+          ) : (
+            <ol class="list">
+              {events.map((event, i) => (
+                <Row key={i} {...event} />
+              ))}
+            </ol>
+          )}
+          {missing.length > 0 && <small>Without the events of {missing.join(', ')}, which did not respond.</small>}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Row({ time, level, message, nodes, fields }: EventView) {
+  const tone = level === 'warn' ? 'warning' : level;
+  const words = message.split(/[ ,:]+/);
+  const addsDetail = (value: string) => value.split(/[ ,:]+/).some((word) => !words.includes(word));
+  const details = Object.entries({ ...fields, on: nodes.join(', ') })
+    .filter(([name, value]) => name !== 'event' && addsDetail(value))
+    .map((field) => field.join(' '));
+  return (
+    <li class="event">
+      <span class={tone} role="img" aria-label={tone}>
+        <Icon name={tone} />
+      </span>
+      <p>
+        {sentence(message)} <small>{details.join(' · ')}</small>
+      </p>
+      <small>
+        <Time at={time} />
+      </small>
+    </li>
+  );
+}

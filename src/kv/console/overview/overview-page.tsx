@@ -1,0 +1,94 @@
+/** The start page: health, totals, traffic, replicas, disks and recent events. */
+import type { ComponentChildren } from 'preact';
+import { DiskUse, useStats } from '../cluster/disk-use.js';
+import { byteText, countText, plural, rateText, sum, UNKNOWN } from '../lib/format.js';
+import { href } from '../lib/route.js';
+import { useCluster } from '../lib/session.js';
+import { NodeLink, Time } from '../ui/indicators.js';
+import { Card, Page } from '../ui/layout.js';
+import { Loaded } from '../ui/states.js';
+import { EventList } from './events.js';
+import { Health } from './health.js';
+import { ReplicaMatrix } from './replica-matrix.js';
+import { type Sample, Traffic } from './traffic.js';
+
+export function OverviewPage() {
+  const { cluster } = useCluster();
+  const stats = useStats();
+  return (
+    <Page
+      title="Overview"
+      actions={
+        <small>
+          Cluster <code>{cluster.cluster_id}</code> · epoch {cluster.epoch}
+        </small>
+      }
+    >
+      <Health />
+      <Totals latest={stats.data?.samples.at(-1)} />
+      <Traffic stats={stats} />
+      <ReplicaMatrix />
+      <div class="columns">
+        <Card title="Disk use">
+          <Loaded query={stats} what="the disk use">
+            {(view) => (
+              <ul class="list">
+                {cluster.nodes.map(({ id }) => (
+                  <li key={id}>
+                    <NodeLink id={id} />
+                    <DiskUse node={id} stats={view} />
+                  </li>
+                ))}
+              </ul>
+            )}
+          </Loaded>
+        </Card>
+        <Card title="Recent events" actions={<a href={href('events')}>All events</a>}>
+          <EventList limit={5} level="info" />
+        </Card>
+      </div>
+    </Page>
+  );
+}
+
+const Tile = ({ label, note, children }: { label: string; note: string; children: ComponentChildren }) => (
+  <div class="card">
+    <dt>{label}</dt>
+    <dd>
+      <strong>{children}</strong>
+      <small>{note}</small>
+    </dd>
+  </div>
+);
+
+function Totals({ latest }: { latest: Sample | undefined }) {
+  const { nodes, shards, controller, last_backup: backup } = useCluster().cluster;
+  const up = nodes.filter(({ state }) => state === 'healthy' || state === 'draining');
+  const owners = shards.filter(({ slot_count }) => slot_count > 0);
+  const bytes = sum(owners.map((shard) => shard.bytes));
+  return (
+    <dl class="tiles">
+      <Tile
+        label="Nodes up"
+        note={controller.leader ? `${controller.leader} leads the controller` : 'No controller leader'}
+      >
+        {up.length} <span class="muted">/ {nodes.length}</span>
+      </Tile>
+      <Tile label="Shards serving" note={plural(shards.flatMap(({ members }) => members).length, 'replica')}>
+        {shards.filter(({ leader }) => leader !== null).length} <span class="muted">/ {shards.length}</span>
+      </Tile>
+      <Tile label="Keys" note={bytes === null ? 'Not all shards report' : `${byteText(bytes)} of data`}>
+        {countText(sum(owners.map(({ keys }) => keys)))}
+      </Tile>
+      <Tile label="Operations/s" note={latest ? `${rateText(latest.errors_per_s)} errors/s` : ''}>
+        {rateText(latest?.operations_per_s)}
+      </Tile>
+      <Tile
+        label="Last backup"
+        note={backup ? plural(backup.keys, 'key') : backup === null ? 'Run quorate backup create' : 'Not reported'}
+      >
+        {backup ? <Time at={backup.created} /> : backup === null ? 'Never' : UNKNOWN}
+      </Tile>
+    </dl>
+  );
+}

@@ -1,0 +1,69 @@
+/** Charts of the cluster's throughput and latency. */
+import { useState } from 'preact/hooks';
+import type { StatsView } from '../../client/index.js';
+import { durationText, rateText } from '../lib/format.js';
+import type { Query } from '../lib/query.js';
+import { Chart, type Series } from '../ui/chart.js';
+import { Segments } from '../ui/controls.js';
+import { Card } from '../ui/layout.js';
+import { Empty, Loaded } from '../ui/states.js';
+
+export type Sample = StatsView['samples'][number];
+
+const THROUGHPUT: readonly Series<Sample>[] = [
+  { label: 'Reads', color: '--reads', value: ({ reads }) => reads.per_s },
+  { label: 'Writes', color: '--writes', value: ({ writes }) => writes.per_s },
+  { label: 'Batches', color: '--batches', value: ({ batches }) => batches.per_s },
+  { label: 'Errors', color: '--error', value: ({ errors_per_s }) => errors_per_s },
+];
+const latencyAt = (percentile: 'p50_ms' | 'p95_ms' | 'p99_ms'): readonly Series<Sample>[] => [
+  { label: 'Reads', color: '--reads', value: ({ reads }) => reads[percentile] },
+  { label: 'Writes', color: '--writes', value: ({ writes }) => writes[percentile] },
+  { label: 'Batches', color: '--batches', value: ({ batches }) => batches[percentile] },
+];
+const LATENCY = { p50: latencyAt('p50_ms'), p95: latencyAt('p95_ms'), p99: latencyAt('p99_ms') };
+
+const PERIODS_MS = { '1 min': 60_000, '5 min': 300_000 };
+
+const isIdle = (sample: Sample): boolean => THROUGHPUT.every(({ value }) => value(sample) === 0);
+
+export function Traffic({ stats }: { stats: Query<StatsView> }) {
+  const [percentile, setPercentile] = useState<keyof typeof LATENCY>('p99');
+  const [period, setPeriod] = useState<keyof typeof PERIODS_MS>('1 min');
+  const samples = stats.data?.samples.slice(-PERIODS_MS[period] / stats.data.interval_ms) ?? [];
+  const missing = stats.data?.missing_nodes.join(', ');
+  const scope = missing ? `without ${missing}` : 'all nodes';
+  const chart = (series: readonly Series<Sample>[], format: typeof rateText) => (
+    <Loaded query={stats} what="the statistics">
+      {() =>
+        samples.every(isIdle) ? (
+          <Empty icon="load" title="No recent requests">
+            The chart starts with the next read or write.
+          </Empty>
+        ) : (
+          <Chart samples={samples} series={series} format={format} />
+        )
+      }
+    </Loaded>
+  );
+  return (
+    <div class="columns">
+      <Card
+        title="Throughput"
+        subtitle={`Requests per second, ${scope}`}
+        actions={<Segments label="Period" options={['1 min', '5 min']} value={period} onChange={setPeriod} />}
+      >
+        {chart(THROUGHPUT, rateText)}
+      </Card>
+      <Card
+        title="Latency"
+        subtitle={`Time to respond, ${scope}`}
+        actions={
+          <Segments label="Percentile" options={['p50', 'p95', 'p99']} value={percentile} onChange={setPercentile} />
+        }
+      >
+        {chart(LATENCY[percentile], durationText)}
+      </Card>
+    </div>
+  );
+}

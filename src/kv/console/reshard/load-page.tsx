@@ -1,0 +1,88 @@
+/** The slots and keys that receive the most requests. */
+import type { HotView } from '../../client/index.js';
+import { percentText, rateText, sentence } from '../lib/format.js';
+import { keyText } from '../lib/key-text.js';
+import { useQuery } from '../lib/query.js';
+import { href } from '../lib/route.js';
+import { useCluster, useSession } from '../lib/session.js';
+import { ShardName } from '../ui/indicators.js';
+import { Card, Page } from '../ui/layout.js';
+import { Empty, Loaded, Notice } from '../ui/states.js';
+import { type Column, numeric, Table } from '../ui/table.js';
+import { SlotMap } from './slot-map.js';
+
+type HotKey = HotView['keys'][number];
+
+const nameOf = ({ key, key_encoding }: HotKey): string => keyText(Buffer.from(key, key_encoding));
+
+const LOCATION: Column<{ readonly slot: number; readonly shard: string }>[] = [
+  { title: 'Slot', cell: ({ slot }) => slot },
+  { title: 'Shard', cell: ({ shard }) => <ShardName id={shard} /> },
+];
+const SLOT_COLUMNS: Column<HotView['slots'][number]>[] = [
+  ...LOCATION,
+  numeric('Reads/s', (slot) => slot.reads_per_s, rateText),
+  numeric('Writes/s', (slot) => slot.writes_per_s, rateText),
+  numeric('Share', (slot) => slot.share, percentText),
+];
+const KEY_COLUMNS: Column<HotKey>[] = [
+  {
+    title: 'Key',
+    cell: (key) => (
+      <a class="mono clipped" href={href('keys', { key: nameOf(key) })}>
+        {nameOf(key)}
+      </a>
+    ),
+  },
+  ...LOCATION,
+  numeric('Requests/s', (key) => key.requests_per_s, rateText),
+];
+
+export function LoadPage() {
+  const { client } = useSession();
+  const query = useQuery((options) => client.hot({ limit: 12, ...options }));
+  return (
+    <Page title="Hot spots" subtitle="The slots and keys that receive the most requests.">
+      <Loaded query={query} what="the request rates">
+        {(hot) => <HotSpots hot={hot} />}
+      </Loaded>
+    </Page>
+  );
+}
+
+function HotSpots({ hot }: { hot: HotView }) {
+  const { admin } = useSession();
+  const { shards, balance } = useCluster().cluster;
+  const silent = [...hot.silent_nodes, ...hot.silent_shards];
+  const keys = hot.keys.toSorted((a, b) => b.requests_per_s - a.requests_per_s);
+  const idle = <Empty icon="load" title="No recent requests" />;
+  const noKeys = admin ? idle : <Empty icon="lock" title="No hot keys that your token can read" />;
+  return (
+    <>
+      {silent.length > 0 && (
+        <Notice tone="warning">{sentence(`these rates lack ${silent.join(', ')}, which did not report.`)}</Notice>
+      )}
+      {(balance?.state === 'unbalanced' || balance?.state === 'stuck') && (
+        <Notice tone="warning">{sentence(balance.detail)}</Notice>
+      )}
+      <Card
+        title="Load by slot"
+        subtitle={`A larger dot is a hotter slot. Rates are averages with a half-life of ${hot.half_life_s} s.`}
+      >
+        <SlotMap owners={shards} hot={hot.slots} />
+      </Card>
+      <div class="columns">
+        <Card title="Hot slots">
+          {hot.slots.length === 0 ? (
+            idle
+          ) : (
+            <Table columns={SLOT_COLUMNS} rows={hot.slots} rowKey={({ slot }) => slot} />
+          )}
+        </Card>
+        <Card title="Hot keys">
+          {keys.length === 0 ? noKeys : <Table columns={KEY_COLUMNS} rows={keys} rowKey={nameOf} />}
+        </Card>
+      </div>
+    </>
+  );
+}

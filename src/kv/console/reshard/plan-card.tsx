@@ -1,0 +1,87 @@
+/** A plan that has started: its progress, controls, moves and receipts. */
+import { useState } from 'preact/hooks';
+import type { PlanAction, PlanView } from '../../client/index.js';
+import { countText, plural, sum } from '../lib/format.js';
+import { useAction } from '../lib/hooks.js';
+import { useCluster, useSession } from '../lib/session.js';
+import { Button, Segments } from '../ui/controls.js';
+import { ConfirmButton } from '../ui/dialog.js';
+import { Badge, Bar, Time } from '../ui/indicators.js';
+import { Card } from '../ui/layout.js';
+import { ErrorNotice } from '../ui/states.js';
+import { Moves, Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.js';
+import { Receipts } from './receipts.js';
+import { isActive, movedSlots } from './slot-layout.js';
+
+const TABS = ['Moves', 'Target', 'Receipts'] as const;
+
+export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): void }) {
+  const { client, admin } = useSession();
+  const { run, pending, error } = useAction();
+  const [tab, setTab] = useState<(typeof TABS)[number]>('Moves');
+  const act = (action: PlanAction) => client.planAction(plan.id, action).then(onChanged);
+  const paused = plan.state === 'paused';
+  const controls = admin && isActive(plan) && (
+    <>
+      <Button aria-busy={pending} onClick={() => run(() => act(paused ? 'resume' : 'pause'))}>
+        {paused ? 'Resume' : 'Pause'}
+      </Button>
+      <ConfirmButton
+        variant="danger"
+        label="Cancel"
+        title={`Cancel plan ${plan.id}?`}
+        action="Cancel plan"
+        onConfirm={() => act('cancel')}
+      >
+        <p>Slots that have moved stay with their new owner, and the others are rolled back. No data is lost.</p>
+      </ConfirmButton>
+    </>
+  );
+  const subtitle = (
+    <>
+      Started <Time at={plan.created} />
+      {plan.cause && `: ${plan.cause}`}
+    </>
+  );
+  return (
+    <Card
+      title={`Plan ${plan.id}`}
+      subtitle={subtitle}
+      actions={
+        <>
+          <span role="status">
+            <Badge state={plan.state} />
+          </span>
+          {controls}
+        </>
+      }
+    >
+      <ErrorNotice error={error} />
+      <PlanWarnings plan={plan} />
+      {plan.moves.length > 0 && <Progress plan={plan} />}
+      <Segments label="Details" options={TABS} value={tab} onChange={setTab} />
+      {tab === 'Moves' && (
+        <>
+          <Moves plan={plan} />
+          <ReplicaChanges plan={plan} />
+        </>
+      )}
+      {tab === 'Target' && <Outcome plan={plan} />}
+      {tab === 'Receipts' && <Receipts plan={plan.id} />}
+    </Card>
+  );
+}
+
+function Progress({ plan }: { plan: PlanView }) {
+  const { shards } = useCluster().cluster;
+  const total = sum(plan.moves.map((move) => move.slot_count)) ?? 0;
+  const moved = sum(plan.moves.map((move) => movedSlots(move, shards))) ?? 0;
+  return (
+    <div class="field">
+      <span>
+        <b>{countText(moved)}</b> of {plural(total, 'slot')} moved
+      </span>
+      <Bar label="Slots moved" share={moved / total} tone={plan.state === 'done' ? 'good' : 'info'} />
+    </div>
+  );
+}

@@ -1,0 +1,101 @@
+/** The resharding page: the slot map, a form for a new plan, and the current and earlier plans. */
+import { useEffect, useState } from 'preact/hooks';
+import type { PlanHistory } from '../../client/index.js';
+import { useQuery } from '../lib/query.js';
+import { href, navigate, type Params } from '../lib/route.js';
+import { useCluster, useSession } from '../lib/session.js';
+import { Badge, Time } from '../ui/indicators.js';
+import { Card, Page } from '../ui/layout.js';
+import { Empty, Loaded, Notice } from '../ui/states.js';
+import { Table } from '../ui/table.js';
+import { MapHistory } from './map-history.js';
+import { PlanCard } from './plan-card.js';
+import { Planner, type Preview } from './planner.js';
+import { isActive } from './slot-layout.js';
+
+export function ReshardPage({ params }: { params: Params }) {
+  const { client, admin } = useSession();
+  const { cluster, refresh } = useCluster();
+  const [preview, setPreview] = useState<Preview | null>(null);
+  const latest = useQuery(
+    // Without a plan, asking for the latest one is a 404, which browsers log as an error.
+    async (options) => ((await client.plans(options)).length === 0 ? null : client.planStatus(undefined, options)),
+    { everyMs: 1_000 },
+  );
+  const active = isActive(latest.data);
+  // A plan that someone else starts makes the preview obsolete.
+  useEffect(() => {
+    if (active) setPreview(null);
+  }, [active]);
+  const leaderless = cluster.controller.leader === null;
+  const onChanged = () => {
+    refresh();
+    latest.refresh();
+  };
+  const onStarted = () => {
+    setPreview(null);
+    navigate('resharding');
+    onChanged();
+  };
+  return (
+    <Page title="Resharding" subtitle="Every key hashes to one of 16,384 slots. A plan moves slots between shards.">
+      {leaderless && (
+        <Notice tone="warning">
+          The controller has no leader, so plans cannot start or continue. This is the last known map.
+        </Notice>
+      )}
+      <MapHistory params={params} moves={(active ? latest.data : preview?.plan)?.moves ?? []} />
+      {admin && !active && !leaderless && <Planner preview={preview} onPreview={setPreview} onStarted={onStarted} />}
+      <Loaded query={latest} what="the plans">
+        {(plan) =>
+          plan === null ? (
+            <NoPlans />
+          ) : (
+            <>
+              {params.plan && params.plan !== plan.id ? (
+                <EarlierPlan key={params.plan} id={params.plan} />
+              ) : (
+                <PlanCard key={plan.id} plan={plan} onChanged={onChanged} />
+              )}
+              <History plans={plan.history ?? []} />
+            </>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}
+
+const NoPlans = () => (
+  <div class="card">
+    <Empty icon="resharding" title="No plans yet">
+      The progress and receipts of a plan appear here.
+    </Empty>
+  </div>
+);
+
+function EarlierPlan({ id }: { id: string }) {
+  const { client } = useSession();
+  const query = useQuery((options) => client.request('GET /v1/admin/reshard/{id}', { id }, options), { everyMs: null });
+  return (
+    <Loaded query={query} what="the plan">
+      {(plan) => <PlanCard plan={plan} onChanged={query.refresh} />}
+    </Loaded>
+  );
+}
+
+const History = ({ plans }: { plans: PlanHistory }) =>
+  plans.length > 1 && (
+    <Card title="All plans">
+      <Table
+        rows={plans}
+        rowKey={({ id }) => id}
+        pageSize={10}
+        columns={[
+          { title: 'Plan', cell: ({ id }) => <a href={href('resharding', { plan: id })}>{id}</a> },
+          { title: 'State', cell: ({ state }) => <Badge state={state} /> },
+          { title: 'Started', cell: ({ created }) => <Time at={created} /> },
+        ]}
+      />
+    </Card>
+  );

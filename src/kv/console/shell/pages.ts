@@ -1,0 +1,31 @@
+/** The console's pages, in the order of the navigation. */
+import type { FunctionComponent } from 'preact';
+import { NodesPage } from '../cluster/nodes-page.js';
+import { ShardsPage } from '../cluster/shards-page.js';
+import { KeysPage } from '../keys/keys-page.js';
+import type { PageName, Params } from '../lib/route.js';
+import type { Session } from '../lib/session.js';
+import { EventsPage } from '../overview/events.js';
+import { OverviewPage } from '../overview/overview-page.js';
+import { LoadPage } from '../reshard/load-page.js';
+import { ReshardPage } from '../reshard/reshard-page.js';
+
+interface PageDefinition {
+  readonly name: PageName;
+  readonly label: string;
+  readonly reads: 'cluster' | 'keys';
+  readonly View: FunctionComponent<{ params: Params }>;
+}
+
+export const PAGES: readonly PageDefinition[] = [
+  { name: 'overview', label: 'Overview', reads: 'cluster', View: OverviewPage },
+  { name: 'keys', label: 'Keys', reads: 'keys', View: KeysPage },
+  { name: 'nodes', label: 'Nodes', reads: 'cluster', View: NodesPage },
+  { name: 'shards', label: 'Shards', reads: 'cluster', View: ShardsPage },
+  { name: 'resharding', label: 'Resharding', reads: 'cluster', View: ReshardPage },
+  { name: 'load', label: 'Hot spots', reads: 'cluster', View: LoadPage },
+  { name: 'events', label: 'Events', reads: 'cluster', View: EventsPage },
+];
+
+export const permittedPages = ({ monitor, grants }: Session): PageDefinition[] =>
+  PAGES.filter(({ reads }) => (reads === 'cluster' ? monitor : grants.length > 0));

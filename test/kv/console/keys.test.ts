@@ -1,0 +1,118 @@
+/** The console's handling of keys and values: escaping, folder listings, formats and grants. */
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import type { ListedKey, ListOptions } from '../../../src/kv/client/index.js';
+import { allows, grantedPrefixes } from '../../../src/kv/console/keys/grants.js';
+import { listFolder } from '../../../src/kv/console/keys/listing.js';
+import { formatJson, fromDraft, hexDump, toDraft } from '../../../src/kv/console/keys/value-formats.js';
+import { keyText, parseKey } from '../../../src/kv/console/lib/key-text.js';
+
+const anyBytes = fc.oneof(
+  fc.uint8Array().map((bytes) => Buffer.from(bytes)),
+  fc
+    .string({ unit: fc.constantFrom('\\', '\\x41', '\ufeff', '\r\n', 'é', '😀', ' ') })
+    .map((text) => Buffer.from(text)),
+);
+
+describe('key text', () => {
+  it('round-trips any bytes', () => {
+    fc.assert(fc.property(anyBytes, (key) => parseKey(keyText(key)).equals(key)));
+  });
+
+  it('reveals characters that would disguise a key', () => {
+    expect(keyText(Buffer.from('é\u202e\n'))).toBe('é\\xe2\\x80\\xae\\x0a');
+  });
+});
+
+describe('values', () => {
+  const indented = (json: string) =>
+    formatJson(json)
+      .map(({ text }) => text)
+      .join('');
+
+  it('survive a text area, which normalizes line ends', () => {
+    const survives = (value: Buffer) => {
+      const draft = toDraft(value, 'Text');
+      return fromDraft({ ...draft, text: draft.text.replace(/\r\n?/g, '\n') }).equals(value);
+    };
+    fc.assert(fc.property(anyBytes, survives));
+  });
+
+  it.each(['a', '0g'])('are rejected as hex %s', (text) => {
+    expect(() => fromDraft({ encoding: 'Hex', text })).toThrow('pairs of hex digits');
+  });
+
+  it('are indented like JSON.stringify', () => {
+    fc.assert(fc.property(fc.jsonValue(), (json) => indented(JSON.stringify(json)) === JSON.stringify(json, null, 2)));
+  });
+
+  it('keep large numbers and the order of members', () => {
+    expect(indented('{"2":9007199254740993,"1":1.0}')).toBe('{\n  "2": 9007199254740993,\n  "1": 1.0\n}');
+  });
+
+  it('are dumped as offset, hex and ASCII', () => {
+    expect(hexDump(Buffer.from('0123456789abcdefA\0')).split('\n')[1]).toMatch(/^00000010 {2}41 00 +A\.$/);
+  });
+});
+
+describe('a folder listing', () => {
+  const numbered = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix}${1000 + i}`);
+
+  async function browse(keys: string[], prefix: string) {
+    const result = { paths: [] as string[], pages: 0, requests: 0 };
+    async function listPage({ start = '', limit = 0 }: ListOptions = {}) {
+      result.requests++;
+      const rest = keys.filter((key) => key.startsWith(prefix) && key >= String(start)).sort();
+      const items = rest.slice(0, limit).map((key) => ({ key: Buffer.from(key) }) as ListedKey);
+      return { items, cursor: rest.length > limit ? 'more' : null };
+    }
+    for (let start: Buffer | null | undefined; start !== null; result.pages++) {
+      const { entries, next } = await listFolder({ listPage }, { prefix: Buffer.from(prefix), start });
+      result.paths.push(...entries.map(({ path }) => String(path)));
+      start = next;
+    }
+    return result;
+  }
+
+  it('skips the contents of a large folder', async () => {
+    const keys = ['a/', 'a/b', ...numbered('a/b/', 5_000), 'a/b0', 'z'];
+    expect(await browse(keys, 'a/')).toEqual({ paths: ['a/', 'a/b', 'a/b/', 'a/b0'], pages: 1, requests: 2 });
+  });
+
+  it('pages through plain keys', async () => {
+    expect(await browse(numbered('k', 250), '')).toMatchObject({ paths: numbered('k', 250), pages: 3 });
+  });
+
+  it.each([99, 100, 101])(
+    'bounds the requests of a page and lists each entry once, with folders of %i',
+    async (size) => {
+      const names = numbered('f', 20);
+      const keys = names.flatMap((name) => [...numbered(`${name}/`, size), `${name}x`]);
+      expect(await browse(keys, '')).toMatchObject({
+        paths: names.flatMap((name) => [`${name}/`, `${name}x`]),
+        pages: 2,
+      });
+    },
+  );
+});
+
+describe('grants', () => {
+  const grants = [
+    { prefix: 'b/', access: 'read' },
+    { prefix: 'a/own/', access: 'readwrite' },
+    { prefix: 'a/', access: 'read' },
+  ] as const;
+
+  it.each([
+    ['read', 'a/x', true],
+    ['read', 'a', false],
+    ['readwrite', 'a/x', false],
+    ['readwrite', 'a/own/x', true],
+  ] as const)('allow %s on %s: %s', (access, key, expected) => {
+    expect(allows(grants, access, Buffer.from(key))).toBe(expected);
+  });
+
+  it('offer their outermost prefixes as folders', () => {
+    expect(grantedPrefixes(grants, Buffer.alloc(0)).map(String)).toEqual(['a/', 'b/']);
+  });
+});
