@@ -110,6 +110,7 @@ describe('quorate dev', () => {
     const endpoints = await whenReady(first);
     const firstMs = Math.round(performance.now() - startMs);
     expect(endpoints).toEqual([0, 1, 2].map((i) => `http://127.0.0.1:${port + i}`));
+    expect(first.out()).toMatch(/^web console: http:\/\/127\.0\.0\.1:\d+\/ui\/$/m);
     expect(first.out().match(/^curl .*$/gm)).toHaveLength(3);
     for (const [i, base] of endpoints.entries()) expect(await put(base, `dev${i}`, `value ${i}`)).toBe(201);
     const nodes = nodesOf(first);

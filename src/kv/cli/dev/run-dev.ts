@@ -115,11 +115,13 @@ function announce(options: DevOptions, directory: string, { topology, nodes, sec
     `${curl} ${at(1)}/v1/kv/greeting`,
     `${curl} ${at(2)}/v1/cluster`,
   ];
-  const result = { endpoints, data: directory, ...topology, ...files, curl: curls };
+  const result = { endpoints, console: `${at(0)}/ui/`, data: directory, ...topology, ...files, curl: curls };
   return print(options.output, result, (colors) =>
     [
       `${colors.green('ready')}: ${topology.nodes} nodes, data in ${directory}`,
       ...nodes.map((node) => `  ${node.id}  ${node.url}  log ${node.log}`),
+      '',
+      `web console: ${colors.bold(result.console)}`,
       '',
       ...curls,
       '',

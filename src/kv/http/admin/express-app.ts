@@ -14,6 +14,7 @@ import type { Caller, Permission } from '../../api/access.js';
 import type { AdminService, KvService } from '../../api/index.js';
 import type { ApiOperation } from '../../api/request-observers.js';
 import { fail, ok } from '../../api/result.js';
+import { CONSOLE_PATHS, consoleResponse } from '../console-page.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { parseJson } from '../server/json-input.js';
 import { parseQuery, pathEnd } from '../server/query.js';
@@ -46,6 +47,7 @@ export function createExpressApp(options: ExpressAppOptions): App {
   // `parseQuery` is used instead.
   app.set('query parser', false);
   app.use(beginCall(options));
+  app.route(CONSOLE_PATHS).get(serveConsole(options)).all(rejectMethod('GET, HEAD', options));
   const endpoints = createEndpoints(options.admin, () => kv.epoch());
   // Deny by default: what is mounted below needs a token unless it is declared public, and so do unknown paths.
   const publicPaths = new Set(endpoints.filter(({ permission }) => permission === 'public').map(({ path }) => path));
@@ -159,6 +161,12 @@ function mount(app: Express, path: string, endpoints: readonly Endpoint[], optio
 function rejectMethod(allow: string, { kv, responder }: ExpressAppOptions): RequestHandler {
   return (req, res) =>
     responder.send(callOf(res, req), rejectionResponse(methodNotAllowed(req.method, allow), kv.epoch()));
+}
+
+/** Public: the page holds no data, and asks for a token if the request for it had none. */
+function serveConsole({ kv, responder }: ExpressAppOptions): RequestHandler {
+  return async (req, res) =>
+    responder.send(callOf(res, req, 'probe'), await consoleResponse(req, callerOf(res).principal === null, kv.epoch()));
 }
 
 function serve(endpoint: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {

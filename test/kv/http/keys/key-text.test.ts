@@ -95,7 +95,7 @@ describe('paths are taken literally', () => {
     expect(api.kv.requests).toEqual([]);
   });
 
-  it.each(['/v1/kvx', '/v1/KV/a', '/v2/kv/a', '/', '//v1/kv/a', '/v1', '*'])('%j is 404 not_found', async (target) => {
+  it.each(['/v1/kvx', '/v1/KV/a', '/v2/kv/a', '//v1/kv/a', '/v1', '*'])('%j is 404 not_found', async (target) => {
     const reply = await api.raw('GET', target);
     expect([reply.status, JSON.parse(reply.body).code]).toEqual([404, 'not_found']);
   });
