@@ -1,0 +1,241 @@
+/** Uses the web console in Chromium on a real, secure cluster. The tests run in order and share it. */
+import type { Browser } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { HAS_CHROMIUM, launchBrowser } from './support/browser.js';
+import { ConsoleTab } from './support/console-tab.js';
+import { startCluster } from './support/embedded.js';
+import { LocalCluster } from './support/local-cluster.js';
+
+const PAGES = ['Overview', 'Keys', 'Nodes', 'Shards', 'Resharding', 'Hot spots', 'Events'];
+
+describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
+  let cluster: LocalCluster;
+  let client: QuorateClient;
+  let browser: Browser;
+  let tab: ConsoleTab;
+  /** Matches the browser errors that a test provokes. Any other error fails it. */
+  let provoked: RegExp | null;
+
+  beforeAll(async () => {
+    browser = await launchBrowser();
+    cluster = await LocalCluster.start({ secure: true });
+    client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
+    // With the shard map, the client sends these writes as batches.
+    await client.cluster();
+    await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.put(`bulk/${i}`, 'x'.repeat(1_000))));
+  }, 120_000);
+  afterAll(() => Promise.all([client?.close(), browser?.close(), cluster?.close()]));
+  beforeEach(async () => {
+    provoked = null;
+    tab = await ConsoleTab.open(browser, cluster.node('n1').http);
+  });
+  afterEach(async () => {
+    await tab.page.context().close();
+    expect(tab.errors.filter((error) => !provoked?.test(error))).toEqual([]);
+  });
+
+  async function visit(view: string, token = cluster.access.token!): Promise<void> {
+    await tab.page.goto(`/#/${view}`);
+    await tab.logIn(token);
+  }
+  const expectAccessible = async () => expect.soft(await tab.accessibilityFindings()).toEqual([]);
+  const navigation = () => tab.labelled('Pages').getByRole('link').allTextContents();
+  const stored = async (key: string) => (await client.get(key))?.value.toString();
+
+  it('rejects a wrong token, keeps a right one across a reload, and logs out', async () => {
+    provoked = /401.*whoami/;
+    await visit('', 'a-token-that-nobody-issued');
+    await tab.page.getByRole('alert').waitFor();
+    await expectAccessible();
+    await tab.logIn(cluster.access.token!);
+    await tab.sees('All 2 shards serve on 3 healthy nodes');
+    await tab.page.reload();
+    await tab.press('Log out');
+    await tab.page.reload();
+    await tab.sees('requires a token');
+  });
+
+  it('creates a key, follows its changes, edits it without losing its TTL, and deletes it', async () => {
+    provoked = /404.*app\/config/;
+    await visit('keys');
+    await tab.press('New key');
+    await tab.page.keyboard.type('app/config');
+    await tab.labelled('Value').fill('1');
+    await tab.labelled('TTL').fill('1h');
+    await tab.press('Save');
+    await tab.sees('in 60m');
+    await client.incr('app/config', 123_455);
+    await tab.sees('123456');
+    await tab.press('Edit');
+    await tab.labelled('Value').fill('{"on":true}');
+    await tab.press('Save');
+    await tab.sees('"on": true');
+    await expectAccessible();
+    expect(await client.getJson('app/config')).toMatchObject({ value: { on: true }, expiresInMs: expect.any(Number) });
+    await tab.press('Delete', 'Delete key');
+    await tab.sees('No keys with this prefix');
+  });
+
+  it('does not overwrite a concurrent change, even one that it has not heard of', async () => {
+    provoked = /412/;
+    await client.put('app/shared', 'first');
+    await visit('keys?key=app/shared');
+    await tab.press('Edit');
+    await tab.labelled('Value').fill('mine');
+    await tab.page.route('**/v1/kv/app/shared*', async (route) => {
+      if (route.request().method() === 'PUT') await client.put('app/shared', 'theirs');
+      await route.continue();
+    });
+    await tab.press('Save');
+    await tab.sees('theirs');
+    await tab.page.unrouteAll({ behavior: 'wait' });
+    await expectAccessible();
+    expect(await stored('app/shared')).toBe('theirs');
+    await tab.press('Keep my version', 'Save');
+    await tab.button('Edit').waitFor();
+    expect(await stored('app/shared')).toBe('mine');
+  });
+
+  it('shows hostile keys and values as text, and keeps them from running when opened directly', async () => {
+    const script = `sessionStorage.setItem('ran', 1)`;
+    const name = `"><img src=x onerror="${script}">#?&%`;
+    const value = `<svg xmlns="http://www.w3.org/2000/svg"><script>${script}</script></svg>`;
+    await client.put(`evil/${name}`, value, { contentType: 'text/html' });
+    await client.put('evil/image', value, { contentType: 'image/svg+xml' });
+    await client.put(Buffer.from('evil/\xff', 'latin1'), Buffer.from([0, 0xfe, 0xff]));
+    await visit('keys?prefix=evil/');
+    await tab.link(name).click();
+    await tab.sees(value, `evil/${name}`);
+    await tab.link('\\xff').click();
+    await tab.sees('00 fe ff');
+    expect(tab.errors).toEqual([]);
+
+    provoked = /sandbox|Trusted|favicon/;
+    await expect(tab.page.evaluate(`document.body.innerHTML = '<b>'`)).rejects.toThrow('TrustedHTML');
+    await tab.page.setExtraHTTPHeaders({ Authorization: `Bearer ${cluster.access.token}` });
+    for (const key of [name, 'image']) {
+      expect((await tab.page.goto(`/v1/kv/evil/${encodeURIComponent(key)}`))?.status()).toBe(200);
+    }
+    await tab.page.goto('/ui/');
+    expect(await tab.page.evaluate('Object.keys(sessionStorage)')).toEqual(['quorate.token']);
+  });
+
+  it('offers a prefix token only its keys, until it is revoked', async () => {
+    await client.putRole('reader', [{ prefix: 'bulk/', access: 'read' }]);
+    const { id, token } = await client.createToken({ name: 'reader', roles: ['reader'] });
+    await visit('', token);
+    for (const link of ['bulk/', 'Next page', '200']) await tab.link(link).click();
+    await tab.sees('xxxx');
+    expect(await navigation()).toEqual(['Keys']);
+    expect(await tab.button('Edit').or(tab.button('New key')).count()).toBe(0);
+    expect(tab.errors).toEqual([]);
+    provoked = /401/;
+    await client.revokeToken(id);
+    await tab.sees('expired or was revoked');
+  });
+
+  it('offers a monitor token no keys and no actions', async () => {
+    await visit('keys', (await client.createToken({ name: 'monitor', roles: ['monitor'] })).token);
+    await tab.sees('may not read the keys');
+    expect(await navigation()).toEqual(PAGES.filter((name) => name !== 'Keys'));
+    for (const [page, text] of Object.entries({
+      Nodes: 'Certificate expires',
+      Resharding: 'No plans',
+      'Hot spots': 'No hot keys',
+    })) {
+      await tab.link(page).click();
+      await tab.sees(text);
+      expect(await tab.page.getByRole('button', { name: /Drain|Transfer|Preview/ }).count()).toBe(0);
+    }
+  });
+
+  it('previews and runs a reshard from 2 to 4, then shows its receipts and the earlier map', async () => {
+    await visit('resharding');
+    await tab.labelled('Shards').fill('4');
+    await tab.press('Preview');
+    await tab.sees(/s[12] → s4/, 'Slot map');
+    await expectAccessible();
+    expect(await client.plans()).toEqual([]);
+    await tab.press('Start', 'Start resharding');
+    await tab.button('s4 4,096').waitFor();
+    await tab.labelled('Plan p1').getByRole('status').getByText('done').waitFor();
+    await tab.press('Receipts');
+    await tab.sees(/^match$/);
+    await tab.labelled('Epoch').press('Home');
+    await tab.button('s2 8,192').waitFor();
+    expect(tab.page.url()).toContain('epoch=1');
+  });
+
+  it('pauses, resumes and cancels a plan', async () => {
+    const { id } = await client.move({ slots: '0-4000', to: 's2', maxRateBytes: 4_096 });
+    await visit('resharding');
+    await tab.press('Pause');
+    await tab.sees('paused', `Plan ${id}`);
+    await tab.press('Resume');
+    await tab.sees('running', `Plan ${id}`);
+    await tab.press('Cancel', 'Cancel plan');
+    await tab.sees('cancelled', 'All plans');
+  });
+
+  it.each(['light', 'dark'] as const)(
+    'has no accessibility finding on any page in the %s theme',
+    async (colorScheme) => {
+      await tab.page.emulateMedia({ colorScheme });
+      await visit('');
+      for (const name of PAGES) {
+        await tab.link(name).press('Enter');
+        await tab.page.getByRole('heading', { name, level: 1 }).waitFor();
+        await expectAccessible();
+      }
+    },
+  );
+
+  it('transfers leadership and drains a node, each after a confirmation', async () => {
+    await cluster.whenReady(await cluster.join('n4'));
+    await visit('nodes');
+    await tab.press('Transfer');
+    const leader = await tab.labelled('New leader').inputValue();
+    await expectAccessible();
+    const [response] = await Promise.all([
+      tab.page.waitForResponse(/transfer-leader/),
+      tab.press('Transfer leadership'),
+    ]);
+    expect(await response.json()).toMatchObject({ id: 's1', leader });
+
+    await tab.page.getByRole('row', { name: /^n4/ }).getByRole('button').click();
+    await tab.page.keyboard.press('Escape');
+    await tab.page.locator('dialog').waitFor({ state: 'detached' });
+    expect((await client.cluster()).nodes.at(-1)).toMatchObject({ id: 'n4', state: 'healthy' });
+    // The focus is back on the button that opened the dialog.
+    await tab.page.keyboard.press('Enter');
+    await tab.press('Drain node');
+    await tab.link('n4').waitFor({ state: 'detached' });
+  });
+
+  it('shows killed nodes go down and return, and loads without a quorum', async () => {
+    await visit('');
+    await tab.sees('3 healthy nodes', 'Health');
+    await cluster.kill(cluster.node('n3'));
+    await tab.sees('n3 is down', 'Health');
+    await cluster.kill(cluster.node('n2'));
+    await tab.page.reload();
+    await tab.sees('no leader and cannot serve', 'Health');
+    expect(await tab.labelled('n2: down').count()).toBe(4);
+    await expectAccessible();
+    for (const id of ['n2', 'n3']) cluster.startNode(cluster.node(id));
+    await tab.sees('All 4 shards serve on 3 healthy nodes', 'Health');
+  });
+
+  it('needs no login on an embedded cluster, and points to another node when its own stops', async () => {
+    const embedded = await startCluster();
+    onTestFinished(() => embedded.close());
+    await tab.page.goto(embedded.endpoints[0]!);
+    await tab.sees('3 healthy nodes', 'Health');
+    expect(tab.errors).toEqual([]);
+    provoked = /net::ERR_|503/;
+    await embedded.stopNode('n1');
+    await tab.page.getByRole('alert').getByRole('link', { name: 'n2' }).click();
+    await tab.sees('n1 is down', 'Health');
+  });
+});
