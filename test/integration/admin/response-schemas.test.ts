@@ -75,7 +75,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.reshard, { shards: 3, by: 'bytes', dry_run: true });
   const { id } = await call(admin.reshard, { shards: 3, by: 'keys', exclude_nodes: ['n4'], dry_run: false });
   while ((await call(admin.plan, { id })).state === 'running') await cluster.scheduler.runFor(20);
-  expect((await call(admin.plans, {})).plans).toMatchObject([{ id, state: 'done' }]);
+  expect((await call(admin.plans, {})).plans).toMatchObject([{ id, state: 'done' }, { state: 'cancelled' }]);
   await call(admin.latestPlan, {});
   expect((await call(admin.receipts, { id, after: 0, limit: 1 })).receipts).toHaveLength(1);
 
