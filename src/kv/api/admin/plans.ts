@@ -119,9 +119,7 @@ export const plan = component('Plan', {
   replica_changes: z.array(replicaChange).optional().describe('Existing shards whose number of replicas changes'),
   retired_shards: strings.optional(),
   warnings: strings.optional(),
-  history: history
-    .optional()
-    .describe('All plans, newest first; only in GET /v1/admin/reshard'),
+  history: history.optional().describe('All plans, newest first; only in GET /v1/admin/reshard'),
   by: shareBy.optional(),
   excluded_shards: strings.optional(),
   excluded_nodes: strings.optional(),

@@ -27,8 +27,8 @@ export function Health() {
           <p>{details.map((detail) => `${sentence(detail)}. `)}</p>
           {quorumLost ? (
             <p>
-              A shard needs a majority of its replicas. Restart {down.join(', ')}, or see <code>quorate recover</code>{' '}
-              if the data is lost.
+              A majority of replicas is needed. Restart {down.join(', ')}, or see <code>quorate recover</code> if the
+              data is lost.
             </p>
           ) : (
             [...missing].slice(0, 3).map((line) => <p key={line}>{line}.</p>)
