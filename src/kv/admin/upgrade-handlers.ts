@@ -38,7 +38,7 @@ async function readStatus(context: AdminContext, deadline: Deadline): Promise<Re
   const [newest, report] = await Promise.all([controller.map(null, remainingMs), controller.plan(null, remainingMs)]);
   if (newest === null || report === null) return controllerTimeout(context, 'unavailable');
   if (newest === 'missing') return noMap(context);
-  maps.offer(newest.map, newest.retired);
+  maps.offer(newest.map, newest.retired, newest.histories);
   return ok(upgradeView(context, newest.map, report.plan !== null && !isFinished(report.plan)));
 }
 

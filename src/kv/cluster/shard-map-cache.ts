@@ -132,7 +132,7 @@ export class ShardMapCache {
   }
 
   /** Installs `map` if it is newer than the current one. */
-  offer(map: ShardMap, retired: readonly GroupId[], histories: readonly Tombstone[] = []): void {
+  offer(map: ShardMap, retired: readonly GroupId[], histories: readonly Tombstone[] | undefined): void {
     if (this.#map !== null && map.epoch <= this.#map.epoch) return;
     const owner = new Int32Array(SLOT_COUNT);
     for (const shard of map.shards) for (const [first, last] of shard.slots) owner.fill(shard.id, first, last + 1);
@@ -144,7 +144,7 @@ export class ShardMapCache {
     }
     this.#map = map;
     this.#retired = retired;
-    this.#histories = new Map(histories.map((tombstone) => [tombstone.shard, tombstone]));
+    this.#histories = new Map(histories?.map((tombstone) => [tombstone.shard, tombstone]));
     this.#owner = owner;
     this.#shards = new Map(map.shards.map((shard) => [shard.id, shard]));
     const groups = groupsOf(map);

@@ -67,7 +67,7 @@ describe.each(Object.entries(READERS))('a session %s', (_, read) => {
     expect(await read(cluster, follower, token)).toBe('old');
     cluster.scheduler.after(100, () => {
       for (const spy of outdated) spy.mockRestore();
-      maps.offer(cluster.node(leader).maps.map!, []);
+      maps.offer(cluster.node(leader).maps.map!, [], []);
     });
     expect(await read(cluster, follower, written.token)).toBe('new');
   });

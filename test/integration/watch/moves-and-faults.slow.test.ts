@@ -1,5 +1,5 @@
 /** Watches across slot moves, retired shards, snapshots, lagging replicas and outages. */
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { moveKey, ownerOf, rejection, reshard, TestWatch } from './test-watch.js';
 
@@ -92,6 +92,17 @@ it('keeps the order of two keys that swap shards', async () => {
   }
   const changes = await (await TestWatch.open(cluster, 'n2', bookmark)).read(6);
   for (const key of ['a', 'b']) expect(only(key, changes)).toEqual(values(key, 3));
+});
+
+it('keeps the history of a retired shard on a node that gets the map through the upgrade status', async () => {
+  cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  const { maps, admin } = cluster.node('n3');
+  const dropMaps = vi.spyOn(maps, 'offer').mockReturnValue();
+  await reshard(cluster, 1);
+  await cluster.scheduler.runFor(1_000);
+  dropMaps.mockRestore();
+  await cluster.settle(admin.upgrade({}, 5_000));
+  expect(maps.retiredHistory(2)).toBeDefined();
 });
 
 it('reads a retired shard that has lost its quorum, and stays ready', async () => {

@@ -51,7 +51,7 @@ function setup(takesMs: readonly number[]) {
     report: null,
   };
   const maps = new ShardMapCache();
-  maps.offer(map, []);
+  maps.offer(map, [], []);
   const admin = memberHandlers({
     controllerNodes: () => ['n1'],
     self: 'n1',

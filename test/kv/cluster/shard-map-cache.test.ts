@@ -14,7 +14,7 @@ const SLOT = 5;
 /** Returns the owner of `SLOT` after each map. */
 const ownersAfter = (maps: ShardMapCache, ...newer: ShardMap[]): number[] =>
   newer.map((map) => {
-    maps.offer(map, []);
+    maps.offer(map, [], []);
     return maps.ownerOf(SLOT);
   });
 
@@ -22,7 +22,7 @@ describe('an ownership hint', () => {
   const before = mapOf(4, [[0, 99]], [[100, 199]]);
   const hinted = (): ShardMapCache => {
     const maps = new ShardMapCache();
-    maps.offer(before, []);
+    maps.offer(before, [], []);
     maps.hintOwner([[0, 9]], 2, 4);
     expect([maps.ownerOf(SLOT), maps.ownerOf(10)]).toEqual([2, 1]);
     return maps;
@@ -48,7 +48,7 @@ describe('an ownership hint', () => {
 
   it('is ignored if it is outdated or names an unknown shard', () => {
     const maps = new ShardMapCache();
-    maps.offer(before, []);
+    maps.offer(before, [], []);
     maps.hintOwner([[0, 9]], 2, 3);
     maps.hintOwner([[0, 9]], 3, 4);
     expect(maps.ownerOf(SLOT)).toBe(1);

@@ -11,7 +11,7 @@ it('warns once per local two-replica shard and membership', () => {
   warnOnTwoReplicas('n1', maps, (level, text) => logs.push(`${level} ${text}`));
   let epoch = 0;
   const offer = (...shards: string[][]): string[] => {
-    maps.offer({ ...mapOf(FOUR, shards), epoch: ++epoch }, []);
+    maps.offer({ ...mapOf(FOUR, shards), epoch: ++epoch }, [], []);
     return logs.splice(0);
   };
   const pair = (shard: string, nodes: string): string =>

@@ -69,7 +69,7 @@ function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
   /** Publishes a map at the controller and delivers it to the node. */
   const publish = async (map: ShardMap, retired: readonly number[] = []): Promise<void> => {
     controller.newest = { map, retired };
-    maps.offer(map, retired);
+    maps.offer(map, retired, []);
     await scheduler.runFor(1);
     await new Promise(setImmediate);
   };
@@ -90,7 +90,7 @@ describe('ReplicaReconciler', () => {
     const node = { id: 'n1', http: '', peer: '', labels: {} };
     await publish({ ...mapOf(1, [1]), nodes: [{ ...node, incarnation: 'old' }] });
     // The response from the controller is older than the cached map.
-    maps.offer({ ...mapOf(9, [1], ['n2', 'n3', 'n1']), nodes: [{ ...node, incarnation: 'new' }] }, []);
+    maps.offer({ ...mapOf(9, [1], ['n2', 'n3', 'n1']), nodes: [{ ...node, incarnation: 'new' }] }, [], []);
     await scheduler.runFor(1);
     expect(log).toEqual([]);
   });
@@ -118,7 +118,7 @@ describe('ReplicaReconciler', () => {
   it('does not recreate a retired shard from an old map', async () => {
     const { scheduler, maps, controller, log } = setup();
     controller.newest = { map: mapOf(9, [1]), retired: [2] };
-    maps.offer(mapOf(3, [1, 2]), []);
+    maps.offer(mapOf(3, [1, 2]), [], []);
     await scheduler.runFor(1_000);
     await new Promise(setImmediate);
     expect(log).toEqual(['create 1 as 1 of 2, first']);
@@ -129,14 +129,14 @@ describe('ReplicaReconciler', () => {
     const { scheduler, maps, controller, log, publish } = setup();
     await publish(mapOf(1, [1]));
     controller.newest = { map: mapOf(3, []), retired: [1] };
-    maps.offer(mapOf(2, [1], ['n2', 'n3']), []);
+    maps.offer(mapOf(2, [1], ['n2', 'n3']), [], []);
     await scheduler.runFor(1_000);
     expect(log.at(-1)).toBe('remove 1');
   });
 
   it('waits for the controller before creating a replica', async () => {
     const { scheduler, maps, controller, log } = setup();
-    maps.offer(mapOf(3, [1]), []);
+    maps.offer(mapOf(3, [1]), [], []);
     await scheduler.runFor(1_000);
     expect(log).toEqual([]);
     controller.newest = { map: mapOf(3, [1]), retired: [] };
@@ -237,7 +237,7 @@ describe('ReplicaReconciler after a membership change', () => {
     const { scheduler, maps, controller, log, publish } = setup();
     await publish(mapOf(1, [1]));
     controller.newest = { map: mapOf(7, [1]), retired: [] };
-    maps.offer(changed(2, { members: [n2(2)] }), []);
+    maps.offer(changed(2, { members: [n2(2)] }), [], []);
     await scheduler.runFor(1_000);
     await new Promise(setImmediate);
     expect(log).toHaveLength(1);

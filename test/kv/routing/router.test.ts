@@ -152,7 +152,7 @@ class Fixture {
       inflightBytes: 1_000,
       describeUnhealthy: () => this.unhealthy,
     });
-    if (options.map !== null) this.maps.offer(options.map ?? mapOf(3), []);
+    if (options.map !== null) this.maps.offer(options.map ?? mapOf(3), [], []);
   }
 
   /** Returns an array that collects the request's outcomes. */
@@ -549,7 +549,7 @@ describe('a forwarded write', () => {
     fixture.reply(call, { ...FROZEN, state: SlotState.Purging });
     await fixture.run(1);
     expect(fixture.calls).toHaveLength(1);
-    fixture.maps.offer(mapOf(4, 2, ['n5']), []);
+    fixture.maps.offer(mapOf(4, 2, ['n5']), [], []);
     await fixture.run(0);
     expect(fixture.calls.map(({ to }) => to)).toEqual(['n2', 'n5']);
     fixture.reply(fixture.calls[1]!, STORED);
@@ -574,7 +574,7 @@ describe('a forwarded write', () => {
 
   it('is retried at once if the map changed during the attempt', () => {
     const { fixture, call } = forwarded();
-    fixture.maps.offer(mapOf(4, 2, ['n5']), []);
+    fixture.maps.offer(mapOf(4, 2, ['n5']), [], []);
     fixture.reply(call, { ...FROZEN, state: SlotState.Purging });
     expect(fixture.calls.map(({ to }) => to)).toEqual(['n2', 'n5']);
   });
@@ -582,7 +582,7 @@ describe('a forwarded write', () => {
   it('names the shard that applied it, even after a map change', async () => {
     const { fixture, outcomes, call } = forwarded(idempotent);
     await fixture.run(1_100);
-    fixture.maps.offer(mapOf(4, 2, ['n5']), []);
+    fixture.maps.offer(mapOf(4, 2, ['n5']), [], []);
     await fixture.run(2_000);
     fixture.reply(call, STORED);
     expect(outcomes).toMatchObject([{ kind: 'stored', shard: 's1' }]);
