@@ -24,7 +24,7 @@ export {
 export type { ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export type { PinnedRecords } from './commands/list.js';
-export { decodeStoredItem, joinRecords, RecordTally, type StoredItem, splitRecords } from './format/backup-page.js';
+export { decodeStoredItem, joinRecords, RecordTally, splitRecords } from './format/backup-page.js';
 export { DecodeError } from './format/byte-reader.js';
 export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { CorruptStateError } from './format/corrupt-state-error.js';

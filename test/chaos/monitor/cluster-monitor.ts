@@ -10,7 +10,7 @@ const REQUEST_TIMEOUT_MS = 1_000;
 const SERVER_TIMEOUT_MS = 700;
 
 /** Returns null on any failure. */
-export async function viewOf(endpoint: string): Promise<ClusterView | null> {
+async function viewOf(endpoint: string): Promise<ClusterView | null> {
   try {
     const response = await rawRequest(endpoint, `/v1/cluster?timeout=${SERVER_TIMEOUT_MS}ms`, {
       timeoutMs: REQUEST_TIMEOUT_MS,

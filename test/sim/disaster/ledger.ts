@@ -7,7 +7,7 @@ import type { SimCluster } from '../../support/sim-cluster.js';
 
 type Transfer = readonly [debit: string, credit: string];
 
-export const clientOf = (cluster: SimCluster): QuorateClient =>
+const clientOf = (cluster: SimCluster): QuorateClient =>
   cluster.http.client({
     endpoints: [...cluster.machines.keys()].map((id) => `http://${id}:80`),
     timeoutMs: 10_000,
