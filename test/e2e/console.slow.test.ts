@@ -21,8 +21,6 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     browser = await launchBrowser();
     cluster = await LocalCluster.start({ secure: true });
     client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
-    // With the shard map, the client sends these writes as batches.
-    await client.cluster();
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.put(`bulk/${i}`, 'x'.repeat(1_000))));
   }, 120_000);
   afterAll(() => Promise.all([client?.close(), browser?.close(), cluster?.close()]));

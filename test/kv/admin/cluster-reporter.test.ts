@@ -49,7 +49,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
   const reporter = new ClusterReporter({
     ...common,
     controller: caller,
-    host: { groups: () => [], unopenedGroups: () => [] },
+    host: { get: () => undefined, groups: () => [], unopenedGroups: () => [] },
     liveness: {
       state: () => 'healthy',
       stateSinceMs: () => 0,
