@@ -8,10 +8,10 @@ import { encodePageRecord, PageKind } from '../../../src/kv/store/format/page-co
 import { joinRecords, type KvStateMachine } from '../../../src/kv/store/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { keyRecord, keyRecords } from '../../kv/backup/sample-backup.js';
+import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import { get, put, type SimCluster } from '../../support/sim-cluster.js';
 import { call, rejection, TestWatch } from '../watch/test-watch.js';
-import { backupOf, Destination, INTERRUPTED } from './destination.js';
 
 const KEYS = 100;
 const backup = await backupOf(keyRecords(KEYS));

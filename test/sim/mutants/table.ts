@@ -452,6 +452,15 @@ export const MUTANTS: readonly Mutant[] = [
     replace: '() => []',
     seed: 1,
   },
+  {
+    name: 'aborted-restore-kept',
+    property: 'a part of a backup is never served',
+    file: 'src/kv/store/migration/restore-commands.ts',
+    find: 'command.discard && progress',
+    replace: 'false && progress',
+    caughtBy: 'serves',
+    seed: 1,
+  },
 
   // Recovery from a lost majority
   {
@@ -464,7 +473,7 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 5,
   },
 
-  // Two-phase commit
+  // Access control
   {
     name: 'token-cache-trusted-forever',
     property: 'a node that is cut off stops accepting a revoked token',
@@ -481,6 +490,8 @@ export const MUTANTS: readonly Mutant[] = [
     replace: 'true ||',
     seed: 2,
   },
+
+  // Two-phase commit
   {
     name: 'decision-forgotten-early',
     property: 'a decision outlives the locks of its participants',

@@ -33,6 +33,7 @@ import { checkGracefulStop } from '../final-checks/leader-transfer.js';
 import { checkLongOutage } from '../final-checks/long-outage.js';
 import { type AuditContext, auditQuiescent } from '../final-checks/quiescent-audit.js';
 import { NoUnsafeRetry } from '../invariants/idempotency/no-unsafe-retry.js';
+import { runFaultyRestore } from '../restore/faulty-restore.js';
 import { runScenarios } from '../scenarios/all.js';
 import { Backups } from '../workload/backups.js';
 import { Tokens } from '../workload/tokens.js';
@@ -71,8 +72,8 @@ const SECURE_PROBABILITY = 0.3;
 /** How far a stale read may exceed its bound: an election timeout of leader uncertainty, plus clock drift. */
 const STALE_TOLERANCE_MS = 2_000;
 
-/** A disaster costs about a third of a run. */
-const DISASTER_EVERY = 5;
+/** A disaster or a restore needs a cluster of its own, and costs about a third of a run. */
+const SECOND_CLUSTER_EVERY = 5;
 
 /** Polling interval of `#until`. */
 const POLL_MS = 25;
@@ -174,7 +175,9 @@ export class Simulation {
       }
     }
     const { seed } = this.#options;
-    if (this.#violation === null && seed % DISASTER_EVERY === 0) await this.#guarded(() => runDisaster(seed));
+    if (this.#violation === null && seed % SECOND_CLUSTER_EVERY === 0) await this.#guarded(() => runDisaster(seed));
+    if (this.#violation === null && seed % SECOND_CLUSTER_EVERY === 1)
+      await this.#guarded(() => runFaultyRestore(seed));
     return {
       seed: this.#options.seed,
       violation: this.#violation,

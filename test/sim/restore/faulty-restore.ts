@@ -1,5 +1,6 @@
 /** Interrupts, aborts and repeats restores under crashes, partitions and late requests. */
-import { expect, it } from 'vitest';
+import assert from 'node:assert/strict';
+import type { BackupReader } from '../../../src/kv/backup/archive/backup-reader.js';
 import { BackupError } from '../../../src/kv/backup/archive/target.js';
 import { abortRestore, restoreCluster } from '../../../src/kv/backup/restore/restore-cluster.js';
 import { QuorateError } from '../../../src/kv/client/index.js';
@@ -12,8 +13,6 @@ import { backupOf, Destination, INTERRUPTED } from './destination.js';
 
 const KEYS = 200;
 const SLOTS = Array.from({ length: KEYS }, (_, i) => slotOfKey(Buffer.from(`k${i}`)));
-const wanted = await backupOf(keyRecords(KEYS));
-const abandoned = await backupOf(SLOTS.map((_, i) => keyRecord(`abandoned${i}`)));
 
 /** Every 20 ms, checks what each replica serves, and sends a list with a random consistency to a random node. */
 function observe(cluster: SimCluster) {
@@ -65,7 +64,7 @@ async function rerunUntil(destination: Destination, phase: string, command: () =
   }
 }
 
-async function operate(destination: Destination): Promise<void> {
+async function operate(destination: Destination, wanted: BackupReader, abandoned: BackupReader): Promise<void> {
   await rerunUntil(destination, 'loading', () => restoreCluster(abandoned, destination.options(0.6)));
   await rerunUntil(destination, 'aborted', () => abortRestore(destination.options()));
   await rerunUntil(destination, 'loading', () => restoreCluster(wanted, destination.options(0.4)));
@@ -88,28 +87,31 @@ async function injectFault(cluster: SimCluster): Promise<void> {
   for (const id of crashed) await cluster.start(id);
 }
 
-it.each([1, 2, 3, 4])('serves all of the backup or none of it, with seed %i', async (seed) => {
+/** Throws unless the cluster serves all of the backup or none of it throughout, and all of it in the end. */
+export async function runFaultyRestore(seed: number): Promise<void> {
+  const wanted = await backupOf(keyRecords(KEYS));
+  const abandoned = await backupOf(SLOTS.map((_, i) => keyRecord(`abandoned${i}`)));
   const destination = await Destination.start({ seed, nodes: 3 + (seed % 2), shards: 3 });
   const { cluster } = destination;
   const seen = observe(cluster);
   await cluster.until(() => seen.lists.has(0), 'an empty list');
   Object.assign(cluster.http.faults, { loss: 0.01, delayMaxMs: 20, late: 0.03 });
   let finished = false;
-  const operator = operate(destination).finally(() => {
+  const operator = operate(destination, wanted, abandoned).finally(() => {
     finished = true;
   });
   while (!finished && cluster.scheduler.nowMs < 120_000) await injectFault(cluster);
-  expect([...seen.violations]).toEqual([]);
+  assert.deepEqual([...seen.violations], []);
   await cluster.settle(operator, 120_000);
   await cluster.untilHealthy();
   // Late duplicates of requests arrive within this time.
   await cluster.scheduler.runFor(10_000);
 
-  expect(seen).toEqual({ violations: new Set(), lists: new Set([0, 'error', KEYS]) });
-  expect(destination.storedKeys()).toBe(KEYS);
+  assert.deepEqual(seen, { violations: new Set(), lists: new Set([0, 'error', KEYS]) });
+  assert.deepEqual(destination.storedKeys(), KEYS);
   for (const { id, members } of cluster.controller().map()!.shards) {
     const hashes = members.map(({ node }) => (cluster.replica(node, id).machine as KvStateMachine).stateHash());
-    expect(new Set(hashes).size).toBe(1);
+    assert.deepEqual(new Set(hashes).size, 1);
   }
-  expect(cluster.errors).toEqual([]);
-});
+  assert.deepEqual(cluster.errors, []);
+}
