@@ -230,3 +230,13 @@ it('restores a prefix into a live cluster as ordinary writes', async () => {
   expect([await cluster.value('n1', 'a/1'), await cluster.value('n1', 'b')]).toEqual(['value of a/1', null]);
   await expect(restore('c', false)).rejects.toThrow('no key with this prefix');
 });
+
+it('does not restore the checkpoint of a mirror into a live cluster', async () => {
+  const { cluster, client } = await Destination.start();
+  const part = await backupOf([keyRecord('.quorate/mirror/'), keyRecord('a')]);
+  await cluster.put('n1', '.quorate/mirror/', 'promoted');
+  const options = { client, prefix: Buffer.alloc(0), keepExisting: false, nowMs: () => nowOf(cluster) };
+
+  expect(await cluster.settle(restorePrefix(part, options))).toEqual({ restored: 1, kept: 0, expired: 0 });
+  expect(await cluster.value('n1', '.quorate/mirror/')).toBe('promoted');
+});

@@ -2,6 +2,7 @@
 import type { QuorateClient } from '../../client/index.js';
 import { decodeRecord, decodeStoredItem } from '../../store/index.js';
 import { BulkWriter } from '../../transfer/bulk-writer.js';
+import { isCheckpointKey } from '../../transfer/mirror/checkpoint.js';
 import type { BackupReader } from '../archive/backup-reader.js';
 import { BackupError } from '../archive/target.js';
 
@@ -28,6 +29,8 @@ export async function restorePrefix(
     for (const record of records) {
       const { kind, key, row } = decodeStoredItem(record);
       if (kind !== 'key' || !key.subarray(0, prefix.length).equals(prefix)) continue;
+      // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
+      if (isCheckpointKey(key)) continue;
       const { value, contentType, expires_ms: expiresMs } = decodeRecord(row);
       const expiresInMs = expiresMs === 0 ? null : Math.ceil(expiresMs - nowMs());
       if (expiresInMs !== null && expiresInMs <= 0) {
