@@ -75,6 +75,29 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     await tab.sees('No keys with this prefix');
   });
 
+  it('asks before leaving the editor with an unsaved value', async () => {
+    await visit('keys');
+    await tab.press('New key');
+    await tab.labelled('Value').fill('draft');
+    const leave = (choice: 'accept' | 'dismiss') =>
+      Promise.all([tab.page.waitForEvent('dialog').then((dialog) => dialog[choice]()), tab.link('Nodes').click()]);
+    await leave('dismiss');
+    await tab.page.waitForURL(/new=true/);
+    expect(await tab.labelled('Value').inputValue()).toBe('draft');
+    await leave('accept');
+    await tab.sees('Select a node');
+  });
+
+  it('explains a TTL without a unit, and returns the focus when the editor closes', async () => {
+    await visit('keys?key=bulk/1');
+    await tab.press('Edit');
+    await tab.labelled('TTL').fill('60');
+    await tab.press('Save');
+    expect.soft(await tab.page.getByRole('alert').textContent()).toContain('a whole number with a unit');
+    await tab.press('Discard');
+    expect(await tab.page.locator(':focus').allTextContents()).toEqual(['Edit']);
+  });
+
   it('does not overwrite a concurrent change, even one that it has not heard of', async () => {
     provoked = /412/;
     await client.put('app/shared', 'first');

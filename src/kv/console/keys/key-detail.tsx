@@ -1,10 +1,9 @@
 /** One key: its metadata and live value, with editing and deletion. */
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { byteText, countText } from '../lib/format.js';
 import { parseKey } from '../lib/key-text.js';
 import { useSession } from '../lib/session.js';
-import { Button } from '../ui/controls.js';
 import { ConfirmButton } from '../ui/dialog.js';
 import { ShardName, Time } from '../ui/indicators.js';
 import { Card, Facts } from '../ui/layout.js';
@@ -23,13 +22,22 @@ export function KeyDetail({ name, onDeleted }: KeyDetailProps) {
   const { grants } = useSession();
   const query = useLiveKey(name);
   const [editing, setEditing] = useState(false);
+  const editButton = useRef<HTMLButtonElement>(null);
+  const wasEditing = useRef(false);
+  // Closing the editor removes the focused element.
+  useLayoutEffect(() => {
+    if (wasEditing.current) editButton.current?.focus();
+    wasEditing.current = editing;
+  }, [editing]);
   const stopEditing = () => {
     setEditing(false);
     query.refresh();
   };
   const actions = query.data && !editing && (
     <>
-      <Button onClick={() => setEditing(true)}>Edit</Button>
+      <button type="button" ref={editButton} onClick={() => setEditing(true)}>
+        Edit
+      </button>
       <DeleteKey name={name} revision={query.data.revision} onDeleted={onDeleted} />
     </>
   );

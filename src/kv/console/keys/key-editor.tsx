@@ -1,10 +1,11 @@
 /** Creates or edits a key. Every write is conditional, so it cannot overwrite a change that the user has not seen. */
 import { useState } from 'preact/hooks';
-import { formatDuration } from '../../api/duration.js';
+import { formatDuration, parseDuration } from '../../api/duration.js';
 import { hasCode } from '../../client/errors.js';
-import type { Duration, PutOptions } from '../../client/index.js';
+import type { PutOptions } from '../../client/index.js';
 import { useAction } from '../lib/hooks.js';
 import { parseKey } from '../lib/key-text.js';
+import { useLeaveGuard } from '../lib/route.js';
 import { useSession } from '../lib/session.js';
 import { Button, Field, Form, focus } from '../ui/controls.js';
 import { ErrorNotice, Notice } from '../ui/states.js';
@@ -27,6 +28,14 @@ function remainingTtl(stored: StoredKey | null): string {
   return formatDuration(Math.max(1, Math.ceil((stored.expiresAtMs - Date.now()) / 1_000)) * 1_000);
 }
 
+/** Returns milliseconds, or undefined for an empty field. */
+function parseTtl(text: string): number | undefined {
+  if (text.trim() === '') return undefined;
+  const ttlMs = parseDuration(text.trim());
+  if (ttlMs === null) throw new Error('The TTL must be a whole number with a unit (ms, s, m, h or d), above zero.');
+  return ttlMs;
+}
+
 const unchangedSince = (base: StoredKey | null): PutOptions =>
   base ? { ifMatch: base.revision } : { ifNoneMatch: '*' };
 
@@ -36,22 +45,30 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   const [isNew] = useState(current === null);
   const [base, setBase] = useState(current);
   const [name, setName] = useState(initial.name);
-  const [draft, setDraft] = useState(() => toDraft(current?.value ?? Buffer.alloc(0), 'Text'));
+  const [original] = useState(() => toDraft(current?.value ?? Buffer.alloc(0), 'Text'));
+  const [draft, setDraft] = useState(original);
   const [contentType, setContentType] = useState(current?.contentType ?? 'text/plain');
   // Until the user types a TTL, the key keeps its expiry.
   const [ttl, setTtl] = useState<string>();
   const conflict = !pending && current?.revision !== base?.revision;
+  const allowLeaving = useLeaveGuard(draft.text !== original.text);
+
+  function discard() {
+    allowLeaving();
+    onCancel();
+  }
 
   async function save() {
     const invalid = draft.encoding === 'Text' && /[/+]json\s*(;|$)/i.test(contentType) && jsonError(draft.text);
     if (invalid) throw new Error(`The value is not valid JSON: ${invalid}`);
-    const expiry = ((ttl ?? remainingTtl(base)).trim() || undefined) as Duration | undefined;
+    const expiry = parseTtl(ttl ?? remainingTtl(base));
     try {
       await client.put(parseKey(name), fromDraft(draft), { contentType, ttl: expiry, ...unchangedSince(base) });
     } catch (failure) {
       if (!hasCode(failure, 'precondition_failed')) throw failure;
       throw new Error(`Nothing was saved: the key ${base ? 'has changed' : 'already exists'}.`);
     }
+    allowLeaving();
     onSaved(name);
   }
 
@@ -74,7 +91,7 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
       {conflict && <Conflict name={name} current={current} onAccept={() => setBase(current)} />}
       <ErrorNotice error={error} />
       <div class="row end">
-        <Button onClick={onCancel}>Discard</Button>
+        <Button onClick={discard}>Discard</Button>
         <Button type="submit" class="primary" disabled={conflict} aria-busy={pending}>
           Save
         </Button>
