@@ -95,7 +95,9 @@ function checkNodes(reports: readonly NodeReport[], lost: readonly NodeId[]): vo
   }
   const silent = members.filter((id) => !lost.includes(id) && !reports.some(({ node }) => node.id === id));
   if (silent.length === 0) return;
-  throw new Obstacle('conflict', `cannot reach ${silent.join(', ')}: every node must be running or declared lost`);
+  const unreachable = [...lost, ...silent].sort(compareNodeIds).join(',');
+  const advice = `start every node that still has its data; if none has, use --lost ${unreachable}`;
+  throw new Obstacle('conflict', `cannot reach ${silent.join(', ')}: ${advice}`);
 }
 
 /** Raft's order of logs, the most up to date first. Terms are comparable only within a generation. */

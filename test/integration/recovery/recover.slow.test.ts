@@ -51,7 +51,8 @@ describe('recover', { timeout: 60_000 }, () => {
     expect(unwrap(await request(cluster, { lost: ['n3'] })).state).toBe('not_needed');
     expect(await refusal(LOST)).toContain('n2 is not lost');
     cluster.kill('n2');
-    expect(await refusal(['n3'])).toContain('cannot reach n2');
+    expect(await refusal([])).toMatch(/^cannot reach n2, n3: .* --lost n2,n3$/);
+    expect(await refusal(['n3'])).toMatch(/^cannot reach n2: .* --lost n2,n3$/);
     expect(await refusal(['n1', ...LOST])).toContain('n1 is not lost');
     expect(await refusal(['n9', ...LOST])).toContain('no node n9');
     expect(await refusal(LOST)).toContain('the code is wrong');
