@@ -52,7 +52,8 @@ export class S3Target implements Target {
       } catch (error) {
         const { message, code } = error as NodeJS.ErrnoException;
         if (error instanceof S3Error || attempt === RETRY_DELAYS_MS.length) {
-          throw new BackupError(`cannot ${verb} s3://${this.#bucket}/${key}: ${message || code}`);
+          const reason = message || code || 'the response is not from S3; check AWS_ENDPOINT_URL';
+          throw new BackupError(`cannot ${verb} s3://${this.#bucket}/${key}: ${reason}`);
         }
         await sleep(RETRY_DELAYS_MS[attempt]);
       }
