@@ -81,6 +81,7 @@ export async function* readJsonLines(input: AsyncIterable<Buffer>): AsyncGenerat
   for await (const [position, line] of splitLines(input)) {
     if (!isUtf8(line)) throw new Error(`${position}: is not valid UTF-8`);
     const text = line.toString().trim();
+    if (text.startsWith('{"header":')) throw new Error(`${position}: is the output of etcdctl; add --format etcd`);
     if (text !== '') yield itemOf(validate(lineSchema, parseJson(text, position), position), position);
   }
 }

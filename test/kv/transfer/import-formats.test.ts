@@ -20,6 +20,7 @@ describe('JSON lines', () => {
     ['{"key":"a","value":"secret', 'is not valid JSON'],
     ['{"key":"a","value":"\xff"}', 'is not valid UTF-8'],
     ['[]', 'Invalid input: expected object'],
+    ['{"header":{"cluster_id":1},"kvs":[]}', 'is the output of etcdctl; add --format etcd'],
     ['{"key":"a"}', 'value: '],
     ['{"key":"","value":""}', 'key: must be 1 to 1024 bytes'],
     ['{"key":"\\ud800","value":""}', 'key: is not valid utf8'],
