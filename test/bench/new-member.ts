@@ -4,7 +4,7 @@ import { type LocalCluster, type LocalNode, until } from '../e2e/support/local-c
 import { noise } from '../e2e/support/noise.js';
 
 /** The cluster's only shard. */
-const SHARD = { name: 's1', group: 1 };
+const SHARD = 's1';
 const MIB = 1024 * 1024;
 const WRITERS = 8;
 const WRITE_MS = 60_000;
@@ -62,9 +62,9 @@ export async function addMember(cluster: LocalCluster, id: string, limitMs: numb
   const client = new QuorateClient({ endpoints: cluster.endpoints });
   const orderedMs = Date.now();
   try {
-    await client.changeMembers(SHARD.name, { add: [id] });
-    await until(`${id} to be a member of ${SHARD.name}`, limitMs, async () => {
-      const { members, joining, waits_for } = await client.members(SHARD.name);
+    await client.changeMembers(SHARD, { add: [id] });
+    await until(`${id} to be a member of ${SHARD}`, limitMs, async () => {
+      const { members, joining, waits_for } = await client.members(SHARD);
       return members.includes(id) && joining.length === 0 && waits_for === null;
     });
   } finally {
@@ -76,7 +76,7 @@ export async function addMember(cluster: LocalCluster, id: string, limitMs: numb
 interface LogLine {
   readonly time: number;
   readonly node: string;
-  readonly group?: number;
+  readonly group?: string;
   readonly msg: string;
 }
 
@@ -90,7 +90,7 @@ const linesOf = (log: string): readonly LogLine[] =>
 function streamTo(cluster: LocalCluster, id: string, sinceMs: number): Stream {
   const lines = cluster.nodes
     .flatMap((node) => linesOf(cluster.logOf(node)))
-    .filter(({ group, time }) => group === SHARD.group && time >= sinceMs)
+    .filter(({ group, time }) => group === SHARD && time >= sinceMs)
     .sort((a, b) => a.time - b.time);
   const begun = lines.filter(({ msg }) => msg.startsWith('sending a snapshot ') && msg.endsWith(` to ${id}`));
   const ended = lines.find(({ msg }) => msg === `snapshot to ${id}: completed`);

@@ -16,10 +16,9 @@ const VIEW = {
 const removed: string[] = [];
 const server = createServer((req, res) => {
   req.resume();
-  const path = new URL(req.url ?? '', 'http://x').pathname;
-  if (req.method === 'DELETE') removed.push(path);
-  const left = { key: 'chaos/left', key_encoding: 'utf8', revision: '1', version: 1, content_type: 'text/plain' };
-  const body = path === '/v1/cluster' ? VIEW : path === '/v1/kv' ? { items: [left] } : { revision: '1', deleted: true };
+  const { pathname, searchParams } = new URL(req.url ?? '', 'http://x');
+  if (req.method === 'DELETE') removed.push(`${searchParams.get('prefix')}`);
+  const body = pathname === '/v1/cluster' ? VIEW : { deleted: 1, more: false };
   res.writeHead(200, { 'Content-Type': 'application/json', ETag: '"1"' }).end(JSON.stringify(body));
 });
 beforeAll(() => new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve)));
@@ -50,7 +49,7 @@ describe('a failing workload', () => {
     removed.length = 0;
     const { record } = await runWith([workload('broken', { [when]: broken })]);
     expect(record.journal.crashes.map(({ text }) => text)).toEqual([expect.stringContaining('workload bug')]);
-    expect(removed).toEqual(['/v1/kv/chaos/left']);
+    expect(removed).toEqual([expect.stringMatching(/^chaos\/[^/]+\/$/)]);
   });
 
   it('does not hide findings of other workloads', async () => {
