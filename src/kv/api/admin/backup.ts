@@ -1,7 +1,7 @@
 /** Routes with which `quorate backup create` reads the cluster as of one instant. Any node serves each request. */
 import * as z from 'zod';
 import type { Routes } from './route.js';
-import { binary, component, type Infer, integerIn, nodeId, shardId, timestamp } from './schemas.js';
+import { binary, component, type Infer, integerIn, nodeId, shardId, slotRanges, timestamp } from './schemas.js';
 
 const params = z.object({ id: z.string().regex(/^[0-9a-f]{32}$/, 'must be a backup id of 32 hexadecimal digits') });
 
@@ -14,7 +14,7 @@ const cut = component('BackupCut', {
     z.object({
       shard: z.string(),
       node: z.string().describe('The node that holds the view'),
-      slots: z.array(z.tuple([z.int(), z.int()])).describe('Inclusive ranges. Every slot is in exactly one shard'),
+      slots: slotRanges,
       revision: z.int(),
       clock_ms: z.int(),
       keys: z.int(),

@@ -1,4 +1,5 @@
 /** Takes a backup through the admin API: starts a cut, copies its pages, and starts over if a view is lost. */
+import { parseSlots } from '../../../shardctrl/model/slot-ranges.js';
 import type { BackupCut } from '../../api/index.js';
 import { childController, ignore, sleep } from '../../client/abort.js';
 import { QuorateError } from '../../client/errors.js';
@@ -47,7 +48,7 @@ export async function createBackup(options: CreateOptions): Promise<Manifest> {
         cluster_id,
         level,
         created,
-        shards: shards.map(({ node, ...saved }) => saved),
+        shards: shards.map(savedShard),
         access: options.access,
       });
     } catch (error) {
@@ -122,4 +123,10 @@ class Copy {
       );
     }
   }
+}
+
+function savedShard({ node, ...shard }: BackupCut['shards'][number]): Manifest['shards'][number] {
+  const parsed = parseSlots(shard.slots);
+  if (!parsed.ok) throw new BackupError(`${node} reported invalid slots: ${parsed.detail}`);
+  return { ...shard, slots: parsed.slots };
 }

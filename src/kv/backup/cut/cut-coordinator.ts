@@ -3,7 +3,7 @@
  * any request of a backup. See docs/design/backup.md.
  */
 import type { Clock, GroupId, NodeId, Random } from '../../../raft/index.js';
-import { activeLevel, ShardUnavailable, shardName } from '../../../shardctrl/index.js';
+import { activeLevel, formatSlots, ShardUnavailable, shardName } from '../../../shardctrl/index.js';
 import type { BackupCut } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { idGenerator } from '../../client/system-ports.js';
@@ -112,7 +112,7 @@ export class CutCoordinator {
     const result = await this.#options.rpc.request(node, backupMethods.select, request, deadline.remainingMs);
     const shard = shardName(part.shard);
     if (result.kind !== 'reply' || result.value === null) throw new CutFailed(`${node} could not read ${shard}`);
-    return { shard, node, slots: part.slots, ...result.value };
+    return { shard, node, slots: formatSlots(part.slots), ...result.value };
   }
 
   /** Reads a page frame. Fails with `not_found` if the view is lost, or with `unavailable`. */
