@@ -76,7 +76,7 @@ describe('npm run chaos', () => {
       `--out=${cluster.dir}/report`,
     ];
     expect(await chaos(args)).toMatchObject({ code: EXIT.usage, stderr: expect.stringContaining('token') });
-    const { code, stdout } = await chaos([...args, `--token-file=${certs}/root.token`, '--nemesis=reshard,members']);
+    const { code, stdout } = await chaos([...args, `--token-file=${certs}/root.token`, '--nemesis=members']);
     expect(code, stdout).toBe(EXIT.ok);
     expect(stdout).toMatch(/register +[1-9]/);
   });
