@@ -76,7 +76,7 @@ const subcommands = (command: Argv<MirrorArgs>) =>
     )
     .command(
       'promote',
-      'Stop mirroring for good, so that applications can write to the destination',
+      'Stop mirroring permanently, so that applications can write to the destination',
       (sub) => sub,
       (args) =>
         withDestination(args, async (destination, prefix) => {
