@@ -264,6 +264,12 @@ export interface StateMachine {
    */
   screen?(data: Uint8Array): unknown;
   /**
+   * Called before `apply`, once all earlier entries are applied. Returns null if the entry can be applied now, or local
+   * work to wait for, after which it is called again. The work must not affect the entry's outcome. A rejection counts
+   * as a failure of the engine.
+   */
+  prepare?(entry: Entry): Promise<void> | null;
+  /**
    * Applies a committed entry and returns the result for its proposer. Throws `UnsupportedFormatError` if it cannot
    * decode the entry: skipping it would make this replica diverge from those that can.
    */

@@ -47,10 +47,17 @@ import { copyMemoryState } from './verify/memory-state.js';
 
 type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 
+interface DecodedEntry {
+  readonly entry: Entry;
+  readonly definition: AnyDefinition;
+  readonly command: KvCommand;
+}
+
 const MISSING: LookupResult = { kind: 'missing' };
 
 export class KvStateMachine implements StateMachine {
   #state: StoreState | null = null;
+  #decoded: DecodedEntry | null = null;
   /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
   #served: SlotRanges = NO_SLOTS;
   readonly #servedStates = new Uint8Array(SLOT_COUNT);
@@ -79,23 +86,33 @@ export class KvStateMachine implements StateMachine {
     return 'command' in decoded ? null : decoded;
   }
 
-  /** Applies a committed entry. Throws `UnsupportedFormatError` or `CorruptStateError`. */
-  apply(entry: Entry): KvResult {
+  prepare(entry: Entry): Promise<void> | null {
+    const { definition, command } = this.#decode(entry);
+    return definition.prepare?.(this.#opened, command) ?? null;
+  }
+
+  #decode(entry: Entry): DecodedEntry {
+    if (this.#decoded?.entry === entry) return this.#decoded;
     const bytes = asBuffer(entry.data);
-    let definition: AnyDefinition;
-    let command: KvCommand;
     try {
-      definition = decodeHeader(bytes);
-      command = definition.decode(bytes);
+      const definition = decodeHeader(bytes);
+      this.#decoded = { entry, definition, command: definition.decode(bytes) };
+      return this.#decoded;
     } catch (error) {
       throw new UnsupportedFormatError(`log entry ${entry.index} (${malformed(error).detail})`);
     }
+  }
+
+  /** Applies a committed entry. Throws `UnsupportedFormatError` or `CorruptStateError`. */
+  apply(entry: Entry): KvResult {
+    const { definition, command } = this.#decode(entry);
+    this.#decoded = null;
     const state = this.#opened;
     if ((definition.level ?? 0) > state.level) {
       return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
     }
     state.history.beginEntry(entry.index, state.clockMs);
-    if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(bytes));
+    if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(asBuffer(entry.data)));
     return definition.apply(state, command, entry.index);
   }
 

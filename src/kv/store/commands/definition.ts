@@ -30,6 +30,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   encode(command: Command): Buffer;
   /** Decodes a command whose header has been checked. Throws `DecodeError`. */
   decode(bytes: Buffer): Command;
+  /** Returns local work that must finish before `apply`, or null. See `StateMachine.prepare`. */
+  prepare?(state: StoreState, command: Command): Promise<void> | null;
   /** Applies the command at log position `index`. Must be deterministic, and may throw only `CorruptStateError`. */
   apply(state: StoreState, command: Command, index: number): Result;
 }

@@ -4,6 +4,7 @@
  */
 import { type Entry, EntryKind } from '../../core/index.js';
 import type { StateEngine } from '../../ports.js';
+import { asError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import { ApplyQueue } from './apply-queue.js';
 import type { OpenState } from './open-state.js';
@@ -17,6 +18,8 @@ export class Applier {
   readonly #proposals: PendingProposals;
   readonly #queue = new ApplyQueue();
   #state: OpenState;
+  /** The state whose machine is preparing for the next entry. A snapshot may replace it meanwhile. */
+  #preparing: OpenState | null = null;
 
   constructor(context: ReplicaContext, proposals: PendingProposals, state: OpenState) {
     this.#context = context;
@@ -59,7 +62,7 @@ export class Applier {
    * false if applying is paused until the engine catches up.
    */
   apply(): boolean {
-    if (this.#queue.empty) return true;
+    if (this.#queue.empty || this.#isWaiting) return true;
     const { rows } = this.#state;
     if (rows.saturated) {
       rows.onDrained(this.#context.schedule);
@@ -67,10 +70,30 @@ export class Applier {
     }
     const entries = this.#queue.take(ROUND_ENTRIES, ROUND_BYTES);
     let from = 0;
-    while (from < entries.length && !rows.saturated) from = this.#applyRound(entries, from);
+    while (from < entries.length && !rows.saturated && !this.#isWaiting) from = this.#applyRound(entries, from);
     if (from < entries.length) this.#queue.putBack(entries.slice(from));
-    if (!this.#queue.empty) this.#context.schedule();
+    if (!this.#queue.empty && !this.#isWaiting) this.#context.schedule();
     return true;
+  }
+
+  get #isWaiting(): boolean {
+    return this.#preparing === this.#state;
+  }
+
+  /** Returns false, and pauses applying, if the machine has local work to finish before `entry`. */
+  #prepare(entry: Entry): boolean {
+    const state = this.#state;
+    const work = state.machine.prepare?.(entry) ?? null;
+    if (work === null) return true;
+    this.#preparing = state;
+    work.then(
+      () => {
+        if (this.#preparing === state) this.#preparing = null;
+        this.#context.schedule();
+      },
+      (error: unknown) => this.engineFailed(state.rows.engine, asError(error)),
+    );
+    return false;
   }
 
   /**
@@ -86,10 +109,13 @@ export class Applier {
     const isAwaited = this.#proposals.size > 0;
     let to = from;
     while (to < entries.length && !rows.viewRequested && !rows.saturated) {
-      const entry = entries[to++]!;
+      const entry = entries[to]!;
+      if (entry.kind === EntryKind.Command && !this.#prepare(entry)) break;
+      to++;
       const result = entry.kind === EntryKind.Command ? machine.apply(entry) : undefined;
       if (isAwaited) results.push(result);
     }
+    if (to === from) return to;
     const last = entries[to - 1]!;
     machine.endRound();
     core.applied(last.index);
