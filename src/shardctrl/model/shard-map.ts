@@ -29,6 +29,15 @@ export interface GroupMembers {
   readonly avoids: readonly NodeId[];
   /** Absent until the group's first in-place rebuild. */
   readonly rebuilds?: readonly InPlaceRebuild[] | undefined;
+  /** Marks a shard that was split off another, until its first membership change ends. It is never `asFounded`. */
+  readonly splitFrom?: SplitOrigin | undefined;
+}
+
+/** The Split entry from which the initial replicas of a shard start. */
+interface SplitOrigin {
+  readonly shard: GroupId;
+  /** Null until the split is published. Until then it may be rolled back, so only that entry may create a replica. */
+  readonly index: number | null;
 }
 
 /** A lost or corrupt `replica` that is removed from its group, after which its node gets a new one. */
