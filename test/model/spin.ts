@@ -95,5 +95,5 @@ function replay(folder: string, flags: readonly string[], timeoutMs: number): st
   return text
     .split('\n')
     .map((line) => line.trim())
-    .filter((line) => /^(ctl|txn|[01]|client): |^(driver|shard leader) crashes/.test(line));
+    .filter((line) => /^(ctl|txn|[012]|client): |^(driver|shard leader) crashes/.test(line));
 }
