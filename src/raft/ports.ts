@@ -3,7 +3,7 @@
  * these ports, so the simulator can replace it.
  */
 
-import type { Entry, GroupId, HardState, Index, NodeId, SnapshotMeta, Term } from './core/index.js';
+import type { Entry, GroupId, HardState, Index, Member, NodeId, SnapshotMeta, Term } from './core/index.js';
 import type { DurationHistogram } from './duration-histogram.js';
 
 export interface Timer {
@@ -254,6 +254,19 @@ export interface ViewableRows extends StateRows {
   view(taken: (snapshot: EngineSnapshot | null) => void): void;
 }
 
+/** A new group whose first state is derived from a checkpoint of another group's engine. */
+export interface Fork {
+  readonly group: GroupId;
+  /** The entry that created the fork. The new group's log continues from this index. */
+  readonly index: number;
+  readonly members: readonly Member[];
+  /**
+   * Turns a checkpoint into the new group's state by writing to `rows`. The result is the same for every checkpoint
+   * whose state lists this fork. Resolves to false for any other, which must be discarded.
+   */
+  prepare(engine: StateEngine, rows: StateRows): Promise<boolean>;
+}
+
 /** A deterministic state machine. Row keys must start with a byte from 0x01 to 0xfe; the runtime reserves the rest. */
 export interface StateMachine {
   /** Loads in-memory state before the first `apply`. Installing a snapshot creates and opens a new instance. */
@@ -281,6 +294,8 @@ export interface StateMachine {
    * corruption does not spread to healthy replicas.
    */
   checkRow(key: Buffer, value: Buffer): string | null;
+  /** The groups that can currently be derived from this state. Cheap. */
+  forks?(): readonly Fork[];
   /** A cheap digest that is equal on all replicas at the same applied index. */
   stateHash(): string;
 }

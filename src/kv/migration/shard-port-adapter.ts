@@ -18,6 +18,8 @@ import {
   type SlotRanges,
   type SlotResponse,
   type SlotStats,
+  type SplitRequest,
+  type SplitResponse,
 } from '../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -74,6 +76,10 @@ export class ShardPortAdapter implements ShardPort {
   cutOver(request: CutoverRequest, timeoutMs: number): Promise<CutoverResponse> {
     // Leave time to try a new leader, since the slots may already be frozen.
     return this.#options.shardClient.call(request.from, shardMethods.cutOver, request, timeoutMs, timeoutMs / 2);
+  }
+
+  split(request: SplitRequest, timeoutMs: number): Promise<SplitResponse> {
+    return this.#options.shardClient.call(request.from, shardMethods.split, request, timeoutMs, timeoutMs / 2);
   }
 
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]> {

@@ -7,6 +7,7 @@ import {
   type SlotCommand,
   type SlotRanges,
   type SlotResponse,
+  type SplitResponse,
 } from '../../shardctrl/index.js';
 import { defineLeaderMethod } from '../cluster/leader-call.js';
 import type { RequestOf } from '../rpc/typed-rpc.js';
@@ -83,12 +84,18 @@ const copyResponse = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('copied'), records: count, bytes: count, mark, left: count }),
   z.object({ kind: z.literal('refused'), answer: slotResponse }),
 ]);
+const handedOver = z.object({ kind: z.literal('installed'), frozen, installed, pause_ms: z.number().nullable() });
+const refused = z.object({ kind: z.literal('refused'), shard: count, answer: slotResponse });
 const cutoverResponse: z.ZodType<CutoverResponse> = z.discriminatedUnion('kind', [
-  z.object({ kind: z.literal('installed'), frozen, installed, pause_ms: z.number().nullable() }),
+  handedOver,
   z.object({ kind: z.literal('late'), frozen, mark }),
   z.object({ kind: z.literal('mismatch'), frozen, sums }),
-  z.object({ kind: z.literal('refused'), shard: count, answer: slotResponse }),
+  refused,
 ]);
+
+const members = z.array(z.object({ node: z.string(), replica: count })).readonly();
+const splitRequest = z.object({ from: count, to: count, ...move, members });
+const splitResponse: z.ZodType<SplitResponse> = z.discriminatedUnion('kind', [handedOver, refused]);
 
 const stats = z.array(z.object({ slot: count, keys: count, bytes: count }));
 
@@ -102,6 +109,9 @@ export const shardMethods = {
   page: defineLeaderMethod(Method.Page, pageRequest, slotResponse),
   copy: defineLeaderMethod(Method.Copy, copyRequest, copyResponse),
   cutOver: defineLeaderMethod(Method.CutOver, cutoverRequest, cutoverResponse),
+  split: defineLeaderMethod(Method.Split, splitRequest, splitResponse),
+  /** Sent to every member before a split. True if the node is ready to start its replica of the new shard. */
+  prepareSplit: defineMethod(Method.PrepareSplit, z.object({ from: count, to: count }), z.boolean()),
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
   ready: query('ready', { level: count.optional() }, z.literal(true)),

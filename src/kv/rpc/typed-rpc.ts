@@ -36,6 +36,8 @@ export const Method = {
   Events: 48,
   Traced: 50,
   Recovery: 43,
+  Split: 53,
+  PrepareSplit: 54,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -171,12 +171,29 @@ export type CutoverResponse =
   /** The source rejected Freeze, or the destination rejected a page or Install. */
   | { readonly kind: 'refused'; readonly shard: GroupId; readonly answer: SlotResponse };
 
+/**
+ * Tells the source leader to hand slots to the new shard `to`, whose blank replicas are on the source's nodes.
+ * Idempotent. `unfreeze` cancels a split, or responds `frozen` if it is too late. See docs/design/split.md.
+ */
+export interface SplitRequest {
+  readonly from: GroupId;
+  readonly to: GroupId;
+  readonly move: MoveId;
+  readonly slots: SlotRanges;
+  /** The members of the new shard. */
+  readonly members: readonly ShardMember[];
+}
+
+/** `installed` means that a majority of the new shard has the slots on disk. After `busy`, repeat the same request. */
+export type SplitResponse = Extract<CutoverResponse, { kind: 'installed' | 'refused' }>;
+
 /** Unless noted, calls reject with `ShardUnavailable` if there is no definite response within `timeoutMs`. */
 export interface ShardPort {
   slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotResponse>;
   /** Resolves once the destination has confirmed every page, or has rejected one. */
   copy(request: CopyRequest, timeoutMs: number): Promise<CopyResponse>;
   cutOver(request: CutoverRequest, timeoutMs: number): Promise<CutoverResponse>;
+  split(request: SplitRequest, timeoutMs: number): Promise<SplitResponse>;
   /** Keys and bytes per non-empty slot, from the leader's applied state. */
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]>;
   /** True once the slots are in state `None` and have no records in the shard. */

@@ -433,6 +433,7 @@ export class MemberWorld {
       slotCommand: none,
       copy: none,
       cutOver: none,
+      split: none,
       slotStats: none,
       purged: none,
       ready: none,
