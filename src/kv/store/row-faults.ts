@@ -16,6 +16,7 @@ import { servedInBlock } from './state/slot-control.js';
 import { decodeMeta } from './state/store-state.js';
 import { totalsFault } from './state/totals-table.js';
 import { PREPARED_ROW, RECORD_ROW } from './state/txn-table.js';
+import { decodeMarker } from './state/unowned-rows.js';
 
 /** Describes the corruption in a row, or returns null if it is intact. */
 export function rowFault(key: Buffer, value: Buffer): string | null {
@@ -31,6 +32,8 @@ export function rowFault(key: Buffer, value: Buffer): string | null {
       return faultThrownBy(() => decodeReceipt(key, value));
     case Table.Handoffs:
       return faultThrownBy(() => decodeHandoffs(value));
+    case Table.Unowned:
+      return faultThrownBy(() => decodeMarker(value));
     case Table.TxnPrepared:
       return faultThrownBy(() => decodeRow(PREPARED_ROW, key, value));
     case Table.TxnRecord:

@@ -9,6 +9,7 @@
  *   0x04 move:u64           freeze or install receipt (receipts.ts)
  *   0x05 number:u64         totals journal (totals-table.ts)
  *   0x07                    handoff vector (handoffs.ts)
+ *   0x0e                    marker of unowned rows; local to the replica (unowned-rows.ts)
  *   0x10 key                record (record-codec.ts)
  *   0x11 slot:u16 key       slot index; empty value, written when the key is created
  *   0x12 id                 idempotency record (idempotency-codec.ts)
@@ -24,6 +25,7 @@
  *   subject := slot:u16 kind:u8 key_length:u16 key token
  *   token   := the idempotency key in ASCII
  */
+import { slotOfKey } from '../../../shardctrl/index.js';
 
 export const LAYOUT_VERSION = 2;
 
@@ -34,6 +36,7 @@ export const Table = {
   Receipt: 0x04,
   TotalsJournal: 0x05,
   Handoffs: 0x07,
+  Unowned: 0x0e,
   Record: 0x10,
   SlotIndex: 0x11,
   Idempotency: 0x12,
@@ -172,6 +175,25 @@ export function decodeKeyExpiry(value: Buffer): { readonly slot: number; readonl
   if (value.length !== 10) return null;
   return { slot: value.readUInt16LE(0), revision: value.readDoubleLE(2) };
 }
+
+/** Returns the slot of a record, an idempotency record or one of their index rows, and null for any other row. */
+export function slotOfRow(row: Buffer): number | null {
+  switch (row[0]) {
+    case Table.Record:
+      return slotOfKey(keyOfRecord(row));
+    case Table.KeyExpiry:
+      return slotOfKey(subjectOfExpiry(row));
+    case Table.SlotIndex:
+    case Table.Idempotency:
+      return slotAt(row, 1);
+    case Table.IdempotencyExpiry:
+      return slotAt(row, 9);
+    default:
+      return null;
+  }
+}
+
+const slotAt = (row: Buffer, at: number): number | null => (row.length < at + 2 ? null : row.readUInt16BE(at));
 
 /** Returns the smallest key greater than `key`. */
 export function keyAfter(key: Uint8Array): Buffer {

@@ -7,6 +7,7 @@ import {
   type SlotResponse,
   SlotState,
 } from '../../../shardctrl/index.js';
+import { NO_RECORDS } from '../format/slot-totals.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotStep } from '../state/slot-table.js';
 import type { StoreState } from '../state/store-state.js';
@@ -91,4 +92,15 @@ export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): vo
     const purging = control.state[slot] === SlotState.Purging && control.move[slot] === move;
     if (purging && state.slots.isEmpty(slot)) stepSlot(state, slot, { state: SlotState.None, move: 0 });
   }
+}
+
+/**
+ * Gives up slots, whatever their state, in time proportional to their number. Their records leave the replicated state
+ * at once, and each replica deletes the rows later (see docs/design/cleanup.md). Needs feature level 1.
+ */
+export function disownSlots(state: StoreState, slots: SlotRanges, move: MoveId, outcome: MoveOutcome): void {
+  const filled = [...eachSlot(slots)].filter((slot) => !state.slots.isEmpty(slot));
+  if (filled.length > 0) state.unowned.markSlots(filled, state.slots.rangeTotals(slots).bytes);
+  for (const slot of filled) state.slots.setTotals(slot, NO_RECORDS);
+  stepSlots(state, slots, { state: SlotState.None, outcome, move: 0, highestMove: move });
 }

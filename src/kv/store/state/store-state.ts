@@ -24,6 +24,7 @@ import { Receipts } from './receipts.js';
 import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
 import { TxnTable } from './txn-table.js';
+import { UnownedRows } from './unowned-rows.js';
 
 const FORMAT = 1;
 const LEVEL_AT = 23;
@@ -44,6 +45,8 @@ export class StoreState {
   readonly txns: TxnTable;
   readonly handoffs: Handoffs;
   readonly history: History;
+  /** Not replicated. */
+  readonly unowned: UnownedRows;
   /** The highest revision of a change to any key. */
   revision = 0;
   /** The highest timestamp applied, in Unix time. */
@@ -60,6 +63,7 @@ export class StoreState {
     this.slots = new SlotTable(journal);
     this.rows = rows;
     this.history = new History(rows);
+    this.unowned = new UnownedRows(rows);
     this.dirtyKeys = new ChangeTable(Table.DirtyKey, this.#migrationHash);
     this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
     this.txns = new TxnTable(this.#migrationHash);
@@ -84,6 +88,7 @@ export class StoreState {
     await state.receipts.open(engine);
     await state.handoffs.open(engine);
     state.history.open();
+    state.unowned.open();
     return state;
   }
 
