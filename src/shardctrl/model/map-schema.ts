@@ -15,7 +15,7 @@ const groupMembers = {
   pinned: z.boolean(),
   avoids: z.array(z.string()).default([]),
   rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),
-  splitFrom: z.object({ shard: count, index: count.nullable() }).optional(),
+  splitFrom: count.optional(),
 };
 
 export const shardMapSchema: z.ZodType<ShardMap> = z.object({

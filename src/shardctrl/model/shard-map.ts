@@ -29,15 +29,11 @@ export interface GroupMembers {
   readonly avoids: readonly NodeId[];
   /** Absent until the group's first in-place rebuild. */
   readonly rebuilds?: readonly InPlaceRebuild[] | undefined;
-  /** Marks a shard that was split off another, until its first membership change ends. It is never `asFounded`. */
-  readonly splitFrom?: SplitOrigin | undefined;
-}
-
-/** The Split entry from which the initial replicas of a shard start. */
-interface SplitOrigin {
-  readonly shard: GroupId;
-  /** Null until the split is published. Until then it may be rolled back, so only that entry may create a replica. */
-  readonly index: number | null;
+  /**
+   * The source of a shard whose split is not published yet. Such a shard has no slots and the members of its source.
+   * Its replicas are blank, and so it has no leader, until the source commits the split.
+   */
+  readonly splitFrom?: GroupId | undefined;
 }
 
 /** A lost or corrupt `replica` that is removed from its group, after which its node gets a new one. */
@@ -60,6 +56,8 @@ export interface PlacedShard {
   readonly replicas?: number;
   /** Nodes excluded from later automatic placement. */
   readonly avoids?: readonly NodeId[];
+  /** The shard that it is split off. Absent if it starts empty. */
+  readonly splitFrom?: GroupId;
 }
 
 export type ShardWeight = readonly [shard: GroupId, weight: number];
@@ -109,6 +107,9 @@ export const groupsOf = (map: ShardMap): readonly (readonly [group: GroupId, mem
   [CONTROLLER_GROUP, map.controller],
   ...map.shards.map((shard) => [shard.id, shard] as const),
 ];
+
+/** False for a shard that still waits for its split, and so cannot be expected to have a leader. */
+export const isFormed = (group: GroupMembers | undefined): boolean => group?.splitFrom === undefined;
 
 /** The lowest shard id that was never used. */
 export const nextShardId = (map: ShardMap, retired: readonly GroupId[]): GroupId =>
@@ -187,14 +188,18 @@ export function controllerMembers(nodes: Iterable<NodeId>): readonly ShardMember
   return sorted.slice(0, controllerSize(sorted.length)).map((node, i) => ({ node, replica: i + 1 }));
 }
 
-export const newShardEntry = ({ id, members, replicas, avoids }: PlacedShard, slots: SlotRanges): ShardEntry => ({
+export const newShardEntry = (
+  { id, members, replicas, avoids, splitFrom }: PlacedShard,
+  slots: SlotRanges,
+): ShardEntry => ({
   id,
   slots,
   members,
   joining: [],
   replicas: replicas ?? members.length,
-  asFounded: true,
+  asFounded: splitFrom === undefined,
   pinned: false,
   avoids: avoids ?? [],
   weight: WEIGHT_DEFAULT,
+  ...(splitFrom !== undefined && { splitFrom }),
 });
