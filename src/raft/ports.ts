@@ -25,6 +25,30 @@ export interface Random {
   next(): number;
 }
 
+// ---- Background work
+
+export interface Work {
+  readonly rows: number;
+  readonly bytes: number;
+}
+
+/** A stream of background work, such as one copy or scan. It needs no closing. */
+export interface ThrottledJob {
+  /** The most work to do at once. Small while there are clients, whose requests queue behind it. */
+  readonly step: Work;
+  /** Charges the work, and resolves when the job may continue. That can take seconds. Calls may overlap. */
+  pace(work: Work): Promise<void>;
+  /** Makes pending and future calls of `pace` resolve at once. */
+  cancel(): void;
+}
+
+/** Paces snapshots. A `repair` restores a group's redundancy; any other snapshot only moves a replica. */
+export interface SnapshotThrottle {
+  start(kind: 'repair' | 'snapshot'): ThrottledJob;
+  /** Accounts for work that cannot wait. */
+  charge(kind: 'repair' | 'snapshot', work: Work): void;
+}
+
 // ---- Log
 
 /** Binds a group's log to a state engine. Writing this record installs a received snapshot atomically. */

@@ -215,6 +215,7 @@ export class SimCluster {
         budget: machine.budget,
         maxOperations: 10_000,
         maxWatchers: 1_000,
+        throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
         watch: this.watch,
         inflightBytes: 64 * MIB,
       },

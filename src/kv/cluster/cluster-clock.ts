@@ -122,6 +122,12 @@ export class ClusterClock {
 
   /** Returns the cluster time in whole milliseconds since the Unix epoch. */
   nowMs(): number {
+    const median = this.medianMs();
+    return Math.floor(Math.min(Math.max(this.#clock.wallMs(), median - MAX_SKEW_MS), median + MAX_SKEW_MS));
+  }
+
+  /** The median of all nodes' clocks. Nodes agree on it more closely than on `nowMs`, but it varies with each sample. */
+  medianMs(): number {
     const now = this.#clock.monotonicMs();
     if (now >= this.#nextExpiryMs) this.#rebuildOffsets(now);
     const local = this.#clock.wallMs() - now;
@@ -130,7 +136,6 @@ export class ClusterClock {
     const middle = this.#offsets.length >> 1;
     const low = middle > 0 ? this.#offsets[middle - 1]! : Number.NEGATIVE_INFINITY;
     const high = middle < this.#offsets.length ? this.#offsets[middle]! : Number.POSITIVE_INFINITY;
-    const median = Math.min(Math.max(local, low), high);
-    return Math.floor(now + Math.min(Math.max(local, median - MAX_SKEW_MS), median + MAX_SKEW_MS));
+    return now + Math.min(Math.max(local, low), high);
   }
 }

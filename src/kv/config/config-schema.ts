@@ -102,6 +102,12 @@ export const configSchema = z.strictObject({
       history_bytes: integer(65_536, 2 ** 40).default(268_435_456),
     })
     .prefault({}),
+  throttle: z
+    .strictObject({
+      min_rate_bytes: integer(262_144, 2 ** 40).default(1_048_576),
+      latency_percent: integer(110, 10_000).default(200),
+    })
+    .prefault({}),
   cors: z.strictObject({ origins: z.array(origin).prefault([]) }).prefault({}),
   log: z.strictObject({ level: z.enum(LOG_LEVELS).default('info') }).prefault({}),
 });

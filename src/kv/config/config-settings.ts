@@ -56,6 +56,8 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'auth.cache_ms', kind: 'integer', describe: 'How long tokens are trusted without reaching the controller' },
   { path: 'watch.retention_ms', kind: 'integer', describe: 'How long changes are kept for watches to resume' },
   { path: 'watch.history_bytes', kind: 'integer', describe: 'Maximum size of the change history per shard' },
+  { path: 'throttle.min_rate_bytes', kind: 'integer', describe: 'Background work per second under any client load' },
+  { path: 'throttle.latency_percent', kind: 'integer', describe: 'Allowed p99 during background work; 100 is at rest' },
   { path: 'http.allowed_hosts', kind: 'list', describe: 'Comma-separated names allowed in the Host header' },
   { path: 'cors.origins', kind: 'list', describe: 'Comma-separated allowed CORS origins' },
   { path: 'log.level', kind: 'text', describe: 'Log level: fatal, error, warn, info, debug, trace or silent' },

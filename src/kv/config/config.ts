@@ -63,6 +63,7 @@ export interface NodeConfig {
   /** Null if requests need no token. */
   readonly auth: AuthConfig | null;
   readonly watch: { readonly retentionMs: number; readonly historyBytes: number };
+  readonly throttle: { readonly minRateBytes: number; readonly latencyPercent: number };
   readonly cors: { readonly origins: readonly string[] };
   readonly log: { readonly level: LogLevel };
 }
@@ -184,6 +185,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     http: { allowedHosts: checked.http.allowed_hosts },
     auth: authOf(checked),
     watch: { retentionMs: checked.watch.retention_ms, historyBytes: checked.watch.history_bytes },
+    throttle: { minRateBytes: checked.throttle.min_rate_bytes, latencyPercent: checked.throttle.latency_percent },
     cors: checked.cors,
     log: checked.log,
   };

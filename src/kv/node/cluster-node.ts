@@ -27,6 +27,8 @@ import { ReplicaReconciler } from '../replica/replica-reconciler.js';
 import { transferLeaderships } from '../replica/transfer-leaderships.js';
 import type { Router } from '../routing/router.js';
 import { delay } from '../rpc/waiting.js';
+import type { RateController } from '../throttle/rate-controller.js';
+import type { Throttle } from '../throttle/throttle.js';
 import type { Transactions } from '../txn/transactions.js';
 import { VerifyService } from '../verify/verify-service.js';
 import type { WatchService } from '../watch/watch-service.js';
@@ -262,6 +264,14 @@ export class ClusterNode {
     return this.#watches.service;
   }
 
+  get throttle(): Throttle {
+    return this.#context.throttle;
+  }
+
+  get rateController(): RateController {
+    return this.#context.rateController;
+  }
+
   get load(): LoadMeter {
     return this.#keys.meter;
   }
@@ -273,6 +283,7 @@ export class ClusterNode {
 
   async #start(): Promise<void> {
     this.#keys.start();
+    this.#context.rateController.start();
     this.#mapWatcher.start();
     this.#peers.start();
     this.auth.start();
@@ -342,6 +353,7 @@ export class ClusterNode {
     this.#reconciler.close();
     this.auth.close();
     this.#peers.close();
+    this.#context.rateController.close();
     this.#keys.close();
   }
 }

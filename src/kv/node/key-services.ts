@@ -28,6 +28,7 @@ export class KeyServices {
   constructor(context: NodeContext, { raft, maxOperations, inflightBytes }: NodeSetup, watches: WatchService) {
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
       context;
+    const recordLatency = (latencyMs: number): void => context.rateController.recordRequest(latencyMs);
     this.meter = new LoadMeter(clock, random);
     const executor = new LocalExecutor({
       diskGuard,
@@ -51,6 +52,7 @@ export class KeyServices {
       attemptMs: Math.max(MIN_ATTEMPT_MS, raft.electionTimeoutMs),
       maxOperations,
       inflightBytes,
+      recordLatency,
       describeUnhealthy: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
     });
     const lists = new ListService({ self, clock, clusterClock, host, rpc, maps, leaders });
@@ -63,7 +65,10 @@ export class KeyServices {
       transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
-      list: (request, context) => lists.list(request, context),
+      list: (request, context) => {
+        const startedMs = clock.monotonicMs();
+        return lists.list(request, context).finally(() => recordLatency(clock.monotonicMs() - startedMs));
+      },
     };
   }
 

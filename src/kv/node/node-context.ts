@@ -11,7 +11,13 @@ import {
   ReplicaHost,
   type Transport,
 } from '../../raft/index.js';
-import { CONTROLLER_GROUP, ControllerStateMachine, controllerMembers, NEWEST_LEVEL } from '../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  ControllerStateMachine,
+  controllerMembers,
+  NEWEST_LEVEL,
+  SlotState,
+} from '../../shardctrl/index.js';
 import { ClusterClock } from '../cluster/cluster-clock.js';
 import { ControllerClient } from '../cluster/controller-client.js';
 import { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
@@ -24,9 +30,12 @@ import { findControllerNodes } from '../peers/controller-nodes.js';
 import { NodeLiveness } from '../peers/node-liveness.js';
 import { LockQueues } from '../replica/lock-queue.js';
 import { ShardClient } from '../replica/shard-client.js';
+import { kvMachineOf } from '../replica/state-access.js';
 import { ClusterCapacity } from '../resources/cluster-capacity.js';
 import { Rpc } from '../rpc/rpc.js';
 import { KvStateMachine } from '../store/index.js';
+import { RateController } from '../throttle/rate-controller.js';
+import { Throttle } from '../throttle/throttle.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 
 /** For the wiring in this folder only. Services receive the members that they need by name. */
@@ -51,6 +60,8 @@ export interface NodeContext {
   readonly controller: ControllerClient;
   readonly shardClient: ShardClient;
   readonly lockQueues: LockQueues;
+  readonly throttle: Throttle;
+  readonly rateController: RateController;
   readonly isDown: (node: NodeId) => boolean;
   readonly controllerNodes: () => readonly NodeId[];
   readonly proposalClockOf: (group: GroupId) => ProposalClock;
@@ -62,7 +73,7 @@ export interface NodeContext {
  */
 export async function openNodeContext(
   setup: NodeSetup,
-  { clock, random, log, transport, engines, nearlyFull, certificateExpiresMs, tracer }: NodePorts,
+  { clock, random, log, transport, engines, busyMs, nearlyFull, certificateExpiresMs, tracer }: NodePorts,
   { event, fatal, savePledge, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
@@ -77,7 +88,10 @@ export async function openNodeContext(
   });
   const maps = new ShardMapCache(pledge);
   const clusterClock = new ClusterClock(clock, () => (maps.map?.nodes.length ?? setup.bootstrap?.nodes.size ?? 1) - 1);
-  const host = await ReplicaHost.open({
+  const clusterMs = () => clusterClock.medianMs();
+  const rateController = new RateController({ clock, settings: setup.throttle, clusterMs, busyMs });
+  const throttle = new Throttle({ clock, controller: rateController, isCuttingOver: () => hasFrozenSlots(host) });
+  const host: ReplicaHost = await ReplicaHost.open({
     clock,
     random,
     log,
@@ -98,7 +112,7 @@ export async function openNodeContext(
   }
 
   const addressBook = createAddressBook(setup, maps);
-  const liveness = new NodeLiveness({ clock, clusterClock, rpc, failed, certificateExpiresMs });
+  const liveness = new NodeLiveness({ clock, clusterClock, rpc, rateController, failed, certificateExpiresMs });
   const controllerNodes = () => findControllerNodes(host, maps, addressBook);
   const leaders = new LeaderCache({
     self,
@@ -150,6 +164,8 @@ export async function openNodeContext(
     controller: new ControllerClient({ clock, rpc, leaders, members: controllerNodes }),
     shardClient: new ShardClient({ clock, rpc, leaders, maps }),
     lockQueues: new LockQueues(clock),
+    throttle,
+    rateController,
     isDown: (node) => liveness.isDown(node),
     controllerNodes,
     proposalClockOf,
@@ -159,6 +175,13 @@ export async function openNodeContext(
 /** The controller's voters according to the `bootstrap` setting. Empty without one. */
 export const bootstrapVoters = ({ bootstrap }: NodeSetup) =>
   controllerMembers(bootstrap?.nodes.keys() ?? []).map(({ node, replica }) => ({ id: replica, node }));
+
+function hasFrozenSlots(host: ReplicaHost): boolean {
+  return host.groups().some((group) => {
+    const replica = host.get(group);
+    return group !== CONTROLLER_GROUP && replica?.damage === null && kvMachineOf(replica).countIn(SlotState.Frozen) > 0;
+  });
+}
 
 function createAddressBook(setup: NodeSetup, maps: ShardMapCache): AddressBook {
   const known = new Map<NodeId, PeerAddress>();

@@ -20,6 +20,7 @@ import type { AuthSettings } from '../auth/authenticator.js';
 import type { MembershipStore } from '../peers/peer-manager.js';
 import type { Budget } from '../resources/budget.js';
 import type { JournalSize } from '../store/index.js';
+import type { ThrottleSettings } from '../throttle/rate-controller.js';
 import type { RetentionSettings } from '../watch/retention.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
@@ -80,6 +81,7 @@ export interface NodeSetup {
   /** Limit on open watches. */
   readonly maxWatchers: number;
   readonly watch: RetentionSettings;
+  readonly throttle: ThrottleSettings;
   /** Overrides the default of `KvStateMachine`. */
   readonly journal?: JournalSize;
 }

@@ -236,5 +236,6 @@ function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory, b
     inflightBytes: config.limits.inflightBytes,
     maxWatchers: config.limits.watchers,
     watch: config.watch,
+    throttle: config.throttle,
   };
 }

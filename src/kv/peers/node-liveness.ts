@@ -10,6 +10,7 @@ import type { ClusterClock } from '../cluster/cluster-clock.js';
 import { type CapacityReport, capacityReportSchema } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { type RateController, type ThrottleReport, throttleReportSchema } from '../throttle/rate-controller.js';
 import type { NodeAddress } from './address-book.js';
 import { type LossReport, lossReportSchema } from './loss-reports.js';
 
@@ -45,6 +46,8 @@ export interface Heartbeat {
   readonly capacity?: CapacityReport | undefined;
   /** Omitted if there is nothing to report. */
   readonly losses?: LossReport | undefined;
+  /** Older versions neither send nor read this. */
+  readonly throttle?: ThrottleReport | undefined;
   /** Sent only with TLS. */
   readonly certificateExpiresMs?: number | undefined;
 }
@@ -76,6 +79,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean().default(false),
   losses: lossReportSchema.optional(),
+  throttle: throttleReportSchema.optional(),
   certificateExpiresMs: z.number().optional(),
 });
 
@@ -97,6 +101,7 @@ interface NodeLivenessOptions {
   readonly clock: Clock;
   readonly clusterClock: ClusterClock;
   readonly rpc: Rpc;
+  readonly rateController?: Pick<RateController, 'report' | 'onReport'>;
   readonly certificateExpiresMs?: (() => number | undefined) | undefined;
   readonly failed: (error: unknown) => void;
 }
@@ -177,6 +182,7 @@ export class NodeLiveness {
     return {
       ...this.#delegate.localStatus(),
       ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
+      throttle: this.#options.rateController?.report(),
       reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),
     };
   }
@@ -201,6 +207,7 @@ export class NodeLiveness {
     // Sample a returning peer's clock immediately, since a leader may be waiting for it. Skip this while a heartbeat is
     // in flight, or two nodes on a link too slow for sampling would trigger each other forever.
     else if (!clusterClock.hasSample(from) && (this.#inflight.get(from) ?? 0) === 0) this.sendHeartbeat(from);
+    if (heartbeat.throttle !== undefined) this.#options.rateController?.onReport(from, heartbeat.throttle);
     this.#delegate.onHeartbeat(heartbeat);
   }
 

@@ -117,6 +117,10 @@ export class Operation {
     this.#clockOffsetMs = wallClockOffsetMs(clock);
   }
 
+  get elapsedMs(): number {
+    return this.#clock.monotonicMs() - (this.deadlineMs - this.context.timeoutMs);
+  }
+
   get isWrite(): boolean {
     return this.command !== null;
   }

@@ -73,6 +73,8 @@ export interface RouterOptions {
   readonly maxOperations: number;
   /** Limit on the total size of their values. */
   readonly inflightBytes: number;
+  /** Omits retried operations, which waited for an election or a cutover rather than for a busy node. */
+  readonly recordLatency: (latencyMs: number) => void;
   /** Describes the shard's unhealthy members for error messages; empty if there are none. */
   readonly describeUnhealthy: (shard: GroupId) => string;
 }
@@ -476,6 +478,7 @@ export class Router implements AttemptOwner {
 
   #finish(operation: Operation, outcome: Outcome): void {
     this.#release(operation);
+    if (operation.attempt === 1) this.#options.recordLatency(operation.elapsedMs);
     operation.finish(outcome);
   }
 

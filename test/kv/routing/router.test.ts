@@ -148,6 +148,7 @@ class Fixture {
         diskGuard: { acceptsWrites: () => true },
       }),
       attemptMs: 1_000,
+      recordLatency: () => undefined,
       maxOperations: options.maxOperations ?? 100,
       inflightBytes: 1_000,
       describeUnhealthy: () => this.unhealthy,

@@ -318,6 +318,7 @@ export class SimNode {
       raft: { ...raft, ...settings },
       maxOperations: 10_000,
       maxWatchers: 100,
+      throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
       watch: this.watch,
       auth: this.auth,
       inflightBytes: 64 * 1024 * 1024,

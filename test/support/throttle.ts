@@ -1,0 +1,12 @@
+/** Throttles for tests of the components that do background work. */
+import { Throttle } from '../../src/kv/throttle/throttle.js';
+import type { Clock } from '../../src/raft/index.js';
+
+/** A throttle that allows a constant cost per second. */
+export function fixedThrottle(clock: Clock, rate: number): Throttle {
+  const controller = { rate, minRate: rate, isProbing: false, recordWork: () => undefined };
+  return new Throttle({ clock, controller, isCuttingOver: () => false });
+}
+
+/** The throttle of a cluster without clients. */
+export const idleThrottle = (clock: Clock): Throttle => fixedThrottle(clock, Number.POSITIVE_INFINITY);
