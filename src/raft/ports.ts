@@ -231,6 +231,8 @@ export interface StateEngine {
   write(ops: readonly EngineOp[]): Promise<void>;
   /** Makes durable every write that resolved before the call. */
   flush(): Promise<void>;
+  /** Like `flush`, and faster after few writes, but the next open or checkpoint has to replay them. */
+  sync(): Promise<void>;
   /** False if the disk is too full for a flush, which would then fail the engine. */
   canFlush(): Promise<boolean>;
   /** Sees exactly the writes that had resolved before the call. */
@@ -252,6 +254,12 @@ export interface StateEngines {
    * (no space, too many open files) do not imply corruption.
    */
   open(name: string): Promise<StateEngine>;
+  /**
+   * Creates and opens a durable, independent copy of `source` with exactly the writes submitted before the call. It
+   * shares files where possible, so its cost depends mostly on the writes since the last flush. `source` stays usable,
+   * even after a failure. A failure or a crash can leave an incomplete engine, which must be removed.
+   */
+  checkpoint(source: StateEngine, name: string): Promise<StateEngine>;
   /** Deletes the engine from disk, if it exists. */
   remove(name: string): Promise<void>;
   list(): Promise<string[]>;

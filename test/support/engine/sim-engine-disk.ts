@@ -29,7 +29,7 @@ const BLOCK_ROWS = 16;
 const CORRUPT_BLOCK = 'a block of rows cannot be decoded';
 
 export class SimEngineDisk {
-  readonly rows = new OrderedRows();
+  readonly rows: OrderedRows;
   /** If set, opening the engine fails with this reason. */
   damage: string | null = null;
   #corruptBlock: Block | null = null;
@@ -40,8 +40,19 @@ export class SimEngineDisk {
   #unflushedBytes = 0;
   readonly #unflushedBytesMax: number;
 
-  constructor(unflushedBytesMax: number) {
+  constructor(unflushedBytesMax: number, rows = new OrderedRows()) {
     this.#unflushedBytesMax = unflushedBytesMax;
+    this.rows = rows;
+  }
+
+  /** Returns a durable copy that includes `inFlight`. Like a hard link, it shares any corruption. */
+  copy(inFlight: readonly (readonly OwnOp[])[]): SimEngineDisk {
+    const copy = new SimEngineDisk(this.#unflushedBytesMax, this.rows.fork());
+    for (const ops of inFlight) copy.apply(ops);
+    copy.flushed(copy.applied);
+    copy.damage = this.damage;
+    copy.#corruptBlock = this.#corruptBlock;
+    return copy;
   }
 
   get applied(): number {

@@ -12,7 +12,7 @@ import { ProcessGone } from '../process-gone.js';
 import type { OrderedRows } from './ordered-rows.js';
 import type { OwnOp, SimEngineDisk } from './sim-engine-disk.js';
 
-export type SimEngineOperation = 'open' | 'write' | 'flush' | 'read' | 'reclaim' | 'remove';
+export type SimEngineOperation = 'open' | 'write' | 'flush' | 'read' | 'reclaim' | 'remove' | 'checkpoint';
 
 type State = 'open' | 'closing' | 'closed' | 'crashed';
 
@@ -115,6 +115,17 @@ export class SimEngine implements StateEngine {
     this.#assertOpen();
     const covered = this.#disk.applied;
     await this.#after('flush', () => this.#disk.flushed(covered));
+  }
+
+  sync(): Promise<void> {
+    return this.flush();
+  }
+
+  async checkpoint(): Promise<SimEngineDisk> {
+    this.#assertOpen();
+    if (this.#failure !== null) throw this.#failure;
+    const copy = this.#disk.copy(this.#inFlight.map(({ ops }) => ops));
+    return this.#after('checkpoint', () => copy);
   }
 
   async canFlush(): Promise<boolean> {

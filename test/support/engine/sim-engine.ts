@@ -50,6 +50,7 @@ export class SimEngines implements StateEngines {
     const unlessDead = <T>(run: () => Promise<T>): Promise<T> => (generation === this.#generation ? run() : never());
     return {
       open: (name) => unlessDead(() => this.open(name)),
+      checkpoint: (source, name) => unlessDead(() => this.checkpoint(source, name)),
       remove: (name) => unlessDead(() => this.remove(name)),
       list: () => unlessDead(() => this.list()),
     };
@@ -60,6 +61,26 @@ export class SimEngines implements StateEngines {
     if (!/^[a-z0-9-]+$/.test(name)) throw new Error(`invalid engine name ${JSON.stringify(name)}`);
     if (this.#handles.has(name)) throw new Error(`engine ${name} is already open`);
     if (!this.#disks.has(name) && this.#options.failsToCreate?.() === true) throw noSpaceError(name);
+    const handle = this.#newHandle(name);
+    await this.#pause('open', generation);
+    const damage = this.#disks.get(name)?.damage ?? null;
+    if (damage !== null) {
+      this.#handles.delete(name);
+      throw new EngineCorruptError(name, damage);
+    }
+    return handle;
+  }
+
+  async checkpoint(source: StateEngine, name: string): Promise<StateEngine> {
+    if (this.#disks.has(name)) throw new Error(`engine ${name} already exists`);
+    this.#disk(name).damage = 'the checkpoint is incomplete';
+    const copy = await (source as SimEngine).checkpoint();
+    if (this.#options.failsToCreate?.() === true) throw noSpaceError(name);
+    this.#disks.set(name, copy);
+    return this.#newHandle(name);
+  }
+
+  #newHandle(name: string): SimEngine {
     const handle = new SimEngine(
       name,
       this.#disk(name),
@@ -73,12 +94,6 @@ export class SimEngines implements StateEngines {
       },
     );
     this.#handles.set(name, handle);
-    await this.#pause('open', generation);
-    const damage = this.#disks.get(name)?.damage ?? null;
-    if (damage !== null) {
-      this.#handles.delete(name);
-      throw new EngineCorruptError(name, damage);
-    }
     return handle;
   }
 

@@ -5,6 +5,8 @@
  * `compactRange` reports no errors, so a flush succeeds only once LevelDB has deleted all earlier log files, which it
  * does after syncing the tables and the MANIFEST.
  */
+import { writeCheckpoint } from './level-checkpoint.js';
+import { syncPath } from './recovery/file-sync.js';
 import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -144,6 +146,22 @@ export class LevelEngine implements StateEngine {
       this.#writesWaiting--;
     });
     return this.#lastWrite;
+  }
+
+  /** See `writeCheckpoint`. Its failure does not affect this engine. */
+  checkpoint(target: string): Promise<void> {
+    if (this.#closing !== null) return Promise.reject(this.#closedError());
+    const betweenWrites = <T>(work: () => Promise<T>): Promise<T> =>
+      new Promise((resolve, reject) => this.#enqueue(() => work().then(resolve, reject)).catch(reject));
+    return writeCheckpoint({ db: this.#db, directory: this.#directory, betweenWrites }, target);
+  }
+
+  async sync(): Promise<void> {
+    const paths = [this.#directory, ...(await this.#logs()).map((log) => join(this.#directory, log))];
+    const unlessFlushed = (error: NodeJS.ErrnoException): void => {
+      if (error.code !== 'ENOENT') throw error;
+    };
+    await Promise.all(paths.map((path) => syncPath(path).catch(unlessFlushed)));
   }
 
   flush(): Promise<void> {

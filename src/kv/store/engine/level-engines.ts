@@ -11,7 +11,7 @@ import { isDiskFull, type StateEngine, type StateEngines } from '../../../raft/i
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
 import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
 import { WriteBuffers } from './level-write-buffers.js';
-import { syncDirectory } from './recovery/directory-sync.js';
+import { syncPath } from './recovery/file-sync.js';
 import { type LogRepair, repairLevelLogs } from './recovery/log-repair.js';
 import { readManifest } from './recovery/manifest.js';
 import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
@@ -56,14 +56,24 @@ class LevelEngines implements StateEngines {
   }
 
   /** Rejects with `EngineCorruptError` if the files are corrupt, and with other errors if they cannot be read. */
-  async open(name: string): Promise<StateEngine> {
+  open(name: string): Promise<StateEngine> {
+    return this.#openAfter(name, (directory) => this.#recover(name, directory));
+  }
+
+  /** Does not verify the tables: the source is already serving from them, and it would take time for every byte. */
+  async checkpoint(source: StateEngine, name: string): Promise<StateEngine> {
+    await (source as LevelEngine).checkpoint(this.#path(name));
+    return this.#openAfter(name);
+  }
+
+  async #openAfter(name: string, recover?: (directory: string) => Promise<void>): Promise<StateEngine> {
     const directory = this.#path(name);
     if (this.#open.has(name)) throw new Error(`engine ${name} is already open`);
     this.#open.add(name);
     const largeCache = this.#open.size * LARGE_CACHE_BYTES <= (this.#options.largeCachesBytes ?? Infinity);
     try {
       await mkdir(directory, { recursive: true });
-      await this.#recover(name, directory);
+      await recover?.(directory);
       await disableInfoLog(directory);
       const queues = { flushes: this.#flushes[this.#opened++ % CONCURRENT_FLUSHES]!, reclaims: this.#reclaims };
       const sizes: LevelEngineOptions = {
@@ -86,8 +96,7 @@ class LevelEngines implements StateEngines {
   /** At open, LevelDB replaces CURRENT and deletes the old MANIFEST without syncing the directory. */
   async #syncAfterOpen(engine: LevelEngine, directory: string): Promise<LevelEngine> {
     try {
-      await syncDirectory(directory);
-      await syncDirectory(this.#options.directory);
+      await Promise.all([syncPath(directory), syncPath(this.#options.directory)]);
       return engine;
     } catch (error) {
       // Otherwise the lock and file handles would leak.
@@ -108,7 +117,7 @@ class LevelEngines implements StateEngines {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
       throw error;
     }
-    await syncDirectory(this.#options.directory);
+    await syncPath(this.#options.directory);
     await rm(trash, { recursive: true, force: true });
   }
 

@@ -1,15 +1,15 @@
 /** Tests a directory sync that fails after LevelDB has opened, as when file descriptors run out. */
 import { afterEach, expect, it, vi } from 'vitest';
-import type * as DirectorySync from '../../../../src/kv/store/engine/recovery/directory-sync.js';
+import type * as FileSync from '../../../../src/kv/store/engine/recovery/file-sync.js';
 import { EngineSandbox } from './level-image.js';
 
 const handles = vi.hoisted(() => ({ gone: false }));
 
-vi.mock('../../../../src/kv/store/engine/recovery/directory-sync.js', async (original) => {
-  const { syncDirectory } = await original<typeof DirectorySync>();
+vi.mock('../../../../src/kv/store/engine/recovery/file-sync.js', async (original) => {
+  const { syncPath } = await original<typeof FileSync>();
   return {
-    syncDirectory: (path: string) =>
-      handles.gone ? Promise.reject(new Error('EMFILE: too many open files')) : syncDirectory(path),
+    syncPath: (path: string) =>
+      handles.gone ? Promise.reject(new Error('EMFILE: too many open files')) : syncPath(path),
   };
 });
 

@@ -12,9 +12,9 @@
  *
  * The discarded writes were never flushed, so the Raft log still has them and replays them.
  */
-import { open, readFile, truncate, unlink } from 'node:fs/promises';
+import { readFile, truncate, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncDirectory } from './directory-sync.js';
+import { syncPath } from './file-sync.js';
 import type { LevelManifest } from './manifest.js';
 import { walkRecords } from './record-format.js';
 
@@ -38,7 +38,7 @@ export function logNumber(name: string): number | null {
 }
 
 /** Returns the logs that LevelDB would replay, oldest first. */
-function liveLogs(names: readonly string[], manifest: LevelManifest): { name: string; number: number }[] {
+export function liveLogs(names: readonly string[], manifest: LevelManifest): { name: string; number: number }[] {
   return names
     .map((name) => ({ name, number: logNumber(name) ?? -1 }))
     .filter(({ number }) => number >= manifest.logNumber || (number > 0 && number === manifest.prevLogNumber))
@@ -74,17 +74,12 @@ class SequenceCheck {
 
 async function cut(path: string, atBytes: number): Promise<void> {
   await truncate(path, atBytes);
-  const file = await open(path, 'r+');
-  try {
-    await file.sync();
-  } finally {
-    await file.close();
-  }
+  await syncPath(path);
 }
 
 async function removeAll(directory: string, names: readonly string[]): Promise<void> {
   for (const name of names) await unlink(join(directory, name));
-  if (names.length > 0) await syncDirectory(directory);
+  if (names.length > 0) await syncPath(directory);
 }
 
 /** Repairs a closed database whose directory lists `names`. Idempotent, even if interrupted by a crash. */

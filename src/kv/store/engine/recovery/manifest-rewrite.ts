@@ -6,7 +6,7 @@
  */
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncDirectory } from './directory-sync.js';
+import { syncPath } from './file-sync.js';
 import { COMPARATOR, type LevelManifest } from './manifest.js';
 import { encodeRecord } from './record-format.js';
 
@@ -22,8 +22,12 @@ function varint(value: number): Buffer {
 
 const field = (tag: number, value: number): Buffer => Buffer.concat([varint(tag), varint(value)]);
 
-/** Encodes the state as a single edit. */
-function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tables }: LevelManifest): Buffer {
+const nextNumber = ({ nextFile }: LevelManifest): string => String(nextFile).padStart(6, '0');
+
+export const nextManifestName = (manifest: LevelManifest): string => `MANIFEST-${nextNumber(manifest)}`;
+
+/** Encodes the state as a single edit, for the file `nextManifestName`. */
+export function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tables }: LevelManifest): Buffer {
   const edit = [
     field(1, COMPARATOR.length),
     Buffer.from(COMPARATOR),
@@ -40,11 +44,11 @@ function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tabl
 /** The old MANIFEST stays current until the new one is durable. LevelDB deletes it, along with any crash leftovers. */
 export async function rewriteLargeManifest(directory: string, manifest: LevelManifest): Promise<void> {
   if (manifest.sizeBytes < REWRITE_BYTES) return;
-  const number = String(manifest.nextFile).padStart(6, '0');
-  const temporary = join(directory, `${number}.dbtmp`);
-  await writeFile(join(directory, `MANIFEST-${number}`), encodeManifest(manifest), { flush: true });
-  await writeFile(temporary, `MANIFEST-${number}\n`, { flush: true });
-  await syncDirectory(directory);
+  const name = nextManifestName(manifest);
+  const temporary = join(directory, `${nextNumber(manifest)}.dbtmp`);
+  await writeFile(join(directory, name), encodeManifest(manifest), { flush: true });
+  await writeFile(temporary, `${name}\n`, { flush: true });
+  await syncPath(directory);
   await rename(temporary, join(directory, 'CURRENT'));
-  await syncDirectory(directory);
+  await syncPath(directory);
 }

@@ -1,0 +1,98 @@
+/**
+ * Copies an open LevelDB database. Tables are hard-linked, because LevelDB never modifies them or reuses their numbers.
+ * The logs are copied and the MANIFEST is written anew. Neither is synced: opening the copy replaces both durably.
+ *
+ * Writes pause only while the logs are copied. Reads and compactions continue throughout.
+ */
+import { constants, copyFile, link, mkdir, readdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Db, LevelView } from './level-range.js';
+import { liveTables } from './reclaim/live-tables.js';
+import { syncPath } from './recovery/file-sync.js';
+import { liveLogs, repairLevelLogs } from './recovery/log-repair.js';
+import { type LevelManifest, readManifest } from './recovery/manifest.js';
+import { encodeManifest, nextManifestName } from './recovery/manifest-rewrite.js';
+import { tableNames } from './recovery/table-format.js';
+
+const ATTEMPTS = 100;
+const RETRY_MS = 2;
+const CONCURRENT_TABLES = 4;
+/** Overwriting an existing link would destroy the source's table. */
+const COPY_TABLE = constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE;
+
+interface CheckpointSource {
+  readonly db: Db;
+  readonly directory: string;
+  /** Runs `work` after the writes submitted so far, and before any later one. */
+  readonly betweenWrites: <T>(work: () => Promise<T>) => Promise<T>;
+}
+
+interface PinnedVersion {
+  readonly manifest: LevelManifest;
+  /** Keeps compactions from deleting the manifest's tables. */
+  readonly pin: LevelView;
+}
+
+/** Creates the directory `target` with exactly the writes submitted before the call. A failure leaves it incomplete. */
+export async function writeCheckpoint(source: CheckpointSource, target: string): Promise<void> {
+  const { manifest, pin } = await source.betweenWrites(async () => {
+    await mkdir(target);
+    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+      const version = await pinAndCopyLogs(source, target);
+      if (version !== null) return version;
+      await sleep(RETRY_MS);
+    }
+    throw new Error(`the MANIFEST of ${source.directory} did not match its tables in ${ATTEMPTS} attempts`);
+  });
+  await linkTables(tablesOf(manifest), source.directory, target).finally(() => pin.close());
+  const file = nextManifestName(manifest);
+  await writeFile(join(target, file), encodeManifest(manifest));
+  await writeFile(join(target, 'CURRENT'), `${file}\n`);
+  // LevelDB would skip a corrupt record silently, and the source would not notice: it has the rows in memory.
+  const { cut, removed } = await repairLevelLogs(target, await readdir(target), { ...manifest, tornAt: null });
+  if (cut !== null || removed.length > 0) throw new Error(`a log of ${source.directory} is incomplete`);
+}
+
+const tablesOf = ({ tables }: LevelManifest): string[] => Array.from(tables.keys(), (number) => tableNames(number)[0]);
+
+/** Returns null if a compaction or a flush ended meanwhile. */
+async function pinAndCopyLogs({ db, directory }: CheckpointSource, target: string): Promise<PinnedVersion | null> {
+  // Listed first, so that a log cannot disappear unnoticed. Any log created later is empty.
+  const names = await readdir(directory);
+  const before = new Set(liveTables(db).map(({ name }) => name));
+  const pin = new LevelView(db);
+  pin.releaseSnapshot();
+  let version: PinnedVersion | null = null;
+  try {
+    const manifest = await readManifest(directory, names);
+    // Equal tables before and after the pin are the pinned ones.
+    if (manifest?.tables.size !== before.size || !tablesOf(manifest).every((name) => before.has(name))) return null;
+    for (const { name } of liveLogs(names, manifest)) await copyFile(join(directory, name), join(target, name));
+    version = { manifest, pin };
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+  } finally {
+    if (version === null) await pin.close();
+  }
+  return version;
+}
+
+async function linkTables(names: readonly string[], from: string, to: string): Promise<void> {
+  const queue = names.values();
+  const worker = async (): Promise<void> => {
+    for (const name of queue) await linkOrCopy(join(from, name), join(to, name));
+  };
+  const workers = Array.from({ length: CONCURRENT_TABLES }, worker);
+  // After a failure the directory is removed, so no worker may still be adding to it.
+  await Promise.allSettled(workers);
+  await Promise.all(workers);
+}
+
+/** File systems report a lack of hard links with many different codes. Any other cause fails the copy too. */
+function linkOrCopy(from: string, to: string): Promise<void> {
+  return link(from, to).catch(async () => {
+    await copyFile(from, to, COPY_TABLE);
+    await syncPath(to);
+  });
+}
