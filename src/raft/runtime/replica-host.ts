@@ -22,6 +22,7 @@ import {
   type LogStorage,
   type Random,
   type RecoveredGroup,
+  type StateEngine,
   type StateEngines,
   type StateMachine,
   type Timer,
@@ -38,6 +39,8 @@ import {
 } from './context/environment.js';
 import { RaftStats } from './context/raft-stats.js';
 import { forcedLog, forcedReplicaId } from './forced-log.js';
+import { Forker } from './forker.js';
+import { GroupEngines } from './group-engines.js';
 import { PauseDetector } from './read/pause-detector.js';
 import { ReadBudget } from './read/read-budget.js';
 import { Replica, type SharedResources } from './replica.js';
@@ -84,10 +87,12 @@ export class ReplicaHost {
   readonly stats = new RaftStats();
   readonly #options: ReplicaHostOptions;
   readonly #environment: ReplicaEnvironment;
+  readonly #engines: GroupEngines;
+  readonly #forker: Forker;
   readonly #shared: SharedResources;
   readonly #replicas = new Map<GroupId, Replica>();
   readonly #damaged = new Map<GroupId, DamagedReplica>();
-  /** Groups being created or removed. Each has one operation at a time, and `close` waits for them. */
+  /** Groups being created, replaced or removed. Each has one operation at a time, and `close` waits for them. */
   readonly #busy = new Map<GroupId, Promise<void>>();
   /** Replaced rather than cleared, like `#urgent` (docs/design/raft.md, "Garbage collection"). */
   #dirty = new Set<Replica>();
@@ -99,11 +104,10 @@ export class ReplicaHost {
   #tick: Timer | null = null;
   #closed = false;
   #closing: Promise<void> | null = null;
-  #engineSerial: number;
 
-  private constructor(options: ReplicaHostOptions, engineSerial: number) {
+  private constructor(options: ReplicaHostOptions) {
     this.#options = options;
-    this.#engineSerial = engineSerial;
+    this.#engines = new GroupEngines(options.engines);
     this.#shared = {
       rowCache: new RowCache(options.settings.rowCacheBytes),
       logReserve: new LogReserve(options.settings.catchUpLogBytes),
@@ -119,12 +123,19 @@ export class ReplicaHost {
       newMachine: options.newMachine,
       sendRaft: (to, group, message) => this.#queue(to, group, message),
       sendSnapshot: (to, frame) => options.transport.send(to, Channel.Snapshot, frame),
-      newEngineName: (group) => this.#newEngineName(group),
+      newEngineName: (group) => this.#engines.newName(group),
       changed: (group) => options.changed(group),
       fatal: (error) => options.fatal(error),
       event: options.event,
       stats: this.stats,
+      offerFork: (from, fork) => this.#forker.offer(from, fork),
     };
+    this.#forker = new Forker(this.#environment, {
+      get: (group) => this.get(group),
+      engineNames: (group) => this.#engines.namesOf(group),
+      unlessBusy: (group, work) => this.#unlessBusy(group, work),
+      replace: (old, log, engine) => this.#replace(old, log, engine),
+    });
   }
 
   /**
@@ -132,15 +143,10 @@ export class ReplicaHost {
    * failure closes all replicas and rejects.
    */
   static async open(options: ReplicaHostOptions): Promise<ReplicaHost> {
-    const names = await options.engines.list();
     const recovered = options.log.recovered();
     options.beforeResume?.(recovered.size);
-    // After a crash, the log can name an engine that was not created yet.
-    const used = [...names, ...[...recovered.values()].map(({ snapshot }) => snapshot.engine)];
-    const serial = used.reduce((max, name) => Math.max(max, Number(ENGINE_NAME.exec(name)?.[2] ?? 0)), 0);
-    const host = new ReplicaHost(options, serial);
-    const referenced = referencedEngines(names, recovered);
-    for (const name of names) if (!referenced.has(name)) await options.engines.remove(name);
+    const host = new ReplicaHost(options);
+    await host.#engines.recover(recovered);
     try {
       for (const group of recovered.values()) await host.#resume(group);
     } catch (error) {
@@ -156,7 +162,7 @@ export class ReplicaHost {
     return host;
   }
 
-  async #resume(recovered: RecoveredGroup): Promise<void> {
+  async #resume(recovered: RecoveredGroup, engine?: StateEngine): Promise<void> {
     const { voters, outgoing, learners } = recovered.snapshot.conf;
     const members = [...voters, ...outgoing, ...learners];
     const id = members.find((member) => member.node === this.#options.transport.self)?.id;
@@ -170,7 +176,7 @@ export class ReplicaHost {
       );
     } else {
       try {
-        const replica = await this.#openReplica(id, recovered);
+        const replica = await this.#openReplica(id, recovered, engine);
         this.#replicas.set(recovered.group, replica);
       } catch (error) {
         const unsupported = error instanceof UnsupportedFormatError;
@@ -180,12 +186,13 @@ export class ReplicaHost {
     }
   }
 
-  #openReplica(id: ReplicaId, recovered: RecoveredGroup): Promise<Replica> {
+  #openReplica(id: ReplicaId, recovered: RecoveredGroup, engine?: StateEngine): Promise<Replica> {
     const schedule = (replica: Replica): void => this.#schedule(replica);
-    return Replica.open({ id, recovered, environment: this.#environment, shared: this.#shared, schedule });
+    return Replica.open({ id, recovered, engine, environment: this.#environment, shared: this.#shared, schedule });
   }
 
   #markDamaged(group: GroupId, id: ReplicaId | null, reason: string, unsupported = false): void {
+    this.#replicas.delete(group);
     this.#damaged.set(group, { group, id, reason, unsupported });
     this.#options.event('error', `replica ${unsupported ? '' : 'is damaged and '}was not started: ${reason}`, {
       group,
@@ -236,7 +243,7 @@ export class ReplicaHost {
 
   /** The number of groups for which `has` is true. */
   get size(): number {
-    return this.#replicas.size + this.#damaged.size + this.#busy.size;
+    return new Set([...this.#replicas.keys(), ...this.#damaged.keys(), ...this.#busy.keys()]).size;
   }
 
   /** Returns false only if the group's local replica is known to have a different id. */
@@ -258,7 +265,7 @@ export class ReplicaHost {
 
   /**
    * Creates the local replica of an existing group. It starts as a learner with no known voters, and rejects entries
-   * until the leader sends a snapshot with the configuration. Does nothing if the group exists locally.
+   * until a snapshot or a fork provides the configuration. Does nothing if the group exists locally.
    */
   join(group: GroupId, id: ReplicaId): Promise<void> {
     if (this.has(group) || this.#closed) return Promise.resolve();
@@ -268,12 +275,12 @@ export class ReplicaHost {
 
   async #createReplica(group: GroupId, id: ReplicaId, conf: ConfState, campaign: boolean): Promise<void> {
     const base = { index: index(0), term: term(0) };
-    const snapshot = { ...base, conf, engine: this.#newEngineName(group) };
+    const snapshot = { ...base, conf, engine: this.#engines.newName(group) };
     const hardState = { term: term(0), vote: 0, commit: index(0) };
     await this.#options.log.append({ group, hardState, snapshot, entries: [] });
     if (this.#closed) return;
     // Delete leftovers of failed attempts, which would otherwise accumulate as the caller retries.
-    await this.#removeEngines(group);
+    await this.#engines.removeAll(group);
     if (this.#closed) return;
     const recovered = { group, hardState, snapshot, compacted: base, entries: [], damaged: null };
     const replica = await this.#openReplica(id, recovered);
@@ -290,32 +297,27 @@ export class ReplicaHost {
    * returned true, and `generation` must be new to the group. Does nothing while the group is busy.
    */
   force(group: GroupId, generation: number, commands: readonly Uint8Array[]): Promise<void> {
-    const sealed = this.#replicas.get(group);
-    if (sealed === undefined || this.#busy.has(group) || this.#closed) return Promise.resolve();
-    return this.#runExclusive(group, () =>
-      this.#force(sealed, generation, commands).catch((error: unknown) => {
-        if (!this.#closed) this.#options.fatal(asError(error));
-      }),
-    );
+    return this.#unlessBusy(group, async () => {
+      const { transport, event } = this.#options;
+      const sealed = this.#replicas.get(group);
+      if (sealed === undefined) return;
+      // The new log lacks the old entries, so their effects must be durable first.
+      await sealed.settled();
+      await sealed.engine.flush();
+      if (this.#closed || sealed.damage !== null) return;
+      await this.#replace(sealed, forcedLog(sealed, transport.self, generation, commands));
+      event('warn', 'replica continues as the only voter', { group, replica: forcedReplicaId(generation) });
+      this.#replicas.get(group)?.campaignAsPreferredLeader();
+    });
   }
 
-  async #force(sealed: Replica, generation: number, commands: readonly Uint8Array[]): Promise<void> {
-    const { log, transport, event, changed } = this.#options;
-    const { group } = sealed;
-    // The new log lacks the old entries, so their effects must be durable first.
-    await sealed.settled();
-    await sealed.engine.flush();
-    if (this.#closed || sealed.damage !== null) return;
-    await sealed.stop();
-    const forced = forcedLog(sealed, transport.self, generation, commands);
-    await log.append(forced);
-    if (this.#closed) return;
-    const replica = await this.#openReplica(forcedReplicaId(generation), forced);
-    if (this.#closed) return replica.stop();
-    this.#replicas.set(group, replica);
-    event('warn', 'replica continues as the only voter', { group, replica: replica.id });
-    replica.campaignAsPreferredLeader();
-    changed(group);
+  /** Restarts a replica from a new log. Pass the `engine` that the log names if it is already open. */
+  async #replace(old: Replica, log: RecoveredGroup, engine?: StateEngine): Promise<void> {
+    await Promise.all([old.stop(), this.#options.log.append(log)]);
+    if (this.#closed) return engine?.close();
+    await this.#resume(log, engine);
+    if (this.#closed) await this.#replicas.get(log.group)?.stop();
+    else this.#options.changed(log.group);
   }
 
   /** Stops a replica, damaged or not, and deletes its log and data. */
@@ -334,7 +336,7 @@ export class ReplicaHost {
     // On a full disk, delete the engine first, since it may hold the space the log needs. A crash in between leaves at
     // worst a damaged replica, which is removed again.
     await this.#doneOrFull(logRemoved);
-    await Promise.all([logRemoved, this.#removeEngines(group)]);
+    await Promise.all([logRemoved, this.#engines.removeAll(group)]);
     this.#options.event('info', 'replica removed', { group });
     this.#options.changed(group);
   }
@@ -353,9 +355,12 @@ export class ReplicaHost {
     });
   }
 
-  async #removeEngines(group: GroupId): Promise<void> {
-    const { engines } = this.#options;
-    for (const name of await engines.list()) if (groupOfEngine(name) === group) await engines.remove(name);
+  /** Does nothing while the group is busy. A failure stops the node. */
+  #unlessBusy(group: GroupId, work: () => Promise<void>): Promise<void> {
+    if (this.#busy.has(group) || this.#closed) return Promise.resolve();
+    return this.#runExclusive(group, work).catch((error: unknown) => {
+      if (!this.#closed) this.#options.fatal(asError(error));
+    });
   }
 
   #runExclusive(group: GroupId, work: () => Promise<void>): Promise<void> {
@@ -364,21 +369,23 @@ export class ReplicaHost {
     return done;
   }
 
-  #newEngineName(group: GroupId): string {
-    return `g${group}-${++this.#engineSerial}`;
-  }
-
   // ---- Frames
 
   #onRaftFrame(from: NodeId, frame: Buffer): void {
     if (this.#closed) return;
-    decodeMessages(frame, (group, message) => this.#replicas.get(group)?.step(from, message));
+    const { held } = this.#forker;
+    decodeMessages(frame, (group, message) => {
+      if (held.holds(group)) held.add(group, () => this.get(group)?.step(from, message));
+      else this.get(group)?.step(from, message);
+    });
   }
 
   #onSnapshotFrame(from: NodeId, bytes: Buffer): void {
     if (this.#closed) return;
+    const { held } = this.#forker;
     const frame = decodeSnapshotFrame(bytes);
     if (frame === null) this.#options.event('warn', 'dropped a malformed snapshot frame', { from });
+    else if (held.holds(frame.group)) held.add(frame.group, () => this.#onSnapshotFrame(from, bytes));
     else this.#replicas.get(frame.group)?.onSnapshotFrame(from, frame);
   }
 
@@ -502,16 +509,4 @@ function byLane(batch: readonly GroupMessage[]): Map<GroupId | undefined, GroupM
     else part.push(outgoing);
   }
   return lanes;
-}
-
-/** `g<group>-<serial>`, where the serial is unique on this node. */
-const ENGINE_NAME = /^g(\d+)-(\d+)$/;
-
-const groupOfEngine = (name: string): GroupId => Number(ENGINE_NAME.exec(name)?.[1] ?? Number.NaN);
-
-/** Keeps every engine of a damaged group, because its log may name an outdated one. */
-function referencedEngines(names: readonly string[], recovered: ReadonlyMap<GroupId, RecoveredGroup>): Set<string> {
-  const referenced = new Set([...recovered.values()].map((group) => group.snapshot.engine));
-  for (const name of names) if (recovered.get(groupOfEngine(name))?.damaged != null) referenced.add(name);
-  return referenced;
 }

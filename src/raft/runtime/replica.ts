@@ -61,6 +61,8 @@ export interface SharedResources {
 interface ReplicaOptions {
   readonly id: ReplicaId;
   readonly recovered: RecoveredGroup;
+  /** The engine that `recovered` names, if it is already open. */
+  readonly engine: StateEngine | undefined;
   readonly environment: ReplicaEnvironment;
   readonly shared: SharedResources;
   /** Asks the host to call `runTurn`. */
@@ -171,7 +173,7 @@ export class Replica {
   static async open(options: ReplicaOptions): Promise<Replica> {
     const { recovered, environment, shared } = options;
     const engineName = recovered.snapshot.engine;
-    const engine = await environment.engines.open(engineName);
+    const engine = options.engine ?? (await environment.engines.open(engineName));
     try {
       const meta = recoverMeta(engine, recovered);
       // No write can fail before the replica exists.
@@ -412,6 +414,7 @@ export class Replica {
   /** See `RaftCore.tick`. */
   tick(beat: boolean): void {
     if (!this.#lifecycle.active || this.#sealed) return;
+    this.#applier.offerForks();
     if (this.#preferredLeaderTicks > 0 && --this.#preferredLeaderTicks % TICKS_PER_HEARTBEAT === 0)
       this.#campaignIfLeaderless();
     try {

@@ -5,8 +5,7 @@
  * `compactRange` reports no errors, so a flush succeeds only once LevelDB has deleted all earlier log files, which it
  * does after syncing the tables and the MANIFEST.
  */
-import { writeCheckpoint } from './level-checkpoint.js';
-import { syncPath } from './recovery/file-sync.js';
+
 import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,8 +19,10 @@ import type {
   StateEngine,
 } from '../../../raft/index.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
+import { writeCheckpoint } from './level-checkpoint.js';
 import { type Db, LevelView, readRange, SENTINEL_KEY } from './level-range.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
+import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
 import type { SerialQueue } from './serial-queue.js';
 

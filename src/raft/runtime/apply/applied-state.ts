@@ -59,7 +59,7 @@ function confText(conf: ConfState): string {
 }
 
 /** Encodes the meta row as `crc32c:u32le json`. */
-function encodeMeta(meta: SnapshotMeta): Buffer {
+export function encodeMeta(meta: SnapshotMeta): Buffer {
   const { index, term, conf } = meta;
   const body = Buffer.from(`{"v":${META_VERSION},"index":${index},"term":${term},"conf":${confText(conf)}}`);
   const row = Buffer.allocUnsafe(4 + body.length);

@@ -3,7 +3,7 @@
  * index. Proposals complete at the end of their round, without waiting for the engine.
  */
 import { type Entry, EntryKind } from '../../core/index.js';
-import type { StateEngine } from '../../ports.js';
+import type { Fork, StateEngine } from '../../ports.js';
 import { asError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import { ApplyQueue } from './apply-queue.js';
@@ -12,6 +12,7 @@ import type { PendingProposals } from './pending-proposals.js';
 
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
+const NO_FORKS: readonly Fork[] = [];
 
 export class Applier {
   readonly #context: ReplicaContext;
@@ -76,6 +77,25 @@ export class Applier {
     return true;
   }
 
+  /** Offers the forks that have reached the engine: those found at a start or in a snapshot, and those that failed. */
+  offerForks(): void {
+    const { environment, group } = this.#context;
+    const { machine, rows } = this.#state;
+    for (const fork of machine.forks?.() ?? NO_FORKS) {
+      if (fork.index <= rows.written.index) environment.offerFork(group, fork);
+    }
+  }
+
+  /** The view ends the batch at this entry. A replica that is catching up may apply the end of the fork right after. */
+  #offerOnceWritten(fork: Fork): void {
+    const { environment, group } = this.#context;
+    this.#state.rows.view((snapshot) => {
+      if (snapshot === null) return;
+      snapshot.close().catch(() => undefined);
+      environment.offerFork(group, fork);
+    });
+  }
+
   get #isWaiting(): boolean {
     return this.#preparing === this.#state;
   }
@@ -114,6 +134,7 @@ export class Applier {
       to++;
       const result = entry.kind === EntryKind.Command ? machine.apply(entry) : undefined;
       if (isAwaited) results.push(result);
+      for (const fork of machine.forks?.() ?? NO_FORKS) if (fork.index === entry.index) this.#offerOnceWritten(fork);
     }
     if (to === from) return to;
     const last = entries[to - 1]!;

@@ -1,7 +1,7 @@
 /** The settings, ports and callbacks that a host provides to its replicas. */
 
 import type { GroupId, Message, NodeId } from '../../core/index.js';
-import type { Clock, LogStorage, Random, StateEngines, StateMachine } from '../../ports.js';
+import type { Clock, Fork, LogStorage, Random, StateEngines, StateMachine } from '../../ports.js';
 import type { RaftStats } from './raft-stats.js';
 
 export interface RaftSettings {
@@ -35,6 +35,8 @@ export interface ReplicaEnvironment {
   readonly sendRaft: (to: NodeId, group: GroupId, message: Message) => void;
   readonly sendSnapshot: (to: NodeId, frame: Buffer) => boolean;
   readonly newEngineName: (group: GroupId) => string;
+  /** Reports a fork that can be derived from the engine of the group `from`. */
+  readonly offerFork: (from: GroupId, fork: Fork) => void;
   /** Reports a change of role, leader or health. */
   readonly changed: (group: GroupId) => void;
   /** Reports an I/O error after which the node must stop. */

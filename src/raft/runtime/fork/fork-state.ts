@@ -1,0 +1,42 @@
+/** Turns a checkpoint into the first state and log of a forked group. */
+import { type HardState, index, type SnapshotMeta, term } from '../../core/index.js';
+import type { EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../../ports.js';
+import { encodeMeta, META_KEY } from '../apply/applied-state.js';
+import { asBuffer } from '../apply/row-cache.js';
+
+/** Depends only on the fork, so it is equal on all members whatever the index and members of their checkpoints. */
+const startOf = (fork: Fork): SnapshotMeta => ({
+  index: index(fork.index),
+  term: term(1),
+  conf: { voters: fork.members, outgoing: [], learners: [], learnersNext: [], autoLeave: false },
+});
+
+/** Durably writes the fork's changes to `checkpoint`. Returns false if the fork cannot be derived from it. */
+export async function writeForkState(fork: Fork, checkpoint: StateEngine): Promise<boolean> {
+  const ops = new Map<string, EngineOp>();
+  const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');
+  const put = (key: Uint8Array, value: Uint8Array | null): void => void ops.set(nameOf(key), { key, value });
+  const get: StateRows['get'] = (key) => {
+    const op = ops.get(nameOf(key));
+    if (op === undefined) return checkpoint.get(key);
+    return op.value === null ? undefined : asBuffer(op.value);
+  };
+  if (!(await fork.prepare(checkpoint, { get, peek: get, put, delete: (key) => put(key, null) }))) return false;
+  put(META_KEY, encodeMeta(startOf(fork)));
+  await checkpoint.write([...ops.values()]);
+  await checkpoint.sync();
+  return true;
+}
+
+/** Returns the log that binds the group to `engine`. It keeps the vote that the replica may have cast while `blank`. */
+export function forkedLog(fork: Fork, engine: string, blank: HardState): RecoveredGroup {
+  const start = startOf(fork);
+  return {
+    group: fork.group,
+    hardState: { term: term(Math.max(blank.term, start.term)), vote: blank.vote, commit: start.index },
+    snapshot: { ...start, engine },
+    compacted: start,
+    entries: [],
+    damaged: null,
+  };
+}
