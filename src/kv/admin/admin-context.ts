@@ -30,6 +30,7 @@ import type { ShardClient } from '../replica/shard-client.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { VerifyService } from '../verify/verify-service.js';
+import type { SplitSpace } from './split-space.js';
 
 export interface AdminContext {
   readonly self: NodeId;
@@ -46,6 +47,7 @@ export interface AdminContext {
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
   readonly capacity: ClusterCapacity;
+  readonly splitSpace: SplitSpace;
   readonly rpc: Rpc;
   readonly transport: Transport;
   readonly shards: ShardPort;

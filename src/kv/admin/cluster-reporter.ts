@@ -10,6 +10,7 @@ import {
   countSlots,
   formatSlots,
   groupLabel,
+  isFormed,
   isNewIncarnation,
   isRecovering,
   isRestoring,
@@ -260,6 +261,7 @@ const unopenedReport = (group: GroupId): ReplicaReport => ({
 
 /** Failures take precedence over `creating` and `retiring`, except that a new shard may lack a leader. */
 function stateOf(shard: ShardEntry, hasLeader: boolean, up: number, plan: PlanShards | null): string {
+  if (!isFormed(shard)) return 'creating';
   const running = plan !== null && (plan.status === 'running' || plan.status === 'paused');
   const creating = running && plan.newShards.some(({ id }) => id === shard.id) && shard.slots.length === 0;
   if (!hasLeader) return creating ? 'creating' : 'no_leader';

@@ -1,4 +1,5 @@
 /** Computes a plan without starting it, using the controller's planner on the latest map and slot statistics. */
+
 import {
   DRIVER_DEFAULTS,
   type DraftResult,
@@ -20,7 +21,7 @@ import {
   shardName,
   THROUGHPUT_DEFAULT,
 } from '../../shardctrl/index.js';
-import type { PlanView } from '../api/index.js';
+import type { PlanView, ReshardRequest } from '../api/index.js';
 import { fail, ok, type Result } from '../api/result.js';
 import type { MapResponse } from '../cluster/controller-methods.js';
 import { noShard } from '../cluster/no-shard.js';
@@ -28,29 +29,50 @@ import { Deadline } from '../rpc/deadline.js';
 import { type AdminContext, controllerTimeout, downNodes, noMap } from './admin-context.js';
 import { draftView } from './plan-view.js';
 import { collectSlotStats } from './slot-stats-collector.js';
+import { NO_SPLIT_SOURCES } from './split-space.js';
 
 /** Timeout for data that only improves the estimates. */
 const OPTIONAL_DATA_MS = 2_000;
 
-export async function dryRunReshard(
+/** A reshard request together with the inputs that the controller's log does not have. */
+interface PreparedReshard {
+  readonly map: ShardMap;
+  readonly nextShard: number;
+  readonly spec: ReshardSpec;
+  readonly warnings: readonly string[];
+}
+
+/** Adds node liveness, the shards that may be split and, for a dry run or a reshard by size, slot statistics. */
+export async function prepareReshard(
   context: AdminContext,
-  spec: ReshardSpec,
-  limits: PlanLimits,
-  timeoutMs: number,
-): Promise<Result<PlanView>> {
-  const deadline = new Deadline(context.clock, timeoutMs);
-  const latest = await latestMap(context, timeoutMs);
+  requested: ReshardSpec,
+  { method, dry_run: dryRun }: ReshardRequest,
+  deadline: Deadline,
+): Promise<Result<PreparedReshard>> {
+  const latest = await latestMap(context, Math.max(1, deadline.remainingMs));
   if (!latest.ok) return latest;
   const { map, retired } = latest.value;
-  const stats = await requiredStats(context, map, spec, deadline);
+  const stats = dryRun || requested.by !== 'slots' ? await requiredStats(context, map, requested, deadline) : ok(null);
   if (!stats.ok) return stats;
   const nextShard = nextShardId(map, retired);
-  const draft = draftReshard(map, nextShard, { ...spec, downNodes: downNodes(context), figures: stats.value });
+  const spec = { ...requested, downNodes: downNodes(context), figures: stats.value };
+  const { splitSources, warnings } =
+    method !== 'auto' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec);
+  return ok({ map, nextShard, spec: { ...spec, splitSources }, warnings });
+}
+
+export async function dryRunReshard(
+  context: AdminContext,
+  { map, nextShard, spec }: PreparedReshard,
+  limits: PlanLimits,
+  deadline: Deadline,
+): Promise<Result<PlanView>> {
+  const draft = draftReshard(map, nextShard, spec);
   const shortage = draft.ok
     ? context.capacity.checkChange(map, mapDuringReshard(map, draft.draft, spec.replicas))
     : null;
   if (shortage !== null) return fail('plan_impossible', shortage);
-  return withForecast(context, draft, { map, stats: stats.value, limits }, deadline);
+  return withForecast(context, draft, { map, stats: spec.figures!, limits }, deadline);
 }
 
 export async function dryRunMove(
@@ -86,18 +108,6 @@ export async function dryRunBalance(
     .map((move) => ({ ...move, slots: intersectSlots(move.slots, owned.get(move.from) ?? []) }))
     .filter(({ to, slots }) => owned.has(to) && slots.length > 0);
   return withForecast(context, draftBalance(map, valid, downNodes(context), stats), { map, stats, limits }, deadline);
-}
-
-/** Collects the statistics that a reshard command must carry. A reshard by slot count needs none (null). */
-export async function statsForReshard(
-  context: AdminContext,
-  spec: ReshardSpec,
-  timeoutMs: number,
-): Promise<Result<SlotStatsSnapshot | null>> {
-  if ((spec.by ?? 'slots') === 'slots') return ok(null);
-  const deadline = new Deadline(context.clock, timeoutMs);
-  const latest = await latestMap(context, timeoutMs);
-  return latest.ok ? requiredStats(context, latest.value.map, spec, deadline) : latest;
 }
 
 async function latestMap(context: AdminContext, timeoutMs: number): Promise<Result<MapResponse>> {

@@ -76,6 +76,8 @@ function explain(status: RebuildStatus): Explanation {
       return { state: 'waiting', reason: 'the node is draining; the replica will move when another node can take it' };
     case 'busy':
       return { state: 'waiting', reason: `a membership change is in progress: ${status.cause}` };
+    case 'splitting':
+      return { state: 'waiting', reason: 'the shard is part of a split that has not finished' };
     case 'retiring':
       return { state: 'waiting', reason: 'the shard is being retired' };
     case 'not_allowed':

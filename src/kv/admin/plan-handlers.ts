@@ -13,7 +13,7 @@ import type { PlanReport } from '../cluster/controller-methods.js';
 import { noShard } from '../cluster/no-shard.js';
 import { Deadline } from '../rpc/deadline.js';
 import { type AdminContext, controllerTimeout, downNodes, noPlan, propose, rejectedCommand } from './admin-context.js';
-import { dryRunMove, dryRunReshard, statsForReshard } from './dry-run.js';
+import { dryRunMove, dryRunReshard, prepareReshard } from './dry-run.js';
 import { planView, receiptsView } from './plan-view.js';
 
 export function planHandlers(context: AdminContext): Handlers<typeof planRoutes> {
@@ -30,14 +30,14 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const error = resizes ? maps.requireLevel(1, 'a different replication factor') : null;
       if (error !== null) return { ok: false, error };
       const limits = planLimits(request);
-      if (request.dry_run) return dryRunReshard(context, spec.value, limits, timeoutMs);
-      const stats = await statsForReshard(context, spec.value, timeoutMs);
-      if (!stats.ok) return stats;
-      return proposePlanCommand(
-        context,
-        { kind: 'reshard', ...spec.value, figures: stats.value, downNodes: downNodes(context), ...limits },
-        Math.max(1, deadline.remainingMs),
-      );
+      const prepared = await prepareReshard(context, spec.value, request, deadline);
+      if (!prepared.ok) return prepared;
+      const command = { kind: 'reshard', ...prepared.value.spec, ...limits } as const;
+      const plan = request.dry_run
+        ? await dryRunReshard(context, prepared.value, limits, deadline)
+        : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
+      if (!plan.ok) return plan;
+      return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), ...prepared.value.warnings] });
     },
 
     async move(request, timeoutMs) {

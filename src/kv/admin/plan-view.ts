@@ -60,12 +60,13 @@ export function draftView(
     id: 'dry-run',
     state: 'planned',
     created: new Date(nowMs).toISOString(),
-    moves: draft.moves.map(({ from, to, slots }, i) => ({
+    moves: draft.moves.map(({ from, to, slots, split }, i) => ({
       id: `m${i + 1}`,
       slots: formatSlots(slots),
       slot_count: countSlots(slots),
       from: shardName(from),
       to: shardName(to),
+      method: methodOf(split),
       phase: 'planned',
       keys: sizes.sum(slots)?.keys ?? null,
       bytes: sizes.sum(slots)?.bytes ?? null,
@@ -104,6 +105,8 @@ function replicaChanges(
   return changes.length === 0 ? {} : { replica_changes: changes };
 }
 
+const methodOf = (split: boolean | undefined): PlanMoveView['method'] => (split ? 'split' : 'copy');
+
 const sharesOf = (shares: readonly (readonly [number, number])[]): Record<string, number> =>
   Object.fromEntries(shares.map(([shard, slots]) => [shardName(shard), slots]));
 
@@ -122,6 +125,7 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
     slot_count: slotCount,
     from: shardName(move.from),
     to: shardName(move.to),
+    method: methodOf(move.split),
     phase,
     keys: move.keys,
     bytes: move.bytes,
@@ -149,6 +153,7 @@ export function receiptsView(plan: PlanState, receipts: readonly StoredReceipt[]
         move: receipt.planMove,
         from: shardName(move.from),
         to: shardName(move.to),
+        method: methodOf(move.split),
         slots: formatSlots(receipt.slots),
         slot_count: countSlots(receipt.slots),
         keys: receipt.keys,

@@ -34,6 +34,8 @@ export const TXN_RECORDED_BYTES_MAX = 64 * 1024;
 
 /** The quantities that a reshard can distribute evenly. */
 export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
+/** How a reshard fills new shards. `auto` splits where it can and copies the rest. */
+export const RESHARD_METHODS = ['auto', 'copy'] as const;
 export const WEIGHT_MIN = 0.01;
 export const WEIGHT_MAX = 100;
 

@@ -11,6 +11,7 @@ import {
   containsSlot,
   eachSlot,
   groupsOf,
+  isFormed,
   type ShardEntry,
   type ShardMap,
   SLOT_COUNT,
@@ -110,6 +111,11 @@ export class ShardMapCache {
 
   shard(id: GroupId): ShardEntry | undefined {
     return this.#shards.get(id);
+  }
+
+  /** False for a shard that is retired or still awaits its split. Its replicas need not have a leader. */
+  isActive(id: GroupId): boolean {
+    return isFormed(this.shard(id)) && !this.retired.includes(id);
   }
 
   /** Returns the member nodes of a shard or the controller. */

@@ -6,6 +6,7 @@
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import {
   CONTROLLER_GROUP,
+  isFormed,
   type LoadMeasurement,
   type LoadPort,
   type ShardMap,
@@ -122,7 +123,10 @@ function mergeReports(map: ShardMap, reports: readonly LoadResponse[], silentNod
       bytes[slot] = stored;
     });
   }
-  const silentShards = map.shards.map(({ id }) => id).filter((id) => !leaders.has(id));
+  const silentShards = map.shards
+    .filter(isFormed)
+    .map(({ id }) => id)
+    .filter((id) => !leaders.has(id));
   return { reads, writes, bytes, keys: mergeKeys(reports), silentNodes, silentShards };
 }
 

@@ -94,8 +94,9 @@ export function progressOf({ moves }: Pick<PlanState, 'moves'>) {
 function scopeOf(plan: PlanState): string {
   const shardsByVerb = {
     creates: plan.newShards.map(({ id }) => id),
+    splits: [...new Set(plan.moves.filter(({ split }) => split).map(({ from }) => from))],
     retires: plan.retiring,
-    'changes the replica count of': plan.resizes?.map(({ shard }) => shard) ?? [],
+    'changes the replicas of': plan.resizes?.map(({ shard }) => shard) ?? [],
   };
   const changes = Object.entries(shardsByVerb)
     .filter(([, shards]) => shards.length > 0)

@@ -7,6 +7,7 @@ import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
+import { SplitSpace } from '../admin/split-space.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import { CutCoordinator } from '../backup/cut/cut-coordinator.js';
@@ -164,6 +165,7 @@ export class ClusterNode {
       readiness: () => this.admin.readiness(),
       recentEvents: hooks.recentEvents,
     });
+    const splitSpace = new SplitSpace({ ...context, diskSpace: ports.diskSpace });
     const loads = new LoadService({ self, host, rpc, meter, down: isDown });
     this.#controllerTasks = new ControllerLeaderTasks({
       self: setup.self,
@@ -226,6 +228,7 @@ export class ClusterNode {
       secretBytes: ports.secretBytes,
       capacity,
       diskSpace: diskGuard,
+      splitSpace,
       shards,
       shardClient,
       addressBook,

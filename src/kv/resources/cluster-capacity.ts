@@ -37,7 +37,7 @@ export class ClusterCapacity {
 
   /** Nodes that cannot take another replica. */
   fullNodes(map: ShardMap): NodeId[] {
-    return [...hostedReplicas(map)].flatMap(([node, count]) => (count >= this.#capacityOf(node) ? node : []));
+    return [...hostedReplicas(map)].flatMap(([node, count]) => (count >= this.capacityOf(node) ? node : []));
   }
 
   /** Returns why the command does not fit, or null. Any other fault of the command is left to the state machine. */
@@ -62,7 +62,7 @@ export class ClusterCapacity {
 
   /** Returns why `after` does not fit, or null. Only growth counts, so that an overfull cluster can still shrink. */
   checkChange(before: ShardMap, after: ShardMap): string | null {
-    const demand = (map: ShardMap) => demandedReplicas(map, (node) => this.#capacityOf(node));
+    const demand = (map: ShardMap) => demandedReplicas(map, (node) => this.capacityOf(node));
     const earlier = demand(before);
     return this.#checkCounts([...demand(after)].filter(([node, count]) => count > earlier.get(node)!));
   }
@@ -75,7 +75,7 @@ export class ClusterCapacity {
   }
 
   #checkCounts(counts: readonly (readonly [NodeId, number])[]): string | null {
-    const [first, ...others] = counts.filter(([node, count]) => count > this.#capacityOf(node));
+    const [first, ...others] = counts.filter(([node, count]) => count > this.capacityOf(node));
     if (first === undefined) return null;
     const [node, count] = first;
     const { resources, retired } = this.reportOf(node)!;
@@ -86,7 +86,8 @@ export class ClusterCapacity {
     return `${node} would host ${total} replicas${temporary}, but ${shortage}, or add nodes${rest}`;
   }
 
-  #capacityOf(node: NodeId): number {
+  /** The number of replicas that the node can host. */
+  capacityOf(node: NodeId): number {
     const report = this.reportOf(node);
     return report === undefined ? Number.MAX_SAFE_INTEGER : new Budget(report.resources).replicas - report.retired;
   }

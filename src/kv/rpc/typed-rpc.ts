@@ -34,6 +34,7 @@ export const Method = {
   Restore: 40,
   Stats: 47,
   Events: 48,
+  DiskUse: 56,
   Traced: 50,
   Recovery: 43,
   Split: 53,

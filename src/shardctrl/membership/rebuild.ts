@@ -8,7 +8,7 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { addedMembers, type MemberChange, type MemberProposal } from '../model/member-change.js';
-import type { PlanState } from '../model/plan.js';
+import { type Batch, heldGroups, type PlanState } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import { type GroupMembers, groupOf, groupsOf, hasMajority, nodesOf, type ShardMap } from '../model/shard-map.js';
 import { memoizeByNode, placeReplica, type RepairView } from './member-repair.js';
@@ -28,6 +28,7 @@ export interface RebuildView extends RepairView {
 export function rebuildView(input: {
   readonly map: ShardMap;
   readonly changes: readonly MemberChange[];
+  readonly batches?: readonly Batch[];
   /** The running plan, if any. */
   readonly plan: Pick<PlanState, 'retiring' | 'status'> | null;
   readonly settings: Pick<ClusterSettings, 'rebuildAfter_ms'>;
@@ -35,12 +36,12 @@ export function rebuildView(input: {
   readonly downForMs: (node: NodeId) => number | null;
   readonly backedOff?: ReadonlySet<NodeId>;
 }): RebuildView {
-  const { map, changes, plan, settings, healthy, downForMs, backedOff = new Set() } = input;
+  const { map, changes, batches = [], plan, settings, healthy, downForMs, backedOff = new Set() } = input;
   // A plan may take days, so a retiring shard is still repaired while it owns slots or the plan is paused.
   const hasSlots = (group: GroupId): boolean => map.shards.some(({ id, slots }) => id === group && slots.length > 0);
   const leaving = plan === null || plan.status === 'paused' ? [] : plan.retiring;
   const retiring = leaving.filter((group) => !hasSlots(group));
-  const busy = new Set([...changes.map((change) => change.group), ...retiring]);
+  const busy = new Set([...changes.map((change) => change.group), ...retiring, ...heldGroups(map, batches)]);
   return {
     map,
     changes,
@@ -67,6 +68,7 @@ export type RebuildStatus =
   | { readonly kind: 'no_majority'; readonly healthy: number; readonly needed: number }
   | { readonly kind: 'no_place' }
   | { readonly kind: 'busy'; readonly cause: string }
+  | { readonly kind: 'splitting' }
   | { readonly kind: 'draining' }
   | { readonly kind: 'retiring' };
 
@@ -113,6 +115,7 @@ function statusOf(
   if (rebuildAfterMs === null) return { kind: 'not_allowed' };
   if (view.retiring.includes(group)) return { kind: 'retiring' };
   if (change !== undefined) return { kind: 'busy', cause: change.cause };
+  if (view.busy.has(group)) return { kind: 'splitting' };
   const to = placeReplica(view, members, node);
   if (to === null) return { kind: 'no_place' };
   return downForMs < rebuildAfterMs ? { kind: 'waiting', rebuildAfterMs } : { kind: 'due', to };

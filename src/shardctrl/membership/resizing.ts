@@ -1,8 +1,8 @@
-/** Chooses the next membership change of a plan that changes the number of replicas. */
+/** Chooses the next membership change of a plan that changes the number of replicas or relocates new shards. */
 
 import type { NodeId } from '../../raft/index.js';
 import type { MemberProposal } from '../model/member-change.js';
-import { type PlanState, pendingResizes } from '../model/plan.js';
+import { type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.js';
 import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
 import { eligibleNodes } from '../planner/placement.js';
 import { resizedMembers } from '../planner/resize-planner.js';
@@ -13,9 +13,10 @@ export function nextPlannedResize(view: RepairView, plan: PlanState | null): Mem
   if (plan?.status !== 'running' || plan.ending !== null) return null;
   const { map, busy, healthy, backedOff = [] } = view;
   const excluded = [...plan.excludedNodes, ...backedOff];
+  const waiting = shardsAwaitingSplit(plan);
   for (const { shard, after } of pendingResizes(plan)) {
     const group = groupOf(map, shard)!;
-    if (busy.has(shard) || !hasMajority(nodesOf(group), healthy)) continue;
+    if (busy.has(shard) || waiting.has(shard) || !hasMajority(nodesOf(group), healthy)) continue;
     const mayJoin = (node: NodeId) =>
       !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
     const replicas = after.length;
@@ -23,12 +24,13 @@ export function nextPlannedResize(view: RepairView, plan: PlanState | null): Mem
       ? after
       : resizedMembers(map, group, { replicas, isUp: healthy, excluded });
     if (target === null) continue;
+    const isNew = plan.newShards.some(({ id }) => id === shard);
     return {
       group: shard,
       add: target.filter((node) => !isMember(group, node)),
       remove: nodesOf(group).filter((node) => !target.includes(node)),
       replicas,
-      cause: `plan ${plan.id} sets ${replicas} replicas`,
+      cause: `plan ${plan.id} ${isNew ? 'places the new shard' : `sets ${replicas} replicas`}`,
     };
   }
   return null;

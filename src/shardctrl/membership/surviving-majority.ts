@@ -1,7 +1,7 @@
 /** The precondition for discarding a replica: the rest of its group is a working majority and so has every commit. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { groupName, groupOf, groupsOf, isMember, type ShardMap } from '../model/shard-map.js';
+import { groupName, groupOf, groupsOf, isFormed, isMember, type ShardMap } from '../model/shard-map.js';
 import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
 
 const LEADER_TIMEOUT_MS = 2_000;
@@ -34,7 +34,7 @@ export async function checkSurvivors(view: MajorityView, group: GroupId, node: N
 
 /** Like `checkSurvivors`, for every group of which the node is a member. */
 export async function checkReplaceable(view: MajorityView, node: NodeId): Promise<string | null> {
-  const groups = groupsOf(view.map).filter(([, members]) => isMember(members, node));
+  const groups = groupsOf(view.map).filter(([, members]) => isFormed(members) && isMember(members, node));
   const reasons = await Promise.all(groups.map(([group]) => checkSurvivors(view, group, node)));
   return reasons.find((reason) => reason !== null) ?? null;
 }

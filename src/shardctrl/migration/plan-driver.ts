@@ -10,9 +10,11 @@ import {
   type Batch,
   DRIVER_ENDED,
   isMoved,
+  isSplitting,
   type PlanMove,
   type PlanState,
   pendingResizes,
+  shardsAwaitingSplit,
   slotsToStart,
 } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
@@ -23,6 +25,7 @@ import { BatchRun } from './batch-run.js';
 import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { CutoverLock } from './cutover-lock.js';
 import { finalizePlan } from './plan-finalizer.js';
+import { SplitRun } from './split-run.js';
 
 export class PlanDriver {
   readonly #options: DriverOptions;
@@ -56,7 +59,7 @@ interface PendingBatch extends StallListener {
 class PlanReconciler {
   readonly #scope: LeaderScope;
   readonly #lock = new CutoverLock();
-  readonly #runs = new Map<MoveId, BatchRun>();
+  readonly #runs = new Map<MoveId, BatchRun | SplitRun>();
   /** At most one per plan move, so that no slot is put into two batches. */
   readonly #pending = new Map<string, PendingBatch>();
   /** The abort reason for each batch that an earlier run, of this driver or a previous one, may have frozen. */
@@ -87,7 +90,9 @@ class PlanReconciler {
 
   #runBatch(batch: Batch): void {
     if (this.#runs.has(batch.move)) return;
-    const run = new BatchRun(this.#scope, this.#lock, batch, this.#inherited.get(batch.move) ?? null, this.#wake);
+    const run = isSplitting(batch)
+      ? new SplitRun(this.#scope, batch, this.#wake)
+      : new BatchRun(this.#scope, this.#lock, batch, this.#inherited.get(batch.move) ?? null, this.#wake);
     this.#runs.set(batch.move, run);
     if (!this.#inherited.has(batch.move)) this.#inherited.set(batch.move, 'internal driver error');
     void this.#supervise(`batch ${batch.move}`, run.run(), () => {
@@ -113,7 +118,7 @@ class PlanReconciler {
     this.#wake();
   }
 
-  /** Moves with the fewest active batches go first, so that an unreachable shard does not delay other moves. */
+  /** Splits go first, then the moves with the fewest active batches, so that an unreachable shard delays no others. */
   #startBatches(plan: PlanState, batches: readonly Batch[]): void {
     const active = batches.filter((batch) => batch.phase !== 'published');
     const activeOf = (move: PlanMove): number => active.filter((batch) => batch.planMove === move.id).length;
@@ -122,9 +127,11 @@ class PlanReconciler {
     const moves = plan.moves.filter(
       (move) => limiter.hasCapacity(move) && this.#mayStart(plan, move, activeOf(move), batches),
     );
-    moves.sort((a, b) => activeOf(a) - activeOf(b));
+    moves.sort((a, b) => Number(!a.split) - Number(!b.split) || activeOf(a) - activeOf(b));
+    const awaiting = shardsAwaitingSplit(plan);
     for (const move of moves) {
       if (!limiter.hasCapacity(move)) continue;
+      if (move.split ? !this.#maySplit(move, active) : awaiting.has(move.from) || awaiting.has(move.to)) continue;
       limiter.add(move);
       this.#startBatch(plan, move);
     }
@@ -152,6 +159,13 @@ class PlanReconciler {
     return purging < purgesPerSourceMax && slotsToStart(move, plan.id, batches).length > 0;
   }
 
+  /** A source makes one checkpoint at a time, and none while its members change. */
+  #maySplit({ from }: PlanMove, active: readonly Batch[]): boolean {
+    const changes = this.#scope.controller.state().changes();
+    const started = [...active, ...Array.from(this.#pending.values(), ({ move }) => move)];
+    return !changes.some(({ group }) => group === from) && !started.some((other) => other.from === from);
+  }
+
   #startBatch(plan: PlanState, move: PlanMove): void {
     const key = `${plan.id}/${move.id}`;
     const pending: PendingBatch = {
@@ -171,6 +185,7 @@ class PlanReconciler {
   async #proposeBatch(plan: PlanState, move: PlanMove, pending: PendingBatch): Promise<void> {
     const { settings, shards, controller } = this.#scope;
     if (move.failures >= settings.attemptsMax) return this.#fail(plan, move);
+    if (move.split) return this.#proposeSplit(plan, move, pending);
     if (move.failures > 0) {
       pending.setStalled(true);
       await this.#scope.sleep(this.#scope.backoffMs(move.failures));
@@ -192,6 +207,15 @@ class PlanReconciler {
     const result = await this.#scope.propose({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots });
     // The plan was paused or ended, or the slots were taken. Back off before reconciling again.
     if (result.kind !== 'batch_started') await this.#scope.sleep(settings.backoffMinMs);
+  }
+
+  async #proposeSplit(plan: PlanState, { id, slots, lastFailure }: PlanMove, pending: PendingBatch): Promise<void> {
+    if (lastFailure !== null) {
+      // The last attempt held the source's members. Give the member driver time to start a repair.
+      pending.setStalled(true);
+      await this.#scope.sleep(2 * this.#scope.settings.repairIntervalMs);
+    }
+    await this.#scope.propose({ kind: 'start_batch', plan: plan.id, planMove: id, slots });
   }
 
   async #fail(plan: PlanState, move: PlanMove): Promise<void> {

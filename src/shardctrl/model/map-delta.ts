@@ -10,6 +10,7 @@ import {
   type InPlaceRebuild,
   incarnationOf,
   isReplacing,
+  ledBy,
   type NodeEntry,
   newShardEntry,
   type PlacedShard,
@@ -81,8 +82,9 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       return {
         shards: map.shards.map((shard) => {
           if (shard.id === delta.from) return { ...shard, slots: subtractSlots(shard.slots, delta.slots) };
-          if (shard.id === delta.to) return { ...shard, slots: unionSlots(shard.slots, delta.slots) };
-          return shard;
+          if (shard.id !== delta.to) return shard;
+          const { splitFrom: _, ...formed } = shard;
+          return { ...formed, slots: unionSlots(shard.slots, delta.slots) };
         }),
       };
     case 'node': {
@@ -100,7 +102,11 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
     case 'members': {
       const { members, pinned, avoids } = groupOf(map, delta.group)!;
       const staysPinned = pinned && delta.members[0]?.replica === members[0]?.replica;
-      return withGroup(map, delta.group, {
+      // A shard that waits for its split follows its source. Its replicas are blank, so this needs no Raft change.
+      const shards = map.shards.map((shard) =>
+        shard.splitFrom === delta.group ? { ...shard, members: ledBy(delta.members, shard.members[0]!.node) } : shard,
+      );
+      return withGroup({ ...map, shards }, delta.group, {
         members: delta.members,
         joining: [],
         asFounded: false,
@@ -111,9 +117,7 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
     }
     case 'first': {
       const { members } = groupOf(map, delta.group)!;
-      const first = (member: ShardMember): boolean => member.node === delta.node;
-      const ordered = [...members.filter(first), ...members.filter((member) => !first(member))];
-      return withGroup(map, delta.group, { members: ordered, pinned: delta.pinned });
+      return withGroup(map, delta.group, { members: ledBy(members, delta.node), pinned: delta.pinned });
     }
     case 'replicas':
       return withGroup(map, delta.group, { replicas: delta.replicas });

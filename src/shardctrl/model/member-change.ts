@@ -122,10 +122,10 @@ export function nextMemberStep(
     const successor = conf.voters.find(({ id, node }) => wanted(id) && !avoid.has(node));
     if (successor !== undefined) return { kind: 'transfer', to: successor.node };
   }
-  return change([
-    ...missing.map((member): ConfChangeStep => ({ op: 'add_voter', member: asMember(member) })),
-    ...leaving.map(({ id }): ConfChangeStep => ({ op: 'remove', id })),
-  ]);
+  const promotions = missing.map((member): ConfChangeStep => ({ op: 'add_voter', member: asMember(member) }));
+  // If every voter leaves, the leader has no successor until the learners are promoted.
+  if (leaving.length === conf.voters.length) return change(promotions);
+  return change([...promotions, ...leaving.map(({ id }): ConfChangeStep => ({ op: 'remove', id }))]);
 }
 
 const asMember = ({ node, replica }: ShardMember) => ({ node, id: replica });

@@ -2,13 +2,13 @@
  * Plans, moves, batches and receipts. These immutable values are stored and sent between nodes as they are, so their
  * property names are part of the format. Timestamps are Unix times in milliseconds.
  *
- * A plan has at most one move per pair of shards. A move runs in small batches to keep each freeze short. Shards
- * identify one attempt at one batch by its `MoveId`.
+ * A plan has at most one move per pair of shards. A copy runs in batches to keep each freeze short, and a split is
+ * a single batch. Shards identify one attempt at one batch by its `MoveId`.
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import type { ShardMember } from './shard-map.js';
-import type { MoveId } from './shard-port.js';
+import { isFormed, type ShardMap, type ShardMember } from './shard-map.js';
+import type { FreezeReceipt, Installed, MoveId } from './shard-port.js';
 import { countSlots, type SlotRanges, slotsOf, subtractSlots } from './slot-ranges.js';
 import type { ShareBy } from './slot-stats.js';
 
@@ -32,6 +32,8 @@ export interface SlotMove {
   readonly from: GroupId;
   readonly to: GroupId;
   readonly slots: SlotRanges;
+  /** Present if the move creates `to` from a checkpoint of `from`, instead of copying records. From feature level 1. */
+  readonly split?: true;
 }
 
 export interface PlanMove extends SlotMove {
@@ -72,7 +74,7 @@ export interface ShardBalance {
   readonly bytes: readonly [before: number, after: number] | null;
 }
 
-/** A change of an existing shard's number of replicas. */
+/** A change of a shard's number of replicas, or the move of a split-off shard from the nodes of its source. */
 export interface ShardResize {
   readonly shard: GroupId;
   readonly before: readonly NodeId[];
@@ -131,13 +133,10 @@ type BatchPhase =
   /** The destination owns the slots; the source still has to delete and purge them. */
   | 'published';
 
-export interface Batch {
+export interface Batch extends SlotMove {
   readonly move: MoveId;
   readonly plan: PlanId;
   readonly planMove: PlanMoveId;
-  readonly from: GroupId;
-  readonly to: GroupId;
-  readonly slots: SlotRanges;
   readonly phase: BatchPhase;
   /** Why the batch is being cancelled. */
   readonly reason: string | null;
@@ -145,12 +144,15 @@ export interface Batch {
   /** Receipt number and epoch of the publication; both 0 until published. */
   readonly receipt: number;
   readonly epoch: number;
-  /** Set at publication, from feature level 1. */
+  /** Set at the publication of a copy, from feature level 1. */
   readonly installIndex?: number;
 }
 
 /** Abort reason after a leader change, which does not count as a failure. The state machine matches on this text. */
 export const DRIVER_ENDED = 'its driver has ended';
+
+/** Abort reason of a split that had to wait too long. It does not count as a failure either. */
+export const SPLIT_DEFERRED = 'its source was not ready to split';
 
 /** Evidence that the source and destination held the same records at cutover. */
 export interface BatchReceipt {
@@ -167,6 +169,19 @@ export interface BatchReceipt {
   /** How long the slots were frozen. Null if the driver changed; the pause is then estimated from timestamps. */
   readonly pause_ms: number | null;
 }
+
+export const receiptOf = (frozen: FreezeReceipt, installed: Installed, pauseMs: number | null): BatchReceipt => ({
+  keys: frozen.keys,
+  bytes: frozen.bytes,
+  idempotencyRecords: frozen.idempotencyRecords,
+  sourceDigest: frozen.digest,
+  destinationDigest: installed.sums.digest,
+  freezeIndex: frozen.index,
+  installIndex: installed.index,
+  revision: frozen.revision,
+  freeze_clock_ms: frozen.clock_ms,
+  pause_ms: pauseMs,
+});
 
 export interface StoredReceipt extends BatchReceipt {
   readonly move: MoveId;
@@ -218,6 +233,18 @@ export function slotsToStart(move: PlanMove, plan: PlanId, batches: Iterable<Bat
 }
 
 export const isMoved = (move: PlanMove): boolean => countSlots(move.moved) === countSlots(move.slots);
+
+export const isSplitting = ({ split, phase }: Batch): boolean => split === true && phase !== 'published';
+
+/** The shards whose members must not change, because both sides of a split have to be on the same nodes. */
+export const heldGroups = (map: ShardMap, batches: readonly Batch[]): GroupId[] => [
+  ...map.shards.filter((shard) => !isFormed(shard)).map(({ id }) => id),
+  ...batches.filter(isSplitting).map(({ from }) => from),
+];
+
+/** The sources and new shards of the splits that are not published yet. Their other work in the plan waits. */
+export const shardsAwaitingSplit = ({ moves }: PlanState): ReadonlySet<GroupId> =>
+  new Set(moves.flatMap((move) => (move.split && !isMoved(move) ? [move.from, move.to] : [])));
 
 /** Sum of two additive digests, mod 2^128. */
 export function addDigests(a: string, b: string): string {

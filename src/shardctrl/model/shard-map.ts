@@ -131,10 +131,15 @@ export function parseShardName(name: string): GroupId | null {
 /** Compares by length first, so that `n2` sorts before `n10`. */
 export const compareNodeIds = (a: NodeId, b: NodeId): number => a.length - b.length || (a < b ? -1 : a > b ? 1 : 0);
 
-export const nodesOf = ({ members }: GroupMembers): readonly NodeId[] => members.map((member) => member.node);
+export const nodesOf = ({ members }: Pick<GroupMembers, 'members'>): readonly NodeId[] =>
+  members.map((member) => member.node);
 
 export const isMember = ({ members }: GroupMembers, node: NodeId): boolean =>
   members.some((member) => member.node === node);
+
+/** Makes the member on `node`, if there is one, the preferred leader. */
+export const ledBy = (members: readonly ShardMember[], node: NodeId): ShardMember[] =>
+  members.toSorted((a, b) => Number(b.node === node) - Number(a.node === node));
 
 /** Unlike `isMember`, this includes joining replicas. */
 export const hasReplicaOn = ({ members, joining }: GroupMembers, node: NodeId): boolean =>

@@ -17,6 +17,7 @@ import {
   subtractSlots,
   unionSlots,
 } from '../model/slot-ranges.js';
+import { NO_SPLITS, splitPairs } from './split-planner.js';
 
 export interface Holding {
   readonly id: GroupId;
@@ -60,24 +61,31 @@ export function fairShares(
 }
 
 /** Returns at most one move per pair of shards, sorted by (from, to). Shards not in `targets` lose all their slots. */
-export function planByCount(holdings: readonly Holding[], targets: readonly Target[]): SlotMove[] {
+export function planByCount(holdings: readonly Holding[], targets: readonly Target[], splits = NO_SPLITS): SlotMove[] {
   if (targets.length === 0) throw new Error('invariant: a plan needs a shard to move slots to');
   const total = holdings.reduce((sum, holding) => sum + countSlots(holding.slots), 0);
   const shares = fairShares(total, holdings, targets);
   const slots = new Map<GroupId, SlotRanges>(targets.map((target) => [target.id, []]));
   for (const holding of holdings) slots.set(holding.id, holding.slots);
   const ids = [...slots.keys()].sort((a, b) => a - b);
-  const surplus = (id: GroupId): number => countSlots(slots.get(id)!) - (shares.get(id) ?? 0);
+  const surpluses = new Map(ids.map((id) => [id, countSlots(slots.get(id)!) - (shares.get(id) ?? 0)]));
+  const surplus = (id: GroupId): number => surpluses.get(id)!;
+  const moves: SlotMove[] = [];
+  // Settles at least one of the two shards, so no pair occurs twice.
+  const transfer = (from: GroupId, to: GroupId): void => {
+    const count = Math.min(surplus(from), -surplus(to));
+    const moved = pickSlots(slots.get(from)!, count, slots.get(to)!);
+    slots.set(from, subtractSlots(slots.get(from)!, moved)).set(to, unionSlots(slots.get(to)!, moved));
+    surpluses.set(from, surplus(from) - count).set(to, surplus(to) + count);
+    moves.push({ from, to, slots: moved });
+  };
+  for (const [from, to] of splitPairs(splits, surplus)) transfer(from, to);
   const sources = ids.filter((id) => surplus(id) > 0);
   const destinations = ids.filter((id) => surplus(id) < 0);
-  const moves: SlotMove[] = [];
   for (let g = 0, t = 0; g < sources.length && t < destinations.length; ) {
     const from = sources[g]!;
     const to = destinations[t]!;
-    const moved = pickSlots(slots.get(from)!, Math.min(surplus(from), -surplus(to)), slots.get(to)!);
-    slots.set(from, subtractSlots(slots.get(from)!, moved));
-    slots.set(to, unionSlots(slots.get(to)!, moved));
-    moves.push({ from, to, slots: moved });
+    transfer(from, to);
     if (surplus(from) === 0) g++;
     if (surplus(to) === 0) t++;
   }

@@ -36,6 +36,8 @@ interface PlacementRequest {
   readonly desiredReplicas?: number;
   /** Nodes that the proposer sees as down. */
   readonly down?: readonly NodeId[];
+  /** The source of each new shard that is split off. Its nodes win ties, since they already have the data. */
+  readonly sources?: ReadonlyMap<GroupId, ShardEntry>;
 }
 
 export function placeShards(request: PlacementRequest): Placement {
@@ -51,19 +53,23 @@ export function placeShards(request: PlacementRequest): Placement {
     if (members[0] !== undefined) add(leaderCounts, members[0].node, 1);
   }
   const chosen = request.newShards.map((id) => {
-    const hosts = chooseNodes(nodes, replicas, load, down);
+    const source = request.sources?.get(id);
+    const biased = new Map(load);
+    for (const { node } of source?.members ?? []) add(biased, node, -0.5);
+    const hosts = chooseNodes(nodes, replicas, biased, down);
     for (const node of hosts) add(load, node.id, 1);
-    return { id, hosts };
+    return { id, hosts, source };
   });
   const leaders = spreadLeaders(
     chosen.map((shard) => shard.hosts.map((node) => node.id).filter((id) => !down.includes(id))),
     leaderCounts,
   );
   const desiredReplicas = request.desiredReplicas ?? request.replicas ?? REPLICAS_DEFAULT;
-  const shards = chosen.map(({ id, hosts }, i) => ({
+  const shards = chosen.map(({ id, hosts, source }, i) => ({
     id,
     members: membersOf(hosts, leaders[i]!),
     replicas: desiredReplicas,
+    ...(source && { splitFrom: source.id }),
   }));
   return { ok: true, shards, warnings: warningsOf(chosen, replicas, down) };
 }

@@ -24,8 +24,10 @@ import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults
 import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
 import { planResizes } from './resize-planner.js';
 import { planBySize } from './size-planner.js';
+import { markSplits, relocationsOf, type SplitCandidates, splitSourcesOf } from './split-planner.js';
 
 export interface PlanDraft {
+  /** With the members that they have at the end of the plan. */
   readonly newShards: readonly PlacedShard[];
   /** Shards that the plan empties and then removes. */
   readonly retiring: readonly GroupId[];
@@ -56,22 +58,23 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
   }
   const growth = Math.max(0, spec.shards - map.shards.length);
   const created = Array.from({ length: growth }, (_, i) => nextShard + i);
-  const placed = placeNew(map, created, spec);
-  // Shrinking places nothing, so a shortage of nodes does not matter.
-  if (!placed.ok && (growth > 0 || spec.replicas !== null)) return placed;
   const found = findParticipants(map, created, spec);
   if (!found.ok) return found;
   const { participants, sizes } = found;
+  const { moves, equalized } = movesFor(participants, { sources: splitSourcesOf(map, spec), created }, spec.by, sizes);
+  const placed = placeNew(map, created, moves, spec);
+  // Shrinking places nothing, so a shortage of nodes does not matter.
+  if (!placed.ok && (growth > 0 || spec.replicas !== null)) return placed;
+  const newShards = placed.ok ? placed.shards : [];
   const resized = resizesFor(map, participants, spec);
   if (!resized.ok) return resized;
   const { resizes } = resized;
-  const { moves, equalized } = movesFor(participants, created, spec.by, sizes);
   const shares = sharesAfter(map, created, participants.retiring, moves);
   const weights = new Map([...participants.targets.map(({ id, weight }) => [id, weight] as const), ...spec.weights]);
   const draft: PlanDraft = {
-    newShards: placed.ok ? placed.shards : [],
+    newShards,
     retiring: participants.retiring,
-    resizes,
+    resizes: [...resizes, ...relocationsOf(map, newShards, unavailableNodes(map, spec))],
     moves,
     shares,
     warnings: [
@@ -91,10 +94,22 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
   return { ok: true, draft };
 }
 
-function placeNew(map: ShardMap, created: readonly GroupId[], spec: Required<ReshardSpec>): Placement {
+/** A node that is being replaced cannot start a replica, even if the proposer does not see it as down. */
+const unavailableNodes = ({ replacing = [] }: ShardMap, { downNodes }: Required<ReshardSpec>): NodeId[] => [
+  ...downNodes,
+  ...replacing,
+];
+
+function placeNew(
+  map: ShardMap,
+  created: readonly GroupId[],
+  moves: readonly SlotMove[],
+  spec: Required<ReshardSpec>,
+): Placement {
   const { excludeNodes } = spec;
-  // A node that is being replaced cannot start a replica, even if the proposer does not see it as down.
-  const down = [...spec.downNodes, ...(map.replacing ?? [])];
+  const down = unavailableNodes(map, spec);
+  const splits = moves.filter(({ split }) => split);
+  const sources = new Map(splits.map(({ from, to }) => [to, map.shards.find(({ id }) => id === from)!]));
   const nodes = activeNodes(map).filter((node) => !excludeNodes.includes(node.id));
   const desiredReplicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.replicas));
   // A shard that is rebuilding a replica is smaller only for the moment.
@@ -102,7 +117,15 @@ function placeNew(map: ShardMap, created: readonly GroupId[], spec: Required<Res
     rebuilds.length === 0 ? members.length : Math.min(replicas, nodes.length),
   );
   const replicas = spec.replicas ?? Math.max(...sizes);
-  const placed = placeShards({ nodes, existing: map.shards, newShards: created, replicas, desiredReplicas, down });
+  const placed = placeShards({
+    nodes,
+    existing: map.shards,
+    newShards: created,
+    replicas,
+    desiredReplicas,
+    down,
+    sources,
+  });
   if (excludeNodes.length === 0) return placed;
   return placed.ok
     ? { ...placed, shards: placed.shards.map((shard) => ({ ...shard, avoids: excludeNodes })) }
@@ -127,16 +150,19 @@ interface PlannedMoves {
 
 function movesFor(
   { included, retiring, targets }: Participants,
-  created: readonly GroupId[],
+  splits: SplitCandidates,
   by: ShareBy,
   sizes: SlotSizes | null,
 ): PlannedMoves {
-  if (by === 'slots' || sizes === null) return { moves: planByCount(included, targets), equalized: 'slots' };
-  const total = included.reduce((sum, { slots }) => sum + (sizes.sum(slots)?.[by] ?? 0), 0);
-  if (total > 0) return { moves: planBySize(included, targets, sizes.by(by)), equalized: by };
+  const byCount = () => markSplits(planByCount(included, targets, splits), splits, countSlots);
+  if (by === 'slots' || sizes === null) return { moves: byCount(), equalized: 'slots' };
+  const sizeOf = (slots: SlotRanges): number => sizes.sum(slots)?.[by] ?? 0;
+  if (included.some(({ slots }) => sizeOf(slots) > 0)) {
+    return { moves: markSplits(planBySize(included, targets, sizes.by(by), splits), splits, sizeOf), equalized: by };
+  }
   // There is no data to go by, but new shards must still gain slots and retiring shards lose theirs.
-  const changes = created.length > 0 || retiring.length > 0;
-  return { moves: changes ? planByCount(included, targets) : [], equalized: 'slots' };
+  const changes = splits.created.length > 0 || retiring.length > 0;
+  return { moves: changes ? byCount() : [], equalized: 'slots' };
 }
 
 /** Drafts a move of the given slots to one shard, skipping those it already owns. */

@@ -20,6 +20,8 @@ export interface ReshardSpec {
   readonly excludeNodes?: readonly NodeId[];
   /** Nodes that the proposer sees as down. Placement uses them last. */
   readonly downNodes?: readonly NodeId[];
+  /** Shards that may be split. The slots of all others are copied. */
+  readonly splitSources?: readonly GroupId[];
   /** Required unless `by` is `slots`. */
   readonly figures?: SlotStatsSnapshot | null;
 }
@@ -30,6 +32,7 @@ export const withSpecDefaults = (spec: ReshardSpec): Required<ReshardSpec> => ({
   excludeShards: [],
   excludeNodes: [],
   downNodes: [],
+  splitSources: [],
   figures: null,
   ...spec,
 });

@@ -13,14 +13,21 @@ import type { GroupId } from '../../raft/index.js';
 import { groupMoves, type SlotMove } from '../model/plan.js';
 import { eachSlot, slotsOf } from '../model/slot-ranges.js';
 import type { Holding, Target } from './count-planner.js';
+import { NO_SPLITS, type SplitCandidates, splitPairs } from './split-planner.js';
 
 type SizeOf = (slot: number) => number;
 
 /** Returns at most one move per pair of shards, sorted by (from, to). The total size must be positive. */
-export function planBySize(holdings: readonly Holding[], targets: readonly Target[], sizeOf: SizeOf): SlotMove[] {
+export function planBySize(
+  holdings: readonly Holding[],
+  targets: readonly Target[],
+  sizeOf: SizeOf,
+  splits = NO_SPLITS,
+): SlotMove[] {
   if (targets.length === 0) throw new Error('invariant: a plan needs a shard to move slots to');
   const plan = new SizePlan(holdings, targets, sizeOf);
   plan.emptyRetiringShards();
+  plan.moveSplitRuns(splits);
   plan.moveRuns();
   plan.moveSingleSlots();
   plan.revertNeedlessMoves();
@@ -157,6 +164,15 @@ class SizePlan {
 
   #largestDeficit(): Shard {
     return this.#remaining.reduce((a, b) => (b.surplus < a.surplus ? b : a));
+  }
+
+  /** Gives each new shard as much as possible from a single source. */
+  moveSplitRuns(splits: SplitCandidates): void {
+    const byId = new Map(this.#remaining.map((shard) => [shard.id, shard]));
+    for (const [source, created] of splitPairs(splits, (id) => byId.get(id)!.surplus)) {
+      const [from, to] = [byId.get(source)!, byId.get(created)!];
+      this.#moveRun(from, to, Math.min(from.surplus, -to.surplus), false);
+    }
   }
 
   /** Moves contiguous runs of slots without overshooting any share. */

@@ -1,7 +1,7 @@
 /** Routes that start, inspect and control plans. A plan is a set of slot moves between shards. */
 import * as z from 'zod';
 import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import { CLUSTER_SHARDS_MAX, SHARE_BY, WEIGHT_MAX, WEIGHT_MIN } from '../cluster-limits.js';
+import { CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY, WEIGHT_MAX, WEIGHT_MIN } from '../cluster-limits.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, nodeIds, shardId, slotRanges, strings, timestamp } from './schemas.js';
 
@@ -10,13 +10,14 @@ const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly; de
 export const planRequest = z.strictObject({
   dry_run: z.boolean().default(false).describe('Return the plan without starting it'),
   max_pause_ms: z.int().min(1).max(3_600_000).optional().describe('The longest time a slot may be frozen'),
-  max_rate_bytes: z.int().min(1_024).optional().describe('Copy rate limit, in bytes per second'),
+  max_rate_bytes: z.int().min(1_024).optional().describe('Copy rate limit, in bytes per second; splits copy nothing'),
 });
 
 const reshardRequest = z.strictObject({
   shards: z.int().min(1).max(SLOT_COUNT),
   replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded'),
   ...planRequest.shape,
+  method: z.enum(RESHARD_METHODS).optional().describe('auto (default): split where possible; copy: never split'),
   by: shareBy.optional(),
   weights: z
     .record(shardId, z.number().min(WEIGHT_MIN).max(WEIGHT_MAX))
@@ -45,11 +46,16 @@ const moveEnding = component('Ending', {
   why: z.string(),
 });
 
+const method = z
+  .enum(['split', 'copy'])
+  .describe("split: the destination starts from a checkpoint of the source's files");
+
 const move = component('Move', {
   id: z.string(),
   ...slotSet.shape,
   from: z.string(),
   to: z.string(),
+  method,
   phase: z.string(),
   keys: z.int().nullable(),
   bytes: z.int().nullable(),
@@ -116,7 +122,7 @@ export const plan = component('Plan', {
   moves: z.array(move),
   shares: z.record(z.string(), z.number()).optional().describe('The resulting slot count of each shard'),
   new_shards: z.array(newShard).optional(),
-  replica_changes: z.array(replicaChange).optional().describe('Existing shards whose number of replicas changes'),
+  replica_changes: z.array(replicaChange).optional().describe('Shards that are resized, or relocated after a split'),
   retired_shards: strings.optional(),
   warnings: strings.optional(),
   history: history.optional().describe('All plans, newest first; only in GET /v1/admin/reshard'),
@@ -133,6 +139,7 @@ const receipt = component('Receipt', {
   move: z.string(),
   from: z.string(),
   to: z.string(),
+  method,
   ...slotSet.shape,
   keys: z.int(),
   bytes: z.int(),

@@ -1,5 +1,5 @@
 /** Renders a plan before it starts: moves, new shards, resulting distribution and estimated duration. */
-import type { PlanView } from '../../client/index.js';
+import type { PlanMoveView, PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { type Column, renderTable } from './table.js';
@@ -69,6 +69,7 @@ const PLAN_COLUMNS: readonly Column[] = [
   { title: 'MOVE' },
   { title: 'FROM' },
   { title: 'TO' },
+  { title: 'METHOD' },
   { title: 'COUNT', right: true },
 ];
 const SIZE_COLUMNS: readonly Column[] = [
@@ -76,6 +77,9 @@ const SIZE_COLUMNS: readonly Column[] = [
   { title: 'BYTES', right: true },
 ];
 const SLOTS_COLUMN: Column = { title: 'SLOTS' };
+
+/** A node of feature level 0 only copies, and does not say so. */
+export const methodOf = ({ method = 'copy' }: Partial<Pick<PlanMoveView, 'method'>>): string => method;
 
 export function planSummary(plan: PlanView): string {
   const slots = plan.moves.reduce((sum, move) => sum + move.slot_count, 0);
@@ -119,6 +123,7 @@ function renderPlanned(colors: Colors, plan: PlanView): Promise<string> {
     move.id,
     move.from,
     move.to,
+    methodOf(move),
     String(move.slot_count),
     ...(hasSizes ? [countText(move.keys), byteText(move.bytes)] : []),
     shorten(move.slots, SLOTS_WIDTH),

@@ -2,13 +2,14 @@
 import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
-import { planSummary, replicaChangeLines } from './plan-preview.js';
+import { methodOf, planSummary, replicaChangeLines } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
 
 const MOVE_COLUMNS: readonly Column[] = [
   { title: 'MOVE' },
   { title: 'FROM' },
   { title: 'TO' },
+  { title: 'METHOD' },
   { title: 'COUNT', right: true },
   { title: 'PHASE' },
   { title: 'KEYS', right: true },
@@ -34,6 +35,7 @@ function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
     move.id,
     move.from,
     move.to,
+    methodOf(move),
     String(move.slot_count),
     move.phase === 'done' ? colors.green(move.phase) : move.phase,
     countText(move.keys),
@@ -113,6 +115,7 @@ const BATCH_COLUMNS: readonly Column[] = [
   { title: 'MOVE' },
   { title: 'FROM' },
   { title: 'TO' },
+  { title: 'METHOD' },
   { title: 'SLOTS' },
   { title: 'KEYS', right: true },
   { title: 'BYTES', right: true },
@@ -131,6 +134,7 @@ export async function renderReceipts(colors: Colors, id: string, receipts: reado
     receipt.move,
     receipt.from,
     receipt.to,
+    methodOf(receipt),
     shorten(receipt.slots, BATCH_SLOTS_WIDTH),
     countText(receipt.keys),
     byteText(receipt.bytes),

@@ -135,10 +135,10 @@ export class AdminClient {
    * @example const plan = await client.reshard({ shards: 4 });
    */
   async reshard(spec: ReshardOptions): Promise<PlanView> {
-    const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, by, weights, excludeShards, excludeNodes, ...options } =
-      spec;
+    const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, ...rest } = spec;
+    const { method, by, weights, excludeShards, excludeNodes, ...options } = rest;
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
-    const parts = { by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
+    const parts = { method, by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
     const body = { shards, replicas, dry_run: dryRun ?? false, ...limits, ...parts };
     return this.#admin('POST /v1/admin/reshard', body, options, 'moves');
   }

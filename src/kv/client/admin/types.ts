@@ -25,6 +25,8 @@ export interface PlanOptions extends CallOptions {
 export interface ReshardOptions extends PlanOptions {
   readonly shards: number;
   readonly replicas?: number | undefined;
+  /** `auto`, the default, splits new shards off existing ones where it can. `copy` always copies key by key. */
+  readonly method?: 'auto' | 'copy' | undefined;
   /** Quantity to distribute evenly. Default `slots`. */
   readonly by?: 'slots' | 'bytes' | 'keys' | undefined;
   /** Relative weights by shard ID. They persist for later plans. */

@@ -24,10 +24,16 @@ export const DIRECTION: Column<{ readonly from: string; readonly to: string }> =
   cell: ({ from, to }) => change(<ShardName id={from} />, <ShardName id={to} />),
 };
 
+export const METHOD: Column<Pick<PlanMoveView, 'method'>> = {
+  title: 'Method',
+  cell: ({ method }) => (method === 'split' ? 'Split' : 'Copy'),
+};
+
 export function Moves({ plan }: { plan: PlanView }) {
   const { shards } = useCluster().cluster;
   const columns: Column<PlanMoveView>[] = [
     DIRECTION,
+    METHOD,
     {
       title: 'Phase',
       cell: (move) => (
@@ -54,7 +60,8 @@ export function Moves({ plan }: { plan: PlanView }) {
 export function Outcome({ plan }: { plan: PlanView }) {
   const fateOf = (shard: string) => {
     const members = plan.new_shards?.find(({ id }) => id === shard)?.members;
-    if (members) return `New, on ${members.join(', ')}`;
+    const source = plan.moves.find(({ to, method }) => to === shard && method === 'split')?.from;
+    if (members) return `${source ? `Split off ${source}` : 'New'}, on ${members.join(', ')}`;
     return plan.retired_shards?.includes(shard) ? 'Retired' : 'Kept';
   };
   return (

@@ -1,6 +1,6 @@
 /** Previews a reshard with a dry run, and starts it. */
 import { useState } from 'preact/hooks';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, SHARE_BY } from '../../api/cluster-limits.js';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY } from '../../api/cluster-limits.js';
 import type { PlanView, ReshardOptions } from '../../client/index.js';
 import { byteText, countText, durationText, plural, sum } from '../lib/format.js';
 import { useAction } from '../lib/hooks.js';
@@ -28,7 +28,13 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
   const { client } = useSession();
   const { cluster } = useCluster();
   const { run, pending, error } = useAction();
-  const [form, setForm] = useState({ shards: String(cluster.shards.length), replicas: '', by: 'slots', rate: '' });
+  const [form, setForm] = useState({
+    shards: String(cluster.shards.length),
+    replicas: '',
+    by: 'slots',
+    method: 'auto',
+    rate: '',
+  });
   const bind = (name: keyof typeof form) => ({
     value: form[name],
     onChange(value: string) {
@@ -41,6 +47,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
       shards: Number(form.shards),
       replicas: optional(form.replicas),
       by: SHARE_BY.find((quantity) => quantity === form.by),
+      method: RESHARD_METHODS.find((method) => method === form.method),
       maxRateBytes: optional(form.rate, 2 ** 20),
     };
     onPreview({ request, plan: await client.reshard({ ...request, dryRun: true }) });
@@ -58,6 +65,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
             )}
           </Field>
           <Select label="Balance by" options={SHARE_BY} {...bind('by')} />
+          <Select label="Method" options={RESHARD_METHODS} {...bind('method')} />
           <Field label="Copy limit (MiB/s)" {...bind('rate')}>
             {(control) => <input {...control} type="number" min={0.001} step="any" placeholder="Automatic" />}
           </Field>
@@ -83,6 +91,7 @@ function PreviewSummary({ request, plan, onStarted }: Preview & { onStarted(): v
     'Slots to move': countText(total('slot_count')),
     Keys: countText(total('keys')),
     Data: byteText(total('bytes')),
+    'Data to copy': byteText(sum(moves.map(({ method, bytes }) => (method === 'split' ? 0 : bytes)))),
     'Estimated time': <span title={predicted?.from}>{durationText(predicted?.time_ms)}</span>,
     'Typical pause': durationText(predicted?.pause_ms),
   };

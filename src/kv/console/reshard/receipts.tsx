@@ -8,7 +8,7 @@ import { useSession } from '../lib/session.js';
 import { Badge } from '../ui/indicators.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { type Column, numeric, Pager, Table } from '../ui/table.js';
-import { DIRECTION } from './plan-tables.js';
+import { DIRECTION, METHOD } from './plan-tables.js';
 
 const PAGE_SIZE = 20;
 
@@ -28,6 +28,7 @@ export function Receipts({ plan }: { plan: string }) {
   const columns: Column<ReceiptView>[] = [
     { title: 'Batch', cell: ({ number }) => number },
     DIRECTION,
+    METHOD,
     {
       title: 'Slots',
       cell: ({ slots }) => (

@@ -25,9 +25,9 @@ export interface MetricSources {
   readonly watches: WatchService;
 }
 
-/** Omits retired shards, whose replicas remain for a while to serve their change history. */
+/** Omits retired shards, whose replicas remain to serve their change history, and those that await their split. */
 export const activeReplicas = ({ host, maps }: MetricSources): Replica[] =>
-  host.groups().flatMap((group) => (maps.retired.includes(group) ? [] : (host.get(group) ?? [])));
+  host.groups().flatMap((group) => (maps.isActive(group) ? (host.get(group) ?? []) : []));
 
 /** Reads one series per local replica, labelled `group`. */
 export const perReplica = (node: MetricSources, read: (replica: Replica) => number | Promise<number>) => () =>

@@ -4,9 +4,17 @@
  */
 
 import * as z from 'zod';
-import { addDigests, type Batch, DRIVER_ENDED, type PlanMove, type PlanState, slotsToStart } from '../../model/plan.js';
-import { shardName } from '../../model/shard-map.js';
-import { countSlots, includesSlots, unionSlots } from '../../model/slot-ranges.js';
+import {
+  addDigests,
+  type Batch,
+  DRIVER_ENDED,
+  type PlanMove,
+  type PlanState,
+  SPLIT_DEFERRED,
+  slotsToStart,
+} from '../../model/plan.js';
+import { groupOf, isFormed, shardName } from '../../model/shard-map.js';
+import { countSlots, equalSlots, includesSlots, type SlotRanges, unionSlots } from '../../model/slot-ranges.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
@@ -47,6 +55,8 @@ export const startBatch = defineCommand(
     ) {
       return { kind: 'nothing', detail: 'these slots are not waiting to be moved' };
     }
+    const blocked = checkSplitOrder(state, move, command.slots);
+    if (blocked !== null) return { kind: 'nothing', detail: blocked };
     const owner = state.requireMap().shards.find((shard) => shard.id === move.from);
     if (owner === undefined || !includesSlots(owner.slots, command.slots)) {
       throw new Error(`invariant: move ${move.id} of ${plan.id} takes slots that ${shardName(move.from)} does not own`);
@@ -59,6 +69,7 @@ export const startBatch = defineCommand(
       from: move.from,
       to: move.to,
       slots: command.slots,
+      ...(move.split && { split: move.split }),
       phase: 'running',
       reason: null,
       started_ms: stampMs,
@@ -68,6 +79,13 @@ export const startBatch = defineCommand(
     return { kind: 'batch_started', move: index };
   },
 );
+
+/** Returns why a batch with these slots cannot start because of a split, or null. */
+function checkSplitOrder(state: ControllerState, move: PlanMove, slots: SlotRanges): string | null {
+  if (!move.split) return isFormed(groupOf(state.requireMap(), move.to)) ? null : 'the destination awaits its split';
+  if (!equalSlots(slots, move.slots)) return 'a split takes all of its slots at once';
+  return state.changes.has(move.from) ? 'the members of the source are changing' : null;
+}
 
 /**
  * Transfers the slots to the destination in a new epoch. Also accepted for a batch being cancelled, because the driver
@@ -99,7 +117,7 @@ export const publish = defineCommand(
     const number = plan.receipts + 1;
     state.putPlan({ ...planOf(state, batch).plan, receipts: number });
     const published: Batch = { ...batch, phase: 'published', reason: null, receipt: number, epoch };
-    state.putBatch(state.level === 0 ? published : { ...published, installIndex: receipt.installIndex });
+    state.putBatch(state.level === 0 || batch.split ? published : { ...published, installIndex: receipt.installIndex });
     if (state.level > 0) state.recordFreeze(batch.from, receipt.freezeIndex);
     const { planMove, slots, started_ms: startedMs } = batch;
     const times = { started_ms: startedMs, published_ms: stampMs };
@@ -138,8 +156,8 @@ export const batchAborted = defineCommand('batch_aborted', { move: field.count, 
   state.dropBatch(batch.move);
   state.putMove(plan.id, {
     ...move,
-    // A leader change is no evidence that the move cannot succeed.
-    failures: batch.reason === DRIVER_ENDED ? move.failures : move.failures + 1,
+    // Neither a leader change nor a wait is evidence that the move cannot succeed.
+    failures: batch.reason === DRIVER_ENDED || batch.reason === SPLIT_DEFERRED ? move.failures : move.failures + 1,
     lastFailure: batch.reason,
     pause_ms: longer(move.pause_ms, command.pause_ms),
     undone: plan.ending === null ? move.undone : unionSlots(move.undone, batch.slots),

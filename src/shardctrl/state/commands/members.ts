@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
 import { REPLICAS_MAX, REPLICAS_MIN } from '../../model/limits.js';
-import { pendingResizes, type ShardResize } from '../../model/plan.js';
+import { heldGroups, pendingResizes, type ShardResize } from '../../model/plan.js';
 import {
   CONTROLLER_GROUP,
   type GroupMembers,
@@ -66,6 +66,9 @@ export const changeMembers = defineCommand(
         detail: `${groupName(group)} already has a membership change in progress: ${running.cause}`,
       };
     }
+    if (heldGroups(map, [...state.batches.values()]).includes(group)) {
+      return { kind: 'change_conflict', detail: `${groupName(group)} is part of a split that has not finished` };
+    }
     const missing = checkChange(map, group, current, add, remove);
     if (missing !== null) return { kind: 'plan_impossible', missing };
     const joining = add.map((node, i): ShardMember => ({ node, replica: index * REPLICA_ID_STRIDE + i + 1 }));
@@ -84,7 +87,7 @@ export const changeMembers = defineCommand(
       started_ms: stampMs,
       givenUp: null,
     });
-    trackResize(state, group);
+    trackResize(state, group, false);
     return { kind: 'change_started', change: index, epoch };
   },
 );
@@ -165,20 +168,21 @@ export const membersChanged = defineCommand(
       });
       if (replicas !== current.replicas) state.changeMap({ kind: 'replicas', group, replicas });
     } else if (current.joining.length > 0) state.changeMap({ kind: 'joining', group, joining: [] });
-    trackResize(state, group);
+    trackResize(state, group, target !== undefined);
     return { kind: 'ok' };
   },
 );
 
 /** Updates the running plan's resize of the shard, if any, after a membership change has started or ended. */
-function trackResize(state: ControllerState, shard: GroupId): void {
+function trackResize(state: ControllerState, shard: GroupId, completed: boolean): void {
   const plan = state.runningPlan();
   const resize = pendingResizes(plan).find((each) => each.shard === shard);
   if (plan?.resizes === undefined || resize === undefined) return;
   const group = groupOf(state.requireMap(), shard)!;
-  const updated: ShardResize = hasSize(group, resize.after.length)
-    ? { ...resize, after: nodesOf(group), phase: 'done' }
-    : { ...resize, phase: state.changes.has(shard) ? 'changing' : 'waiting' };
+  const updated: ShardResize =
+    completed && hasSize(group, resize.after.length)
+      ? { ...resize, after: nodesOf(group), phase: 'done' }
+      : { ...resize, phase: state.changes.has(shard) ? 'changing' : 'waiting' };
   state.putPlan({ ...plan, resizes: plan.resizes.map((each) => (each === resize ? updated : each)) });
 }
 

@@ -10,6 +10,7 @@ import type { ShardMap } from '../../model/shard-map.js';
 import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.js';
 import { SHARE_BY, type SlotStatsSnapshot } from '../../model/slot-stats.js';
 import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../../planner/plan-draft.js';
+import { initialShard } from '../../planner/split-planner.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
@@ -49,6 +50,7 @@ export const reshard = defineCommand(
       .default([]),
     excludeShards: z.array(field.shard).max(1_024).readonly().default([]),
     excludeNodes: nodeIds,
+    splitSources: z.array(field.shard).max(1_024).readonly().default([]),
     figures: statsSchema.nullable().default(null),
   },
   (state, command, { stampMs }) => {
@@ -57,6 +59,7 @@ export const reshard = defineCommand(
     const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
     return startPlan(state, 'reshard', draft, command, stampMs, command.figures);
   },
+  { level: ({ splitSources }) => (splitSources.length > 0 ? 1 : 0) },
 );
 
 /** If ownership changed after the statistics were collected, slots may have been counted twice or missed. */
@@ -139,7 +142,8 @@ function startPlan(
   if (!drafted.ok) return { kind: 'plan_impossible', missing: drafted.missing };
   const { draft } = drafted;
   const noop = isNoop(draft);
-  if (draft.newShards.length > 0) state.changeMap({ kind: 'shards', shards: draft.newShards });
+  const shards = draft.newShards.map((shard) => initialShard(state.requireMap(), shard));
+  if (shards.length > 0) state.changeMap({ kind: 'shards', shards });
   if (draft.weights.length > 0) state.changeMap({ kind: 'weights', weights: draft.weights });
   // A script that repeats a no-op request must not push real plans out of the history.
   const last = state.latestPlan();
@@ -164,11 +168,12 @@ function newPlan(
     ended_ms: noop ? stampMs : null,
     max_pause_ms: maxPauseMs ?? LEGACY_MAX_PAUSE_MS,
     ...(maxRate === null ? {} : { maxRate }),
-    moves: draft.moves.map(({ from, to, slots }, i) => ({
+    moves: draft.moves.map(({ from, to, slots, split }, i) => ({
       id: `m${i + 1}`,
       from,
       to,
       slots,
+      ...(split && { split }),
       moved: [],
       keys: 0,
       bytes: 0,

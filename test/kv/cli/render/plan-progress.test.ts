@@ -35,6 +35,7 @@ const move = (number: number, phase: string): PlanMoveView => ({
   slot_count: 100,
   from: 's1',
   to: `s${number + 1}`,
+  method: 'copy',
   phase,
   keys: 123_456,
   bytes: 500 * 1024 ** 2,

@@ -6,7 +6,7 @@
  *   start_batch      the plan is neither paused nor ending
  *   publish          the receipt matches the source's Freeze and the destination's Install; the source froze no
  *                    other batch at the same time, unless the round was abandoned
- *   batch_aborted    both shards have recorded the abort; it counts as a failure unless only the driver changed
+ *   batch_aborted    both shards have recorded the abort; it counts as a failure unless it was only postponed
  *   batch_done       the source has purged the slots; the reported pause covers the time they were frozen
  *   members_changed  the change is durable on a majority; the replica count is as requested; no one is still joining
  *   shard_retired    the shard owns nothing and has purged everything
@@ -35,6 +35,7 @@ import {
   type ShardMap,
   type ShardMember,
   type SlotTotals,
+  SPLIT_DEFERRED,
   shardName,
 } from '../../../../src/shardctrl/index.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
@@ -246,7 +247,7 @@ export class ControllerAccounting {
       case 'batch_aborted':
         return batch === undefined
           ? 'unknown batch'
-          : (this.#aborted(command.move) ?? checkFailureCount(batch, failures, failuresOf(machine, batch)));
+          : (this.#aborted(batch) ?? checkFailureCount(batch, failures, failuresOf(machine, batch)));
       case 'batch_done':
         return batch === undefined ? 'unknown batch' : this.#done(machine, batch);
       case 'members_changed':
@@ -288,7 +289,9 @@ export class ControllerAccounting {
       return `plan ${plan.id} started while automatic balancing is disabled`;
     const violation =
       checkSources(before, plan.moves) ??
-      (request.kind === 'reshard' ? checkReshardStart({ before, after: machine.map()!, request }) : null);
+      (request.kind === 'reshard'
+        ? checkReshardStart({ before, after: asPlanned(machine.map()!, plan), request })
+        : null);
     if (violation !== null) return violation;
     // A plan with nothing to do must already satisfy the request.
     if (plan.status === 'done') return checkOutcome(machine.map()!, plan, running);
@@ -342,9 +345,9 @@ export class ControllerAccounting {
       : `the receipt of move ${move} says ${found.join(', ')}; its shards said ${expected.join(', ')}`;
   }
 
-  #aborted(move: MoveId): string | null {
+  #aborted({ move, split }: Batch): string | null {
     const { aborted, undone } = this.#attempt(move);
-    if (!aborted) return `the destination of move ${move} has not recorded the abort`;
+    if (!aborted && !split) return `the destination of move ${move} has not recorded the abort`;
     return undone ? null : `the source of move ${move} has not resumed serving`;
   }
 
@@ -395,6 +398,15 @@ export class ControllerAccounting {
     return null;
   }
 }
+
+/** Gives new shards their planned members. One that is split off starts on the nodes of its source instead. */
+const asPlanned = (map: ShardMap, { newShards }: PlanState): ShardMap => ({
+  ...map,
+  shards: map.shards.map((shard) => ({
+    ...shard,
+    members: (newShards.find(({ id }) => id === shard.id) ?? shard).members,
+  })),
+});
 
 /** Controller state captured before an entry is applied. */
 interface Before {
@@ -451,7 +463,7 @@ function checkFailuresReset(machine: ControllerStateMachine, batch: Batch | unde
 }
 
 function checkFailureCount({ reason }: Batch, before: number, after: number): string | null {
-  const expected = reason === DRIVER_ENDED ? before : before + 1;
+  const expected = reason === DRIVER_ENDED || reason === SPLIT_DEFERRED ? before : before + 1;
   return after === expected ? null : `expected ${expected} failed attempts (last: ${reason}), found ${after}`;
 }
 

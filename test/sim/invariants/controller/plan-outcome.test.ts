@@ -24,6 +24,7 @@ import {
 } from './plan-outcome.js';
 
 const COMMAND: ReshardCommand = {
+  splitSources: [],
   kind: 'reshard',
   shards: 2,
   replicas: null,

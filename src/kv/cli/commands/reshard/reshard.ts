@@ -1,7 +1,7 @@
 /** `quorate reshard`: changes the number of shards or replicas. */
 
 import type { Argv } from 'yargs';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, SHARE_BY } from '../../../api/cluster-limits.js';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY } from '../../../api/cluster-limits.js';
 import {
   booleanOption,
   type GlobalOptions,
@@ -38,6 +38,7 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
 const OPTIONS = localOptions({
   shards: valueOption('Target number of shards'),
   replicas: valueOption('Target number of replicas per shard'),
+  method: { choices: RESHARD_METHODS, requiresArg: true, describe: 'Split where possible (auto, the default) or copy' },
   by: { choices: SHARE_BY, requiresArg: true, describe: 'Quantity to distribute evenly (default: slots)' },
   weight: valueOption('Persistent shard weight, e.g. s1=2 (repeatable)'),
   'exclude-shard': valueOption('Shard to leave unchanged (repeatable)'),
@@ -55,7 +56,7 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       const parent = command
         .options(OPTIONS)
         .example('$0 reshard --shards 4 --watch', 'Reshard to four shards and show progress')
-        .example('$0 reshard --shards 2 --by bytes --dry-run', 'Preview an even split by size');
+        .example('$0 reshard --shards 2 --by bytes --dry-run', 'Preview an even distribution by size');
       for (const add of PLAN_COMMANDS) add(parent);
       return parent;
     },
@@ -77,7 +78,8 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
           output: args.output,
           dryRun: args.dryRun,
           watch: args.watch,
-          submit: (dryRun) => client.reshard({ shards, dryRun, replicas, ...limits, ...distribution }),
+          submit: (dryRun) =>
+            client.reshard({ shards, dryRun, replicas, method: args.method, ...limits, ...distribution }),
         });
       });
     },

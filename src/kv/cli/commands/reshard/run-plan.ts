@@ -45,7 +45,8 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, su
 
 /** A plan by bytes or keys can change between the preview and the start. */
 const sameMoves = (a: PlanView, b: PlanView): boolean => {
-  const text = ({ moves }: PlanView): string => moves.map(({ from, to, slots }) => `${from} ${to} ${slots}`).join('\n');
+  const text = ({ moves }: PlanView): string =>
+    moves.map(({ from, to, method, slots }) => `${from} ${to} ${method} ${slots}`).join('\n');
   return text(a) === text(b);
 };
 
