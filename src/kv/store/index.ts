@@ -41,6 +41,7 @@ export type { ForgetCommand } from './migration/forget-command.js';
 export type { PageCommand } from './migration/page-command.js';
 export type { PurgeCommand, SlotPurge } from './migration/purge-command.js';
 export { SLOT_RESULTS } from './migration/slot-transitions.js';
+export type { SplitCommand } from './migration/split-command.js';
 export type { SlotCopy } from './recovery/slot-copies.js';
 export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
 export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';

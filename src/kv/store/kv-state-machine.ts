@@ -5,6 +5,7 @@
 
 import {
   type Entry,
+  type Fork,
   type StateEngine,
   type StateMachine,
   UnsupportedFormatError,
@@ -33,6 +34,8 @@ import type { ListPage, ListRequest, LookupResult, Malformed } from './format/ty
 import { type ExportCursor, type ExportPage, exportRecords } from './migration/export-scan.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
+import { forksOf } from './migration/split-fork.js';
+import type { PendingSplit } from './state/pending-splits.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
 import type { AnyDefinition, KvCommand, KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
@@ -53,6 +56,7 @@ interface DecodedEntry {
   readonly command: KvCommand;
 }
 
+const NO_FORKS: readonly Fork[] = [];
 const MISSING: LookupResult = { kind: 'missing' };
 
 export class KvStateMachine implements StateMachine {
@@ -147,6 +151,10 @@ export class KvStateMachine implements StateMachine {
     return rowFault(key, value);
   }
 
+  forks(): readonly Fork[] {
+    return this.#opened.splits.bytes === 0 ? NO_FORKS : forksOf(this.#opened);
+  }
+
   stateHash(): string {
     return this.#opened.stateHash();
   }
@@ -190,8 +198,13 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.txns;
   }
 
-  get history(): Omit<History, 'open' | 'beginEntry' | 'append' | 'endRound' | 'trim' | 'expire'> {
+  get history(): Omit<History, 'open' | 'beginEntry' | 'append' | 'endRound' | 'trim' | 'expire' | 'startAfter'> {
     return this.#opened.history;
+  }
+
+  /** The splits whose slots are still frozen here. */
+  pendingSplits(): readonly PendingSplit[] {
+    return this.#opened.splits.values();
   }
 
   servedSlots(): SlotRanges {

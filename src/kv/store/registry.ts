@@ -25,6 +25,7 @@ import {
   thaw,
   unfreeze,
 } from './migration/slot-commands.js';
+import { split } from './migration/split-command.js';
 import { fenceMoves, reassign } from './recovery/recovery-commands.js';
 import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.js';
 import { txnFinish, txnPrepare } from './txn/participant-commands.js';
@@ -65,6 +66,7 @@ const COMMANDS = [
   restoreCancel,
   fenceMoves,
   reassign,
+  split,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

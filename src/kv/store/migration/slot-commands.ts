@@ -28,7 +28,7 @@ import {
   writePosition,
   writeSlots,
 } from '../format/command-fields.js';
-import type { Receipt } from '../state/receipts.js';
+import { splitKey } from '../format/key-layout.js';
 import type { SlotControl } from '../state/slot-control.js';
 import type { StoreState } from '../state/store-state.js';
 import { clearChanges } from './forget-command.js';
@@ -36,7 +36,8 @@ import * as guards from './move-guards.js';
 import {
   checkSlots,
   endPurge,
-  frozenResult,
+  recordArrival,
+  recordFreeze,
   resultOf,
   SLOT_RESULTS,
   startMove,
@@ -107,10 +108,7 @@ export const freeze = defineStep<Step<'freeze'>>({
       return { kind: 'busy' };
     }
     stepSlots(state, slots, { state: SlotState.Frozen, freezeRound: round });
-    const { revision, clockMs } = state;
-    const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };
-    state.receipts.put(state.rows, move, receipt);
-    return frozenResult(receipt);
+    return recordFreeze(state, { move, round, slots }, index);
   },
 });
 
@@ -149,10 +147,7 @@ export const install = defineStep<Step<'install'>>({
     // Revisions and time must not go backwards for the moved keys.
     state.revision = Math.max(state.revision, command.revision);
     state.clockMs = Math.max(state.clockMs, command.clock_ms);
-    if (handoff !== undefined) {
-      state.handoffs.merge(state.rows, [handoff.freeze, ...handoff.inherited]);
-      state.history.append({ kind: 'arrived', freeze: handoff.freeze });
-    }
+    if (handoff !== undefined) recordArrival(state, handoff);
     const { revision, clockMs } = state;
     state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
     return { kind: 'installed', index, sums };
@@ -196,7 +191,7 @@ export const abortImport = defineStep<Step<'abort_import'>>({
   },
 });
 
-/** Source: aborts the export and keeps the slots. */
+/** Source: aborts the export, or fences a split that has not happened, and keeps the slots. */
 export const unfreeze = defineStep<Step<'unfreeze'>>({
   kind: 'unfreeze',
   tag: 16,
@@ -226,6 +221,7 @@ export const deleteSlots = defineStep<Step<'delete'>>({
   guard: guards.checkDelete,
   apply(state, { move, slots, install }) {
     if (install !== undefined) state.history.append({ kind: 'departed', slots, install });
+    state.splits.delete(state.rows, splitKey(move));
     clearChanges(state, state.dirtyKeys, slots);
     stepSlots(state, slots, { state: SlotState.Purging, outcome: MoveOutcome.Given });
     endPurge(state, move, slots);

@@ -1,6 +1,7 @@
 /** Helpers for migration commands: evaluate a guard over a set of slots, build the result and change slot states. */
 import {
   eachSlot,
+  type InstallCommand,
   type MoveId,
   MoveOutcome,
   type SlotRanges,
@@ -58,7 +59,25 @@ export function resultOf(state: StoreState, move: MoveId, verdict: Exclude<Verdi
   return verdict === 'frozen' ? frozenResult(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
 }
 
-export const frozenResult = ({ sums, revision, clockMs, index }: Receipt): SlotResponse => ({
+/** Stores and returns the receipt of slots that the entry at `index` has frozen. */
+export function recordFreeze(
+  state: StoreState,
+  { move, round, slots }: { readonly move: MoveId; readonly round: number; readonly slots: SlotRanges },
+  index: number,
+): SlotResponse {
+  const { revision, clockMs } = state;
+  const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };
+  state.receipts.put(state.rows, move, receipt);
+  return frozenResult(receipt);
+}
+
+/** Links slots that have arrived to the log of their source, for session tokens and watches. */
+export function recordArrival(state: StoreState, { freeze, inherited }: NonNullable<InstallCommand['handoff']>): void {
+  state.handoffs.merge(state.rows, [freeze, ...inherited]);
+  state.history.append({ kind: 'arrived', freeze });
+}
+
+const frozenResult = ({ sums, revision, clockMs, index }: Receipt): SlotResponse => ({
   kind: 'frozen',
   receipt: { ...sums, revision, clock_ms: clockMs, index },
 });

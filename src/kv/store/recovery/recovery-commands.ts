@@ -17,6 +17,7 @@ import {
 import { defineCommand } from '../commands/definition.js';
 import { readSlots, writeSlots } from '../format/command-fields.js';
 import { stepSlot } from '../migration/slot-transitions.js';
+import { splitKey } from '../format/key-layout.js';
 import type { StoreState } from '../state/store-state.js';
 
 const { None, Own, Frozen, Purging, Importing } = SlotState;
@@ -37,8 +38,8 @@ const isSuperseded = ({ slots }: StoreState, move: MoveId): boolean =>
   slots.control.highestMove.some((highest) => highest > move);
 
 /**
- * Keeps earlier moves from installing or deleting slots. Slots with a usable copy keep their `highestMove`, by which
- * the copies are compared.
+ * Keeps earlier moves from splitting, installing or deleting slots. Slots with a usable copy keep their
+ * `highestMove`, by which the copies are compared.
  */
 export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly move: MoveId }, Outcome>({
   kind: 'fence_moves',
@@ -52,6 +53,7 @@ export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly
     for (const [slot, current] of state.slots.control.state.entries()) {
       // Source and destination get different ids, so that they cannot continue their move under a new one.
       if (current === Frozen) stepSlot(state, slot, { move, freezeRound: 0 });
+      if (current === Own) stepSlot(state, slot, { move });
       if (current === Importing) stepSlot(state, slot, { move: 0 });
       if (current === None || current === Purging)
         stepSlot(state, slot, { highestMove: move, outcome: MoveOutcome.Open });
@@ -94,6 +96,7 @@ export const reassign = defineCommand<ReassignCommand, Outcome>({
     for (const prepared of state.txns.allPrepared()) {
       if (prepared.keys.some(({ slot }) => !control.serves(slot))) state.txns.unlock(state.rows, prepared);
     }
+    for (const split of state.splits.values()) state.splits.delete(state.rows, splitKey(split.move));
     if (breaksHistory) state.history.expire(index);
     state.revision = Math.max(state.revision, revision);
     return { kind: 'ok' };

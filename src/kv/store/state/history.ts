@@ -175,6 +175,14 @@ export class History {
     this.#rows.put(HEAD_KEY, head);
   }
 
+  /** Begins an empty history in a checkpoint that still has the rows of `source`. Returns its first row number. */
+  startAfter(source: History): number {
+    this.#firstRow = source.#nextRow;
+    this.#nextRow = source.#nextRow;
+    this.expire(0);
+    return this.#firstRow;
+  }
+
   #loadEnds(): void {
     const isEmpty = this.#firstRow === this.#nextRow;
     this.#oldest = isEmpty ? null : this.#row(this.#firstRow);

@@ -20,6 +20,8 @@ import { ExportCache } from './export-cache.js';
 import { Handoffs } from './handoffs.js';
 import { History } from './history.js';
 import { ImportHighWaterMarks } from './import-high-water-marks.js';
+import { MemoryTable } from './memory-table.js';
+import { type PendingSplit, SPLIT_ROW } from './pending-splits.js';
 import { Receipts } from './receipts.js';
 import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
@@ -42,6 +44,7 @@ export class StoreState {
   readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
   readonly exported: ExportCache = new ExportCache();
   readonly receipts: Receipts;
+  readonly splits: MemoryTable<PendingSplit>;
   readonly txns: TxnTable;
   readonly handoffs: Handoffs;
   readonly history: History;
@@ -68,6 +71,7 @@ export class StoreState {
     this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
     this.txns = new TxnTable(this.#migrationHash);
     this.receipts = new Receipts(this.#migrationHash);
+    this.splits = new MemoryTable(SPLIT_ROW, this.#migrationHash);
     this.handoffs = new Handoffs(this.#migrationHash);
   }
 
@@ -86,6 +90,7 @@ export class StoreState {
     await state.tombstones.open(engine);
     await state.txns.open(engine);
     await state.receipts.open(engine);
+    await state.splits.open(engine);
     await state.handoffs.open(engine);
     state.history.open();
     state.unowned.open();
@@ -126,7 +131,7 @@ export class StoreState {
     return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
   }
 
-  /** Returns the hash of the dirty keys, tombstones, receipts, transactions and handoff vector. */
+  /** Returns the hash of the dirty keys, tombstones, receipts, splits, transactions and handoff vector. */
   migrationHash(): string {
     return digestText(this.#migrationHash);
   }
