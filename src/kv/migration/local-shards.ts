@@ -5,7 +5,7 @@ import type { LeaderResponse } from '../cluster/leader-call.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { propose, readBarrier } from '../rpc/waiting.js';
-import { encodeCommand, type KvResult, type KvStateMachine, SLOT_RESULTS, stampCommand } from '../store/index.js';
+import { encodeCommand, type KvResult, type KvStateMachine, SLOT_RESULTS, type SplitCommand, stampCommand } from '../store/index.js';
 
 const READ_BARRIER_TIMEOUT_MS = 2_000;
 
@@ -45,7 +45,7 @@ export class LocalShards {
     return readBarrier(replica, this.#options.clock, READ_BARRIER_TIMEOUT_MS);
   }
 
-  async slotCommand(shard: GroupId, command: SlotCommand): Promise<LeaderResponse<SlotResponse>> {
+  async slotCommand(shard: GroupId, command: SlotCommand | SplitCommand): Promise<LeaderResponse<SlotResponse>> {
     const response = await this.propose(shard, encodeCommand(command, 0));
     this.#options.onSlotsChanged();
     return response;

@@ -108,7 +108,9 @@ export class OrphanedMoves {
   #movesIn(from: GroupId, state: SlotState): Orphan[] {
     const machine = this.#options.shards.leaderMachine(from);
     if (machine === null) return [];
-    const all = [...eachSlot(machine.slotsInState(state))];
+    // A split completes by itself.
+    const splits = new Set(machine.pendingSplits().map(({ move }) => move));
+    const all = [...eachSlot(machine.slotsInState(state))].filter((slot) => !splits.has(machine.moveOf(slot)));
     return [...new Set(all.map((slot) => machine.moveOf(slot)))].map((move) => {
       const slots = all.filter((slot) => machine.moveOf(slot) === move);
       return { from, move, round: machine.freezeRoundOf(slots[0]!), slots: slotsOf(slots) };

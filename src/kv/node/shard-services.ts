@@ -12,6 +12,8 @@ import { ShardPortAdapter } from '../migration/shard-port-adapter.js';
 import { serveShardQueries } from '../migration/shard-queries.js';
 import { MigrationSource } from '../migration/source.js';
 import { MigrationThrottle } from '../migration/throttle.js';
+import { SplitMembers } from '../migration/split-members.js';
+import { SplitSource } from '../migration/split-source.js';
 import { expiryTask } from '../replica/expiry-task.js';
 import { initialSlotsTask } from '../replica/initial-slots-task.js';
 import { levelTask } from '../replica/level-task.js';
@@ -55,6 +57,7 @@ export class ShardServices {
       orphans,
       lockQueues: context.lockQueues,
     });
+    const splits = new SplitSource({ ...context, shards, hints, members: new SplitMembers(context) });
     const tasks = [
       levelTask(maps),
       initialSlotsTask(maps, controller),
@@ -62,6 +65,7 @@ export class ShardServices {
       expiryTask,
       watches.retention.trimTask,
       orphans.adoptionTask,
+      splits.hintTask,
       txnRecovery,
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
@@ -77,6 +81,7 @@ export class ShardServices {
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
     rpc.serve(shardMethods.copy, (request) => source.copy(request));
     rpc.serve(shardMethods.cutOver, (request) => source.cutOver(request));
+    rpc.serve(shardMethods.split, (request) => splits.split(request));
     rpc.serve(shardMethods.page, (request) => importPage({ shards, diskGuard, onSlotsChanged }, request));
     serveShardQueries({
       rpc,

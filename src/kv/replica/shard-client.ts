@@ -1,6 +1,6 @@
 /** Sends idempotent requests to the leader of a shard, whether that is this node or a peer. */
 import type { GroupId } from '../../raft/index.js';
-import { ShardUnavailable, type SlotResponse } from '../../shardctrl/index.js';
+import { isFormed, ShardUnavailable, type SlotResponse } from '../../shardctrl/index.js';
 import type { Span } from '../api/tracing.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../cluster/leader-call.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -20,9 +20,9 @@ export class ShardClient {
     this.#options = options;
   }
 
-  /** Returns all other shards in this node's map. */
+  /** Returns all other shards in this node's map, except those that await their split. */
   othersThan(shard: GroupId): readonly GroupId[] {
-    return (this.#options.maps.map?.shards ?? []).map(({ id }) => id).filter((id) => id !== shard);
+    return (this.#options.maps.map?.shards ?? []).filter(isFormed).map(({ id }) => id).filter((id) => id !== shard);
   }
 
   /**

@@ -95,6 +95,7 @@ const cutoverResponse: z.ZodType<CutoverResponse> = z.discriminatedUnion('kind',
 
 const members = z.array(z.object({ node: z.string(), replica: count })).readonly();
 const splitRequest = z.object({ from: count, to: count, ...move, members });
+const splitStepRequest = z.object({ step: z.enum(['prepare', 'start']), from: count, to: count, replica: count });
 const splitResponse: z.ZodType<SplitResponse> = z.discriminatedUnion('kind', [handedOver, refused]);
 
 const stats = z.array(z.object({ slot: count, keys: count, bytes: count }));
@@ -110,8 +111,8 @@ export const shardMethods = {
   copy: defineLeaderMethod(Method.Copy, copyRequest, copyResponse),
   cutOver: defineLeaderMethod(Method.CutOver, cutoverRequest, cutoverResponse),
   split: defineLeaderMethod(Method.Split, splitRequest, splitResponse),
-  /** Sent to every member before a split. True if the node is ready to start its replica of the new shard. */
-  prepareSplit: defineMethod(Method.PrepareSplit, z.object({ from: count, to: count }), z.boolean()),
+  /** Sent to every member. True once it is prepared for the split, or once its new `replica` has started. */
+  splitStep: defineMethod(Method.SplitStep, splitStepRequest, z.boolean()),
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
   ready: query('ready', { level: count.optional() }, z.literal(true)),

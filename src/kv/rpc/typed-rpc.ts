@@ -38,7 +38,7 @@ export const Method = {
   Traced: 50,
   Recovery: 43,
   Split: 53,
-  PrepareSplit: 54,
+  SplitStep: 54,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 
