@@ -19,6 +19,7 @@ import { Obstacle } from './obstacle.js';
 import { assignSlots } from './ownership.js';
 import { closingMap, openingMap, vanishedShards } from './recovered-map.js';
 import { type Assessment, confirmationCode, recoveryView } from './recovery-view.js';
+import { awaitsSplit, checkNoneStarting } from './starting-shards.js';
 import type { Survey } from './survey.js';
 import { SurvivorClient } from './survivor-client.js';
 
@@ -49,6 +50,9 @@ export async function recover(
 const allIntact = ({ controller, shards }: Survey): boolean =>
   [controller, ...shards].every(({ state }) => state === 'intact');
 
+const isNeeded = ({ survey, shards }: Assessment): boolean =>
+  isRecovering(survey.map) || !allIntact({ ...survey, shards: shards.filter((one) => !awaitsSplit(one, shards, survey)) });
+
 class Recovery {
   readonly #options: CoordinatorOptions;
   readonly #client: SurvivorClient;
@@ -69,7 +73,7 @@ class Recovery {
     const client = this.#client;
     const preview = await client.withSurvey((survey) => this.#assess(survey));
     const { lost, map, controller } = preview.survey;
-    if (allIntact(preview.survey) && !isRecovering(map)) return recoveryView('not_needed', preview);
+    if (!isNeeded(preview)) return recoveryView('not_needed', preview);
     if (isRestoring(map)) throw new Obstacle('conflict', 'a restore is unfinished; repeat it on a new cluster');
     if (confirm === undefined) return recoveryView('preview', preview);
 
@@ -98,6 +102,7 @@ class Recovery {
 
   async #assess(survey: Survey): Promise<Assessment> {
     const shards = await Promise.all(survey.shards.map((shard) => this.#client.contents(shard)));
+    checkNoneStarting(shards, survey);
     return { survey, shards, ownership: assignSlots(shards, survey.map) };
   }
 

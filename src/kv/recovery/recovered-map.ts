@@ -36,7 +36,7 @@ export function openingMap(survey: Survey, estimate: Ownership, generation: numb
 /** Records the actual owners and members, once every group has a leader again. */
 export function closingMap(map: ShardMap, { lost, controller, shards }: Survey, { slots }: Ownership): ShardMap {
   const entries = shards.map((shard) => {
-    const entry = map.shards.find(({ id }) => id === shard.group) ?? unlistedShard(shard);
+    const { splitFrom: _, ...entry } = map.shards.find(({ id }) => id === shard.group) ?? unlistedShard(shard);
     return { ...withVoters(entry, shard.voters, lost), slots: slots.get(shard.group) ?? NO_SLOTS };
   });
   return { ...map, controller: withVoters(map.controller, controller.voters, lost), shards: entries };
@@ -44,9 +44,10 @@ export function closingMap(map: ShardMap, { lost, controller, shards }: Survey, 
 
 /** The shards that must have existed but are neither in the map nor on a survivor. Nothing may wait for them. */
 export function vanishedShards(shards: readonly Shard[]): GroupId[] {
-  const mentioned = shards.flatMap(({ group, sources, prepared, records }) => [
+  const mentioned = shards.flatMap(({ group, sources, children, prepared, records }) => [
     group,
     ...sources,
+    ...children,
     ...prepared.map(({ id }) => id.home),
     ...records.flatMap(({ decision }) => decision?.participants.map(([shard]) => shard) ?? []),
   ]);

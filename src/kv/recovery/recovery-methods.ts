@@ -37,6 +37,8 @@ export interface ShardContents {
   readonly copies: readonly SlotCopy[];
   /** The shards from which slots have arrived. */
   readonly sources: readonly GroupId[];
+  /** The new shards of its pending splits. */
+  readonly children: readonly GroupId[];
   readonly prepared: readonly {
     readonly id: TxnId;
     readonly slots: SlotRanges;

@@ -110,6 +110,7 @@ const contentsOf = (machine: KvStateMachine): ShardContents => ({
   clockMs: machine.clockMs,
   copies: machine.slotCopies(),
   sources: [...machine.handoffs.keys()],
+  children: machine.pendingSplits().map(({ to }) => to),
   prepared: machine.txns.allPrepared().map(({ id, keys }) => ({
     id,
     slots: slotsOf(keys.map(({ slot }) => slot)),

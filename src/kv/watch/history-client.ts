@@ -1,7 +1,7 @@
 /** Sends a watch's requests to a replica that can serve them, preferably the local one. */
 
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
-import { shardName } from '../../shardctrl/index.js';
+import { isFormed, shardName } from '../../shardctrl/index.js';
 import type { KeyRange } from '../api/index.js';
 import { type Failure, ok, type Result } from '../api/result.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -16,6 +16,9 @@ const ATTEMPT_MS = 1_000;
 const MAX_ATTEMPT_MS = 4_000;
 const VIEW_PAGE_MS = 10_000;
 export const RETRY_MS = 50;
+
+const NO_HISTORY: HistoryPage = { events: Buffer.alloc(0), through: 0, more: false };
+const BEFORE_SPLIT: Sample = { index: 0, served: [], handoffs: [], view: null };
 
 interface HistoryClientOptions {
   readonly clock: Clock;
@@ -67,6 +70,8 @@ export class HistoryClient {
         else if (!isRetired) return expired(shard);
       }
       if (isRetired && !(mayExist && retention.keepsRetired(shard))) return expired(shard);
+      // A shard has no history until its split, which may be far off. Its source shows whether the replicas are up.
+      if (after === 0 && !isFormed(maps.shard(shard))) return delay(clock, RETRY_MS).then(() => ok(NO_HISTORY));
       if (limit.cancelled() || clock.monotonicMs() + RETRY_MS >= limit.deadlineMs) return unavailable(shard);
       await delay(clock, RETRY_MS);
     }
@@ -85,7 +90,9 @@ export class HistoryClient {
       const sample = await this.#call(node, watchMethods.sample, request, timeoutMs);
       if (sample !== null) return ok({ ...sample, shard, node });
     }
-    return unavailable(shard);
+    const { rpc, maps } = this.#options;
+    // If the split has happened after all, its slots are missing from the cut, and the caller samples again.
+    return isFormed(maps.shard(shard)) ? unavailable(shard) : ok({ ...BEFORE_SPLIT, shard, node: rpc.self });
   }
 
   /** Reads from a pinned sample. Resolves to null if its view is lost. */

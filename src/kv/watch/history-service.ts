@@ -42,7 +42,7 @@ export function serveHistory(options: HistoryServiceOptions): void {
 
 function runningReplica(host: ReplicaHost, shard: GroupId): Replica | null {
   const replica = shard === CONTROLLER_GROUP ? undefined : host.get(shard);
-  if (replica === undefined || replica.damage !== null || replica.stopped) return null;
+  if (replica === undefined || replica.damage !== null || replica.stopped || replica.lastIndex === 0) return null;
   // While a snapshot is being installed, the applied index need not match the state machine.
   return replica.snapshotIncoming && !replica.isLeader ? null : replica;
 }

@@ -70,7 +70,7 @@ export async function startNow(
     const failure = results.find((result) => !result.ok);
     if (!failure && (slot === null ? isConsistentCut(samples, newestShard) : containsSlot(samples[0]!.served, slot))) {
       const positions = samples.map(({ shard, index }) => [shard, endOfEntry(index)] as const);
-      return ok({ cursor: { newestShard, positions }, pinned: pin ? samples : [] });
+      return ok({ cursor: { newestShard, positions }, pinned: samples.filter(({ view }) => view !== null) });
     }
     client.release(samples);
     if (maps.restoreError !== null) return { ok: false, error: maps.restoreError };

@@ -3,7 +3,7 @@
  * any request of a backup. See docs/design/backup.md.
  */
 import type { Clock, GroupId, NodeId, Random } from '../../../raft/index.js';
-import { activeLevel, formatSlots, ShardUnavailable, shardName } from '../../../shardctrl/index.js';
+import { activeLevel, formatSlots, isFormed, type ShardEntry, ShardUnavailable, shardName } from '../../../shardctrl/index.js';
 import type { BackupCut } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { idGenerator } from '../../client/system-ports.js';
@@ -19,6 +19,7 @@ import { assignParts, isSelfContained, type Part } from './assign-parts.js';
 import { backupMethods, type Sample } from './backup-methods.js';
 
 const STEP_MS = 2_000;
+const UNFORMED_PROBE_MS = 500;
 const MIN_BACKOFF_MS = 100;
 
 interface CutCoordinatorOptions {
@@ -65,8 +66,9 @@ export class CutCoordinator {
   async #attempt(id: string, maxPauseMs: number, deadline: Deadline): Promise<BackupCut> {
     const { maps, clusterClock } = this.#options;
     const map = maps.map!;
-    const shards = map.shards.map((shard) => shard.id);
-    const known = new Set([...shards, ...maps.retired]);
+    const { retired } = maps;
+    const shards = (await Promise.all(map.shards.map((shard) => this.#probe(shard, deadline)))).flat();
+    const known = new Set([...shards, ...retired]);
     const samples = await this.#holdAll(id, shards, maxPauseMs, deadline);
     const created = new Date(clusterClock.nowMs()).toISOString();
     await Promise.all(samples.map((sample) => this.#confirm(id, sample, deadline)));
@@ -77,12 +79,24 @@ export class CutCoordinator {
     return { id, cluster_id: map.clusterId, level: activeLevel(map), created, shards: selected };
   }
 
-  async #holdAll(id: string, shards: readonly GroupId[], maxPauseMs: number, deadline: Deadline): Promise<Sample[]> {
+  /**
+   * Finds the leader, so that an unavailable shard does not pause the others. Returns the shard's id, or nothing if it
+   * seems to await its split. It then counts as a shard that the map lacks.
+   */
+  async #probe(entry: ShardEntry, deadline: Deadline): Promise<GroupId[]> {
+    const shard = entry.id;
+    const timeoutMs = isFormed(entry) ? stepMs(deadline) : UNFORMED_PROBE_MS;
+    try {
+      await this.#options.shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard }, timeoutMs);
+      return [shard];
+    } catch (error) {
+      if (error instanceof ShardUnavailable && !isFormed(entry)) return [];
+      throw error;
+    }
+  }
+
+  #holdAll(id: string, shards: readonly GroupId[], maxPauseMs: number, deadline: Deadline): Promise<Sample[]> {
     const { shardClient } = this.#options;
-    // Finds the leaders first, so that an unavailable shard does not pause the others.
-    await Promise.all(
-      shards.map((shard) => shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard }, stepMs(deadline))),
-    );
     const hold = { kind: 'hold', id, max_pause_ms: maxPauseMs } as const;
     const timeoutMs = Math.min(maxPauseMs + STEP_MS, Math.ceil(deadline.remainingMs));
     return Promise.all(
