@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readFlags, valued, whole } from '../command-line.js';
 import { FAULTS, type Fault } from './faults/catalog.js';
+import { type Coverage, describeCoverage } from './runner/coverage.js';
 import { runJobs } from './runner/pool.js';
 import { shrink } from './runner/shrink.js';
 import { Simulation, type SimulationResult } from './runner/simulation.js';
@@ -67,7 +68,7 @@ async function runOne(seed: number): Promise<number> {
   if (flags.trace || result.violation !== null) for (const line of result.trace) console.log(line);
   console.log(
     `seed ${seed}: ${(result.simulatedMs / 1000).toFixed(1)} s simulated in ${result.steps} steps, ` +
-      `${result.epochs} epochs, faults ${result.faults.join(' ')}`,
+      `${result.epochs} epochs, ${describeCoverage([result.coverage])}, faults ${result.faults.join(' ')}`,
   );
   console.log(`operations: ${JSON.stringify(result.operations)}; trace ${result.digest}`);
   if (result.violation === null) return 0;
@@ -100,6 +101,7 @@ async function shrinkOne(seed: number): Promise<number> {
 async function runMany(next: () => SeedRun | undefined): Promise<number> {
   const started = performance.now();
   const failed: number[] = [];
+  const coverage: Coverage[] = [];
   let done = 0;
   let simulatedMs = 0;
   let cpuMs = 0;
@@ -118,6 +120,7 @@ async function runMany(next: () => SeedRun | undefined): Promise<number> {
       done++;
       cpuMs += spentMs;
       simulatedMs += result.simulatedMs;
+      coverage.push(result.coverage);
       operations += result.operations.ok;
       if (result.violation !== null) fail(job, result.violation);
     },
@@ -129,7 +132,7 @@ async function runMany(next: () => SeedRun | undefined): Promise<number> {
   const wallSeconds = (performance.now() - started) / 1000;
   console.log(
     `${done} seeds, ${(simulatedMs / 1000).toFixed(0)} simulated seconds in ${wallSeconds.toFixed(0)} ` +
-      `s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations`,
+      `s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations, ${describeCoverage(coverage)}`,
   );
   console.log(`sim: ${done - failed.length} passed, ${failed.length} failed`);
   return failed.length === 0 ? 0 : 1;

@@ -52,6 +52,8 @@ import { LeftoversTracked } from '../invariants/migration/leftovers-tracked.js';
 import { LocalChangeCursor } from '../invariants/migration/local-change-cursor.js';
 import { NoCopyWhileFrozen } from '../invariants/migration/no-copy-while-frozen.js';
 import { OneOwner } from '../invariants/migration/one-owner.js';
+import { SplitInheritance } from '../invariants/migration/split-inheritance.js';
+import { CoverageCounter } from './coverage.js';
 import { ThawAfterFence } from '../invariants/migration/thaw-after-fence.js';
 import { CompleteReads } from '../invariants/reads/complete-reads.js';
 import { ConfirmedReads } from '../invariants/reads/confirmed-reads.js';
@@ -101,6 +103,8 @@ export class Invariants {
   readonly changes = new CommittedChanges();
   readonly queues = new BoundedQueues(() => this.#options.limits);
   readonly immutableMaps = new ImmutableMaps();
+  readonly coverage = new CoverageCounter();
+  readonly #splits = new SplitInheritance();
   readonly #fullDisk = new FullDiskStepDown({
     full: (id) => this.cluster.node(id).full,
     reaches: (from, to) => this.cluster.reaches(from, to),
@@ -127,6 +131,7 @@ export class Invariants {
       new DurableMajority((id, group, index, term) => this.cluster.node(id).holds(group, index, term)),
       new AppliedIsDurable((id, group, index, term) => this.cluster.node(id).holds(group, index, term)),
       new OneOwner(),
+      this.#splits,
       new SlotsCovered(),
       new FeatureLevels((id) => this.cluster.node(id).pledgedLevel),
       this.immutableMaps,
@@ -183,7 +188,7 @@ export class Invariants {
   });
   readonly commandChecker: CommandChecker = new CommandChecker(
     (what) => this.#options.failed(what),
-    [new AtMostOnce(), new AtomicCommit(), new DeleteAfterInstall(), new ThawAfterFence(), this.#accounting],
+    [new AtMostOnce(), new AtomicCommit(), new DeleteAfterInstall(), new ThawAfterFence(), this.#splits, this.coverage, this.#accounting],
   );
   readonly #epochs = new MonotonicEpochs();
 

@@ -41,6 +41,7 @@ import { type SimWatcher, startWatchers } from '../workload/watchers.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
 import { Invariants } from './all-invariants.js';
 import { type ClusterShape, drawShape } from './cluster-shape.js';
+import type { Coverage } from './coverage.js';
 
 export interface SimulationOptions {
   readonly seed: number;
@@ -61,6 +62,7 @@ export interface SimulationResult {
   readonly faults: readonly Fault[];
   readonly operations: WorkloadStats;
   readonly epochs: number;
+  readonly coverage: Coverage;
   readonly trace: readonly string[];
 }
 
@@ -186,6 +188,7 @@ export class Simulation {
       faults: [...this.#faults],
       operations: workload.stats,
       epochs: Math.max(0, ...nodes.map((node) => node.node?.maps.epoch ?? 0)),
+      coverage: this.#invariants.coverage.count((id) => nodes.some(({ node }) => node?.maps.retired.includes(id))),
       trace: this.#trace.lines,
       digest: this.#trace.digest(),
     };

@@ -93,6 +93,10 @@ export class CommandChecker {
   opened(machine: object, engine: string): void {
     const number = Number(/^g(\d+)-/.exec(engine)?.[1] ?? Number.NaN);
     if (Number.isNaN(number)) throw new Error(`engine ${JSON.stringify(engine)} belongs to no group`);
+    this.#groupOf.set(machine, this.#group(number));
+  }
+
+  #group(number: number): Group {
     const known = this.#groups.get(number);
     const name = groupName(number);
     const group = known ?? {
@@ -104,7 +108,7 @@ export class CommandChecker {
       index: 0,
     };
     this.#groups.set(number, group);
-    this.#groupOf.set(machine, group);
+    return group;
   }
 
   applied(machine: MachineView & Counters, entry: Entry, apply: () => KvResult): KvResult {
@@ -139,6 +143,8 @@ export class CommandChecker {
     if (isStep(entry)) group.results.set(entry.index, JSON.stringify(result));
     const violation = group.model.read(command, result, before, machine);
     if (violation !== null) this.#failed(`guards table: ${group.name} at index ${entry.index}: ${violation}`);
+    if (command.kind === 'split' && result.kind === 'frozen' && result.receipt.index === entry.index)
+      this.#group(command.to).model.inherit(command, result.receipt);
     const decrease = group.counters.applied(command, result, machine);
     if (decrease !== null) this.#failed(`counters: ${group.name} at index ${entry.index}: ${decrease}`);
     for (const invariant of this.#invariants) {

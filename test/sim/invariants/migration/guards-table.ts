@@ -26,7 +26,7 @@ export const UNOWNED: SlotStatus = {
   fencedRound: 0,
 };
 
-export type GuardedKind = SlotCommand['kind'] | 'page';
+export type GuardedKind = SlotCommand['kind'] | 'page' | 'split';
 
 export interface Step {
   readonly kind: GuardedKind;
@@ -78,6 +78,8 @@ const either =
   (status, step) =>
     a(status, step) || b(status, step);
 
+const isSplit = both(at('frozen'), endedAs('given'));
+const notSplit: Test = (status, step) => !isSplit(status, step);
 const laterThanLast: Test = (status, { round }) => round > status.freezeRound;
 const isLast: Test = (status, { round }) => round === status.freezeRound;
 const beforeLast: Test = (status, { round }) => round < status.freezeRound;
@@ -109,6 +111,18 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     effect: enters('exporting'),
     otherwise: [
       ['ok', inMove('exporting', 'frozen')],
+      ['undone', endedAs('undone')],
+      ['stale', isSeen],
+      ['busy', always],
+    ],
+  },
+  /** Assumes that no key is locked. */
+  split: {
+    accepted: both(at('own'), isNew),
+    result: 'frozen',
+    effect: (status, step) => ({ ...enters('frozen')(status, step), outcome: 'given' }),
+    otherwise: [
+      ['frozen', isSplit],
       ['undone', endedAs('undone')],
       ['stale', isSeen],
       ['busy', always],
@@ -163,7 +177,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     ],
   },
   thaw: {
-    accepted: both(inMove('frozen'), isLast),
+    accepted: both(both(inMove('frozen'), notSplit), isLast),
     result: 'thawed',
     effect: () => ({ state: 'exporting' }),
     otherwise: [
@@ -188,10 +202,11 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     ],
   },
   unfreeze: {
-    accepted: either(inMove('exporting', 'frozen'), both(at('own'), isNew)),
+    accepted: either(both(inMove('exporting', 'frozen'), notSplit), both(at('own'), isNew)),
     result: 'ok',
     effect: ends('own', 'undone'),
     otherwise: [
+      ['frozen', isSplit],
       ['ok', endedAs('undone')],
       ['ended', isOver],
       ['stale', isSeen],

@@ -2,8 +2,8 @@
  * A reference model of one shard's slot states. Replays the shard's log through the guards table and compares each
  * result. It holds no records, so it gets leftovers and digests from the real state machine.
  */
-import { decodeCommand, isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
-import { SLOT_COUNT, type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
+import { decodeCommand, isWrite, type KvCommand, type KvResult, type SplitCommand } from '../../../../src/kv/store/index.js';
+import { type FreezeReceipt, SLOT_COUNT, type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
 import {
   type Cell,
   cell,
@@ -63,6 +63,14 @@ export class SlotModel {
 
   isEmpty(): boolean {
     return this.#statuses.every(({ state }) => state === 'none');
+  }
+
+  /** Starts the model of the new shard of a split. */
+  inherit({ move, slots }: SplitCommand, { keys, bytes, digest, idempotencyRecords, index }: FreezeReceipt): void {
+    const installed: SlotStatus = { ...UNOWNED, state: 'own', outcome: 'installed', highestMove: move };
+    for (const slot of each(slots)) this.#statuses[slot] = installed;
+    const sums = { keys, bytes, digest, idempotencyRecords };
+    this.#receipts.set(`installed ${move}`, JSON.stringify({ kind: 'installed', index, sums }));
   }
 
   /** Call before the command is applied. */
@@ -131,7 +139,8 @@ export class SlotModel {
     if (next !== null && command.kind === 'install' && command.digest !== before.digest) {
       return result.kind === 'mismatch' ? null : `returned ${result.kind}, but digests differ`;
     }
-    // `AtomicCommit` checks that a freeze is busy exactly if its slots have locks.
+    // `AtomicCommit` checks that these two are busy if their slots have locks.
+    if (next !== null && command.kind === 'split' && result.kind === 'busy') return null;
     if (next !== null && command.kind === 'freeze' && result.kind === 'busy') {
       const deferred: SlotStatus = { ...next, state: 'exporting' };
       for (const slot of each(command.slots)) this.#statuses[slot] = deferred;

@@ -8,7 +8,7 @@ import { index, type Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 interface CommittedEntries {
-  /** By index, from 1. */
+  /** By index, from 1 or from the split that created the group. */
   readonly terms: number[];
   readonly checksums: number[];
   /** The term in which the entry was seen committed first. */
@@ -59,10 +59,10 @@ export class CommittedLog implements Invariant {
         if (entry.index > commit) break;
         at = entry.index;
         const checksum = crc32c(entry.data);
-        if (log.terms.length === at) {
-          log.terms.push(entry.term);
-          log.checksums.push(checksum);
-          log.committedIn.push(replica.term);
+        if (at >= log.terms.length) {
+          log.terms[at] = entry.term;
+          log.checksums[at] = checksum;
+          log.committedIn[at] = replica.term;
         } else if (log.terms[at] !== undefined && (log.terms[at] !== entry.term || log.checksums[at] !== checksum)) {
           return `committed entry ${at} (term ${entry.term}) differs from another replica's (term ${log.terms[at]})`;
         }
@@ -77,7 +77,7 @@ export class CommittedLog implements Invariant {
     this.#leads.set(replica, replica.term);
     let known = log.terms.length - 1;
     while (known > 0 && log.committedIn[known]! >= replica.term) known--;
-    if (known === 0) return null;
+    if (known === 0 || log.terms[known] === undefined) return null;
     const last = index(known);
     if (replica.lastIndex < last)
       return `leads term ${replica.term} with a log up to ${replica.lastIndex}; ${last} is committed`;
