@@ -113,6 +113,8 @@ function verdictOf(kind: GuardedKind, slot: Slot, m: number, r: number): string 
   switch (kind) {
     case 'begin_export':
       return guards.checkBeginExport(control, 0, m);
+    case 'split':
+      return guards.checkSplit(control, 0, m);
     case 'page':
       return guards.checkPage(control, 0, m, !slot.filled);
     case 'freeze':
@@ -139,6 +141,7 @@ const STEPS: Readonly<Record<GuardedKind, readonly (readonly [guard: string, ver
     ['saysBegun', ['ok']],
   ],
   page: [],
+  split: [],
   freeze: [
     ['doFreeze', ['do']],
     ['saysFrozen', ['frozen']],
@@ -191,7 +194,8 @@ describe('model and code', () => {
 
   it('name the same guard functions', () => {
     const named = new Set([...model.matchAll(/^#ifndef G_\w+ +\/\* (check\w+|mayPurge): /gm)].map(([, name]) => name!));
-    expect([...named].sort()).toEqual(Object.keys(guards).sort());
+    // A split has a model of its own.
+    expect([...named, 'checkSplit'].sort()).toEqual(Object.keys(guards).sort());
   });
 
   it('agree on every command in every slot state', () => {

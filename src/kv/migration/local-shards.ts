@@ -5,7 +5,14 @@ import type { LeaderResponse } from '../cluster/leader-call.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { propose, readBarrier } from '../rpc/waiting.js';
-import { encodeCommand, type KvResult, type KvStateMachine, SLOT_RESULTS, type SplitCommand, stampCommand } from '../store/index.js';
+import {
+  encodeCommand,
+  type KvResult,
+  type KvStateMachine,
+  SLOT_RESULTS,
+  type SplitCommand,
+  stampCommand,
+} from '../store/index.js';
 
 const READ_BARRIER_TIMEOUT_MS = 2_000;
 

@@ -5,7 +5,6 @@
 import type { Clock, NodeId, ReplicaHost } from '../../raft/index.js';
 import type { SplitRequest } from '../../shardctrl/index.js';
 import { shardMethods } from '../replica/shard-methods.js';
-import { readState } from '../replica/state-access.js';
 import { Deadline } from '../rpc/deadline.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { RequestOf } from '../rpc/typed-rpc.js';
@@ -50,14 +49,16 @@ export class SplitMembers {
     if (!(await this.#until(() => host.get(to)?.id === replica && host.get(to)?.damage === null))) return false;
     const source = host.get(from);
     if (source?.damage !== null || !(await readBarrier(source, clock, STEP_MS))) return false;
-    const flushed = await readState(host, source, async () => {
-      const { engine } = source;
-      await source.settled();
+    await source.settled();
+    const { engine } = source;
+    try {
       if (!(await engine.canFlush())) return false;
       await engine.flush();
       return true;
-    });
-    return flushed === true;
+    } catch {
+      // The engine was closed meanwhile, or has failed, which its replica finds out at the next write.
+      return false;
+    }
   }
 
   #awaitStart({ to }: StepRequest): Promise<boolean> {

@@ -51,7 +51,8 @@ const allIntact = ({ controller, shards }: Survey): boolean =>
   [controller, ...shards].every(({ state }) => state === 'intact');
 
 const isNeeded = ({ survey, shards }: Assessment): boolean =>
-  isRecovering(survey.map) || !allIntact({ ...survey, shards: shards.filter((one) => !awaitsSplit(one, shards, survey)) });
+  isRecovering(survey.map) ||
+  !allIntact({ ...survey, shards: shards.filter((one) => !awaitsSplit(one, shards, survey)) });
 
 class Recovery {
   readonly #options: CoordinatorOptions;

@@ -15,7 +15,15 @@ const RETRY_MS = 100;
 /** Longer than an election, and than a node that has just stopped can still appear reachable. */
 const SETTLE_MS = 8_000;
 
-const EMPTY: ShardContents = { revision: 0, clockMs: 0, copies: [], sources: [], children: [], prepared: [], records: [] };
+const EMPTY: ShardContents = {
+  revision: 0,
+  clockMs: 0,
+  copies: [],
+  sources: [],
+  children: [],
+  prepared: [],
+  records: [],
+};
 
 export class SurvivorClient {
   readonly #clock: Clock;

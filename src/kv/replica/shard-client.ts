@@ -22,7 +22,10 @@ export class ShardClient {
 
   /** Returns all other shards in this node's map, except those that await their split. */
   othersThan(shard: GroupId): readonly GroupId[] {
-    return (this.#options.maps.map?.shards ?? []).filter(isFormed).map(({ id }) => id).filter((id) => id !== shard);
+    return (this.#options.maps.map?.shards ?? [])
+      .filter(isFormed)
+      .map(({ id }) => id)
+      .filter((id) => id !== shard);
   }
 
   /**

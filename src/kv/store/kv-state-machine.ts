@@ -35,11 +35,11 @@ import { type ExportCursor, type ExportPage, exportRecords } from './migration/e
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
 import { forksOf } from './migration/split-fork.js';
-import type { PendingSplit } from './state/pending-splits.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
 import type { AnyDefinition, KvCommand, KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
 import type { History } from './state/history.js';
+import type { PendingSplit } from './state/pending-splits.js';
 import { isDue } from './state/record-table.js';
 import { slotsWhere } from './state/slot-sets.js';
 import { StoreState } from './state/store-state.js';

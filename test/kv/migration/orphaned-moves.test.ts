@@ -17,6 +17,7 @@ function setup(s2: SlotResponse | null, commitMs = 0) {
   const machine = {
     stateOf: (slot: number) => states.get(slot),
     moveOf: (slot: number) => slot + 6,
+    pendingSplits: () => [],
     freezeRoundOf: () => 1,
     slotsInState: (state: SlotState) =>
       [...states].filter(([, other]) => other === state).map(([slot]) => [slot, slot]),

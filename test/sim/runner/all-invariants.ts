@@ -53,7 +53,6 @@ import { LocalChangeCursor } from '../invariants/migration/local-change-cursor.j
 import { NoCopyWhileFrozen } from '../invariants/migration/no-copy-while-frozen.js';
 import { OneOwner } from '../invariants/migration/one-owner.js';
 import { SplitInheritance } from '../invariants/migration/split-inheritance.js';
-import { CoverageCounter } from './coverage.js';
 import { ThawAfterFence } from '../invariants/migration/thaw-after-fence.js';
 import { CompleteReads } from '../invariants/reads/complete-reads.js';
 import { ConfirmedReads } from '../invariants/reads/confirmed-reads.js';
@@ -71,6 +70,7 @@ import { MatchIndexHeld } from '../invariants/replication/match-index-held.js';
 import { OwnTermCommits } from '../invariants/replication/own-term-commits.js';
 import { AtomicCommit } from '../invariants/txn/atomic-commit.js';
 import { CommittedChanges } from '../invariants/watch/committed-changes.js';
+import { CoverageCounter } from './coverage.js';
 
 /** Interval of the more expensive invariants. */
 const SLOW_CHECK_MS = 100;
@@ -188,7 +188,15 @@ export class Invariants {
   });
   readonly commandChecker: CommandChecker = new CommandChecker(
     (what) => this.#options.failed(what),
-    [new AtMostOnce(), new AtomicCommit(), new DeleteAfterInstall(), new ThawAfterFence(), this.#splits, this.coverage, this.#accounting],
+    [
+      new AtMostOnce(),
+      new AtomicCommit(),
+      new DeleteAfterInstall(),
+      new ThawAfterFence(),
+      this.#splits,
+      this.coverage,
+      this.#accounting,
+    ],
   );
   readonly #epochs = new MonotonicEpochs();
 

@@ -3,7 +3,14 @@
  * any request of a backup. See docs/design/backup.md.
  */
 import type { Clock, GroupId, NodeId, Random } from '../../../raft/index.js';
-import { activeLevel, formatSlots, isFormed, type ShardEntry, ShardUnavailable, shardName } from '../../../shardctrl/index.js';
+import {
+  activeLevel,
+  formatSlots,
+  isFormed,
+  type ShardEntry,
+  ShardUnavailable,
+  shardName,
+} from '../../../shardctrl/index.js';
 import type { BackupCut } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { idGenerator } from '../../client/system-ports.js';

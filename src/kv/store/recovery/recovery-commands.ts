@@ -16,8 +16,8 @@ import {
 } from '../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { readSlots, writeSlots } from '../format/command-fields.js';
-import { stepSlot } from '../migration/slot-transitions.js';
 import { splitKey } from '../format/key-layout.js';
+import { stepSlot } from '../migration/slot-transitions.js';
 import type { StoreState } from '../state/store-state.js';
 
 const { None, Own, Frozen, Purging, Importing } = SlotState;

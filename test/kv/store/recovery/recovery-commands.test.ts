@@ -10,6 +10,7 @@ const EXPORT: KvCommand = { kind: 'begin_export', ...STEP };
 const FREEZE: KvCommand = { kind: 'freeze', ...STEP, round: 1 };
 const PAGE: KvCommand = { kind: 'page', ...STEP, records: [] };
 const INSTALL: KvCommand = { kind: 'install', ...STEP, round: 1, digest: '0'.repeat(32), revision: 0, clock_ms: 0 };
+const SPLIT: KvCommand = { kind: 'split', ...STEP, from: 1, to: 2, members: [{ node: 'n1', replica: 1 }] };
 const DELETE: KvCommand = { kind: 'delete', ...STEP };
 const FENCE: KvCommand = { kind: 'fence_moves', move: 9 };
 const KEEP: KvCommand = { kind: 'reassign', move: 9, revision: 0, forced: false, slots: EVERYTHING };
@@ -26,6 +27,7 @@ it.each<[string, KvCommand[], string]>([
     [INIT, PUT, EXPORT, FREEZE, FENCE, DELETE, KEEP, del('a')],
     'ok stored ok frozen ok stale ok deleted',
   ],
+  ['fences a split in flight', [INIT, FENCE, SPLIT, KEEP, SPLIT], 'ok ok busy ok stale'],
   ['ends an export', [INIT, EXPORT, KEEP, FREEZE, EXPORT], 'ok ok ok stale stale'],
   ['ignores an earlier recovery', [{ ...KEEP, move: 10 }, FENCE, DROP, PUT], 'ok stale stale stored'],
   ['keeps the locks of kept slots', [INIT, PREPARE, KEEP, PUT], 'ok voted ok blocked'],

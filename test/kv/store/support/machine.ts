@@ -131,6 +131,16 @@ export class Machine {
     return shard;
   }
 
+  /** Starts a fork from a copy of the current rows. Returns null if the fork rejects them. */
+  async fork(fork = this.machine.forks()[0]!): Promise<Machine | null> {
+    const child = await Machine.restoredFrom(this);
+    if (!(await fork.prepare(child.engine, child.#rows))) return null;
+    await child.#rows.write();
+    await child.reopen();
+    child.#index = fork.index;
+    return child;
+  }
+
   /** Returns all rows in hexadecimal. Totals and events are decoded, because their rows depend on the rounds. */
   async dump(): Promise<string[]> {
     const rows = await this.engine.range({ gte: Buffer.from([0]), lt: Buffer.from([0xff]) });

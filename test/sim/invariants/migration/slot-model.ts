@@ -2,8 +2,21 @@
  * A reference model of one shard's slot states. Replays the shard's log through the guards table and compares each
  * result. It holds no records, so it gets leftovers and digests from the real state machine.
  */
-import { decodeCommand, isWrite, type KvCommand, type KvResult, type SplitCommand } from '../../../../src/kv/store/index.js';
-import { type FreezeReceipt, SLOT_COUNT, type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
+import {
+  decodeCommand,
+  isWrite,
+  type KvCommand,
+  type KvResult,
+  type SplitCommand,
+} from '../../../../src/kv/store/index.js';
+import {
+  type FreezeReceipt,
+  SLOT_COUNT,
+  type SlotRanges,
+  SlotState,
+  slotOfKey,
+  slotsOf,
+} from '../../../../src/shardctrl/index.js';
 import {
   type Cell,
   cell,
