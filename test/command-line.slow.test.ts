@@ -16,7 +16,11 @@ describe('developer script arguments', () => {
       /^sim: --only: unknown fault "kil"; expected kill, power_cut, .*\n$/,
     ],
     ['sim/main.ts', ['7'], 'sim: 7: takes options only; see --help\n'],
-    ['bench/reshard.ts', ['--share', '50'], /^bench:reshard: --share: 50 is not a number from 0 to 1, like 0.5; .*\n$/],
+    [
+      'bench/reshard/main.ts',
+      ['--share', '50'],
+      /^bench:reshard: --share: 50 is not a number from 0 to 1, like 0.5; .*\n$/,
+    ],
     ['model/main.ts', ['--quik'], 'model: Unknown argument: quik; see --help\n'],
   ])('rejects %s %j', (program, args, message) => {
     const { status, stdout, stderr } = run(program, ...args);

@@ -75,3 +75,14 @@ export const share = (describe: string) =>
     if (!/^(0|1|0?\.[0-9]{1,6})$/.test(text)) throw new Error(`${text} is not a number from 0 to 1, like 0.5`);
     return Number(text);
   });
+
+/** A comma-separated subset of `choices`, all by default. It is returned in the order of `choices`. */
+export const someOf = <const T extends string>(describe: string, choices: readonly T[]) => ({
+  ...valued(describe, (text) => {
+    const names = text.split(',');
+    const unknown = names.find((name) => !choices.includes(name as T));
+    if (unknown !== undefined) throw new Error(`${unknown} is not one of ${choices.join(', ')}`);
+    return choices.filter((choice) => names.includes(choice));
+  }),
+  default: choices.join(),
+});

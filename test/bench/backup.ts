@@ -1,13 +1,12 @@
 /** `npm run bench:backup`: measures backup and restore relative to single PUTs, and the commands' memory. */
 import { execFile } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster } from '../e2e/support/local-cluster.js';
 import { PROGRAM } from '../e2e/support/program.js';
-import { fillForeground } from './foreground.js';
-import { mib } from './process-usage.js';
+import { mib } from './support/output.js';
+import { fillWithPuts } from './support/workload.js';
 
 const PRINT_PEAK_KIB = 'data:text/javascript,process.on("exit",()=>console.error(process.resourceUsage().maxRSS))';
 
@@ -30,9 +29,8 @@ async function measure({ environment: env }: LocalCluster, command: string, targ
 const source = await LocalCluster.start();
 const destination = await LocalCluster.start({ shards: 3 });
 try {
-  const noise = Buffer.from(randomBytes(keys * 50).toString('hex'));
   const startMs = performance.now();
-  await fillForeground(source, keys, (i) => noise.subarray(i * 100, (i + 1) * 100));
+  await fillWithPuts(source, keys);
   const putRate = rateSince(startMs);
   console.log(`${'PUT'.padEnd(14)}${putRate} keys/s`);
   const target = join(source.dir, 'backup');

@@ -1,20 +1,18 @@
 /** `npm run bench:features`: measures batches, transactions, watch and the client, each relative to a plain PUT. */
 import { get } from 'node:http';
-import { resolve } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { build } from 'hdr-histogram-js';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { compare } from './compare.js';
-import { targetOf } from './foreground.js';
-import { type LoadResult, runLoad } from './http-load.js';
+import { CHECKOUT, runClientLoad } from './support/client-load.js';
+import { buildIn } from './support/cluster.js';
+import { compare } from './support/compare.js';
+import { httpRequest, type LoadResult, runLoad } from './support/http-load.js';
 
 const KEYS = 20_000;
 const WATCHERS = 1_000;
 const BATCH_OPS = 100;
 const VALUE = 'v'.repeat(100);
-const CHECKOUT = resolve(import.meta.dirname, '../..');
 
 const flags = readFlags(
   { script: 'bench:features', about: 'Measure batches, transactions, watch and the client relative to a plain PUT.' },
@@ -27,30 +25,29 @@ const durationMs = flags.seconds * 1000;
 
 /** Every key lies under exactly one watched prefix. */
 const keyOf = (i: number): string => `bench/${i % WATCHERS}/${i % KEYS}`;
-const request = (line: string, body: string): Buffer =>
-  Buffer.from(`${line} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
 const putOp = (key: string) => ({ op: 'put', key, value: VALUE });
 const range = (length: number): number[] => Array.from({ length }, (_, i) => i);
 
-const puts = range(KEYS).map((i) => request(`PUT /v1/kv/${keyOf(i)}`, VALUE));
+const puts = range(KEYS).map((i) => httpRequest(`PUT /v1/kv/${keyOf(i)}`, VALUE));
 const batches = range(KEYS / BATCH_OPS).map((i) =>
-  request('POST /v1/batch', JSON.stringify({ ops: range(BATCH_OPS).map((j) => putOp(keyOf(i * BATCH_OPS + j))) })),
+  httpRequest('POST /v1/batch', JSON.stringify({ ops: range(BATCH_OPS).map((j) => putOp(keyOf(i * BATCH_OPS + j))) })),
 );
 // The tags `a` and `b` hash to slots 15495 and 3300, which lie on different shards.
 const transactions = range(WATCHERS).map((i) =>
-  request('POST /v1/txn', JSON.stringify({ success: [putOp(`${i % 2}{a}${i}`), putOp(`${1 - (i % 2)}{b}${i}`)] })),
+  httpRequest('POST /v1/txn', JSON.stringify({ success: [putOp(`${i % 2}{a}${i}`), putOp(`${1 - (i % 2)}{b}${i}`)] })),
 );
 
 /** Spreads the connections over all nodes. */
-async function load({ nodes }: LocalCluster, requests: readonly Buffer[], connections: number): Promise<LoadResult> {
+async function load(
+  { endpoints }: LocalCluster,
+  requests: readonly Buffer[],
+  connections: number,
+): Promise<LoadResult> {
   let next = 0;
-  const result = await runLoad({
-    connections,
-    warmupMs: 500,
+  const result = await runLoad(
+    { endpoints, connections, request: () => requests[next++ % requests.length]! },
     durationMs,
-    target: (i) => targetOf(nodes[i % nodes.length]!.http),
-    request: () => requests[next++ % requests.length]!,
-  });
+  );
   if (result.errors > 0) throw new Error(`${result.errors} requests failed`);
   return result;
 }
@@ -90,21 +87,19 @@ async function eventLatency(endpoints: readonly string[]): Promise<[number, numb
 
 /** Returns the CPU time per PUT of a checkout's built client with 256 concurrent calls, in microseconds. */
 async function clientCpu(checkout: string, endpoints: readonly string[]): Promise<number> {
-  const built = await import(pathToFileURL(resolve(checkout, 'dist/kv/client/index.js')).href);
-  const client: QuorateClient = new built.QuorateClient({ endpoints });
-  const [before, endMs] = [process.cpuUsage(), performance.now() + durationMs];
-  let calls = 0;
-  const caller = async (): Promise<void> => {
-    while (performance.now() < endMs) await client.put(keyOf(calls++), VALUE);
-  };
-  await Promise.all(range(256).map(caller));
-  const { user, system } = process.cpuUsage(before);
-  client.close();
-  return (user + system) / calls;
+  let next = 0;
+  const { cpuUs, errors } = await runClientLoad(
+    endpoints,
+    (client) => client.put(keyOf(next++), VALUE),
+    durationMs,
+    checkout,
+  );
+  if (errors > 0) throw new Error(`${errors} calls failed`);
+  return cpuUs;
 }
 
 const cluster = await LocalCluster.start();
-const baseline = await LocalCluster.start({ launch: () => ({ main: resolve(flags.baseline, 'dist/kv/cli/main.js') }) });
+const baseline = await LocalCluster.start(buildIn(flags.baseline));
 try {
   const endpoints = cluster.nodes.map(({ http }) => http);
   const putRate = async (target: LocalCluster) => (await load(target, puts, 64)).perSecond;

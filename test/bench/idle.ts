@@ -6,7 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterView } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster, until } from '../e2e/support/local-cluster.js';
-import { cpuShares, memoryOf, mib, pidOf } from './process-usage.js';
+import { mib } from './support/output.js';
+import { cpuShares, memoryOf, pidOf } from './support/process-usage.js';
 
 const flags = readFlags(
   { script: 'bench:idle', about: 'Measure the CPU and memory usage of three idle nodes.' },

@@ -1,11 +1,10 @@
 /** `npm run bench:overhead`: compares a secure cluster with an open one, and this build with another. */
-import { resolve } from 'node:path';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { compare } from './compare.js';
-import { targetOf } from './foreground.js';
-import { runLoad } from './http-load.js';
+import { buildIn } from './support/cluster.js';
+import { compare } from './support/compare.js';
+import { httpRequest, runLoad } from './support/http-load.js';
 
 const KEYS = 5_000;
 const BODIES = { PUT: 'v'.repeat(100), GET: '' };
@@ -33,19 +32,15 @@ async function authorization({ endpoints, access }: LocalCluster): Promise<strin
 
 /** Returns a function that measures requests per second with 64 connections spread over all nodes. */
 async function meterFor(cluster: LocalCluster): Promise<(method: keyof typeof BODIES) => Promise<number>> {
-  const head = `HTTP/1.1\r\nHost: 127.0.0.1\r\n${await authorization(cluster)}`;
-  const targets = cluster.endpoints.map((endpoint) => ({ ...targetOf(endpoint), ca: cluster.access.ca }));
+  const header = await authorization(cluster);
+  const target = { endpoints: cluster.endpoints, ca: cluster.access.ca, connections: 64 };
   let next = 0;
   return async (method) => {
-    const tail = `Content-Length: ${BODIES[method].length}\r\n\r\n${BODIES[method]}`;
-    const requests = Array.from({ length: KEYS }, (_, i) => Buffer.from(`${method} /v1/kv/k/${i} ${head}${tail}`));
-    const { errors, perSecond } = await runLoad({
-      connections: 64,
-      warmupMs: 1_000,
-      durationMs: flags.seconds * 1_000,
-      target: (i) => targets[i % targets.length]!,
-      request: () => requests[next++ % KEYS]!,
-    });
+    const requests = Array.from({ length: KEYS }, (_, i) =>
+      httpRequest(`${method} /v1/kv/k/${i}`, BODIES[method], header),
+    );
+    const request = (): Buffer => requests[next++ % KEYS]!;
+    const { errors, perSecond } = await runLoad({ ...target, request }, flags.seconds * 1_000, 1_000);
     if (errors > 0) throw new Error(`${errors} requests failed`);
     return perSecond;
   };
@@ -53,9 +48,7 @@ async function meterFor(cluster: LocalCluster): Promise<(method: keyof typeof BO
 
 const { baseline } = flags;
 const subject = await LocalCluster.start({ secure: !baseline });
-const control = await LocalCluster.start(
-  baseline ? { launch: () => ({ main: resolve(baseline, 'dist/kv/cli/main.js') }) } : {},
-);
+const control = await LocalCluster.start(baseline ? buildIn(baseline) : {});
 try {
   const [measured, reference] = [await meterFor(subject), await meterFor(control)];
   for (const warmUp of [measured, reference, measured, reference]) await warmUp('PUT');

@@ -1,12 +1,13 @@
 /** Reads process CPU and memory usage from /proc (Linux only). */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LocalNode } from '../e2e/support/local-cluster.js';
+import type { LocalNode } from '../../e2e/support/local-cluster.js';
 
 /** /proc reports times in USER_HZ ticks, regardless of the kernel's tick rate. */
 const TICKS_PER_S = 100;
 const KIB = 1024;
-const MIB = 1024 * KIB;
+const IDLE_SHARE = 0.1;
+const IDLE_WINDOW_MS = 300;
 const LOOK_EVERY_MS = 100;
 
 export interface Memory {
@@ -39,6 +40,13 @@ export async function cpuShares(pids: readonly number[], durationMs: number): Pr
   return pids.map((pid, i) => (cpuTimeMs(pid) - beforeMs[i]!) / tookMs);
 }
 
+/** Waits until background work such as compaction has ended, but no longer than `limitMs`. */
+export async function whenIdle(pids: readonly number[], limitMs: number): Promise<void> {
+  for (let waitedMs = 0; waitedMs < limitMs; waitedMs += IDLE_WINDOW_MS) {
+    if (Math.max(...(await cpuShares(pids, IDLE_WINDOW_MS))) < IDLE_SHARE) return;
+  }
+}
+
 function statusOf(pid: number): (field: string) => number {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   return (field) => Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(status)?.[1]) * KIB;
@@ -57,7 +65,7 @@ export async function watchMemory<T>(
   for (const pid of pids) forgetPeak(pid);
   const peaks = new Map<number, Memory>(pids.map((pid) => [pid, memoryOf(pid)]));
   const look = (): void => {
-    for (const [pid, peak] of peaks) peaks.set(pid, highest(peak, pid));
+    for (const [pid, peak] of peaks) if (existsSync(`/proc/${pid}`)) peaks.set(pid, highest(peak, pid));
   };
   const timer = setInterval(look, LOOK_EVERY_MS);
   try {
@@ -84,5 +92,3 @@ function forgetPeak(pid: number): void {
     // If resetting the peak is not permitted, it covers the process's lifetime.
   }
 }
-
-export const mib = (bytes: number): string => `${Math.round(bytes / MIB)} MiB`;

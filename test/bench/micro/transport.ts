@@ -1,14 +1,27 @@
 /**
  * Benchmarks the peer codec and the transport over loopback.
  *
- *   node --import tsx test/bench/transport-bench.ts
+ *   node --import tsx test/bench/micro/transport.ts
  */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
-import { Channel, type Entry, index, type Message, MessageType, type Transport, term } from '../../src/raft/index.js';
-import { decodeMessages, encodeMessages, openTcpTransport, type TcpTransport } from '../../src/raft/transport/index.js';
-import { writeFragment } from '../../src/raft/transport/wire-frame.js';
-import { systemClock, systemRandom } from '../raft/transport/system-clock.js';
+import {
+  Channel,
+  type Entry,
+  index,
+  type Message,
+  MessageType,
+  type Transport,
+  term,
+} from '../../../src/raft/index.js';
+import {
+  decodeMessages,
+  encodeMessages,
+  openTcpTransport,
+  type TcpTransport,
+} from '../../../src/raft/transport/index.js';
+import { writeFragment } from '../../../src/raft/transport/wire-frame.js';
+import { systemClock, systemRandom } from '../../raft/transport/system-clock.js';
 
 function append(entries: number, bytes: number): Message {
   const list: Entry[] = [];

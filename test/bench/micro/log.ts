@@ -1,15 +1,15 @@
 /**
  * Measures write-ahead log appends per second. Run `npm run build` first, since it uses the built worker.
  *
- *   node --import tsx test/bench/log-bench.ts [directory] [seconds]
+ *   node --import tsx test/bench/micro/log.ts [directory] [seconds]
  */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Entry, EntryKind, index, type LogStorage, openLogStorage, term } from '../../src/raft/index.js';
+import { type Entry, EntryKind, index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
 
 const conf = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
-const workerUrl = new URL('../../dist/kv/lib/log-worker.js', import.meta.url);
+const workerUrl = new URL('../../../dist/kv/lib/log-worker.js', import.meta.url);
 
 interface Result {
   readonly appenders: number;

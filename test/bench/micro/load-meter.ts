@@ -1,11 +1,11 @@
 /**
  * Measures the load meter's CPU time per request. The `nothing` case is the loop overhead.
  *
- *   node --import tsx test/bench/load-meter-bench.ts
+ *   node --import tsx test/bench/micro/load-meter.ts
  */
-import { LoadMeter } from '../../src/kv/load/load-meter.js';
-import { systemClock, systemRandom } from '../../src/kv/node/system-ports.js';
-import { slotOfKey } from '../../src/shardctrl/index.js';
+import { LoadMeter } from '../../../src/kv/load/load-meter.js';
+import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
 
 const KEYS = 100_000;
 const ROUNDS = 100;

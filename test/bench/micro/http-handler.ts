@@ -2,17 +2,17 @@
  * Measures the HTTP handler's CPU time per request, in a separate process with a stub service. The "bare" cases are a
  * `node:http` baseline that returns a constant.
  *
- *   node --import tsx test/bench/http-handler-bench.ts [seconds per case] [GET|PUT|…]
+ *   node --import tsx test/bench/micro/http-handler.ts [seconds per case] [GET|PUT|…]
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
-import { TRUSTED_CALLER } from '../../src/kv/api/access.js';
-import type { KvOutcome, KvService } from '../../src/kv/api/index.js';
-import { createHttpApi } from '../../src/kv/http/http-api.js';
-import { RequestCounters } from '../../src/kv/monitor/request-counters.js';
-import { FakeAdmin, FakeKv } from '../kv/http/fake-services.js';
+import { TRUSTED_CALLER } from '../../../src/kv/api/access.js';
+import type { KvOutcome, KvService } from '../../../src/kv/api/index.js';
+import { createHttpApi } from '../../../src/kv/http/http-api.js';
+import { RequestCounters } from '../../../src/kv/monitor/request-counters.js';
+import { FakeAdmin, FakeKv } from '../../kv/http/fake-services.js';
 
 const VALUE = Buffer.alloc(64, 'v');
 

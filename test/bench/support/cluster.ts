@@ -1,0 +1,72 @@
+/** Starts clusters for benchmarks, and waits for them without disturbing the measurement. */
+import { readdirSync, statSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type ClusterView, QuorateClient } from '../../../src/kv/client/index.js';
+import { LocalCluster, type LocalClusterOptions, type LocalNode } from '../../e2e/support/local-cluster.js';
+import { stopwatch } from './output.js';
+
+const WAIT_MS = 3_600_000;
+
+/** Options that run the build in another checkout. */
+export const buildIn = (checkout: string): LocalClusterOptions => ({
+  launch: () => ({ main: resolve(checkout, 'dist/kv/cli/main.js') }),
+});
+
+/** Runs `work` on a new cluster. If it fails or a node has exited, prints the ends of the logs and rejects. */
+export async function withCluster<T>(
+  options: LocalClusterOptions,
+  work: (cluster: LocalCluster, client: QuorateClient) => Promise<T>,
+): Promise<T> {
+  const cluster = await LocalCluster.start(options);
+  const client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: 60_000 });
+  try {
+    const result = await work(cluster, client);
+    assertRunning(cluster);
+    return result;
+  } catch (error) {
+    for (const node of cluster.nodes) console.error(cluster.logOf(node).split('\n').slice(-20).join('\n'));
+    throw error;
+  } finally {
+    client.close();
+    await cluster.close();
+  }
+}
+
+export function assertRunning({ nodes }: LocalCluster): void {
+  for (const node of nodes) if (node.process === null) throw new Error(`${node.id} has crashed`);
+}
+
+/** Whether every shard has three healthy voters and no other member. */
+export const isFullyReplicated = ({ shards }: ClusterView): boolean =>
+  shards.every(
+    ({ members }) => members.length === 3 && members.every(({ role, state }) => state === 'ok' && role !== 'learner'),
+  );
+
+/**
+ * Polls until `probe` returns true, and rejects if it throws. The interval is 2% of the time waited, which is precise
+ * for short waits and adds little load to long ones.
+ */
+export async function waitFor(what: string, probe: () => Promise<boolean>): Promise<void> {
+  const elapsedMs = stopwatch();
+  while (!(await probe())) {
+    if (elapsedMs() > WAIT_MS) throw new Error(`timed out waiting for ${what}`);
+    await sleep(Math.max(25, elapsedMs() / 50));
+  }
+}
+
+/** The size of a node's files. Tables that a split has hard-linked count once. */
+export function diskBytes({ dataDir }: LocalNode): number {
+  const sizes = new Map<number, number>();
+  const visit = (path: string): void => {
+    try {
+      const stats = statSync(path);
+      if (stats.isDirectory()) for (const name of readdirSync(path)) visit(join(path, name));
+      else sizes.set(stats.ino, stats.size);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+    }
+  };
+  visit(dataDir);
+  return [...sizes.values()].reduce((sum, bytes) => sum + bytes, 0);
+}
