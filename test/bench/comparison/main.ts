@@ -1,0 +1,87 @@
+/**
+ * `npm run bench`: compares Quorate with etcd 3.7 and writes the results to docs/benchmarks.md, which also describes the
+ * method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
+ */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism, cpus } from 'node:os';
+import { dirname, join } from 'node:path';
+import { readFlags, someOf, valued, whole } from '../../command-line.js';
+import { CHECKOUT } from '../support/client-load.js';
+import { figure } from '../support/output.js';
+import { chart } from './chart.js';
+import { checkEtcd } from './etcd.js';
+import { PARTS, ROUNDS } from './parts.js';
+import { type Row, replaceGenerated, tableRow, tables } from './report.js';
+import { buildGenerator, etcdLauncher, quorateLauncher } from './systems.js';
+
+const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
+const DEFAULT_SHARDS = 2;
+const CHART = 'images/benchmarks.svg';
+const RESULTS = join(CHECKOUT, '.tmp/bench.json');
+
+const flags = readFlags(
+  {
+    script: 'bench',
+    about: 'Measure three local nodes. A run of all parts with --etcd updates docs/benchmarks.md.',
+    examples: { '--etcd .tmp/etcd': 'the whole comparison, in about 15 minutes', '--parts basic': 'PUT and GET alone' },
+  },
+  {
+    etcd: valued('the etcd 3.7 program to compare with', checkEtcd),
+    parts: someOf('what to measure', PART_NAMES),
+    seconds: { ...whole('duration of a round'), default: '5' },
+    keys: { ...whole('keys in the large part; YCSB has a tenth, the others a hundredth', 100), default: '1000000' },
+    continue: { type: 'boolean', describe: 'keep the other parts from the last run, which must have the same options' },
+  },
+);
+const { etcd } = flags;
+const keys = { large: flags.keys, ycsb: Math.round(flags.keys / 10), small: Math.round(flags.keys / 100) };
+const machine = `${availableParallelism()} shared cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`;
+const conditions = [
+  `Measured ${etcd ? `beside etcd ${etcd.version} ` : ''}on ${machine},`,
+  `in ${ROUNDS} rounds of ${flags.seconds} s, with ${figure(keys.small)} keys (YCSB: ${figure(keys.ycsb)}) unless stated.`,
+].join('\n');
+
+function earlierResults(): Record<string, Row[]> {
+  const earlier = JSON.parse(readFileSync(RESULTS, 'utf8'));
+  if (earlier.conditions !== conditions) throw new Error(`the last run had other options: ${earlier.conditions}`);
+  return earlier.results;
+}
+
+function publish(title: string, rows: readonly Row[]): void {
+  const page = join(CHECKOUT, 'docs/benchmarks.md');
+  writeFileSync(join(dirname(page), CHART), chart(title, `Three nodes each, 100-byte values, ${machine}`, rows));
+  writeFileSync(
+    page,
+    replaceGenerated(readFileSync(page, 'utf8'), `![${title}](${CHART})\n\n${conditions}\n\n${tables(rows)}`),
+  );
+  console.log(`Updated ${page} and its chart.`);
+}
+
+mkdirSync(dirname(RESULTS), { recursive: true });
+const results = flags.continue ? earlierResults() : {};
+console.log('Building the load generator');
+const hasGo = buildGenerator();
+if (etcd && !hasGo) throw new Error('could not build the load generator; the comparison needs Go 1.26 or newer');
+if (!hasGo) console.log('That needs Go 1.26 or newer. Using the Node.js generator instead, and skipping YCSB.');
+if (!etcd) console.log('Measuring Quorate alone. Pass --etcd for the comparison.');
+
+for (const part of flags.parts.filter((name) => hasGo || name !== 'ycsb')) {
+  console.log(`\nPart: ${part}`);
+  const rows: Row[] = [];
+  await PARTS[part]({
+    contenders: [quorateLauncher('Quorate', DEFAULT_SHARDS, hasGo), ...(etcd ? [etcdLauncher(etcd)] : [])],
+    withShards: (count) => quorateLauncher(`${count}-shard cluster`, count, hasGo),
+    keys,
+    durationMs: flags.seconds * 1000,
+    report: (row) => {
+      rows.push(row);
+      console.log(tableRow(row));
+    },
+  });
+  results[part] = rows;
+  writeFileSync(RESULTS, JSON.stringify({ conditions, results }));
+}
+
+const allRows = PART_NAMES.flatMap((part) => results[part] ?? []);
+console.log(`\n${conditions}\n\n${tables(allRows)}`);
+if (etcd && PART_NAMES.every((part) => part in results)) publish(`Quorate compared with etcd ${etcd.version}`, allRows);

@@ -1,0 +1,140 @@
+/** The measurements of the comparison. Each part runs on new clusters, so that its result does not depend on the others. */
+import { CALLERS } from '../support/client-load.js';
+import { alternate, medianBy } from '../support/compare.js';
+import type { LoadResult } from '../support/http-load.js';
+import { figure, printLoad } from '../support/output.js';
+import { memoryOf, whenIdle } from '../support/process-usage.js';
+import type { Row } from './report.js';
+import { type Job, type Launcher, type System, withSystems } from './systems.js';
+
+export const ROUNDS = 3;
+const IDLE_WAIT_MS = 10_000;
+const OPERATIONS = [
+  ['put', 'PUT'],
+  ['get', 'Linearizable GET'],
+] as const;
+const YCSB = { a: '50% updates', b: '5% updates', c: 'reads only', e: 'short scans', f: 'read-modify-write' };
+const SHARD_COUNTS = [16, 64];
+
+export interface Setup {
+  /** Quorate, then etcd if there is one. */
+  readonly contenders: readonly Launcher[];
+  readonly withShards: (count: number) => Launcher;
+  readonly keys: { readonly small: number; readonly ycsb: number; readonly large: number };
+  /** The length of a round. */
+  readonly durationMs: number;
+  readonly report: (row: Row) => void;
+}
+
+interface Sample extends LoadResult {
+  /** The mean over the nodes at the end of the round. */
+  readonly residentMib: number;
+  readonly ownMib: number;
+}
+
+/** One system's rounds, and its errors including those of the warm-up. */
+interface Series {
+  readonly samples: readonly Sample[];
+  readonly errors: number;
+}
+
+async function sample(system: System, job: Job, label: string): Promise<Sample> {
+  const result = await system.run(job);
+  printLoad(label, result);
+  const memory = system.pids.map(memoryOf);
+  const meanMib = (field: 'residentBytes' | 'ownBytes') =>
+    memory.reduce((sum, node) => sum + node[field], 0) / memory.length / 2 ** 20;
+  // Compaction that is still running would slow down the next system.
+  await whenIdle(system.pids, Math.min(IDLE_WAIT_MS, job.durationMs));
+  return { ...result, residentMib: meanMib('residentBytes'), ownMib: meanMib('ownBytes') };
+}
+
+const warmed = new WeakSet<System>();
+
+/**
+ * Warms the systems up, at first for long enough that JIT compilers and heaps settle, and then alternates them.
+ * @param stretch multiplies the length of the measured rounds
+ */
+async function measure(systems: readonly System[], job: Job, stretch = 1): Promise<Series[]> {
+  const warmups = await alternate(systems, 1, (system) => {
+    const durationMs = job.durationMs * (warmed.has(system) ? 0.6 : 3);
+    warmed.add(system);
+    return sample(system, { ...job, durationMs }, `${job.workload}, ${system.name}, warm-up`);
+  });
+  const measured = { ...job, durationMs: stretch * job.durationMs };
+  const results = await alternate(systems, ROUNDS, (system) =>
+    sample(system, measured, `${job.workload}, ${system.name}`),
+  );
+  return results.map((samples, i) => ({
+    samples,
+    errors: [...warmups[i]!, ...samples].reduce((sum, { errors }) => sum + errors, 0),
+  }));
+}
+
+const UNITS = { perSecond: '/s', p99Ms: ' ms', residentMib: ' MiB', ownMib: ' MiB' };
+
+function rowOf(name: string, series: readonly Series[], field: keyof typeof UNITS = 'perSecond'): Row {
+  const [subject, reference] = series.map(({ samples, errors }) => ({
+    values: samples.map((each) => each[field]),
+    errors,
+  }));
+  return {
+    section: field === 'perSecond' ? 'throughput' : 'cost',
+    name,
+    unit: UNITS[field],
+    subject: subject!,
+    reference,
+  };
+}
+
+export const PARTS = {
+  basic: ({ contenders, keys, durationMs, report }) =>
+    withSystems(contenders, keys.small, async (systems) => {
+      for (const [workload, name] of OPERATIONS) {
+        const peak = await measure(systems, { workload, durationMs });
+        report(rowOf(name, peak));
+        const peaks = peak.map(({ samples }) => medianBy(samples, ({ perSecond }) => perSecond).perSecond);
+        const rate = Number((Math.min(...peaks) / 2).toPrecision(2));
+        report(
+          rowOf(`${name}, p99 at ${figure(rate)}/s`, await measure(systems, { workload, durationMs, rate }), 'p99Ms'),
+        );
+      }
+    }),
+
+  large: ({ contenders, keys, durationMs, report }) =>
+    withSystems(contenders, keys.large, async (systems) => {
+      // Longer rounds include the cost of compaction.
+      const series = await measure(systems, { workload: 'put', durationMs }, 3);
+      report(rowOf(`PUT over ${figure(keys.large)} keys`, series));
+      report(rowOf(`Resident memory per node, ${figure(keys.large)} keys`, series, 'residentMib'));
+      report(rowOf('The same without mapped files', series, 'ownMib'));
+    }),
+
+  client: ({ contenders, keys, durationMs, report }) =>
+    withSystems(contenders, keys.small, async (systems) => {
+      for (const [workload] of OPERATIONS) {
+        const series = await measure(systems, { workload, durationMs, library: true });
+        report(rowOf(`Client library, ${CALLERS} concurrent ${workload.toUpperCase()}s`, series));
+      }
+    }),
+
+  ycsb: ({ contenders, keys, durationMs, report }) =>
+    withSystems(contenders, keys.ycsb, async (systems) => {
+      for (const [letter, mix] of Object.entries(YCSB)) {
+        report(
+          rowOf(
+            `YCSB ${letter.toUpperCase()}, ${mix}`,
+            await measure(systems, { workload: `ycsb-${letter}`, durationMs }),
+          ),
+        );
+      }
+    }),
+
+  shards: ({ withShards, keys, durationMs, report }) =>
+    withSystems([1, ...SHARD_COUNTS].map(withShards), keys.small, async (systems) => {
+      const [one, ...many] = await measure(systems, { workload: 'put', durationMs });
+      for (const [i, count] of SHARD_COUNTS.entries()) {
+        report({ ...rowOf(`PUT with ${count} shards`, [many[i]!, one!]), section: 'shards' });
+      }
+    }),
+} satisfies Record<string, (setup: Setup) => Promise<void>>;

@@ -1,0 +1,71 @@
+/** Turns the measurements of the comparison into the tables of docs/benchmarks.md. */
+import { medianBy, type Ratio, rangeOf, ratioOf } from '../support/compare.js';
+import { figure, times } from '../support/output.js';
+
+const SECTIONS = {
+  throughput: { title: 'Throughput', against: 'etcd', better: 'higher' },
+  cost: { title: 'Latency and memory', against: 'etcd', better: 'lower' },
+  shards: { title: 'Throughput with many shards', against: 'one shard', better: 'higher' },
+} as const;
+
+const GENERATED = /(?<=<!-- npm run bench: begin -->\n).*(?=<!-- npm run bench: end -->)/s;
+
+interface Side {
+  /** One per round. */
+  readonly values: readonly number[];
+  readonly errors: number;
+}
+
+export interface Row {
+  readonly section: keyof typeof SECTIONS;
+  readonly name: string;
+  /** Appended to each figure. */
+  readonly unit: string;
+  readonly subject: Side;
+  readonly reference?: Side | undefined;
+}
+
+export type Verdict = 'better' | 'worse' | 'unclear' | 'invalid';
+
+/** A row is better or worse only if all rounds agree and no request failed. Returns null without a reference. */
+export function judge({ section, subject, reference }: Row): (Ratio & { readonly verdict: Verdict }) | null {
+  if (reference === undefined) return null;
+  const ratio = ratioOf(subject.values.map((value, round) => [value, reference.values[round]!]));
+  if (subject.errors + reference.errors > 0) return { ...ratio, verdict: 'invalid' };
+  if (ratio.min <= 1 && ratio.max >= 1) return { ...ratio, verdict: 'unclear' };
+  const direction = ratio.median > 1 ? 'higher' : 'lower';
+  return { ...ratio, verdict: direction === SECTIONS[section].better ? 'better' : 'worse' };
+}
+
+/** Groups the rows, and leaves out empty sections. */
+export const sectionsOf = (rows: readonly Row[]) =>
+  Object.entries(SECTIONS)
+    .map(([id, section]) => ({ ...section, rows: rows.filter((row) => row.section === id) }))
+    .filter((section) => section.rows.length > 0);
+
+const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
+
+export function tableRow(row: Row): string {
+  const { name, unit, subject, reference } = row;
+  const cell = (value: number, { errors }: Side) => `${figure(value)}${unit}${errors > 0 ? ` (${errors} failed)` : ''}`;
+  const ratio = judge(row);
+  if (ratio === null) return line([name, cell(medianBy(subject.values, Number), subject)]);
+  const figures = [cell(ratio.pair[0], subject), cell(ratio.pair[1], reference!)];
+  return line([name, ...figures, times(ratio.median), rangeOf(ratio), ratio.verdict]);
+}
+
+export function tables(allRows: readonly Row[]): string {
+  const texts = sectionsOf(allRows).map(({ title, against, better, rows }) => {
+    const columns = ['Quorate', ...(rows[0]?.reference ? [against, 'Ratio', 'Range', 'Result'] : [])];
+    const head = [line([`${title} (${better} is better)`, ...columns]), line(['---', ...columns.map(() => '---:')])];
+    return [...head, ...rows.map(tableRow)].join('\n');
+  });
+  const errors = allRows.some(({ subject, reference }) => subject.errors || reference?.errors);
+  return [...texts, errors ? '**Some requests failed.**' : 'No request failed.'].join('\n\n');
+}
+
+/** Replaces the text between the page's markers. */
+export function replaceGenerated(page: string, text: string): string {
+  if (!GENERATED.test(page)) throw new Error('the page has no markers for the results');
+  return page.replace(GENERATED, () => `\n${text}\n\n`);
+}

@@ -1,0 +1,88 @@
+/** Puts Quorate and etcd behind one interface, driven by the Go load generator in `test/bench/kvload`. */
+import { execFile, spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import type { QuorateClient } from '../../../src/kv/client/index.js';
+import { CALLERS, CHECKOUT, runClientLoad } from '../support/client-load.js';
+import { withCluster } from '../support/cluster.js';
+import { type LoadResult, runLoad } from '../support/http-load.js';
+import { pidOf } from '../support/process-usage.js';
+import { CLIENTS, fill, randomKey, randomValue, uniformLoad } from '../support/workload.js';
+import { type Etcd, withEtcd } from './etcd.js';
+
+const GENERATOR = join(CHECKOUT, '.tmp/kvload');
+const FILL_CLIENTS = 24;
+
+export interface Job {
+  readonly workload: 'put' | 'get' | `ycsb-${string}`;
+  readonly durationMs: number;
+  /** Scheduled operations per second. */
+  readonly rate?: number;
+  /** Makes concurrent calls on one instance of the system's client library. */
+  readonly library?: boolean;
+}
+
+/** A running cluster that holds the keys. */
+export interface System {
+  readonly name: string;
+  readonly pids: readonly number[];
+  run(job: Job): Promise<LoadResult>;
+}
+
+/** Starts a system, and stops it after `work`. */
+export type Launcher = <T>(keys: number, work: (system: System) => Promise<T>) => Promise<T>;
+
+/** Returns false if Go is missing or the build fails. */
+export const buildGenerator = (): boolean =>
+  spawnSync('go', ['build', '-o', GENERATOR], { cwd: join(CHECKOUT, 'test/bench/kvload'), stdio: 'inherit' }).status ===
+  0;
+
+/** Writes the keys, and returns a function that runs jobs on them. */
+async function goGenerator(system: string, endpoints: readonly string[], keys: number): Promise<System['run']> {
+  const generate = async (flags: object): Promise<string> => {
+    const args = Object.entries({ system, endpoints, keys, ...flags }).map(([name, value]) => `-${name}=${value}`);
+    const { stdout, stderr } = await promisify(execFile)(GENERATOR, args);
+    process.stderr.write(stderr);
+    return stdout;
+  };
+  await generate({ workload: 'fill', clients: FILL_CLIENTS });
+  return async ({ workload, durationMs, rate = 0, library: shared = false }) =>
+    JSON.parse(
+      await generate({ workload, rate, shared, duration: `${durationMs}ms`, clients: shared ? CALLERS : CLIENTS }),
+    );
+}
+
+/** The substitute where Go is not installed. It has no YCSB workloads. */
+async function nodeGenerator(endpoints: readonly string[], keys: number): Promise<System['run']> {
+  await fill({ endpoints }, keys);
+  return ({ workload, durationMs, rate }) =>
+    runLoad({ ...uniformLoad({ endpoints }, keys, workload === 'get' ? 1 : 0), rate }, durationMs);
+}
+
+export const etcdLauncher =
+  (etcd: Etcd): Launcher =>
+  (keys, work) =>
+    withEtcd(etcd, async (endpoints, pids) =>
+      work({ name: 'etcd', pids, run: await goGenerator('etcd', endpoints, keys) }),
+    );
+
+export const quorateLauncher =
+  (name: string, shards: number, hasGo: boolean): Launcher =>
+  (keys, work) =>
+    withCluster({ shards }, async ({ endpoints, nodes }) => {
+      const generate = await (hasGo ? goGenerator('quorate', endpoints, keys) : nodeGenerator(endpoints, keys));
+      const get = (client: QuorateClient) => client.get(randomKey(keys));
+      const put = (client: QuorateClient) => client.put(randomKey(keys), randomValue());
+      const run = (job: Job) =>
+        job.library ? runClientLoad(endpoints, job.workload === 'get' ? get : put, job.durationMs) : generate(job);
+      return work({ name, pids: nodes.map(pidOf), run });
+    });
+
+/** Runs `work` while all the systems are up. */
+export function withSystems<T>(
+  [first, ...others]: readonly Launcher[],
+  keys: number,
+  work: (systems: readonly System[]) => Promise<T>,
+): Promise<T> {
+  return first ? first(keys, (system) => withSystems(others, keys, (rest) => work([system, ...rest]))) : work([]);
+}

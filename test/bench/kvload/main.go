@@ -1,0 +1,74 @@
+// Kvload puts the same load on Quorate or etcd and prints the result as JSON. `npm run bench` builds and runs it.
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"strings"
+	"time"
+)
+
+const requestTimeout = 30 * time.Second
+
+// A store is one client's connection. Reads are linearizable, and a missing key is an error.
+type store interface {
+	get(key string) error
+	put(key, value string) error
+	// scan returns the number of keys read, with their values, from start up to but excluding end.
+	scan(start, end string, limit int) (int, error)
+	putAll(values map[string]string) error
+}
+
+var (
+	system    = flag.String("system", "quorate", "quorate or etcd")
+	endpoints = flag.String("endpoints", "http://127.0.0.1:7001", "comma-separated URLs")
+	name      = flag.String("workload", "put", "fill, put, get, or ycsb- and one of a, b, c, e, f")
+	keys      = flag.Int("keys", 10_000, "number of keys; write them first with the fill workload")
+	clients   = flag.Int("clients", 64, "concurrent clients, each bound to one endpoint")
+	shared    = flag.Bool("shared", false, "share one etcd client that balances over all endpoints instead")
+	rate      = flag.Float64("rate", 0, "scheduled operations per second; 0 for as many as possible")
+	warmup    = flag.Duration("warmup", 500*time.Millisecond, "time before the measurement")
+	duration  = flag.Duration("duration", 5*time.Second, "length of the measurement")
+)
+
+func main() {
+	flag.Parse()
+	if err := run(); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run() error {
+	stores, err := connect(strings.Split(*endpoints, ","))
+	if err != nil {
+		return err
+	}
+	if *name == "fill" {
+		return fill(stores, *keys)
+	}
+	work, known := workloads[*name]
+	if !known {
+		return fmt.Errorf("unknown workload %q", *name)
+	}
+	return json.NewEncoder(os.Stdout).Encode(measure(stores, work.over(*keys), *rate, *warmup, *duration))
+}
+
+func connect(urls []string) (stores []store, err error) {
+	stores = make([]store, *clients)
+	for i := 0; i < len(stores) && err == nil; i++ {
+		switch {
+		case *system == "quorate":
+			stores[i] = &quorate{address: strings.TrimPrefix(urls[i%len(urls)], "http://")}
+		case *system != "etcd":
+			err = fmt.Errorf("unknown system %q", *system)
+		case *shared:
+			stores[i], err = etcdClientFor(*endpoints)
+		default:
+			stores[i], err = etcdClientFor(urls[i%len(urls)])
+		}
+	}
+	return stores, err
+}
