@@ -97,7 +97,7 @@ describe('npm run chaos', () => {
       stderr: '',
     });
     expect(stdout).toMatch(/kill:one: kill -9 n\d/);
-    expect(stdout).toMatch(/reshard: (grow|shrink|move)/);
+    expect(stdout).toMatch(/reshard:(split|merge|copy): (grow|shrink|move)/);
     expect(stdout).toContain('members:join: n4 joins');
     expect(readFileSync(join(out, 'timeline.html'), 'utf8')).toContain('OK: no violations');
     const names = ['append', 'counter', 'list', 'register'];

@@ -176,6 +176,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     await tab.labelled('Shards').fill('4');
     await tab.press('Preview');
     await tab.sees(/s[12] → s4/, 'Slot map');
+    await tab.sees(/^Split off s2/);
     await expectAccessible();
     expect(await client.plans()).toEqual([]);
     await tab.press('Start', 'Start resharding');

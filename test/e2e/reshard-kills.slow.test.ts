@@ -27,20 +27,25 @@ afterAll(async () => {
   await cluster.close();
 });
 
+type Moves = readonly { from: string; to: string }[];
+
+/** A source is split once at a time, so the plans with several splits have a midpoint. */
 const STEPS = [
-  { shards: 3, dies: 'the controller', pick: () => 'controller' },
-  { shards: 4, dies: 'a source', pick: (moves: readonly { from: string; to: string }[]) => moves.at(-1)!.from },
-  { shards: 2, dies: 'a destination', pick: (moves: readonly { from: string; to: string }[]) => moves.at(-1)!.to },
+  { shards: 6, method: 'auto', dies: 'a source', pick: (moves: Moves) => moves.at(-1)!.from },
+  { shards: 1, method: 'copy', dies: 'a destination', pick: (moves: Moves) => moves.at(-1)!.to },
+  { shards: 6, method: 'auto', dies: 'the controller', pick: () => 'controller' },
+  { shards: 3, method: 'copy', dies: 'the controller', pick: () => 'controller' },
+  { shards: 4, method: 'copy', dies: 'a source', pick: (moves: Moves) => moves.at(-1)!.from },
 ] as const;
 
 describe('resharding with leader failures', () => {
   it.each(STEPS)(
-    'reaches $shards shards when the leader of $dies is killed midway',
-    async ({ shards, dies, pick }) => {
+    'reaches $shards shards ($method) when the leader of $dies is killed midway',
+    async ({ shards, method, dies, pick }) => {
       const before = await cluster.map();
       const failures = load.failures.length;
       const startMs = performance.now();
-      const plan = await startReshard(cluster, shards);
+      const plan = await startReshard(cluster, shards, method);
       const victim = await cluster.leaderOf(pick(plan.moves));
       const midway = await untilMidway(cluster, before, plan.id);
       expect(midway, 'the plan finished before the kill').toBe(true);

@@ -57,7 +57,7 @@ export async function prepareReshard(
   const nextShard = nextShardId(map, retired);
   const spec = { ...requested, downNodes: downNodes(context), figures: stats.value };
   const { splitSources, warnings } =
-    method !== 'auto' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec);
+    method === 'copy' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec);
   return ok({ map, nextShard, spec: { ...spec, splitSources }, warnings });
 }
 

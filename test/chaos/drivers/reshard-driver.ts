@@ -1,5 +1,5 @@
 /**
- * The `reshard` nemesis. Runs grow, shrink and move plans one at a time, alongside other faults. Plans have a deadline
+ * The `reshard` nemesis. Runs split, merge and copy plans one at a time, alongside other faults. Plans have a deadline
  * only in the recovery phase.
  */
 
@@ -35,6 +35,12 @@ export interface ReshardDriverOptions {
 const isOver = ({ state }: PlanView): boolean => state !== 'running' && state !== 'planned' && state !== 'paused';
 
 const hasMoved = ({ moves }: PlanView): boolean => moves.every(({ phase }) => phase === 'done');
+
+/** Names the plan's row in the report. */
+function nemesisOf({ moves, retired_shards: retired = [] }: PlanView): string {
+  if (moves.some(({ method }) => method === 'split')) return 'reshard:split';
+  return retired.length > 0 ? 'reshard:merge' : 'reshard:copy';
+}
 
 export class ReshardDriver {
   readonly #options: ReshardDriverOptions;
@@ -99,14 +105,15 @@ export class ReshardDriver {
     const others = Array.from({ length: SHARDS_MAX }, (_, i) => i + 1).filter((count) => count !== now.length);
     const shards = random.pick(others);
     const what = `${shards > now.length ? 'grow' : 'shrink'} from ${now.length} to ${shards} shards`;
-    return this.#start(what, () => this.#client.reshard({ shards }));
+    const method = random.chance(0.2) ? 'copy' : undefined;
+    return this.#start(what, () => this.#client.reshard({ shards, method }));
   }
 
   async #start(what: string, call: () => Promise<PlanView>): Promise<void> {
     const { journal } = this.#options;
     try {
       const plan = await call();
-      const span = journal.begin('reshard', what, 'reshards');
+      const span = journal.begin(nemesisOf(plan), what, 'reshards');
       if (isOver(plan)) this.#end(span, plan);
       else this.#pending = { id: plan.id, span };
     } catch (error) {
@@ -122,7 +129,7 @@ export class ReshardDriver {
     if (this.#pending !== null) return;
     const latest = await this.#client.planStatus().catch(() => null);
     if (latest === null || isOver(latest)) return;
-    this.#pending = { id: latest.id, span: this.#options.journal.begin('reshard', `plan ${latest.id}`, 'reshards') };
+    this.#pending = { id: latest.id, span: this.#options.journal.begin(nemesisOf(latest), `plan ${latest.id}`, 'reshards') };
   }
 
   async #poll(signal: AbortSignal, limitMs: number): Promise<void> {

@@ -22,7 +22,7 @@ export const NEMESES: readonly Nemesis[] = [
 
 /** Runs alongside other faults; see `reshard-driver.ts`. */
 export const RESHARD = 'reshard';
-export const RESHARD_DESCRIPTION = 'add and remove shards and move slots, alongside other faults';
+export const RESHARD_DESCRIPTION = 'split and merge shards and move slots, alongside other faults';
 
 /** Runs alongside other faults; see `membership-driver.ts`. */
 export const MEMBERS = 'members';

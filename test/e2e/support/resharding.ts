@@ -27,8 +27,8 @@ async function withClient(
   }
 }
 
-export const startReshard = (cluster: LocalCluster, shards: number): Promise<PlanView> =>
-  withClient(cluster, (client) => client.reshard({ shards }));
+export const startReshard = (cluster: LocalCluster, shards: number, method?: 'auto' | 'copy'): Promise<PlanView> =>
+  withClient(cluster, (client) => client.reshard({ shards, method }));
 
 /** `slots`: `0-99,200`; `to`: `s2`. */
 export const startMove = (cluster: LocalCluster, slots: string, to: string): Promise<PlanView> =>

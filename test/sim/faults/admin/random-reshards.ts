@@ -79,6 +79,7 @@ export class RandomReshards {
       ...(excluded.length === 0 ? {} : { exclude_shards: excluded }),
       ...(random.chance(0.25) ? { exclude_nodes: [random.pick(map.nodes).id] } : {}),
       ...(random.chance(0.2) && !this.#options.slowDisks ? { max_rate_bytes: random.pick(RATES) } : {}),
+      ...(random.chance(0.3) ? { method: 'copy' } : {}),
       ...(maxPauseMs === null ? {} : { max_pause_ms: maxPauseMs }),
     };
   }

@@ -1,0 +1,106 @@
+/** Tests plans that split, through the admin API: methods, placement, resources and repairs meanwhile. */
+import { afterEach, expect, it, vi } from 'vitest';
+import type { ReshardRequest } from '../../../src/kv/api/index.js';
+import { SplitSource } from '../../../src/kv/migration/split-source.js';
+import { Budget } from '../../../src/kv/resources/budget.js';
+import { groupOf, nodesOf } from '../../../src/shardctrl/index.js';
+import { keysNamed, mapOf, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } from '../scenarios/helpers.js';
+
+const KEYS = keysNamed('key-', 60);
+const same = (key: string): string => key;
+
+async function start(nodes: number, shards: number, level = 1) {
+  const cluster = await SimCluster.healthy({ nodes, shards, level });
+  await putAll(cluster, KEYS, same);
+  const { admin } = cluster.node('n1');
+  const reshard = async (request: Partial<ReshardRequest>) =>
+    unwrap(await cluster.settle(admin.reshard({ shards: 2, dry_run: false, ...request }, 5_000)));
+  const finish = async () => {
+    const plan = await waitForPlan(cluster, 'p1');
+    expect(await wrongKeys(cluster, KEYS, same)).toEqual([]);
+    expect(cluster.errors).toEqual([]);
+    return plan;
+  };
+  const membersOf = (shard: number): string => nodesOf(groupOf(mapOf(cluster), shard)!).toSorted().join();
+  return { cluster, admin, reshard, finish, membersOf };
+}
+
+const methodsOf = (moves: readonly { readonly method: string }[]): string[] => moves.map(({ method }) => method);
+
+/** As if a transaction held a lock in the slots. */
+const deferSplits = () =>
+  vi.spyOn(SplitSource.prototype, 'split').mockResolvedValue({ ok: true, value: { kind: 'refused', shard: 1, answer: { kind: 'busy' } } });
+
+afterEach(() => vi.restoreAllMocks());
+
+it('doubles the shards without waiting for any timer, whatever the copy rate', async () => {
+  const { reshard, finish } = await start(3, 2);
+  expect(methodsOf((await reshard({ shards: 4, max_rate_bytes: 1_024 })).moves)).toEqual(['split', 'split']);
+  const { created_ms: createdMs, moves } = await finish();
+  for (const move of moves) expect(move.published_ms! - createdMs).toBeLessThan(300);
+});
+
+it('shows the method in the dry run, the plan and the receipts', async () => {
+  const { cluster, admin, reshard, finish } = await start(3, 2);
+  expect(methodsOf((await reshard({ shards: 3, method: 'copy', dry_run: true })).moves)).toEqual(['copy', 'copy']);
+  for (const dry_run of [true, false]) expect(methodsOf((await reshard({ shards: 3, dry_run })).moves)).toEqual(['copy', 'split']);
+  await finish();
+  const { receipts } = unwrap(await cluster.settle(admin.receipts({ id: 'p1', after: 0, limit: 2 }, 5_000)));
+  expect(methodsOf(receipts)).toEqual(['split', 'copy']);
+  expect(receipts[0]).toMatchObject({ slot_count: 2_731, source_checksum: receipts[0]!.destination_checksum });
+});
+
+it('copies at feature level 0', async () => {
+  const { reshard } = await start(3, 1, 0);
+  expect(methodsOf((await reshard({})).moves)).toEqual(['copy']);
+});
+
+it('copies from a shard whose node lacks the disk space to split it', async () => {
+  const { cluster, reshard } = await start(3, 1);
+  vi.spyOn(cluster.replica('n2', 1).engine, 'sizeBytes').mockResolvedValue(2 ** 40);
+  expect(await reshard({})).toMatchObject({
+    moves: [{ method: 'copy' }],
+    warnings: ['s1 is copied from, not split: n2 has too little free disk space'],
+  });
+});
+
+it('copies from a shard whose node cannot host the new shards even briefly', async () => {
+  const { cluster, reshard } = await start(6, 1);
+  cluster.kill('n3');
+  cluster.machine('n3').budget = new Budget({ openFiles: 128, memoryBytes: 2 ** 32, nodes: 1 });
+  await cluster.start('n3');
+  await cluster.untilHealthy();
+  expect((await reshard({ shards: 3, dry_run: true })).warnings).toEqual(['s1 is copied from, not split: n3 cannot host more replicas']);
+});
+
+it('moves the new shard to its own nodes before the plan is done', async () => {
+  const { reshard, finish, membersOf } = await start(6, 1);
+  expect((await reshard({})).replica_changes).toMatchObject([{ shard: 's2', phase: 'waiting' }]);
+  await finish();
+  expect([1, 2].map(membersOf)).toEqual(['n1,n2,n3', 'n4,n5,n6']);
+});
+
+it('stays ready and healthy while a paused plan has not split yet', async () => {
+  const { cluster, admin, reshard, finish } = await start(3, 1);
+  await reshard({ shards: 4 });
+  unwrap(await cluster.settle(admin.pausePlan({ id: 'p1' }, 5_000)));
+  await cluster.scheduler.runFor(15_000);
+  const { shards } = unwrap(await cluster.settle(admin.cluster({}, 5_000)));
+  expect(shards.at(-1)).toMatchObject({ id: 's4', state: 'creating', slot_count: 0 });
+  expect(cluster.nodes.map((node) => node.admin.readiness().ready)).toEqual([true, true, true]);
+  expect(cluster.warnings).toEqual([]);
+  unwrap(await cluster.settle(admin.resumePlan({ id: 'p1' }, 5_000)));
+  await finish();
+});
+
+it('rebuilds a lost replica of the source while its split is deferred', async () => {
+  const { cluster, admin, reshard, finish, membersOf } = await start(4, 1);
+  unwrap(await cluster.settle(admin.changeSettings({ rebuild_after: '1s' }, 5_000)));
+  const deferral = deferSplits();
+  await reshard({});
+  cluster.kill('n3');
+  await cluster.until(() => cluster.leaderOf(0) !== null && membersOf(1) === 'n1,n2,n4', 'the rebuild', 60_000);
+  deferral.mockRestore();
+  await finish();
+  expect(membersOf(2)).toBe('n1,n2,n4');
+});

@@ -1,0 +1,71 @@
+/** The controller's record of a split. */
+
+import { expect, it } from 'vitest';
+import { firstSlots, groupOf, nodesOf, SPLIT_DEFERRED } from '../../../../src/shardctrl/index.js';
+import { MemoryController, nodesOf as nodeEntries, receiptOf } from '../../support/memory-controller.js';
+
+const RESHARD = { kind: 'reshard', shards: 3, splitSources: [1] } as const;
+
+/** Plans to split s3 off s1 (m1) and to copy more slots to it from s2 (m2). */
+async function planned() {
+  const controller = await MemoryController.open();
+  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodeEntries(3), shards: 2, replicas: 3, level: 1 });
+  controller.apply(RESHARD);
+  return {
+    controller,
+    shard: (id: number) => groupOf(controller.map, id)!,
+    start: (move = 0, slots = controller.latest.moves[move]!.slots) =>
+      controller.apply({ kind: 'start_batch', plan: 'p1', planMove: `m${move + 1}`, slots }).kind,
+    shrink: (group: number) => controller.apply({ kind: 'change_members', group, add: [], remove: ['n2'], cause: 'test' }).kind,
+  };
+}
+
+it('needs feature level 1', async () => {
+  expect((await MemoryController.cluster(3, 2)).apply(RESHARD)).toEqual({ kind: 'upgrade_required' });
+});
+
+it('never lets the new shard bootstrap itself, or receive a copy before its split', async () => {
+  const { controller, shard, start } = await planned();
+  expect(shard(3)).toMatchObject({ splitFrom: 1, asFounded: false, slots: [] });
+  expect(start(1)).toBe('nothing');
+  expect(start(0, firstSlots(controller.latest.moves[0]!.slots, 5))).toBe('nothing');
+  expect(start()).toBe('batch_started');
+  controller.apply({ kind: 'publish', move: controller.index, receipt: receiptOf() });
+  expect(shard(3)).not.toHaveProperty('splitFrom');
+  expect(shard(3).asFounded).toBe(false);
+  expect(start(1)).toBe('batch_started');
+  expect((await controller.reopened()).map).toEqual(controller.map);
+});
+
+it('holds the members of both shards until the split is published', async () => {
+  const { controller, start, shrink } = await planned();
+  start();
+  const move = controller.index;
+  expect([1, 2, 3].map(shrink)).toEqual(['change_conflict', 'change_started', 'change_conflict']);
+  controller.apply({ kind: 'publish', move, receipt: receiptOf() });
+  expect([1, 3].map(shrink)).toEqual(['change_started', 'change_started']);
+});
+
+it("follows a change of the source's members between attempts", async () => {
+  const { controller, shard, start, shrink } = await planned();
+  start();
+  const move = controller.index;
+  controller.apply({ kind: 'cancel_batch', move, reason: SPLIT_DEFERRED });
+  expect(shrink(1)).toBe('change_conflict');
+  controller.apply({ kind: 'batch_aborted', move, pause_ms: null });
+  expect(controller.latest.moves[0]!.failures).toBe(0);
+  expect(shrink(1)).toBe('change_started');
+  const change = controller.index;
+  expect(start()).toBe('nothing');
+  controller.apply({ kind: 'members_changed', change });
+  expect(nodesOf(shard(3)).toSorted()).toEqual(['n1', 'n3']);
+  expect(start()).toBe('batch_started');
+});
+
+it('retires the new shard if the plan ends before its split', async () => {
+  const { controller } = await planned();
+  controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
+  controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
+  expect(controller.map.shards.map(({ id }) => id)).toEqual([1, 2]);
+  expect(controller.machine.retired()).toEqual([3]);
+});
