@@ -35,13 +35,16 @@ export function fairShares(
   total: number,
   holdings: readonly Holding[],
   targets: readonly Target[],
+  { sources } = NO_SPLITS,
 ): Map<GroupId, number> {
   const weights = targets.reduce((sum, target) => sum + target.weight, 0);
   const held = new Map(holdings.map((holding) => [holding.id, countSlots(holding.slots)]));
   const parts = targets.map((target) => {
     const ideal = (total * target.weight) / weights;
     const floor = Math.floor(ideal);
-    return { id: target.id, floor, fraction: ideal - floor, holdsExtra: (held.get(target.id) ?? 0) > floor };
+    const count = held.get(target.id) ?? 0;
+    const splittable = sources.includes(target.id) ? count : 0;
+    return { id: target.id, floor, fraction: ideal - floor, holdsExtra: count > floor, splittable };
   });
   let extra = total - parts.reduce((sum, part) => sum + part.floor, 0);
   // Round up first the shards that already hold the extra slot, so that it need not move.
@@ -50,6 +53,8 @@ export function fairShares(
       Number(a.fraction === 0) - Number(b.fraction === 0) ||
       Number(b.holdsExtra) - Number(a.holdsExtra) ||
       b.fraction - a.fraction ||
+      // Evens out what the sources of splits give, so that no single slot is left over to copy.
+      b.splittable - a.splittable ||
       a.id - b.id,
   );
   const shares = new Map<GroupId, number>();
@@ -64,7 +69,7 @@ export function fairShares(
 export function planByCount(holdings: readonly Holding[], targets: readonly Target[], splits = NO_SPLITS): SlotMove[] {
   if (targets.length === 0) throw new Error('invariant: a plan needs a shard to move slots to');
   const total = holdings.reduce((sum, holding) => sum + countSlots(holding.slots), 0);
-  const shares = fairShares(total, holdings, targets);
+  const shares = fairShares(total, holdings, targets, splits);
   const slots = new Map<GroupId, SlotRanges>(targets.map((target) => [target.id, []]));
   for (const holding of holdings) slots.set(holding.id, holding.slots);
   const ids = [...slots.keys()].sort((a, b) => a - b);

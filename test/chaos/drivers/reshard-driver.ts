@@ -129,7 +129,10 @@ export class ReshardDriver {
     if (this.#pending !== null) return;
     const latest = await this.#client.planStatus().catch(() => null);
     if (latest === null || isOver(latest)) return;
-    this.#pending = { id: latest.id, span: this.#options.journal.begin(nemesisOf(latest), `plan ${latest.id}`, 'reshards') };
+    this.#pending = {
+      id: latest.id,
+      span: this.#options.journal.begin(nemesisOf(latest), `plan ${latest.id}`, 'reshards'),
+    };
   }
 
   async #poll(signal: AbortSignal, limitMs: number): Promise<void> {

@@ -21,7 +21,10 @@ async function start(nodes: number, shards: number, level = 1) {
     expect(cluster.errors).toEqual([]);
     return plan;
   };
-  const membersOf = (shard: number): string => nodesOf(groupOf(mapOf(cluster), shard)!).toSorted().join();
+  const membersOf = (shard: number): string =>
+    nodesOf(groupOf(mapOf(cluster), shard)!)
+      .toSorted()
+      .join();
   return { cluster, admin, reshard, finish, membersOf };
 }
 
@@ -29,7 +32,9 @@ const methodsOf = (moves: readonly { readonly method: string }[]): string[] => m
 
 /** As if a transaction held a lock in the slots. */
 const deferSplits = () =>
-  vi.spyOn(SplitSource.prototype, 'split').mockResolvedValue({ ok: true, value: { kind: 'refused', shard: 1, answer: { kind: 'busy' } } });
+  vi
+    .spyOn(SplitSource.prototype, 'split')
+    .mockResolvedValue({ ok: true, value: { kind: 'refused', shard: 1, answer: { kind: 'busy' } } });
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -43,7 +48,8 @@ it('doubles the shards without waiting for any timer, whatever the copy rate', a
 it('shows the method in the dry run, the plan and the receipts', async () => {
   const { cluster, admin, reshard, finish } = await start(3, 2);
   expect(methodsOf((await reshard({ shards: 3, method: 'copy', dry_run: true })).moves)).toEqual(['copy', 'copy']);
-  for (const dry_run of [true, false]) expect(methodsOf((await reshard({ shards: 3, dry_run })).moves)).toEqual(['copy', 'split']);
+  for (const dry_run of [true, false])
+    expect(methodsOf((await reshard({ shards: 3, dry_run })).moves)).toEqual(['copy', 'split']);
   await finish();
   const { receipts } = unwrap(await cluster.settle(admin.receipts({ id: 'p1', after: 0, limit: 2 }, 5_000)));
   expect(methodsOf(receipts)).toEqual(['split', 'copy']);
@@ -70,7 +76,9 @@ it('copies from a shard whose node cannot host the new shards even briefly', asy
   cluster.machine('n3').budget = new Budget({ openFiles: 128, memoryBytes: 2 ** 32, nodes: 1 });
   await cluster.start('n3');
   await cluster.untilHealthy();
-  expect((await reshard({ shards: 3, dry_run: true })).warnings).toEqual(['s1 is copied from, not split: n3 cannot host more replicas']);
+  expect((await reshard({ shards: 3, dry_run: true })).warnings).toEqual([
+    's1 is copied from, not split: n3 cannot host more replicas',
+  ]);
 });
 
 it('moves the new shard to its own nodes before the plan is done', async () => {

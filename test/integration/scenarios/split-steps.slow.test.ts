@@ -40,7 +40,10 @@ const FAULTS: Readonly<Record<string, (cluster: SimCluster) => Promise<void>>> =
 };
 
 /** Runs a split up to `reached`, then `interrupt`, and checks that all acknowledged writes survive. */
-async function interruptSplit(reached: (cluster: SimCluster) => boolean, interrupt: (cluster: SimCluster) => Promise<void>) {
+async function interruptSplit(
+  reached: (cluster: SimCluster) => boolean,
+  interrupt: (cluster: SimCluster) => Promise<void>,
+) {
   const cluster = await SimCluster.healthy({ nodes: 4, shards: 1, seed: 502 });
   const { admin } = cluster.node('n4');
   const to = cluster.leaderOf(0) === 'n2' ? 'n3' : 'n2';

@@ -135,8 +135,8 @@ s1       710  71.0 %  2.0 KiB  50.0 %  50.0 %
 s2       290  29.0 %  2.0 KiB  50.0 %  50.0 %
 `;
   const PLAN_TEXT = `1 move, 4 slots
-MOVE  FROM  TO  COUNT  SLOTS
-m1    s1    s2      4  5-7,90
+MOVE  FROM  TO  METHOD  COUNT  SLOTS
+m1    s1    s2  copy        4  5-7,90
 resulting slots: s1 8188, s2 8196
 `;
   const summarize = (requests: readonly RecordedRequest[]) =>

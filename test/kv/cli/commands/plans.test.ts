@@ -11,6 +11,7 @@ const move = (id: string, phase: string, more: object = {}) => ({
   from: 's1',
   to: 's3',
   phase,
+  method: 'split',
   keys: 1_200,
   bytes: 3_145_728,
   rate: null,
@@ -80,8 +81,8 @@ describe('reshard --dry-run', () => {
     expect(out).toBe(
       [
         '1 move, 101 slots; balanced by bytes; excluded shards: s2; excluded nodes: n2',
-        'MOVE  FROM  TO  COUNT  KEYS    BYTES  SLOTS',
-        'm1    s1    s3    101  1200  3.0 MiB  0-99,200',
+        'MOVE  FROM  TO  METHOD  COUNT  KEYS    BYTES  SLOTS',
+        'm1    s1    s3  split     101  1200  3.0 MiB  0-99,200',
         'new shard s3 on n1 (zone a, host h1, leader), n3',
         'resulting slots: s1 8091, s2 8192, s3 101',
         'SHARD  WEIGHT        SLOTS        KEYS          BYTES  NOTE',
@@ -106,7 +107,7 @@ describe('reshard --dry-run', () => {
     const nothing = { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis: 'defaults', from };
     const draft = plan('planned', [move('m1', 'planned', { keys: null, bytes: null })], { predicted: nothing });
     const { rows } = await runAgainst(() => json(200, draft), args);
-    expect(rows[1]).toEqual(['MOVE', 'FROM', 'TO', 'COUNT', 'SLOTS']);
+    expect(rows[1]).toEqual(['MOVE', 'FROM', 'TO', 'METHOD', 'COUNT', 'SLOTS']);
     expect(rows).toContainEqual([`estimate: ${from}`]);
   });
 });

@@ -45,8 +45,8 @@ describe('reshard', () => {
     expect(JSON.parse(String(requests[0]?.body))).toEqual({ shards: 3, dry_run: true });
     expect(rows.slice(0, 3)).toEqual([
       ['2 moves, 8192 slots'],
-      ['MOVE', 'FROM', 'TO', 'COUNT', 'SLOTS'],
-      ['m1', 's1', 's3', '4096', '0-4095'],
+      ['MOVE', 'FROM', 'TO', 'METHOD', 'COUNT', 'SLOTS'],
+      ['m1', 's1', 's3', 'copy', '4096', '0-4095'],
     ]);
     expect(rows).toContainEqual(['new shard s3 on n1, n2']);
     expect(rows).toContainEqual(['resulting slots: s1 8192, s3 4096']);
@@ -93,8 +93,8 @@ describe('reshard', () => {
     expect(exit).toBe(0);
     expect(rows.slice(0, 3)).toEqual([
       ['plan 5: 3 batches, pauses: median 20ms, p99 30ms, longest 30ms'],
-      ['BATCH', 'MOVE', 'FROM', 'TO', 'SLOTS', 'KEYS', 'BYTES', 'PAUSE', 'EPOCH', 'CHECKSUM'],
-      ['1', 'm1', 's1', 's2', '1', '10', '2.0 KiB', '10ms', '4', 'ab'],
+      ['BATCH', 'MOVE', 'FROM', 'TO', 'METHOD', 'SLOTS', 'KEYS', 'BYTES', 'PAUSE', 'EPOCH', 'CHECKSUM'],
+      ['1', 'm1', 's1', 's2', 'copy', '1', '10', '2.0 KiB', '10ms', '4', 'ab'],
     ]);
     expect(rows[4]?.at(-1)).toBe('differs');
     const none = await runAgainst(
@@ -132,7 +132,7 @@ describe('reshard', () => {
     expect(err).toContain('m1 s1→s3 done: 10 keys, 1.0 KiB\n');
     expect(err).toContain('plan 5 done\n');
     const rows = out.split('\n').map((line) => line.split(/ {2,}/));
-    expect(rows).toContainEqual(['m1', 's1', 's3', '4096', 'done', '10', '1.0 KiB', '-', '-', '12ms', 'ab12']);
+    expect(rows).toContainEqual(['m1', 's1', 's3', 'copy', '4096', 'done', '10', '1.0 KiB', '-', '-', '12ms', 'ab12']);
   });
 
   test('exits with 1 and the reason when the plan fails', async () => {

@@ -16,7 +16,8 @@ async function planned() {
     shard: (id: number) => groupOf(controller.map, id)!,
     start: (move = 0, slots = controller.latest.moves[move]!.slots) =>
       controller.apply({ kind: 'start_batch', plan: 'p1', planMove: `m${move + 1}`, slots }).kind,
-    shrink: (group: number) => controller.apply({ kind: 'change_members', group, add: [], remove: ['n2'], cause: 'test' }).kind,
+    shrink: (group: number) =>
+      controller.apply({ kind: 'change_members', group, add: [], remove: ['n2'], cause: 'test' }).kind,
   };
 }
 

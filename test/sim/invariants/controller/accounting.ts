@@ -94,6 +94,8 @@ interface RunningPlan {
   readonly reclaims: ReadonlyMap<GroupId, number>;
 }
 
+/** The rounds of a copy start at 1. */
+const SPLIT_ROUND = 0;
 const PAUSE_TOLERANCE_MS = 50;
 
 export class ControllerAccounting {
@@ -169,6 +171,11 @@ export class ControllerAccounting {
     } else if (command.kind === 'install' && result.kind === 'installed') {
       attempt.installed ??= { round: command.round, index: result.index, sums: result.sums };
       this.#endPause(attempt);
+    } else if (command.kind === 'split' && result.kind === 'frozen') {
+      attempt.frozen.set(SPLIT_ROUND, result.receipt);
+    } else if (command.kind === 'bar' && result.kind === 'installed' && attempt.frozen.has(SPLIT_ROUND)) {
+      // A shard that is split off has no Install entry.
+      attempt.installed ??= { round: SPLIT_ROUND, index: result.index, sums: result.sums };
     } else if (command.kind === 'abort_import' && result.kind === 'aborted') attempt.aborted = true;
     else if (command.kind === 'unfreeze' && (result.kind === 'ok' || result.kind === 'undone')) attempt.undone = true;
     if (command.kind === 'thaw' || command.kind === 'unfreeze') this.#endPause(attempt);
