@@ -241,8 +241,9 @@ export interface StateEngine {
   /**
    * Compacts the key ranges in which deleted and overwritten rows make up at least `minGarbageShare` (0 to 1) of the
    * bytes or rows. 0 compacts everything. Otherwise the call is cheap if little was written since the last one.
+   * @param pace awaited before each part of the work
    */
-  reclaim(minGarbageShare: number): Promise<ReclaimOutcome>;
+  reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome>;
   /** Approximate size on disk. */
   sizeBytes(): Promise<number>;
   close(): Promise<void>;

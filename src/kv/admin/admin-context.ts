@@ -26,6 +26,7 @@ import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { LossReports } from '../peers/loss-reports.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { Readmission } from '../peers/readmission.js';
+import type { Throttle } from '../throttle/throttle.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
@@ -52,6 +53,7 @@ export interface AdminContext {
   readonly transport: Transport;
   readonly shards: ShardPort;
   readonly shardClient: ShardClient;
+  readonly throttle: Throttle;
   readonly addressBook: AddressBook;
   readonly registrar: JoinRegistrar;
   readonly readmission: Readmission;

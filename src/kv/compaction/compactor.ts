@@ -13,12 +13,14 @@ import type {
   Replica,
   ReplicaHost,
   Timer,
+  Work,
 } from '../../raft/index.js';
 import { groupLabel } from '../../shardctrl/index.js';
 import { type NodeCompactionView, nodeCompaction } from '../api/admin/compaction.js';
 import { readState } from '../replica/state-access.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import type { Throttle } from '../throttle/throttle.js';
 
 /** Reports a node's progress. `start` first requests the compaction of one replica or all. */
 export const compactionMethod = defineMethod(
@@ -38,7 +40,7 @@ interface Policy {
   pauseMs(roundMs: number): number;
 }
 
-const ROUTINE: Policy = { garbageShare: 1 / 4, logShare: 1 / 64, pauseMs: (roundMs) => 10_000 + 5 * roundMs };
+const ROUTINE: Policy = { garbageShare: 1 / 4, logShare: 1 / 64, pauseMs: () => 10_000 };
 const URGENT: Policy = { garbageShare: 1 / 32, logShare: 1 / 256, pauseMs: (roundMs) => Math.min(roundMs, 10_000) };
 const REQUESTED: Policy = { garbageShare: 0, logShare: 0, pauseMs: () => 0 };
 
@@ -58,6 +60,7 @@ interface CompactorOptions {
   readonly rpc: Rpc;
   readonly log: LogStorage;
   readonly raft: RaftSettings;
+  readonly throttle: Throttle;
   readonly shortOfSpace: () => boolean;
   /** Called when an open engine snapshot retains the group's garbage. */
   readonly onPinned: (group: GroupId) => void;
@@ -139,7 +142,7 @@ export class Compactor {
     for (const group of groups) await this.#visit(group, (replica) => this.#compactLog(replica, policy));
     log.shrink();
     for (const group of groups) {
-      const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare));
+      const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare, this.#pace));
       if (outcome === 'pinned') onPinned(group);
       if (policy !== REQUESTED) continue;
       this.#requested.delete(group);
@@ -147,6 +150,13 @@ export class Compactor {
       else this.#skipped.set(group, REASONS[outcome]);
     }
   }
+
+  /** A full disk would harm clients more than the work does. */
+  readonly #pace = async (work: Work): Promise<void> => {
+    const { throttle, shortOfSpace } = this.#options;
+    if (shortOfSpace()) throttle.charge('reclaim', work);
+    else await throttle.start('reclaim').pace(work);
+  };
 
   async #visit<T>(group: GroupId, work: (replica: Replica) => Promise<T>): Promise<T | 'stopped' | 'failed'> {
     const { host, failed } = this.#options;

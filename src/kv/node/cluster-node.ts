@@ -111,6 +111,7 @@ export class ClusterNode {
       rpc,
       log: ports.log,
       raft: setup.raft,
+      throttle: context.throttle,
       shortOfSpace: ports.shortOfSpace,
       onPinned: (group) => {
         if (diskGuard.isNearlyFull(self)) this.#shards.releaseSnapshots(group);
@@ -231,6 +232,7 @@ export class ClusterNode {
       splitSpace,
       shards,
       shardClient,
+      throttle: context.throttle,
       addressBook,
       registrar,
       readmission,

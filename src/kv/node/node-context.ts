@@ -97,6 +97,7 @@ export async function openNodeContext(
     log,
     transport,
     engines,
+    throttle,
     settings: setup.raft,
     newMachine: (group) =>
       group === CONTROLLER_GROUP ? new ControllerStateMachine() : new KvStateMachine(setup.journal),

@@ -69,8 +69,8 @@ export class ShardServices {
       txnRecovery,
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
-    this.#scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => throttle.yieldToCutovers() });
-    this.#backups = new BackupSource({ clock, host, rpc, shards, throttle });
+    this.#scans = new ScanService(context);
+    this.#backups = new BackupSource({ ...context, shards });
     this.releaseSnapshots = (shard) => {
       this.#backups.views.releaseAll(shard);
       this.#scans.abortForReclaim(shard);

@@ -54,4 +54,4 @@ export type { Commit } from './txn/participant-commands.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
 export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';
-export type { ScanThrottle } from './verify/throttled-scan.js';
+export type { AfterPage } from './verify/each-row.js';

@@ -16,7 +16,7 @@ export class LatencyHistogram {
   total = 0;
 
   record(latencyMs: number): void {
-    const bucket = Math.ceil(BUCKETS_PER_DOUBLING * Math.log2(Math.max(1, latencyMs / MIN_LATENCY_MS)));
+    const bucket = Math.floor(BUCKETS_PER_DOUBLING * Math.log2(Math.max(1, latencyMs / MIN_LATENCY_MS)));
     this.#counts[Math.min(bucket, BUCKETS - 1)]!++;
     this.total++;
   }

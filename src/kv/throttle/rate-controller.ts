@@ -19,14 +19,19 @@ const PROBE_TICKS = 4;
 
 /** The share of requests that may miss the target. Below 1%, to leave room for overshoot. */
 const SLOW_BUDGET = 0.006;
+/** Allows for the error of the baseline. */
+const MARGIN = 0.9;
 /** Smaller latencies are dominated by the network and the client, which a node cannot observe. */
 const MIN_TARGET_MS = 2;
 /** Above this utilization of the event loop, requests wait in socket buffers, where their latency is not measured. */
 const SATURATED = 0.9;
 /** The relative growth of the rate in a tick without slow requests. */
-const GAIN = 0.06;
+const GAIN = 0.03;
 /** Limits the decrease, as a multiple of `GAIN`, because a stall of the machine may have nothing to do with the work. */
 const MAX_DECREASE = 3;
+/** Until an excess of slow requests has been made up for, the rate grows this many times more slowly. */
+const CAUTION = 3;
+const MAX_OVERDRAFT_TICKS = 120;
 /** The rate does not grow beyond this multiple of the work done, since nothing shows that it would be harmless. */
 const MAX_HEADROOM = 1.5;
 const INITIAL_RATE = 4 * 1024 * 1024;
@@ -84,6 +89,8 @@ export class RateController {
   /** Newest first, starting with the current one. */
   #ticks: Tick[];
   #ticksSinceRest = 0;
+  /** Slow requests beyond the budget, in multiples of one tick's budget. */
+  #overdraftTicks = 0;
   #hasClients = false;
   #rate: number;
   #timer: Timer | null = null;
@@ -180,11 +187,13 @@ export class RateController {
     const window = this.#window();
     const { startedMs, busyAtStartMs } = window.at(-1)!;
     const isSaturated = now.busyAtStartMs - busyAtStartMs > SATURATED * (now.startedMs - startedMs);
-    const error = isSaturated ? -MAX_DECREASE : Math.max(-MAX_DECREASE, 1 - slowShare / SLOW_BUDGET);
+    const error = isSaturated ? -MAX_DECREASE : 1 - slowShare / SLOW_BUDGET;
+    this.#overdraftTicks = Math.min(MAX_OVERDRAFT_TICKS, Math.max(0, this.#overdraftTicks - error));
     const peakRate = (1_000 * Math.max(...window.map(({ cost }) => cost))) / TICK_MS;
     // A trickle of work does not explain slow requests, and must not lower the rate for the next job.
     if (error > 0 ? this.#rate > MAX_HEADROOM * peakRate : peakRate < this.minRate / 2) return;
-    this.#rate = Math.max(this.minRate, this.#rate * Math.exp(GAIN * error));
+    const change = error > 0 && this.#overdraftTicks > 0 ? error / CAUTION : Math.max(-MAX_DECREASE, error);
+    this.#rate = Math.max(this.minRate, this.#rate * Math.exp(GAIN * change));
   }
 
   #updateTarget(nowMs: number): void {
@@ -195,6 +204,6 @@ export class RateController {
     this.#ticksSinceRest = 0;
     this.#baseline.add(tick.latencies, nowMs);
     const { p99Ms } = this.#baseline;
-    if (p99Ms !== null) this.targetMs = Math.max(MIN_TARGET_MS, (p99Ms * this.#options.settings.latencyPercent) / 100);
+    if (p99Ms !== null) this.targetMs = Math.max(MIN_TARGET_MS, (MARGIN * p99Ms * this.#options.settings.latencyPercent) / 100);
   }
 }

@@ -6,17 +6,17 @@
  *      └──────────────────────┴──► failed
  */
 
-import type { Clock, Replica, ReplicaHost } from '../../raft/index.js';
+import type { Clock, Replica, ReplicaHost, ThrottledJob, Work } from '../../raft/index.js';
 import type { SlotRanges } from '../../shardctrl/index.js';
 import { kvMachineOf } from '../replica/state-access.js';
-import type { Checkpoint, CheckpointReport, KvStateMachine, RecordListing, ScanThrottle } from '../store/index.js';
-import { ScanRateLimiter } from './scan-rate-limiter.js';
+import type { Checkpoint, CheckpointReport, KvStateMachine, RecordListing, AfterPage } from '../store/index.js';
+import type { Throttle } from '../throttle/throttle.js';
 import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
 
 interface ScanJobOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
-  readonly yieldToCutovers: () => Promise<void>;
+  readonly throttle: Throttle;
   readonly request: PrepareRequest;
 }
 
@@ -40,14 +40,14 @@ interface OpenSnapshot {
 
 export class ScanJob {
   readonly #options: ScanJobOptions;
+  readonly #job: ThrottledJob;
   #state: State = { kind: 'released' };
   #snapshot: OpenSnapshot | null = null;
-  #rateLimiter: ScanRateLimiter;
   #pages = 0;
 
   constructor(options: ScanJobOptions) {
     this.#options = options;
-    this.#rateLimiter = new ScanRateLimiter(options.clock, options.request.bytesPerS);
+    this.#job = options.throttle.start('verify', options.request.bytesPerS);
     this.#awaitCheckpoint();
   }
 
@@ -88,17 +88,16 @@ export class ScanJob {
     this.#state = { kind: 'reading' };
     const { records, gone } = this.#options.request;
     const done = (report: CheckpointReport): State => ({ kind: 'read', keys, bytes, report });
-    this.#runScan(this.#snapshot, (throttle) => checkpoint.read({ records, gone }, throttle), done);
+    this.#runScan(this.#snapshot, (afterPage) => checkpoint.read({ records, gone }, afterPage), done);
   }
 
   /** `scan` resolves to null if it was aborted, in which case the state is already set. */
   #runScan<T>(
     snapshot: OpenSnapshot,
-    scan: (throttle: ScanThrottle) => Promise<T | null>,
+    scan: (afterPage: AfterPage) => Promise<T | null>,
     done: (result: T) => State,
   ): void {
-    this.#rateLimiter = new ScanRateLimiter(this.#options.clock, this.#options.request.bytesPerS);
-    scan((bytes) => this.#afterPage(snapshot, bytes)).then(
+    scan((page) => this.#afterPage(snapshot, page)).then(
       (result) => {
         if (result !== null && this.#snapshot === snapshot) this.#state = done(result);
       },
@@ -110,11 +109,10 @@ export class ScanJob {
     );
   }
 
-  async #afterPage(snapshot: OpenSnapshot, bytes: number): Promise<boolean> {
-    const { request, yieldToCutovers } = this.#options;
+  async #afterPage(snapshot: OpenSnapshot, page: Work): Promise<boolean> {
+    const { request } = this.#options;
     this.#pages++;
-    await this.#rateLimiter.afterPage(bytes);
-    await yieldToCutovers();
+    await this.#job.pace(page);
     if (this.#snapshot !== snapshot) return false;
     if (!this.#isExpired(snapshot)) return true;
     const seconds = Math.round(request.giveUp_ms / 1_000);
@@ -194,7 +192,7 @@ export class ScanJob {
       this.#state = { kind: 'listing' };
       this.#runScan(
         snapshot,
-        (throttle) => snapshot.checkpoint.list(slots, throttle),
+        (afterPage) => snapshot.checkpoint.list(slots, afterPage),
         (listing) => ({ kind: 'listed', listing }),
       );
     }

@@ -2,6 +2,7 @@
 
 import type { Clock, ReplicaHost, Timer } from '../../raft/index.js';
 import type { Rpc } from '../rpc/rpc.js';
+import type { Throttle } from '../throttle/throttle.js';
 import { ScanJob } from './scan-job.js';
 import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
 
@@ -12,7 +13,7 @@ interface ScanServiceOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
   readonly rpc: Rpc;
-  readonly yieldToCutovers: () => Promise<void>;
+  readonly throttle: Throttle;
 }
 
 const UNKNOWN: ScanResponse = { kind: 'unknown' };
@@ -51,9 +52,9 @@ export class ScanService {
   #prepare(request: PrepareRequest): ScanResponse {
     const job = this.#job;
     if (job !== null && job.token !== request.token) return { kind: 'busy', by: job.token };
-    const { clock, host, yieldToCutovers } = this.#options;
+    const { clock, host, throttle } = this.#options;
     this.#lastRequestMs = clock.monotonicMs();
-    this.#job = job ?? new ScanJob({ clock, host, yieldToCutovers, request });
+    this.#job = job ?? new ScanJob({ clock, host, throttle, request });
     this.#sweeper ??= clock.after(SWEEP_INTERVAL_MS, () => this.#sweep());
     const status = this.#job.status(null);
     return status.kind === 'failed' ? status : { kind: 'ready' };

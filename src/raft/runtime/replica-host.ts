@@ -23,6 +23,7 @@ import {
   type Random,
   type RecoveredGroup,
   type StateEngine,
+  type SnapshotThrottle,
   type StateEngines,
   type StateMachine,
   type Timer,
@@ -53,6 +54,8 @@ interface ReplicaHostOptions {
   readonly log: LogStorage;
   readonly transport: Transport;
   readonly engines: StateEngines;
+  /** Without one, snapshots run at full speed. */
+  readonly throttle?: SnapshotThrottle | undefined;
   readonly settings: RaftSettings;
   readonly newMachine: (group: GroupId) => StateMachine;
   /** Called with the number of groups in the log before any is opened. If it throws, `open` rejects. */
@@ -119,6 +122,7 @@ export class ReplicaHost {
       random: options.random,
       log: options.log,
       engines: options.engines,
+      throttle: options.throttle,
       settings: options.settings,
       newMachine: options.newMachine,
       sendRaft: (to, group, message) => this.#queue(to, group, message),

@@ -45,6 +45,7 @@ import { LogCompaction } from './snapshot/log-compaction.js';
 import type { LogReserve } from './snapshot/log-reserve.js';
 import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
 import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
+import { startSnapshotJob } from './snapshot/snapshot-job.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
 
 /** Shorter than the minimum election timeout, so that no other member campaigns in the meantime. */
@@ -147,6 +148,7 @@ export class Replica {
       from: this.id,
       clock: environment.clock,
       send: environment.sendSnapshot,
+      startJob: (to) => startSnapshotJob(context, to),
       leaderTerm: () => (this.isLeader ? this.#core.term : null),
       checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : this.#applier.state.machine.checkRow(key, value)),
       started: (to, node, meta) => {

@@ -4,6 +4,7 @@ import { ScanJob } from '../../../src/kv/verify/scan-job.js';
 import { ShardVerification } from '../../../src/kv/verify/shard-verification.js';
 import type { Replica } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { idleThrottle } from '../../support/throttle.js';
 import { EVERYTHING, put } from '../store/support/commands.js';
 import { Machine } from '../store/support/machine.js';
 
@@ -34,7 +35,7 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
       return 1_500;
     },
     send: async (_node, call) => {
-      if (call.op === 'prepare') job ??= new ScanJob({ clock, host, yieldToCutovers: async () => {}, request: call });
+      if (call.op === 'prepare') job ??= new ScanJob({ clock, host, throttle: idleThrottle(clock), request: call });
       if (call.op === 'release') job?.release();
       return call.op === 'prepare' ? { kind: 'ready' } : job!.status(null);
     },

@@ -7,6 +7,7 @@ import {
   type RaftSettings,
   type Replica,
   ReplicaHost,
+  type SnapshotThrottle,
 } from '../../../src/raft/index.js';
 import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
@@ -126,6 +127,7 @@ export class WorldNode {
       log,
       transport,
       engines: this.engines.forCurrentProcess(),
+      throttle: this.#world.throttle,
       settings,
       newMachine: (group) => this.newMachine(group),
       changed: () => undefined,
@@ -202,6 +204,8 @@ export class WorldNode {
 
 export class World {
   readonly scheduler = new SimScheduler();
+  /** For the nodes started from now on. */
+  throttle: SnapshotThrottle | undefined;
   readonly random: SimRandom;
   readonly network: SimNetwork;
   readonly settings: RaftSettings;

@@ -1,10 +1,9 @@
 /** The replica's side of a backup: pauses a shard, pins its state and serves pages of it. */
-import type { Clock, GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
+import type { Clock, GroupId, Replica, ReplicaHost, ThrottledJob } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
 import type { LeaderResponse } from '../../cluster/leader-call.js';
 import type { LocalShards } from '../../migration/local-shards.js';
-import type { Pacer } from '../../migration/pacer.js';
-import type { MigrationThrottle } from '../../migration/throttle.js';
+import type { Throttle } from '../../throttle/throttle.js';
 import { PinnedViews } from '../../replica/pinned-views.js';
 import { kvMachineOf } from '../../replica/state-access.js';
 import { Deadline } from '../../rpc/deadline.js';
@@ -17,15 +16,13 @@ import { encodeFrame } from './page-frame.js';
 
 const VIEW_LIMITS = { maxViews: 1_024, lifetimeMs: Number.POSITIVE_INFINITY };
 const DRAIN_POLL_MS = 1;
-/** Smaller pages are followed by shorter delays. */
-const FULL_PAGE_BYTES = 256 * 1024;
 
 interface BackupSourceOptions {
   readonly clock: Clock;
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly shards: LocalShards;
-  readonly throttle: MigrationThrottle;
+  readonly throttle: Throttle;
 }
 
 type Request<Name extends keyof typeof backupMethods> = RequestOf<(typeof backupMethods)[Name]>;
@@ -36,7 +33,7 @@ export class BackupSource {
   readonly views: PinnedViews<BackupView>;
   readonly #options: BackupSourceOptions;
   /** Has only the views that passed `select`. */
-  readonly #pacers = new WeakMap<BackupView, Pacer>();
+  readonly #jobs = new WeakMap<BackupView, ThrottledJob>();
 
   constructor(options: BackupSourceOptions) {
     const { clock, host, rpc } = options;
@@ -88,19 +85,16 @@ export class BackupSource {
     // A late duplicate of `hold` may have taken the place of a lost view.
     if (view.index !== index) return null;
     const { revision, clockMs, keys, bytes, digest } = await view.select(slots, commits);
-    this.#pacers.set(view, this.#options.throttle.createPacer());
+    this.#jobs.set(view, this.#options.throttle.start('backup'));
     return { revision, clock_ms: clockMs, keys, bytes, digest };
   }
 
   async #page(view: BackupView, cursor: Buffer): Promise<Buffer | null> {
-    const { clock, throttle } = this.#options;
-    const pacer = this.#pacers.get(view);
-    if (pacer === undefined) return null;
-    await throttle.yieldToCutovers();
-    const startedMs = clock.monotonicMs();
-    const frame = encodeFrame(await view.page(cursor));
-    const delayMs = pacer.delayAfterPage(frame.length, startedMs, frame.length / FULL_PAGE_BYTES);
-    if (delayMs > 0) await delay(clock, delayMs);
+    const job = this.#jobs.get(view);
+    if (job === undefined) return null;
+    const page = await view.page(cursor, job.step);
+    const frame = encodeFrame(page);
+    await job.pace({ rows: page.rowsRead, bytes: frame.length });
     return frame;
   }
 }

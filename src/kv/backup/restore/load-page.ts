@@ -11,11 +11,13 @@ import {
   setRevision,
   splitRecords,
 } from '../../store/index.js';
+import type { Throttle } from '../../throttle/throttle.js';
 
 interface LoadOptions {
   readonly nowMs: () => number;
   readonly diskSpace: Pick<DiskSpaceGuard, 'acceptsWrites'>;
   readonly shardClient: ShardClient;
+  readonly throttle: Throttle;
 }
 
 /**
@@ -23,7 +25,7 @@ interface LoadOptions {
  * @throws ShardUnavailable if a shard does not respond in time
  */
 export async function loadPage(
-  { nowMs, diskSpace, shardClient }: LoadOptions,
+  { nowMs, diskSpace, shardClient, throttle }: LoadOptions,
   map: ShardMap,
   restore: Restore,
   page: Buffer,
@@ -31,9 +33,11 @@ export async function loadPage(
 ): Promise<Failure | null> {
   const parts = partition(page, map, restore.revision, nowMs());
   if (!Array.isArray(parts)) return parts;
+  const job = throttle.start('restore');
   const outcomes = parts.map(async ({ id, slots, records }) => {
     if (!diskSpace.acceptsWrites(id)) return fail('unavailable', `${shardName(id)} is short of disk space`);
     const command = encodeCommand({ kind: 'page', move: restore.id, slots, records }, 0);
+    await job.pace({ rows: records.length, bytes: command.length });
     const { kind } = await shardClient.page(id, [command], timeoutMs);
     return kind === 'ok' ? null : fail('conflict', `${shardName(id)} is no longer closed for this restore`);
   });

@@ -4,7 +4,7 @@
  *
  *   cursor := (empty) | 0x00 write_number:u32be | the next row key
  */
-import { appliedIndexOf, type EngineRow, type EngineSnapshot } from '../../../raft/index.js';
+import { appliedIndexOf, type EngineRow, type EngineSnapshot, type Work } from '../../../raft/index.js';
 import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../shardctrl/index.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
@@ -25,14 +25,14 @@ import type { Commit } from '../txn/participant-commands.js';
 import { readStoredState } from '../verify/stored-state.js';
 import { rowAfter, type UnfinishedWrite, unfinishedWrites } from './unfinished-writes.js';
 
-/** Rows that are skipped count too, so a page can be empty. */
-const PAGE = { limit: 4_096, maxBytes: 1024 * 1024 } as const;
 const WRITE_CURSOR_BYTES = 5;
 
 export interface BackupPage {
   readonly records: readonly PageRecord[];
   /** The number of records that are keys. */
   readonly keys: number;
+  /** Includes rows that were skipped, so a page can be empty. */
+  readonly rowsRead: number;
   /** Null after the last page. */
   readonly next: Buffer | null;
 }
@@ -94,23 +94,23 @@ export class BackupView {
   }
 
   /** Reads the page at `cursor`, which is empty at first. A page can be read again. */
-  async page(cursor: Buffer): Promise<BackupPage> {
+  async page(cursor: Buffer, limit: Work): Promise<BackupPage> {
     if (cursor[0] === Table.Record) {
-      const { records, next } = await this.#scan(cursor, (row) => this.#keyRecord(row));
-      return { records, keys: records.length, next: next ?? tableStart(Table.Idempotency) };
+      const { records, rowsRead, next } = await this.#scan(cursor, limit, (row) => this.#keyRecord(row));
+      return { records, rowsRead, keys: records.length, next: next ?? tableStart(Table.Idempotency) };
     }
     if (cursor[0] === Table.Idempotency) {
-      return { ...(await this.#scan(cursor, (row) => this.#idempotencyRecord(row))), keys: 0 };
+      return { ...(await this.#scan(cursor, limit, (row) => this.#idempotencyRecord(row))), keys: 0 };
     }
-    return this.#writesPage(cursor.length === WRITE_CURSOR_BYTES ? cursor.readUInt32BE(1) : 0);
+    return this.#writesPage(cursor.length === WRITE_CURSOR_BYTES ? cursor.readUInt32BE(1) : 0, limit);
   }
 
-  async #writesPage(first: number): Promise<BackupPage> {
-    if (first >= this.#writes.length) return this.page(tableStart(Table.Record));
+  async #writesPage(first: number, limit: Work): Promise<BackupPage> {
+    if (first >= this.#writes.length) return this.page(tableStart(Table.Record), limit);
     const records: PageRecord[] = [];
-    const end = Math.min(this.#writes.length, first + PAGE.limit);
+    const end = Math.min(this.#writes.length, first + limit.rows);
     let at = first;
-    for (let bytes = 0; at < end && bytes < PAGE.maxBytes; at++) {
+    for (let bytes = 0; at < end && bytes < limit.bytes; at++) {
       const write = this.#writes[at]!;
       const row = rowAfter(write, await this.#rowOf(write.key));
       if (row === undefined) continue;
@@ -119,7 +119,7 @@ export class BackupView {
     }
     const next = Buffer.alloc(WRITE_CURSOR_BYTES);
     next.writeUInt32BE(at, 1);
-    return { records, keys: records.length, next };
+    return { records, rowsRead: at - first, keys: records.length, next };
   }
 
   async #rowOf(key: Buffer): Promise<Buffer | undefined> {
@@ -129,10 +129,10 @@ export class BackupView {
   }
 
   /** Reads within the table of `gte`. `next` is null at its end. */
-  async #scan(gte: Buffer, encode: (row: EngineRow) => PageRecord | null): Promise<Omit<BackupPage, 'keys'>> {
-    const rows = await this.#snapshot.range({ gte, lt: tableStart(gte[0]! + 1), ...PAGE });
+  async #scan(gte: Buffer, limit: Work, encode: (row: EngineRow) => PageRecord | null): Promise<Omit<BackupPage, 'keys'>> {
+    const rows = await this.#snapshot.range({ gte, lt: tableStart(gte[0]! + 1), limit: limit.rows, maxBytes: limit.bytes });
     const records = rows.map(encode).filter((record) => record !== null);
-    return { records, next: rows.length === 0 ? null : keyAfter(rows.at(-1)!.key) };
+    return { records, rowsRead: rows.length, next: rows.length === 0 ? null : keyAfter(rows.at(-1)!.key) };
   }
 
   #keyRecord(row: EngineRow): PageRecord | null {

@@ -17,6 +17,7 @@ import type {
   EngineSnapshot,
   ReclaimOutcome,
   StateEngine,
+  ThrottledJob,
 } from '../../../raft/index.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
 import { writeCheckpoint } from './level-checkpoint.js';
@@ -197,8 +198,8 @@ export class LevelEngine implements StateEngine {
     return this.#mapErrors(readRange(this.#db, range, null));
   }
 
-  reclaim(minGarbageShare: number): Promise<ReclaimOutcome> {
-    return this.#queues.reclaims.run(() => this.#reclaimer.run(minGarbageShare));
+  reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome> {
+    return this.#queues.reclaims.run(() => this.#reclaimer.run(minGarbageShare, pace));
   }
 
   async #spanAllKeys(): Promise<void> {

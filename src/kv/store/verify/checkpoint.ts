@@ -24,7 +24,7 @@ import { listRecords, type RecordListing } from './record-listing.js';
 import { RecordScan } from './record-scan.js';
 import { checkRecords, checkStoredState, describeLeftovers, isAbortedImport, wasAborted } from './state-checks.js';
 import { readStoredState, type StoredState } from './stored-state.js';
-import { eachRow, type ScanThrottle } from './throttled-scan.js';
+import { eachRow, type AfterPage } from './each-row.js';
 
 export interface CheckpointRequest {
   /** Whether to scan all records in addition to the metadata. */
@@ -85,12 +85,12 @@ export class Checkpoint {
   /**
    * Scans the checkpoint; call it once. Returns null if cancelled. Corruption becomes a finding; other errors reject.
    */
-  async read(request: CheckpointRequest, throttle: ScanThrottle): Promise<CheckpointReport | null> {
+  async read(request: CheckpointRequest, afterPage: AfterPage): Promise<CheckpointReport | null> {
     const findings = new Findings();
-    const stateHash = await hashMemoryState(this.#memory, throttle);
+    const stateHash = await hashMemoryState(this.#memory, afterPage);
     if (stateHash === null) return null;
     try {
-      const odd = await this.#check(request, findings, throttle);
+      const odd = await this.#check(request, findings, afterPage);
       if (odd === null) return null;
       const blocks = Array.from({ length: BLOCKS }, (_, block) => totalsOf(this.#totals, [slotsOfBlock(block)]));
       return this.#report(stateHash, findings, blocks, odd);
@@ -116,16 +116,16 @@ export class Checkpoint {
   async #check(
     { records, gone }: CheckpointRequest,
     findings: Findings,
-    throttle: ScanThrottle,
+    afterPage: AfterPage,
   ): Promise<SlotRanges | null> {
     const stored = await this.#readStored(findings);
-    if (!records) return this.#findLeftovers(gone, stored, findings, throttle);
+    if (!records) return this.#findLeftovers(gone, stored, findings, afterPage);
     const scan = new RecordScan(findings);
     this.#scan = scan;
-    if (!(await scan.run(this.#snapshot, throttle))) return null;
+    if (!(await scan.run(this.#snapshot, afterPage))) return null;
     this.#totals = scan.totals;
     const odd = checkRecords(scan, this.#memory, findings);
-    const leftovers = await this.#findLeftovers(gone, stored, findings, throttle);
+    const leftovers = await this.#findLeftovers(gone, stored, findings, afterPage);
     return leftovers === null ? null : unionSlots(odd, leftovers);
   }
 
@@ -146,7 +146,7 @@ export class Checkpoint {
     gone: SlotRanges,
     stored: StoredState | null,
     findings: Findings,
-    throttle: ScanThrottle,
+    afterPage: AfterPage,
   ): Promise<SlotRanges | null> {
     const leftovers = new Map<number, number>();
     let counted = 0;
@@ -162,7 +162,7 @@ export class Checkpoint {
         [idempotencyStart(first), idempotencyStart(last + 1)],
       ];
       for (const [from, to] of rows) {
-        if (!(await eachRow(this.#snapshot, from, to, throttle, ({ key }) => count(key.readUInt16BE(1))))) return null;
+        if (!(await eachRow(this.#snapshot, from, to, afterPage, ({ key }) => count(key.readUInt16BE(1))))) return null;
       }
       for (let slot = first; slot <= last; slot++) {
         if (!this.#reportLeftovers(slot, leftovers.get(slot) ?? 0, stored, findings)) leftovers.delete(slot);
@@ -192,8 +192,8 @@ export class Checkpoint {
   }
 
   /** Lists the records of `slots`. Returns null if cancelled. */
-  list(slots: SlotRanges, throttle: ScanThrottle): Promise<RecordListing | null> {
-    return listRecords(this.#snapshot, slots, throttle);
+  list(slots: SlotRanges, afterPage: AfterPage): Promise<RecordListing | null> {
+    return listRecords(this.#snapshot, slots, afterPage);
   }
 
   close(): Promise<void> {

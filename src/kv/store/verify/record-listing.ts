@@ -17,7 +17,7 @@ import {
 } from '../format/key-layout.js';
 import { hashRecord, headFault, recordFault, revisionOf } from '../format/record-codec.js';
 import type { RowReader } from '../state/slot-table.js';
-import { eachRow, type ScanThrottle } from './throttled-scan.js';
+import { eachRow, type AfterPage } from './each-row.js';
 
 export interface ListedRecord {
   readonly slot: number;
@@ -71,13 +71,13 @@ class Listing {
 export async function listRecords(
   reader: RowReader,
   slots: SlotRanges,
-  throttle: ScanThrottle,
+  afterPage: AfterPage,
 ): Promise<RecordListing | null> {
-  const indexed = await keysByIndex(reader, slots, throttle);
+  const indexed = await keysByIndex(reader, slots, afterPage);
   if (indexed === null) return null;
   const indexComplete = indexed.size < KEYS_MAX;
   const listing = new Listing();
-  const all = await eachRow(reader, tableStart(Table.Record), tableStart(Table.Record + 1), throttle, (row) => {
+  const all = await eachRow(reader, tableStart(Table.Record), tableStart(Table.Record + 1), afterPage, (row) => {
     const key = keyOfRecord(row.key);
     const slot = slotOfKey(key);
     if (!containsSlot(slots, slot)) return true;
@@ -93,14 +93,14 @@ export async function listRecords(
     }
   }
   listing.resetLimits();
-  return (await listIdempotency(reader, slots, throttle, listing)) ? listing : null;
+  return (await listIdempotency(reader, slots, afterPage, listing)) ? listing : null;
 }
 
 /** Returns the slots' keys according to the slot index, or null if cancelled. */
-async function keysByIndex(reader: RowReader, slots: SlotRanges, throttle: ScanThrottle): Promise<Set<string> | null> {
+async function keysByIndex(reader: RowReader, slots: SlotRanges, afterPage: AfterPage): Promise<Set<string> | null> {
   const keys = new Set<string>();
   for (const [first, last] of slots) {
-    const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), throttle, (row) => {
+    const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), afterPage, (row) => {
       keys.add(keyOfSlotIndex(row.key).toString('latin1'));
       return keys.size < KEYS_MAX;
     });
@@ -124,11 +124,11 @@ function listedRecord(slot: number, row: Buffer, value: Buffer, isIndexed: boole
 async function listIdempotency(
   reader: RowReader,
   slots: SlotRanges,
-  throttle: ScanThrottle,
+  afterPage: AfterPage,
   listing: Listing,
 ): Promise<boolean> {
   for (const [first, last] of slots) {
-    const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), throttle, (row) => {
+    const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), afterPage, (row) => {
       const id = idOfIdempotencyRow(row.key);
       const fault = idempotencyFault(id, row.value);
       // The key of a corrupt record cannot be trusted.

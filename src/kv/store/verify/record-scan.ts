@@ -18,7 +18,7 @@ import type { RowReader } from '../state/slot-table.js';
 import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
 import { countRecord, newSlotArrays } from './slot-arrays.js';
-import { eachRow, type ScanThrottle } from './throttled-scan.js';
+import { eachRow, type AfterPage } from './each-row.js';
 
 const EMPTY = Buffer.alloc(0);
 const TIME_BYTES = 9;
@@ -38,7 +38,7 @@ export class RecordScan {
   }
 
   /** Returns false if cancelled. */
-  async run(reader: RowReader, throttle: ScanThrottle): Promise<boolean> {
+  async run(reader: RowReader, afterPage: AfterPage): Promise<boolean> {
     const tables: readonly (readonly [number, (key: Buffer, value: Buffer) => void])[] = [
       [Table.Record, (key, value) => this.#record(keyOfRecord(key), value)],
       [Table.SlotIndex, (key, value) => this.#indexed(key, value)],
@@ -47,7 +47,7 @@ export class RecordScan {
       [Table.IdempotencyExpiry, (key, value) => this.#idempotencyExpiry(key, value)],
     ];
     for (const [table, visit] of tables) {
-      const all = await eachRow(reader, tableStart(table), tableStart(table + 1), throttle, (row) => {
+      const all = await eachRow(reader, tableStart(table), tableStart(table + 1), afterPage, (row) => {
         visit(row.key, row.value);
         return true;
       });

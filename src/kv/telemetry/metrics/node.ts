@@ -6,6 +6,7 @@ import type { Metric } from './metric.js';
 import { raftMetrics } from './raft.js';
 import { requestMetrics, transactionMetrics, watchMetrics } from './requests.js';
 import type { MetricSources } from './sources.js';
+import { throttleMetrics } from './throttle.js';
 import { storageMetrics } from './storage.js';
 
 export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage): Metric[] => [
@@ -17,4 +18,5 @@ export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage):
   ...raftMetrics(node),
   ...storageMetrics(node, log),
   ...planMetrics(node),
+  ...throttleMetrics(node),
 ];

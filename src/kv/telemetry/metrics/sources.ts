@@ -9,6 +9,8 @@ import type { Monitor } from '../../monitor/monitor.js';
 import { kvMachineOf } from '../../replica/state-access.js';
 import type { Router } from '../../routing/router.js';
 import type { KvStateMachine } from '../../store/index.js';
+import type { Throttle } from '../../throttle/throttle.js';
+import type { RateController } from '../../throttle/rate-controller.js';
 import type { Transactions } from '../../txn/transactions.js';
 import type { WatchService } from '../../watch/watch-service.js';
 import type { Series } from './metric.js';
@@ -20,6 +22,8 @@ export interface MetricSources {
   readonly maps: ShardMapCache;
   readonly monitor: Monitor;
   readonly router: Router;
+  readonly throttle: Throttle;
+  readonly rateController: RateController;
   readonly load: LoadMeter;
   readonly transactions: Transactions;
   readonly watches: WatchService;

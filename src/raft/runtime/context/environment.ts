@@ -1,7 +1,7 @@
 /** The settings, ports and callbacks that a host provides to its replicas. */
 
 import type { GroupId, Message, NodeId } from '../../core/index.js';
-import type { Clock, Fork, LogStorage, Random, StateEngines, StateMachine } from '../../ports.js';
+import type { Clock, Fork, LogStorage, Random, SnapshotThrottle, StateEngines, StateMachine } from '../../ports.js';
 import type { RaftStats } from './raft-stats.js';
 
 export interface RaftSettings {
@@ -30,6 +30,7 @@ export interface ReplicaEnvironment {
   readonly random: Random;
   readonly log: LogStorage;
   readonly engines: StateEngines;
+  readonly throttle: SnapshotThrottle | undefined;
   readonly settings: RaftSettings;
   readonly newMachine: (group: GroupId) => StateMachine;
   readonly sendRaft: (to: NodeId, group: GroupId, message: Message) => void;

@@ -61,6 +61,7 @@ export class SnapshotInstaller {
       newEngineName: () => environment.newEngineName(group),
       send: environment.sendSnapshot,
       staged: (snapshot) => this.#stage(snapshot),
+      charge: (work) => environment.throttle?.charge('snapshot', work),
       event: (text) => event('warn', text),
       failed: (error) => lifecycle.fatal(error),
     });

@@ -4,7 +4,7 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import type { GroupId, NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
-import type { Clock, EngineOp, StateEngine, StateEngines, Timer } from '../../ports.js';
+import type { Clock, EngineOp, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
 import { asError } from '../context/corruption.js';
 import { encodeSnapshotFrame, type SnapshotFrame, WINDOW_FRAMES } from './snapshot-codec.js';
 
@@ -28,6 +28,7 @@ interface SnapshotReceiverOptions {
   readonly send: (to: NodeId, frame: Buffer) => boolean;
   /** Takes ownership of the engine. Resolves once the snapshot has been offered to the core or dropped. */
   readonly staged: (snapshot: StagedSnapshot) => Promise<void>;
+  readonly charge: (work: Work) => void;
   readonly event: (text: string) => void;
   /** Called if an engine cannot be closed or removed. */
   readonly failed: (error: Error) => void;
@@ -165,11 +166,14 @@ export class SnapshotReceiver {
     stream.engine ??= await this.#options.engines.open(stream.engineName);
     if (frame.kind === 'rows') {
       const ops: EngineOp[] = [];
+      let bytes = 0;
       for (const [key, value] of frame.rows) {
         stream.crc = crc32c(value, crc32c(key, stream.crc));
         ops.push({ key, value });
+        bytes += key.length + value.length;
       }
       stream.rowCount += ops.length;
+      this.#options.charge({ rows: ops.length, bytes });
       await stream.engine!.write(ops);
     } else if (frame.kind === 'end') {
       if (frame.rowCount !== stream.rowCount || frame.crc !== stream.crc) return 'row count or checksum mismatch';

@@ -8,7 +8,7 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
-import type { Clock, EngineRow, EngineSnapshot, Timer } from '../../ports.js';
+import type { Clock, EngineRow, EngineSnapshot, ThrottledJob, Timer } from '../../ports.js';
 import { ROWS_END } from '../apply/applied-state.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import {
@@ -34,6 +34,7 @@ interface SnapshotSenderOptions {
   readonly meta: { readonly index: Index; readonly term: Term; readonly conf: ConfState };
   readonly leaderTerm: Term;
   readonly snapshot: EngineSnapshot;
+  readonly job: ThrottledJob | null;
   readonly clock: Clock;
   readonly send: (to: NodeId, frame: Buffer) => boolean;
   /** See `StateMachine.checkRow`. */
@@ -85,6 +86,7 @@ export class SnapshotSender {
     const { group, from, to, stream } = this.#options;
     const seq = this.#nextSeq++;
     const frame = encodeSnapshotFrame({ group, from, to: to.replica, stream, seq, ...body } as SnapshotFrame);
+    if (this.#unacked.length === 0) this.#progressAtMs = this.#options.clock.monotonicMs();
     this.#unacked.push({ seq, frame });
     this.#send(frame);
   }
@@ -97,8 +99,7 @@ export class SnapshotSender {
   #fill(): void {
     if (this.#reading || this.#readAll || this.#finished || this.#unacked.length >= WINDOW_FRAMES) return;
     this.#reading = true;
-    this.#options.snapshot
-      .range({ gte: this.#cursor, lt: ROWS_END, maxBytes: PAGE_BYTES, limit: PAGE_ROWS })
+    this.#readPage()
       .then((rows) => {
         this.#reading = false;
         if (!this.#finished) this.#sendPage(rows);
@@ -108,6 +109,14 @@ export class SnapshotSender {
         if (this.#finished) return;
         this.#fail(`reading the snapshot failed: ${String(error)}`, asError(error));
       });
+  }
+
+  async #readPage(): Promise<EngineRow[]> {
+    const { snapshot, job } = this.#options;
+    const { rows: limit, bytes } = job?.step ?? { rows: PAGE_ROWS, bytes: PAGE_BYTES };
+    const rows = await snapshot.range({ gte: this.#cursor, lt: ROWS_END, maxBytes: Math.min(bytes, PAGE_BYTES), limit });
+    await job?.pace({ rows: rows.length, bytes: rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0) });
+    return rows;
   }
 
   #sendPage(rows: readonly EngineRow[]): void {
@@ -169,6 +178,8 @@ export class SnapshotSender {
       this.#finish(false, `no acknowledgement for ${IDLE_TIMEOUT_MS} ms`);
       return;
     }
+    // Keeps both ends from timing out while the next page waits for the throttle.
+    if (this.#unacked.length === 0 && nowMs - this.#ackedAtMs >= RESEND_MS) this.#push({ kind: 'rows', rows: [] });
     if (nowMs - Math.max(this.#progressAtMs, this.#resentAtMs) >= this.#resendTimeoutMs) this.#resend(nowMs);
     this.#timer = this.#options.clock.after(RESEND_MS, () => this.#tick());
   }
@@ -196,6 +207,7 @@ export class SnapshotSender {
     if (this.#finished) return;
     this.#finished = true;
     this.#timer.cancel();
+    this.#options.job?.cancel();
     this.#unacked.length = 0;
     void this.#options.snapshot.close().catch(() => undefined);
     this.#options.done(ok, reason);

@@ -1,6 +1,6 @@
 /** Manages a leader's outgoing snapshots: at most one per follower, with backoff between attempts. */
 import { type GroupId, type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.js';
-import type { Clock, EngineRow, EngineSnapshot, StateEngine } from '../../ports.js';
+import type { Clock, EngineRow, EngineSnapshot, StateEngine, ThrottledJob } from '../../ports.js';
 import { type AppliedMeta, AppliedState } from '../apply/applied-state.js';
 import { asError } from '../context/corruption.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
@@ -11,6 +11,7 @@ interface SnapshotSendersOptions {
   readonly from: ReplicaId;
   readonly clock: Clock;
   readonly send: (to: NodeId, frame: Buffer) => boolean;
+  readonly startJob: (to: ReplicaId) => ThrottledJob | null;
   /** Returns null if leadership was lost. */
   readonly leaderTerm: () => Term | null;
   /** See `StateMachine.checkRow`. */
@@ -103,6 +104,7 @@ export class SnapshotSenders {
       to: { node, replica: to },
       stream: this.#nextStream(outgoing.leaderTerm),
       ...outgoing,
+      job: this.#options.startJob(to),
       clock,
       send,
       checkRow,

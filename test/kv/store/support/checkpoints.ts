@@ -1,9 +1,9 @@
 /** Takes and scans verification checkpoints of a test shard. */
-import type { Checkpoint, CheckpointReport, CheckpointRequest, ScanThrottle } from '../../../../src/kv/store/index.js';
+import type { Checkpoint, CheckpointReport, CheckpointRequest, AfterPage } from '../../../../src/kv/store/index.js';
 import { NO_SLOTS } from '../../../../src/shardctrl/index.js';
 import type { Shard } from './moves.js';
 
-export const UNTHROTTLED: ScanThrottle = async () => true;
+export const UNTHROTTLED: AfterPage = async () => true;
 export const FULL: CheckpointRequest = { records: true, gone: NO_SLOTS };
 
 export async function mark(shard: Shard, name = 'run/s1'): Promise<Checkpoint> {

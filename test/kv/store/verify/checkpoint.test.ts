@@ -175,7 +175,7 @@ describe('a checkpoint of intact rows', () => {
     for (let i = 0; i < 40; i++) await shard.run(put(`big${i}`, 'v'.repeat(50_000)));
     const view = await mark(shard);
     const pages: number[] = [];
-    await view.read(FULL, async (bytes) => {
+    await view.read(FULL, async ({ bytes }) => {
       pages.push(bytes);
       return true;
     });

@@ -2,7 +2,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { recordKey, slotIndexKey, Table } from '../../../../src/kv/store/format/key-layout.js';
 import { encodeRecord } from '../../../../src/kv/store/format/record-codec.js';
-import type { Checkpoint, CheckpointRequest, ScanThrottle } from '../../../../src/kv/store/index.js';
+import type { Checkpoint, CheckpointRequest, AfterPage } from '../../../../src/kv/store/index.js';
 import { tableRows } from '../../../../src/kv/store/state/slot-table.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import { FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
@@ -105,17 +105,17 @@ describe('a checkpoint reports', () => {
 });
 
 describe('a checkpoint', () => {
-  it.each<[string, (view: Checkpoint, pace: ScanThrottle) => Promise<unknown>]>([
+  it.each<[string, (view: Checkpoint, pace: AfterPage) => Promise<unknown>]>([
     ['report', (view, pace) => view.read({ records: true, gone: BOTH }, pace)],
     ['listing', (view, pace) => view.list(BOTH, pace)],
   ])('returns no partial %s when cancelled', async (_, read) => {
     const shard = await holding();
     let pages = 0;
-    await read(await mark(shard), async (bytes) => bytes === 0 || ++pages > 0);
+    await read(await mark(shard), async ({ bytes }) => bytes === 0 || ++pages > 0);
     expect(pages).toBeGreaterThan(2);
     for (let last = 1; last <= pages; last++) {
       let page = 0;
-      expect(await read(await mark(shard), async (bytes) => bytes === 0 || ++page !== last)).toBeNull();
+      expect(await read(await mark(shard), async ({ bytes }) => bytes === 0 || ++page !== last)).toBeNull();
     }
   });
 

@@ -6,7 +6,7 @@
 import { readdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { EngineOp, ReclaimOutcome, StateEngine } from '../../../../raft/index.js';
+import type { EngineOp, ReclaimOutcome, StateEngine, ThrottledJob } from '../../../../raft/index.js';
 import { EngineCorruptError } from '../errors.js';
 import type { Db } from '../level-range.js';
 import { compactAndYield } from './compaction-backlog.js';
@@ -17,6 +17,8 @@ import { sampleTable } from './table-sample.js';
 const MIB = 1024 * 1024;
 /** LevelDB's target size of a table. */
 const TABLE_BYTES = 2 * MIB;
+/** What sampling one row reads. */
+const BLOCK_BYTES = 4_096;
 const SAMPLES_PER_TABLE_MIN = 8;
 /** The garbage that one write is assumed to create at most. */
 const ROW_BYTES_MAX = MIB;
@@ -26,6 +28,8 @@ const UNFLUSHED_DELETES_MAX = 10_000;
 const OUTPUT_PER_LIVE_BYTE = 3;
 const WAIT_ATTEMPTS = 10;
 const WAIT_MS = 100;
+
+type Pace = ThrottledJob['pace'] | undefined;
 
 interface ReclaimedEngine extends Pick<StateEngine, 'getMany' | 'flush'> {
   readonly name: string;
@@ -60,13 +64,13 @@ export class Reclaimer {
     this.#unflushedDeletes = 0;
   }
 
-  async run(minShare: number): Promise<ReclaimOutcome> {
+  async run(minShare: number, pace: Pace): Promise<ReclaimOutcome> {
     if (!(await this.hasSpaceFor(0))) return 'disk_full';
     if (minShare === 0 || this.#unflushedDeletes >= UNFLUSHED_DELETES_MAX) await this.#engine.flush();
     const writes = this.#writes;
     if (minShare >= this.#clean.minShare && writes < this.#clean.untilWrites) return 'done';
     const tables = liveTables(this.#engine.db);
-    const outcome = await this.#compactGarbage(tables, minShare);
+    const outcome = await this.#compactGarbage(tables, minShare, pace);
     if (outcome !== 'done') return outcome;
     const names = new Set(liveTables(this.#engine.db).map(({ name }) => name));
     const replaced = tables.filter(({ name }) => !names.has(name));
@@ -78,12 +82,13 @@ export class Reclaimer {
     return outcome;
   }
 
-  async #compactGarbage(tables: readonly LiveTable[], minShare: number): Promise<ReclaimOutcome> {
+  async #compactGarbage(tables: readonly LiveTable[], minShare: number, pace: Pace): Promise<ReclaimOutcome> {
     const { db, spanAllKeys } = this.#engine;
     let outcome: ReclaimOutcome = 'done';
     let compacted = false;
-    for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare))) {
+    for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare, pace))) {
       if (range.garbageShare < minShare) continue;
+      await pace?.({ rows: 0, bytes: range.liveBytes });
       if (!(await this.#snapshotsClose())) return 'pinned';
       if (!(await this.hasSpaceFor(OUTPUT_PER_LIVE_BYTE * range.liveBytes))) {
         outcome = 'disk_full';
@@ -99,9 +104,10 @@ export class Reclaimer {
     return outcome;
   }
 
-  async #sample({ name, sizeBytes }: LiveTable, minShare: number): Promise<GarbageSample[]> {
+  async #sample({ name, sizeBytes }: LiveTable, minShare: number, pace: Pace): Promise<GarbageSample[]> {
     const perTable = Math.max(SAMPLES_PER_TABLE_MIN, minShare === 0 ? 0 : 1 / minShare);
     const count = Math.round(perTable * Math.max(1, sizeBytes / TABLE_BYTES));
+    await pace?.({ rows: count, bytes: count * BLOCK_BYTES });
     const samples = await sampleTable(join(this.#engine.directory, name), sizeBytes, count).catch((error: unknown) => {
       if (error instanceof RangeError) throw new EngineCorruptError(this.#engine.name, `${name}: ${error.message}`);
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return [];

@@ -1,5 +1,5 @@
-/** Scans a range of rows in small pages, at a rate that the caller controls. */
-import type { EngineRow } from '../../../raft/index.js';
+/** Scans a range of rows in small pages. */
+import type { EngineRow, Work } from '../../../raft/index.js';
 import { keyAfter } from '../format/key-layout.js';
 import type { RowReader } from '../state/slot-table.js';
 
@@ -8,16 +8,16 @@ const PAGE_ROWS = 256;
 const PAGE_BYTES = 256 * 1024;
 
 /** Called with the size of each page. Resolves when the next page may be read, or to false to cancel the scan. */
-export type ScanThrottle = (bytes: number) => Promise<boolean>;
+export type AfterPage = (page: Work) => Promise<boolean>;
 
 /**
- * Calls `visit` for each row in order until it returns false. Returns false only if the throttle cancelled the scan.
+ * Calls `visit` for each row in order until it returns false. Returns false only if `afterPage` cancelled the scan.
  */
 export async function eachRow(
   reader: RowReader,
   from: Buffer,
   to: Buffer,
-  throttle: ScanThrottle,
+  afterPage: AfterPage,
   visit: (row: EngineRow) => boolean,
 ): Promise<boolean> {
   for (let gte = from; ; ) {
@@ -30,6 +30,6 @@ export async function eachRow(
     const last = page.at(-1);
     if (last === undefined) return true;
     gte = keyAfter(last.key);
-    if (!(await throttle(bytes))) return false;
+    if (!(await afterPage({ rows: page.length, bytes }))) return false;
   }
 }

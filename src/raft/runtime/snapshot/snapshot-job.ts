@@ -1,0 +1,29 @@
+/** Decides how an outgoing snapshot is throttled. */
+import type { RaftCore, ReplicaId } from '../../core/index.js';
+import type { ThrottledJob } from '../../ports.js';
+import type { ReplicaContext } from '../context/replica-context.js';
+
+/** A group with fewer voters cannot lose one. */
+const REDUNDANT_VOTERS = 3;
+
+/** Returns null if the host has no throttle. */
+export function startSnapshotJob({ core, environment }: ReplicaContext, to: ReplicaId): ThrottledJob | null {
+  const { throttle, settings } = environment;
+  if (throttle === undefined) return null;
+  const kind = isRepair(core, to) ? 'repair' : 'snapshot';
+  const job = throttle.start(kind);
+  return {
+    get step() {
+      return job.step;
+    },
+    // A snapshot that writers outrun would exhaust the log reserve and start over, forever.
+    pace: async (work) => (core.logBytes > 2 * settings.snapshotLogBytes ? throttle.charge(kind, work) : job.pace(work)),
+    cancel: () => job.cancel(),
+  };
+}
+
+function isRepair(core: RaftCore, to: ReplicaId): boolean {
+  const { voters } = core.conf;
+  const lagging = core.status().progress.filter(({ id, recentActive }) => id === to || !recentActive);
+  return voters.length < REDUNDANT_VOTERS || lagging.some(({ id }) => voters.some((voter) => voter.id === id));
+}

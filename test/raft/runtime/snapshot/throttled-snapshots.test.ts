@@ -1,0 +1,40 @@
+/** Snapshots under a throttle that admits one page in about 30 s, which exceeds the idle timeouts of both ends. */
+import { expect, it } from 'vitest';
+import { SimClock } from '../../../support/clock.js';
+import { fixedThrottle } from '../../../support/throttle.js';
+import { World } from '../world.js';
+import { fat, TINY } from './laggard.js';
+
+async function startRepair() {
+  const world = new World('throttled', TINY);
+  const throttle = fixedThrottle(new SimClock(world.scheduler), 300);
+  world.throttle = throttle;
+  for (const node of world.nodes) await world.run(node.start());
+  await world.create(world.nodes);
+  await world.until(() => world.nodes[0]!.replica.isReadyLeader);
+  const n3 = world.nodes[2]!;
+  n3.crash();
+  await world.put(fat(50));
+  await world.scheduler.runFor(3_000);
+  await world.run(n3.start());
+  await world.scheduler.runFor(3_000);
+  const isRestored = (): boolean => n3.events.some((event) => event.includes('restored from a snapshot'));
+  return { world, throttle, isRestored };
+}
+
+it('paces a repair, charges both ends, and keeps the stream alive meanwhile', async () => {
+  const { world, throttle, isRestored } = await startRepair();
+  await world.scheduler.runFor(60_000);
+  expect(isRestored()).toBe(false);
+  await world.until(isRestored, 90_000);
+  expect(world.leader!.events.filter((event) => event.includes('sending a snapshot'))).toHaveLength(1);
+  expect(throttle.stats.repair.bytes).toBeGreaterThan(500_000);
+  expect(throttle.stats.snapshot.bytes).toBe(throttle.stats.repair.bytes);
+});
+
+it('stops pacing a snapshot that writers outrun', async () => {
+  const { world, isRestored } = await startRepair();
+  await world.put(fat(10));
+  await world.scheduler.runFor(40_000);
+  expect(isRestored()).toBe(true);
+});
