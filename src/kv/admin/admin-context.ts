@@ -26,10 +26,10 @@ import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { LossReports } from '../peers/loss-reports.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { Readmission } from '../peers/readmission.js';
-import type { Throttle } from '../throttle/throttle.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
+import type { Throttle } from '../throttle/throttle.js';
 import type { VerifyService } from '../verify/verify-service.js';
 import type { SplitSpace } from './split-space.js';
 

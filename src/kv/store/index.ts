@@ -52,6 +52,6 @@ export type { Prepared, TxnView } from './state/txn-table.js';
 export { commitRevision, conclude } from './txn/conclude.js';
 export type { Commit } from './txn/participant-commands.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
+export type { AfterPage } from './verify/each-row.js';
 export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';
-export type { AfterPage } from './verify/each-row.js';

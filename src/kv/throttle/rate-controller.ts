@@ -204,6 +204,7 @@ export class RateController {
     this.#ticksSinceRest = 0;
     this.#baseline.add(tick.latencies, nowMs);
     const { p99Ms } = this.#baseline;
-    if (p99Ms !== null) this.targetMs = Math.max(MIN_TARGET_MS, (MARGIN * p99Ms * this.#options.settings.latencyPercent) / 100);
+    if (p99Ms !== null)
+      this.targetMs = Math.max(MIN_TARGET_MS, (MARGIN * p99Ms * this.#options.settings.latencyPercent) / 100);
   }
 }

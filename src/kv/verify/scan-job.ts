@@ -9,7 +9,7 @@
 import type { Clock, Replica, ReplicaHost, ThrottledJob, Work } from '../../raft/index.js';
 import type { SlotRanges } from '../../shardctrl/index.js';
 import { kvMachineOf } from '../replica/state-access.js';
-import type { Checkpoint, CheckpointReport, KvStateMachine, RecordListing, AfterPage } from '../store/index.js';
+import type { AfterPage, Checkpoint, CheckpointReport, KvStateMachine, RecordListing } from '../store/index.js';
 import type { Throttle } from '../throttle/throttle.js';
 import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
 

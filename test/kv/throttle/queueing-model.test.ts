@@ -25,10 +25,13 @@ class Model {
   constructor() {
     const requestGapMs = () => (this.requestsPerS === 0 ? 100 : this.#exponential(1_000 / this.requestsPerS));
     this.#repeat(requestGapMs, () => this.#request());
-    this.#repeat(() => 1_001, () => {
-      this.gateway.onReport('worker', this.worker.report());
-      this.worker.onReport('gateway', this.gateway.report());
-    });
+    this.#repeat(
+      () => 1_001,
+      () => {
+        this.gateway.onReport('worker', this.worker.report());
+        this.worker.onReport('gateway', this.gateway.report());
+      },
+    );
   }
 
   /** Starts an endless copy that sends pages as fast as it may, with up to four in flight. */
@@ -44,7 +47,10 @@ class Model {
   }
 
   addStalls(everyMs: number, durationMs: number): void {
-    this.#repeat(() => this.#exponential(everyMs), () => this.#serve(durationMs));
+    this.#repeat(
+      () => this.#exponential(everyMs),
+      () => this.#serve(durationMs),
+    );
   }
 
   async run(seconds: number): Promise<{ p99Ms: number; rowsPerS: number }> {
@@ -100,15 +106,18 @@ async function working(model = new Model(), node: 'gateway' | 'worker' = 'worker
 /** The rows per second that would use all of the time that clients leave. */
 const spareRowsPerS = ({ requestsPerS }: Model): number => (1_000 - requestsPerS) / ROW_MS;
 
-it.each(['gateway', 'worker'] as const)('uses the latency allowance without exceeding it: work on the %s', async (node) => {
-  const { model, rest } = await working(new Model(), node);
-  // The second interval would reveal a baseline that drifts.
-  for (const seconds of [60, 120]) {
-    const { p99Ms, rowsPerS } = await model.run(seconds);
-    expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
-    expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 3);
-  }
-});
+it.each(['gateway', 'worker'] as const)(
+  'uses the latency allowance without exceeding it: work on the %s',
+  async (node) => {
+    const { model, rest } = await working(new Model(), node);
+    // The second interval would reveal a baseline that drifts.
+    for (const seconds of [60, 120]) {
+      const { p99Ms, rowsPerS } = await model.run(seconds);
+      expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
+      expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 3);
+    }
+  },
+);
 
 it.each([1_000, 10_000])('keeps working on a machine that stalls about every %i ms', async (everyMs) => {
   const model = new Model();

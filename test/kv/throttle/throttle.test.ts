@@ -11,7 +11,11 @@ function setUp(rate = 4 * MIB) {
   const scheduler = new SimScheduler();
   const node = { isCuttingOver: false };
   const controller = { rate, minRate: MIB, isProbing: false, recordWork: () => undefined };
-  const throttle = new Throttle({ clock: new SimClock(scheduler), controller, isCuttingOver: () => node.isCuttingOver });
+  const throttle = new Throttle({
+    clock: new SimClock(scheduler),
+    controller,
+    isCuttingOver: () => node.isCuttingOver,
+  });
   const repeat = async (kind: WorkKind, page = PAGE, maxBytesPerS: number | null = null): Promise<void> => {
     const job = throttle.start(kind, maxBytesPerS);
     for (;;) await job.pace(page);
@@ -35,7 +39,10 @@ it('does not let one large charge hold up other kinds', async () => {
   expect(doneMib('copy')).toBeCloseTo(16, 0);
 });
 
-it.each([[1, 30], [100, 10]])('while it receives %i MiB/s, does %i MiB of its own work in 10 s', async (received, own) => {
+it.each([
+  [1, 30],
+  [100, 10],
+])('while it receives %i MiB/s, does %i MiB of its own work in 10 s', async (received, own) => {
   const { scheduler, throttle, repeat, doneMib } = setUp();
   void repeat('copy');
   for (let i = 0; i < 1_000; i++) {

@@ -3,7 +3,6 @@ import type { Clock, GroupId, Replica, ReplicaHost, ThrottledJob } from '../../.
 import { SlotState } from '../../../shardctrl/index.js';
 import type { LeaderResponse } from '../../cluster/leader-call.js';
 import type { LocalShards } from '../../migration/local-shards.js';
-import type { Throttle } from '../../throttle/throttle.js';
 import { PinnedViews } from '../../replica/pinned-views.js';
 import { kvMachineOf } from '../../replica/state-access.js';
 import { Deadline } from '../../rpc/deadline.js';
@@ -11,6 +10,7 @@ import type { Rpc } from '../../rpc/rpc.js';
 import type { RequestOf } from '../../rpc/typed-rpc.js';
 import { delay } from '../../rpc/waiting.js';
 import type { BackupView } from '../../store/index.js';
+import type { Throttle } from '../../throttle/throttle.js';
 import { backupMethods, type Sample } from './backup-methods.js';
 import { encodeFrame } from './page-frame.js';
 

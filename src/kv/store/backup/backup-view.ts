@@ -129,8 +129,17 @@ export class BackupView {
   }
 
   /** Reads within the table of `gte`. `next` is null at its end. */
-  async #scan(gte: Buffer, limit: Work, encode: (row: EngineRow) => PageRecord | null): Promise<Omit<BackupPage, 'keys'>> {
-    const rows = await this.#snapshot.range({ gte, lt: tableStart(gte[0]! + 1), limit: limit.rows, maxBytes: limit.bytes });
+  async #scan(
+    gte: Buffer,
+    limit: Work,
+    encode: (row: EngineRow) => PageRecord | null,
+  ): Promise<Omit<BackupPage, 'keys'>> {
+    const rows = await this.#snapshot.range({
+      gte,
+      lt: tableStart(gte[0]! + 1),
+      limit: limit.rows,
+      maxBytes: limit.bytes,
+    });
     const records = rows.map(encode).filter((record) => record !== null);
     return { records, rowsRead: rows.length, next: rows.length === 0 ? null : keyAfter(rows.at(-1)!.key) };
   }

@@ -18,13 +18,13 @@ import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyStart, slotIndexKey } from '../format/key-layout.js';
 import { type SlotArrays, totalsOf } from '../format/slot-totals.js';
 import { BLOCK_SLOTS, BLOCKS } from '../state/slot-control.js';
+import { type AfterPage, eachRow } from './each-row.js';
 import { type Finding, Findings } from './findings.js';
 import { hashMemoryState, type MemoryState } from './memory-state.js';
 import { listRecords, type RecordListing } from './record-listing.js';
 import { RecordScan } from './record-scan.js';
 import { checkRecords, checkStoredState, describeLeftovers, isAbortedImport, wasAborted } from './state-checks.js';
 import { readStoredState, type StoredState } from './stored-state.js';
-import { eachRow, type AfterPage } from './each-row.js';
 
 export interface CheckpointRequest {
   /** Whether to scan all records in addition to the metadata. */

@@ -8,8 +8,8 @@ import type { SlotArrays } from '../format/slot-totals.js';
 import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.js';
 import { hashSlot } from '../state/slot-hash.js';
 import { type Meta, type StoreState, stateHashOf } from '../state/store-state.js';
-import { copySlotArrays } from './slot-arrays.js';
 import type { AfterPage } from './each-row.js';
+import { copySlotArrays } from './slot-arrays.js';
 
 export interface MemoryState {
   readonly index: number;

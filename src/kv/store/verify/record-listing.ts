@@ -17,7 +17,7 @@ import {
 } from '../format/key-layout.js';
 import { hashRecord, headFault, recordFault, revisionOf } from '../format/record-codec.js';
 import type { RowReader } from '../state/slot-table.js';
-import { eachRow, type AfterPage } from './each-row.js';
+import { type AfterPage, eachRow } from './each-row.js';
 
 export interface ListedRecord {
   readonly slot: number;

@@ -15,10 +15,10 @@ import {
 import { expiresOf, hashRecord, headFault, recordFault, revisionOf, slotOf } from '../format/record-codec.js';
 import type { SlotArrays } from '../format/slot-totals.js';
 import type { RowReader } from '../state/slot-table.js';
+import { type AfterPage, eachRow } from './each-row.js';
 import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
 import { countRecord, newSlotArrays } from './slot-arrays.js';
-import { eachRow, type AfterPage } from './each-row.js';
 
 const EMPTY = Buffer.alloc(0);
 const TIME_BYTES = 9;

@@ -6,8 +6,8 @@ import type { Metric } from './metric.js';
 import { raftMetrics } from './raft.js';
 import { requestMetrics, transactionMetrics, watchMetrics } from './requests.js';
 import type { MetricSources } from './sources.js';
-import { throttleMetrics } from './throttle.js';
 import { storageMetrics } from './storage.js';
+import { throttleMetrics } from './throttle.js';
 
 export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage): Metric[] => [
   ...requestMetrics(node),

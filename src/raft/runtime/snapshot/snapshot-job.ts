@@ -17,7 +17,8 @@ export function startSnapshotJob({ core, environment }: ReplicaContext, to: Repl
       return job.step;
     },
     // A snapshot that writers outrun would exhaust the log reserve and start over, forever.
-    pace: async (work) => (core.logBytes > 2 * settings.snapshotLogBytes ? throttle.charge(kind, work) : job.pace(work)),
+    pace: async (work) =>
+      core.logBytes > 2 * settings.snapshotLogBytes ? throttle.charge(kind, work) : job.pace(work),
     cancel: () => job.cancel(),
   };
 }

@@ -114,8 +114,16 @@ export class SnapshotSender {
   async #readPage(): Promise<EngineRow[]> {
     const { snapshot, job } = this.#options;
     const { rows: limit, bytes } = job?.step ?? { rows: PAGE_ROWS, bytes: PAGE_BYTES };
-    const rows = await snapshot.range({ gte: this.#cursor, lt: ROWS_END, maxBytes: Math.min(bytes, PAGE_BYTES), limit });
-    await job?.pace({ rows: rows.length, bytes: rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0) });
+    const rows = await snapshot.range({
+      gte: this.#cursor,
+      lt: ROWS_END,
+      maxBytes: Math.min(bytes, PAGE_BYTES),
+      limit,
+    });
+    await job?.pace({
+      rows: rows.length,
+      bytes: rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0),
+    });
     return rows;
   }
 

@@ -1,5 +1,5 @@
 /** Takes and scans verification checkpoints of a test shard. */
-import type { Checkpoint, CheckpointReport, CheckpointRequest, AfterPage } from '../../../../src/kv/store/index.js';
+import type { AfterPage, Checkpoint, CheckpointReport, CheckpointRequest } from '../../../../src/kv/store/index.js';
 import { NO_SLOTS } from '../../../../src/shardctrl/index.js';
 import type { Shard } from './moves.js';
 

@@ -2,7 +2,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { recordKey, slotIndexKey, Table } from '../../../../src/kv/store/format/key-layout.js';
 import { encodeRecord } from '../../../../src/kv/store/format/record-codec.js';
-import type { Checkpoint, CheckpointRequest, AfterPage } from '../../../../src/kv/store/index.js';
+import type { AfterPage, Checkpoint, CheckpointRequest } from '../../../../src/kv/store/index.js';
 import { tableRows } from '../../../../src/kv/store/state/slot-table.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import { FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
