@@ -285,6 +285,11 @@ export interface ViewableRows extends StateRows {
    * depend on the outcome.
    */
   view(taken: (snapshot: EngineSnapshot | null) => void): void;
+  /**
+   * Resolves once the engine has all rows, including those changed since the last round. Such changes are local, so no
+   * entry's outcome may depend on them. Call it between rounds. Rejects if the state is closed.
+   */
+  writeNow(): Promise<void>;
 }
 
 /** A new group whose first state is derived from a checkpoint of another group's engine. */
@@ -329,6 +334,8 @@ export interface StateMachine {
   checkRow(key: Buffer, value: Buffer): string | null;
   /** The groups that can currently be derived from this state. Cheap. */
   forks?(): readonly Fork[];
+  /** Returns a filter for one outgoing snapshot. It receives the intact rows in order, and rejects local ones. */
+  snapshotFilter?(): (row: EngineRow) => boolean;
   /** A cheap digest that is equal on all replicas at the same applied index. */
   stateHash(): string;
 }

@@ -6,6 +6,8 @@
  * out of order or never. That also covers a deposed driver, because a command depends only on responses that the driver
  * once received (src/shardctrl/migration/batch-run.ts).
  *
+ * From feature level 1, Delete and AbortImport include their purge, which is one of the interleavings checked here.
+ *
  * Each guard has a flag (1 = enabled), and `npm run model` disables one at a time. A step is enabled only if it changes
  * something, so `timeout` identifies final states. docs/testing.md lists what is not modelled.
  */

@@ -1,14 +1,17 @@
 /** Handles the routes that start, inspect and control plans. The controller's leader executes the plans. */
 import {
   type ControllerCommand,
+  isFinished,
   MAX_PAUSE_DEFAULT_MS,
   type PlanLimits,
+  type PlanState,
   parseShardName,
   parseSlots,
   type ReshardSpec,
 } from '../../shardctrl/index.js';
 import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../api/index.js';
 import { fail, ok, type Result } from '../api/result.js';
+import { cleanupStatus } from '../cleanup/cleanup-methods.js';
 import type { PlanReport } from '../cluster/controller-methods.js';
 import { noShard } from '../cluster/no-shard.js';
 import { Deadline } from '../rpc/deadline.js';
@@ -17,7 +20,7 @@ import { dryRunMove, dryRunReshard, prepareReshard } from './dry-run.js';
 import { planView, receiptsView } from './plan-view.js';
 
 export function planHandlers(context: AdminContext): Handlers<typeof planRoutes> {
-  const { clock, controller, maps, nowMs } = context;
+  const { clock, controller, maps } = context;
   const control = (plan: string, action: PlanAction, timeoutMs: number) =>
     proposePlanCommand(context, { kind: 'plan_control', plan, action }, timeoutMs);
   return {
@@ -62,13 +65,13 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const report = await controller.plan(null, timeoutMs);
       if (report === null) return controllerTimeout(context, 'unavailable');
       if (report.plan === null) return fail('not_found', 'there has been no plan yet');
-      return ok({ ...planView(report.plan, report.batches, nowMs()), history: historyOf(report) });
+      return ok({ ...(await statusOf(context, report.plan, report)), history: historyOf(report) });
     },
 
     async plan({ id }, timeoutMs) {
       const report = await controller.plan(id, timeoutMs);
       if (report === null) return controllerTimeout(context, 'unavailable');
-      return report.plan === null ? noPlan(id) : ok(planView(report.plan, report.batches, nowMs()));
+      return report.plan === null ? noPlan(id) : ok(await statusOf(context, report.plan, report));
     },
 
     async receipts({ id, after, limit }, timeoutMs) {
@@ -83,6 +86,14 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
     resumePlan: ({ id }, timeoutMs) => control(id, 'resume', timeoutMs),
     cancelPlan: ({ id }, timeoutMs) => control(id, 'cancel', timeoutMs),
   };
+}
+
+/** Cleanup is not tracked per plan, so only the latest plan reports it. */
+async function statusOf(context: AdminContext, plan: PlanState, { batches, latest }: PlanReport): Promise<PlanView> {
+  const { rpc, maps, liveness, nowMs } = context;
+  const view = planView(plan, batches, nowMs());
+  if (maps.level === 0 || !isFinished(plan) || plan.id !== latest) return view;
+  return { ...view, cleanup: await cleanupStatus({ rpc, maps, isDown: (node) => liveness.isDown(node) }) };
 }
 
 const historyOf = ({ history }: PlanReport) =>

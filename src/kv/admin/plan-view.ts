@@ -32,6 +32,7 @@ export function planView(plan: PlanState, batches: readonly Batch[], nowMs: numb
     max_pause_ms: plan.max_pause_ms,
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
     moves: plan.moves.map((move) => moveView(plan, move, batches, nowMs)),
+    serving: plan.forgotten ? plan.status === 'done' : plan.moves.every(isMoved),
     shares: sharesOf(plan.shares),
     new_shards: plan.newShards.map(newShardView),
     retired_shards: plan.retiring.map(shardName),

@@ -43,6 +43,8 @@ export interface PlanReport {
   readonly batches: readonly Batch[];
   /** Empty if the plan was requested by id: progress is polled often, and the history can be long. */
   readonly history: readonly PlanSummary[];
+  /** Older nodes omit it. */
+  readonly latest?: PlanId | undefined;
 }
 
 export interface ProposeResponse {
@@ -67,8 +69,7 @@ export interface PlanAudit {
   readonly later: readonly LaterPlan[];
   /** Null until the cluster is bootstrapped. */
   readonly map: ShardMap | null;
-  /** Removed shards and their last members. */
-  /** The retired shards whose replicas must be gone. Those kept for their history were purged before they retired. */
+  /** The retired shards whose replicas must be gone. Omits those that are kept for their history. */
   readonly retired: readonly { readonly shard: number; readonly members: readonly ShardMember[] }[];
 }
 

@@ -120,8 +120,9 @@ function mapOf(machine: ControllerStateMachine, epoch: number | null): MapRespon
 }
 
 function reportOf(machine: ControllerStateMachine, id: string | null): PlanReport {
-  const plan = id === null ? machine.latestPlan() : machine.plan(id);
-  return { plan, batches: machine.batches(), history: id === null ? machine.history() : [] };
+  const latest = machine.latestPlan();
+  const plan = id === null ? latest : machine.plan(id);
+  return { plan, batches: machine.batches(), history: id === null ? machine.history() : [], latest: latest?.id };
 }
 
 function planShardsOf(machine: ControllerStateMachine): PlanShards | null {

@@ -1,25 +1,23 @@
 /**
- * Deletes what moves leave behind, in small throttled commands: obsolete dirty-key and tombstone rows, the data of
- * slots that have moved away, and the data of aborted imports.
+ * Proposes the deletion of what moves leave in the replicated state, in small throttled commands: obsolete dirty keys
+ * and tombstones and, at feature level 0, the records of slots that have moved away and of aborted imports.
  */
-import type { Clock } from '../../raft/index.js';
 import { eachSlot, type MoveId, type SlotRanges, SlotState, slotsOf } from '../../shardctrl/index.js';
 import type { LedShard, MaintenanceTask } from '../replica/shard-maintenance.js';
-import { delay } from '../rpc/waiting.js';
-import { type ForgetCommand, type KvStateMachine, PURGE_RECORDS, type PurgeCommand } from '../store/index.js';
-import type { MigrationThrottle } from './throttle.js';
+import type { ForgetCommand, KvStateMachine, PurgeCommand } from '../store/index.js';
+import type { Throttle } from '../throttle/throttle.js';
 
-export function purgeTask(clock: Clock, throttle: MigrationThrottle): MaintenanceTask {
+/** Records per command. Small, because client requests queue behind it. */
+const PURGE_RECORDS = 256;
+
+export function purgeTask(throttle: Throttle): MaintenanceTask {
   async function proposeAll(shard: LedShard, next: () => Promise<PurgeCommand | ForgetCommand | null>): Promise<void> {
-    const pacer = throttle.createPacer();
-    for (;;) {
-      await throttle.yieldToCutovers();
-      if (!shard.isCurrent()) return;
-      const startedMs = clock.monotonicMs();
+    // Like a page, each command is logged and applied by every replica, and a plan waits for it.
+    const job = throttle.start('copy');
+    while (shard.isCurrent()) {
       const command = await next();
       if (command === null || !(await shard.propose(command))) return;
-      const delayMs = pacer.delayAfterPage(0, startedMs, recordCount(command) / PURGE_RECORDS);
-      if (delayMs > 0) await delay(clock, delayMs);
+      await job.pace({ rows: recordCount(command), bytes: 0 });
     }
   }
 

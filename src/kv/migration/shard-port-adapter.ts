@@ -20,19 +20,18 @@ import {
   type SlotStats,
   type SplitRequest,
   type SplitResponse,
+  type UnownedRowHolders,
 } from '../../shardctrl/index.js';
+import { expediteCleanup } from '../cleanup/cleanup-methods.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { membersMethods } from '../replica/members-methods.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import { shardMethods } from '../replica/shard-methods.js';
 import type { Rpc } from '../rpc/rpc.js';
-import type { RequestOf } from '../rpc/typed-rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import { delay } from '../rpc/waiting.js';
 
 const ATTEMPT_MS = 1_000;
-const RECLAIM_RETRY_MS = 250;
 /** A checkpoint that no verification waits for is a no-op entry. */
 const PROBE_TOKEN = 'nobody';
 
@@ -109,40 +108,8 @@ export class ShardPortAdapter implements ShardPort {
     await this.probeCommit(shard, timeoutMs);
   }
 
-  /**
-   * Compacts one member at a time to limit the impact on clients. Members that are down or too slow are skipped; they
-   * reclaim the space in the background.
-   */
-  async reclaim(shard: GroupId, run: string, timeoutMs: number): Promise<void> {
-    const { clock, maps, isDown } = this.#options;
-    const deadlineMs = clock.monotonicMs() + timeoutMs;
-    const query: RequestOf<typeof shardMethods.reclaim> = { kind: 'reclaim', shard, run };
-    const members = maps.membersOf(shard);
-    const pending = new Set(members);
-    let done = false;
-    for (;;) {
-      for (const node of pending) {
-        // Limit each member's turn so that a hung one cannot block the others.
-        const untilMs = Math.min(deadlineMs, clock.monotonicMs() + timeoutMs / members.length);
-        let reclaimed = false;
-        while (!reclaimed && !isDown(node) && clock.monotonicMs() < untilMs) {
-          const remainingMs = untilMs - clock.monotonicMs();
-          reclaimed = await this.#reclaimAt(node, query, Math.min(remainingMs, ATTEMPT_MS));
-          if (!reclaimed) await delay(clock, RECLAIM_RETRY_MS);
-        }
-        done ||= reclaimed;
-        if (reclaimed || isDown(node)) pending.delete(node);
-      }
-      if (pending.size === 0 || clock.monotonicMs() + RECLAIM_RETRY_MS >= deadlineMs) break;
-      await delay(clock, RECLAIM_RETRY_MS);
-    }
-    if (!done) throw new ShardUnavailable(`no member of s${shard} reclaimed its disk space within ${timeoutMs} ms`);
-  }
-
-  /** Compaction is slow, but is polled with short requests because a restarted node may have dropped one. */
-  async #reclaimAt(node: NodeId, query: RequestOf<typeof shardMethods.reclaim>, timeoutMs: number): Promise<boolean> {
-    const result = await this.#options.rpc.request(node, shardMethods.reclaim, query, timeoutMs);
-    return result.kind === 'reply' && result.value.ok;
+  expediteCleanup(shard: GroupId, slots: SlotRanges): Promise<UnownedRowHolders> {
+    return expediteCleanup(this.#options, shard, slots);
   }
 
   membership(group: GroupId, timeoutMs: number): Promise<Membership> {

@@ -12,6 +12,7 @@ import type { AdminService, KvService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import { CutCoordinator } from '../backup/cut/cut-coordinator.js';
 import { serveRestores } from '../backup/restore/restore-driver.js';
+import { Cleaner } from '../cleanup/cleaner.js';
 import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -54,6 +55,7 @@ export class ClusterNode {
   readonly #watches: WatchServices;
   readonly #keys: KeyServices;
   readonly #shards: ShardServices;
+  readonly #cleaner: Cleaner;
   readonly #compactor: Compactor;
   readonly #reconciler: ReplicaReconciler;
   readonly #mapWatcher: MapWatcher;
@@ -104,6 +106,7 @@ export class ClusterNode {
       this.#keys.transactions.recovery,
     );
     const shards = this.#shards.port;
+    this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({
       self,
       clock,
@@ -294,6 +297,7 @@ export class ClusterNode {
     this.auth.start();
     this.#controllerTasks.start();
     this.#shards.start();
+    this.#cleaner.start();
     this.#compactor.start();
     this.monitor.start();
     // This publishes the stored map, so all of its listeners must be registered by now.
@@ -352,6 +356,7 @@ export class ClusterNode {
     this.#verifier.close();
     this.monitor.close();
     this.#shards.close();
+    this.#cleaner.close();
     this.#compactor.close();
     this.#controllerTasks.close();
     this.#mapWatcher.close();

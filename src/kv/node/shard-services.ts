@@ -61,7 +61,7 @@ export class ShardServices {
     const tasks = [
       levelTask(maps),
       initialSlotsTask(maps, controller),
-      purgeTask(clock, throttle),
+      purgeTask(context.throttle),
       expiryTask,
       watches.retention.trimTask,
       orphans.adoptionTask,
@@ -83,13 +83,7 @@ export class ShardServices {
     rpc.serve(shardMethods.cutOver, (request) => source.cutOver(request));
     rpc.serve(shardMethods.split, (request) => splits.split(request));
     rpc.serve(shardMethods.page, (request) => importPage({ shards, diskGuard, onSlotsChanged }, request));
-    serveShardQueries({
-      rpc,
-      host,
-      shards,
-      isInBackup: (shard) => this.isInBackup(shard),
-      beforeReclaim: this.releaseSnapshots,
-    });
+    serveShardQueries(rpc, shards);
     serveMembers({ host, clock, rpc });
   }
 

@@ -19,7 +19,7 @@ const slot = z
   .int()
   .min(0)
   .max(SLOT_COUNT - 1);
-const slots: z.ZodType<SlotRanges> = z.array(z.tuple([slot, slot]));
+export const slots: z.ZodType<SlotRanges> = z.array(z.tuple([slot, slot]));
 const count = z.number().int().nonnegative();
 const digest = z.string().regex(/^[0-9a-f]{32}$/);
 const sums = z.object({ keys: count, bytes: count, digest, idempotencyRecords: count });
@@ -116,7 +116,7 @@ export const shardMethods = {
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
   ready: query('ready', { level: count.optional() }, z.literal(true)),
-  /** Sent to every member, not only the leader. Requests with the same `run` share one compaction. */
+  /** Sent only by older nodes, and merely acknowledged: a replica compacts on its own after a purge. */
   reclaim: query('reclaim', { run: z.string().max(200) }, z.literal(true)),
   /** Appends a verification checkpoint and returns its index. Of several with one token, the first counts. */
   mark: query('mark', { token: z.string().regex(/^[\x21-\x7e]{1,200}$/) }, count),

@@ -1,9 +1,16 @@
 /** Access to a shard replica's state machine, which a snapshot, removal or corruption can invalidate at any time. */
 import { isUnreadable, type ReadWaiter, type Replica, type ReplicaHost } from '../../raft/index.js';
+import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { KvStateMachine } from '../store/index.js';
 
 /** Returns the state machine of a shard replica. Installing a snapshot replaces it; see `readState`. */
 export const kvMachineOf = (replica: Replica): KvStateMachine => replica.machine as KvStateMachine;
+
+/** Returns the local replicas of shards, including retired shards, but no damaged replicas. */
+export function shardReplicas(host: ReplicaHost): Replica[] {
+  const replicas = host.groups().flatMap((group) => host.get(group) ?? []);
+  return replicas.filter(({ group, damage }) => group !== CONTROLLER_GROUP && damage === null);
+}
 
 /**
  * Runs asynchronous work on the replica's state. Resolves to null if the work failed because the state was replaced or

@@ -25,6 +25,8 @@ export const Method = {
   Relay: 19,
   Pledge: 20,
   Compaction: 22,
+  CleanupStatus: 58,
+  ExpediteCleanup: 59,
   WriteBundle: 26,
   GetBundle: 27,
   Txn: 28,

@@ -45,7 +45,6 @@ export type { SplitCommand } from './migration/split-command.js';
 export type { SlotCopy } from './recovery/slot-copies.js';
 export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
 export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';
-export { PURGE_RECORDS } from './state/export-cache.js';
 export type { HistoryLimits } from './state/history.js';
 export type { JournalSize } from './state/totals-table.js';
 export type { Prepared, TxnView } from './state/txn-table.js';

@@ -4,6 +4,7 @@
  */
 
 import {
+  type EngineRow,
   type Entry,
   type Fork,
   type StateEngine,
@@ -34,6 +35,7 @@ import type { ListPage, ListRequest, LookupResult, Malformed } from './format/ty
 import { type ExportCursor, type ExportPage, exportRecords } from './migration/export-scan.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
+import { RowSweeper } from './migration/row-sweeper.js';
 import { forksOf } from './migration/split-fork.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
 import type { AnyDefinition, KvCommand, KvResult } from './registry.js';
@@ -45,6 +47,7 @@ import { slotsWhere } from './state/slot-sets.js';
 import { StoreState } from './state/store-state.js';
 import type { JournalSize } from './state/totals-table.js';
 import type { TxnView } from './state/txn-table.js';
+import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
 
@@ -61,6 +64,7 @@ const MISSING: LookupResult = { kind: 'missing' };
 
 export class KvStateMachine implements StateMachine {
   #state: StoreState | null = null;
+  #sweeper!: RowSweeper;
   #decoded: DecodedEntry | null = null;
   /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
   #served: SlotRanges = NO_SLOTS;
@@ -77,6 +81,7 @@ export class KvStateMachine implements StateMachine {
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     this.#state = await StoreState.open(engine, rows, this.#journal);
+    this.#sweeper = new RowSweeper(this.#state, rows);
     this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
   }
 
@@ -92,7 +97,8 @@ export class KvStateMachine implements StateMachine {
 
   prepare(entry: Entry): Promise<void> | null {
     const { definition, command } = this.#decode(entry);
-    return definition.prepare?.(this.#opened, command) ?? null;
+    if (definition.claims === undefined || this.unowned.marked.isEmpty) return null;
+    return this.#sweeper.stepIfMarked(definition.claims(this.#opened, command));
   }
 
   #decode(entry: Entry): DecodedEntry {
@@ -153,6 +159,10 @@ export class KvStateMachine implements StateMachine {
 
   forks(): readonly Fork[] {
     return this.#opened.splits.bytes === 0 ? NO_FORKS : forksOf(this.#opened);
+  }
+
+  snapshotFilter(): (row: EngineRow) => boolean {
+    return replicatedRowFilter();
   }
 
   stateHash(): string {
@@ -250,7 +260,7 @@ export class KvStateMachine implements StateMachine {
     return slotsWhere(slots.control.state, (state) => state === wanted);
   }
 
-  /** Returns the unowned slots that still hold records from an aborted import. */
+  /** Returns the unowned slots that still hold records from an import that was aborted at feature level 0. */
   slotsWithLeftovers(): SlotRanges {
     const { leftovers } = this.#opened.slots;
     return leftovers.size === 0 ? NO_SLOTS : slotsOf(leftovers);
@@ -341,6 +351,15 @@ export class KvStateMachine implements StateMachine {
 
   nextForgetCommand(limit: number): ForgetCommand | null {
     return nextForgetCommand(this.#opened, limit);
+  }
+
+  /** The rows that this replica still has to delete. Not replicated. */
+  get unowned(): Pick<UnownedRows, 'marked' | 'bytes' | 'phase'> {
+    return this.#opened.unowned;
+  }
+
+  get sweeper(): RowSweeper {
+    return this.#sweeper;
   }
 
   scanForPurge(move: MoveId, slots: SlotRanges): PurgeScan {

@@ -19,6 +19,8 @@ export const WORK_KINDS = {
   backup: { weight: 1 / 16, share: 2 },
   verify: { weight: 1 / 16, share: 2 },
   cleanup: { weight: 1 / 16, share: 1 },
+  /** Cleanup for which an import is waiting. */
+  expedited_cleanup: { weight: 1 / 16, share: 4 },
   reclaim: { weight: 1 / 4, share: 1 },
 } as const satisfies Record<string, KindPolicy>;
 

@@ -151,6 +151,7 @@ export class Replica {
       startJob: (to) => startSnapshotJob(context, to),
       leaderTerm: () => (this.isLeader ? this.#core.term : null),
       checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : this.#applier.state.machine.checkRow(key, value)),
+      newFilter: () => this.#applier.state.machine.snapshotFilter?.(),
       started: (to, node, meta) => {
         this.#compaction.catchUps.setSnapshotIndex(to, meta.index);
         this.#event('info', `sending a snapshot at index ${meta.index} to ${node}`);

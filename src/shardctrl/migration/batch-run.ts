@@ -27,6 +27,7 @@ import type {
   SlotTotals,
 } from '../model/shard-port.js';
 import { BatchTrace } from './batch-trace.js';
+import { waitForCleanup } from './cleanup-wait.js';
 import type { CutoverLock } from './cutover-lock.js';
 
 type BatchOutcome =
@@ -139,6 +140,7 @@ export class BatchRun implements StallListener {
 
   async #migrate(): Promise<BatchOutcome> {
     const { from } = this.#batch;
+    await waitForCleanup(this.#scope, this.#batch);
     const expected = ['ok', 'undone', 'ended', 'stale'] as const;
     const begun = await this.#sendUntil(this.#command('begin_export'), from, expected, this.#untilPlanEnds);
     if (begun === null) return PLAN_ENDING;

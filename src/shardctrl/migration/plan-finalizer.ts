@@ -1,35 +1,19 @@
 /**
- * Finalizes a plan once its batches are done: reclaims disk space on the sources, retires empty shards, waits for their
- * replicas to be deleted, and marks the plan finished. A failed or cancelled plan skips to the last step.
+ * Finalizes a plan once its batches are done: retires empty shards and marks the plan finished. A failed or cancelled
+ * plan retires none. Disk space is reclaimed afterwards, by each node (see docs/design/cleanup.md).
  */
 
-import { IGNORE_STALLS, type LeaderScope } from '../leader-scope.js';
-import { activeLevel } from '../model/feature-level.js';
+import type { LeaderScope } from '../leader-scope.js';
 import { type PlanState, type Tombstone, WARNINGS_MAX } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { LeftoverReplicas } from '../model/shard-port.js';
 
 /** Resolves when the plan has finished, or after a backoff if the controller rejected a step. */
 export async function finalizePlan(scope: LeaderScope, plan: PlanState): Promise<void> {
-  await reclaim(scope, plan);
   if (!(await retire(scope, plan))) return scope.sleep(scope.settings.backoffMaxMs);
   const warnings = await waitForRemoval(scope, plan);
   const result = await scope.propose({ kind: 'plan_finished', plan: plan.id, warnings });
   if (result.kind !== 'ok') await scope.sleep(scope.settings.backoffMaxMs);
-}
-
-/**
- * Compacts one source at a time to limit disk load. Retiring shards are skipped at feature level 0, where their files
- * are deleted at once. The plan id names the run, so a retry by any leader joins the same work.
- */
-async function reclaim(scope: LeaderScope, plan: PlanState): Promise<void> {
-  const sources = new Set(plan.moves.filter((move) => move.moved.length > 0).map((move) => move.from));
-  const limit = scope.untilPlanEnds(plan.id);
-  for (const shard of sources) {
-    if (plan.retiring.includes(shard) && activeLevel(scope.controller.state().map()) === 0) continue;
-    const call = (timeoutMs: number) => scope.shards.reclaim(shard, plan.id, timeoutMs);
-    await scope.retry(IGNORE_STALLS, call, limit, scope.settings.reclaimTimeoutMs);
-  }
 }
 
 /** Returns false if a shard could not be retired. */

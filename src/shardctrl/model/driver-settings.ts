@@ -33,7 +33,6 @@ export interface DriverSettings {
   /** How long a split may wait for its source before it is rolled back, so that the source's members can change. */
   readonly splitTimeoutMs: number;
   readonly callTimeoutMs: number;
-  readonly reclaimTimeoutMs: number;
   /** The retry delay doubles from the minimum to the maximum. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
@@ -81,7 +80,6 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   destinationTimeoutMs: 60_000,
   splitTimeoutMs: 10_000,
   callTimeoutMs: 2_000,
-  reclaimTimeoutMs: 60_000,
   backoffMinMs: 50,
   backoffMaxMs: 2_000,
   purgePollMinMs: 50,

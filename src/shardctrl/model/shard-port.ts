@@ -88,6 +88,9 @@ export type SlotResponse =
   /** Another move holds these slots, or earlier data is not purged yet. Retry later. */
   | { readonly kind: 'busy' };
 
+/** `leader` may include followers. A member that does not respond counts as a follower, unless it is down. */
+export type UnownedRowHolders = 'none' | 'followers' | 'leader';
+
 export type Installed = Extract<SlotResponse, { kind: 'installed' }>;
 
 /** The shard gave no definite response. The command may or may not have been applied, and is safe to retry. */
@@ -196,7 +199,7 @@ export interface ShardPort {
   split(request: SplitRequest, timeoutMs: number): Promise<SplitResponse>;
   /** Keys and bytes per non-empty slot, from the leader's applied state. */
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]>;
-  /** True once the slots are in state `None` and have no records in the shard. */
+  /** True once the slots are in state `None` and nothing of them is left in the shard's replicated state. */
   purged(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<boolean>;
   /** Resolves once the shard has a leader that has committed in its term, and has logged the feature `level`. */
   ready(shard: GroupId, timeoutMs: number, level?: number): Promise<void>;
@@ -205,10 +208,10 @@ export interface ShardPort {
   /** Like `probeCommit`, but also requires disk space for new data. */
   probeWritable(shard: GroupId, timeoutMs: number): Promise<void>;
   /**
-   * Compacts migrated slots on all reachable members. The work may outlast `timeoutMs`; calls with the same `run` wait
-   * for it instead of repeating it.
+   * Makes the members delete the rows left from an earlier stay of the slots ahead of other cleanup, and reports who
+   * still has any. Never rejects.
    */
-  reclaim(shard: GroupId, run: string, timeoutMs: number): Promise<void>;
+  expediteCleanup(shard: GroupId, slots: SlotRanges): Promise<UnownedRowHolders>;
   /** The configuration of a shard or the controller, from its leader. */
   membership(group: GroupId, timeoutMs: number): Promise<Membership>;
   /**

@@ -39,8 +39,7 @@ const STEPS: readonly (readonly [string, (move: Move) => boolean])[] = [
   ['the source is frozen', (move) => stateAt(move, move.from) === SlotState.Frozen],
   ['the destination has installed', (move) => stateAt(move, move.to) === SlotState.Own],
   ['the new owner is published', published],
-  ['the source purges', (move) => published(move) && stateAt(move, move.from) === SlotState.Purging],
-  ['the source has purged', (move) => published(move) && stateAt(move, move.from) === SlotState.None],
+  ['the source has disowned the slots', (move) => published(move) && stateAt(move, move.from) === SlotState.None],
   ['the plan is done', ({ cluster }) => cluster.controller().runningPlan() === null],
 ];
 

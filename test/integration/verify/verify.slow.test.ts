@@ -209,7 +209,7 @@ describe('a verification run', () => {
     expect(openSnapshots(cluster)).toBe(0);
   });
 
-  it('yields to space reclamation', async () => {
+  it('is not aborted by the cleanup after a move', async () => {
     const cluster = await populatedCluster({ value: BIG });
     const started = await startRun(cluster, 'n1', { shards: ['s1'], mib_per_s: 1 });
     await cluster.scheduler.runFor(500);
@@ -222,8 +222,7 @@ describe('a verification run', () => {
     await cluster.untilPlanEnds();
     const view = await awaitRun(cluster, started.id);
     const states = view.shards[0]!.replicas.map(({ state, detail }) => `${state}: ${detail}`);
-    // A scan may finish before the move does.
-    for (const state of states) expect(state).toMatch(/^(read: null|failed: aborted to reclaim the space)/);
+    for (const state of states) expect(state).toBe('read: null');
     expect(openSnapshots(cluster)).toBe(0);
   });
 

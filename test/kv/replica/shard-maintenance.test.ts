@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import { purgeTask } from '../../../src/kv/migration/purge-task.js';
-import { MigrationThrottle } from '../../../src/kv/migration/throttle.js';
 import { expiryTask } from '../../../src/kv/replica/expiry-task.js';
 import { ShardMaintenance } from '../../../src/kv/replica/shard-maintenance.js';
 import { decodeCommand, type KvCommand } from '../../../src/kv/store/index.js';
 import type { Replica, ReplicaHost } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { idleThrottle } from '../../support/throttle.js';
 import { EVERYTHING, put } from '../store/support/commands.js';
 import { Machine } from '../store/support/machine.js';
 import { exportAll, importPages, keysIn } from '../store/support/moves.js';
@@ -26,11 +26,7 @@ async function withLeftovers(): Promise<Machine> {
 }
 
 /** Runs maintenance for a second and returns what it proposed. Calls `whileSettling` on each wait for the engine. */
-async function maintain(
-  shard: Machine,
-  whileSettling: () => Promise<void>,
-  onYield = () => Promise.resolve(),
-): Promise<readonly KvCommand['kind'][]> {
+async function maintain(shard: Machine, whileSettling: () => Promise<void>): Promise<readonly KvCommand['kind'][]> {
   const scheduler = new SimScheduler();
   const proposed: KvCommand['kind'][] = [];
   const errors: unknown[] = [];
@@ -51,13 +47,11 @@ async function maintain(
   };
   const clock = new SimClock(scheduler);
   const host = { groups: () => [1], get: () => replica as unknown as Replica } as unknown as ReplicaHost;
-  const throttle = new MigrationThrottle(clock, host, { requests: () => 0, busyMs: () => 0 });
-  throttle.yieldToCutovers = onYield;
   const maintenance = new ShardMaintenance({
     clock,
     host,
     proposalClockOf: () => ({ next: () => shard.nowMs }),
-    tasks: [purgeTask(clock, throttle), expiryTask],
+    tasks: [purgeTask(idleThrottle(clock)), expiryTask],
     failed: (error) => errors.push(error),
   });
   maintenance.start();
@@ -72,18 +66,6 @@ describe('ShardMaintenance', () => {
     const shard = await withLeftovers();
     expect(await maintain(shard, async () => {})).toEqual(['forget', 'purge']);
     expect(shard.machine.purged(SLOTS)).toBe(true);
-  });
-
-  it('does not check for frozen slots when idle', async () => {
-    const shard = await withLeftovers();
-    await maintain(shard, async () => {});
-    let yields = 0;
-    const proposed = await maintain(
-      shard,
-      async () => {},
-      async () => void yields++,
-    );
-    expect([proposed, yields]).toEqual([[], 0]);
   });
 
   it('does not count records twice after an unflushed concurrent purge', async () => {

@@ -15,6 +15,7 @@ const NOT_ROWS: ViewableRows = {
   put: () => {},
   delete: () => {},
   view: () => {},
+  writeNow: async () => {},
 };
 
 async function filled(): Promise<Machine> {

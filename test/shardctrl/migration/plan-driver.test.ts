@@ -64,7 +64,6 @@ describe('PlanDriver', () => {
     }
     expect(world.plan.moves[0]).toMatchObject({ keys: 700, bytes: 7_000, moved: [[0, 99]] });
     expect(world.plan.moves[0]!.digest).toBe(world.shards.shard(2).sums([[0, 99]]).digest);
-    expect(world.reclaimed).toEqual([1]);
   });
 
   it('limits batch size and puts an oversized slot in its own batch', async () => {

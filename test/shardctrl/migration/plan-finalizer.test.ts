@@ -1,8 +1,8 @@
-/** The end of a plan: reclaiming space and retiring shards. */
+/** The end of a plan: retiring shards. */
 
 import { expect, it } from 'vitest';
 import { slotCounts } from '../support/memory-controller.js';
-import { type Fault, PlanWorld, shrinkWithoutConfirmation } from '../support/plan-world.js';
+import { PlanWorld, shrinkWithoutConfirmation } from '../support/plan-world.js';
 
 it('retires the empty shards left by a cancelled plan', async () => {
   const world = await PlanWorld.make(2);
@@ -31,23 +31,4 @@ it('waits for all retired shards together, and only briefly for unreachable node
   const plan = await shrinkWithoutConfirmation(3);
   expect(plan.status).toBe('done');
   expect(plan.warnings.filter((warning) => /did not confirm .* within 10 s/.test(warning))).toHaveLength(2);
-});
-
-it('uses one reclaim run name across retries and leaders', async () => {
-  const world = await PlanWorld.make(2);
-  world.fill([[0, 9]], 1);
-  let calls = 0;
-  world.fault = ({ what }): Fault => {
-    if (what !== 'reclaim') return {};
-    if (++calls === 2) {
-      world.crash();
-      world.scheduler.after(200, () => world.elect());
-    }
-    return calls < 4 ? { response: 'lost' } : {};
-  };
-  world.elect();
-  world.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
-  expect((await world.untilFinished()).status).toBe('done');
-  expect(world.reclaimRuns.length).toBeGreaterThan(3);
-  expect(new Set(world.reclaimRuns)).toEqual(new Set(['p1']));
 });

@@ -439,7 +439,7 @@ export class MemberWorld {
       ready: none,
       probeCommit: none,
       probeWritable: none,
-      reclaim: none,
+      expediteCleanup: none,
       membership: (group, timeoutMs) =>
         this.#callGroup(handle, 'membership', group, timeoutMs, () => this.#membership(group)),
       memberStep: (group, confIndex, step, timeoutMs) =>

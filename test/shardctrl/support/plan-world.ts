@@ -26,6 +26,7 @@ import {
   SlotState,
   type SlotStats,
   subtractSlots,
+  type UnownedRowHolders,
 } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimRandom } from '../../support/random.js';
@@ -80,9 +81,7 @@ export class PlanWorld {
   readonly controller: MemoryController;
   readonly events: string[] = [];
   readonly calls: string[] = [];
-  readonly reclaimed: GroupId[] = [];
-  /** The run name of each reclaim call. */
-  readonly reclaimRuns: string[] = [];
+  unownedRowHolders: UnownedRowHolders = 'none';
   readonly copies: CopyRecord[] = [];
   readonly down = new Set<GroupId>();
   /** Chooses the fault for each call; tests replace it. */
@@ -284,12 +283,7 @@ export class PlanWorld {
       ready: (shard, timeoutMs) => this.#call(handle, 'ready', shard, timeoutMs, () => undefined),
       probeCommit: (shard, timeoutMs) => this.#call(handle, 'probe', shard, timeoutMs, () => undefined),
       probeWritable: (shard, timeoutMs) => this.#call(handle, 'probe', shard, timeoutMs, () => undefined),
-      reclaim: (shard, run, timeoutMs) => {
-        this.reclaimRuns.push(run);
-        return this.#call(handle, 'reclaim', shard, timeoutMs, () => {
-          this.reclaimed.push(shard);
-        });
-      },
+      expediteCleanup: async () => this.unownedRowHolders,
       // Not used by the plan driver.
       membership: () => Promise.reject(new ShardUnavailable('no members here')),
       memberStep: () => Promise.reject(new ShardUnavailable('no members here')),

@@ -55,8 +55,11 @@ export class ClusterView {
   leftovers(): readonly string[] {
     const left: string[] = [];
     for (const { node, group, replica } of this.replicas()) {
-      if (group === 0 || !replica.isReadyLeader) continue;
+      if (group === 0) continue;
       const machine = replica.machine as KvStateMachine;
+      if (machine.unowned.phase !== null && replica.damage === null && this.mustServe(this.node(node)))
+        left.push(`s${group} on ${node} is ${machine.unowned.phase} unowned rows`);
+      if (!replica.isReadyLeader) continue;
       const count = countSlots(machine.slotsInState(SlotState.Purging)) + countSlots(machine.slotsWithLeftovers());
       if (count > 0) left.push(`s${group} on ${node} has ${count} slots to purge`);
       if (machine.txns.bytes > 0) left.push(`s${group} on ${node} has locks or transaction records`);

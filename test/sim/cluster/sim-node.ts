@@ -116,8 +116,6 @@ export class SimNode {
   /** One record per disk, current last. Wiped disks are kept because earlier commits relied on them. */
   readonly #durable = [new DurableLog()];
   #engines: SimEngines;
-  /** `reclaim` calls on wiped disks. */
-  readonly #reclaimedBefore: string[] = [];
   #incarnation: string;
   #clusterId: string | null = null;
   #knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
@@ -225,12 +223,6 @@ export class SimNode {
   /** Names of all engines on disk, open or not. */
   get engines(): readonly string[] {
     return this.#engines.names();
-  }
-
-  /** Counts `reclaim` calls for the group, on any of the node's disks. */
-  reclaims(group: GroupId): number {
-    const names = [...this.#reclaimedBefore, ...this.#engines.reclaimed];
-    return names.filter((name) => name.startsWith(`g${group}-`)).length;
   }
 
   /** True if the log is out of space. */
@@ -484,7 +476,6 @@ export class SimNode {
     this.#diskDamage = 'wiped';
     this.#disk = this.#newDisk('second disk');
     this.#durable.push(new DurableLog());
-    this.#reclaimedBefore.push(...this.#engines.reclaimed);
     this.#engines = this.#newEngines();
     this.#incarnation = `${this.#incarnation}-2`;
     this.#clusterId = null;

@@ -343,6 +343,32 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 2,
   },
 
+  // Cleanup
+  {
+    name: 'cleanup-deletes-live-rows',
+    property: 'cleanup never deletes a row of an owned slot',
+    file: 'src/kv/store/migration/row-sweeper.ts',
+    find: 'unowned.hasRow(key)',
+    replace: 'unowned.hasRow(key) || key[0] === Table.Record',
+    seed: 1,
+  },
+  {
+    name: 'cleanup-skips-a-table',
+    property: 'all rows of an unowned slot are eventually deleted',
+    file: 'src/kv/store/migration/row-sweeper.ts',
+    find: 'bySlot(slotIndexKey),',
+    replace: '',
+    seed: 1,
+  },
+  {
+    name: 'import-over-unowned-rows',
+    property: 'a replica deletes the old rows of a slot before it imports the slot again',
+    file: 'src/kv/store/migration/page-command.ts',
+    find: '? command.slots : NO_SLOTS',
+    replace: '? NO_SLOTS : NO_SLOTS',
+    seed: 1,
+  },
+
   // Controller
   {
     name: 'concurrent-plans',

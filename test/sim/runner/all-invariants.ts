@@ -180,7 +180,6 @@ export class Invariants {
     nowMs: () => this.#options.scheduler.nowMs,
     statusOf: (group, slot) => this.commandChecker.statusOf(group, slot),
     isEmpty: (group) => this.commandChecker.isEmpty(group),
-    reclaims: (group) => this.#options.nodes.reduce((sum, node) => sum + node.reclaims(group), 0),
     unsettled: (group) => this.#settled.missing(group),
     failed: (what) => this.#options.failed(what),
     clocksDiffer: () => this.#options.faults.has('clock_rate'),

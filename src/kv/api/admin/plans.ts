@@ -109,6 +109,21 @@ const predicted = component('Predicted', {
   from: z.string().describe('The assumptions behind the estimate'),
 });
 
+export const replicaCleanup = component('ReplicaCleanup', {
+  shard: z.string(),
+  node: z.string(),
+  phase: z
+    .enum(['deleting', 'compacting', 'retained'])
+    .describe('retained: the shard has retired, and is dropped whole when its watch history expires'),
+  bytes: z.int().describe('The uncompressed size of the moved data'),
+});
+
+const cleanup = component('Cleanup', {
+  state: z.enum(['running', 'retained', 'done']).describe('retained: only replicas of retired shards remain'),
+  replicas: z.array(replicaCleanup).describe('The replicas that still store data moved by this or an earlier plan'),
+  unreachable: strings.describe('Nodes that did not respond. Those that are down do not affect the state'),
+});
+
 const history = z.array(z.object({ id: z.string(), state: z.string(), created: timestamp }));
 
 export const plan = component('Plan', {
@@ -120,6 +135,8 @@ export const plan = component('Plan', {
   max_pause_ms: z.int().optional(),
   max_rate_bytes: z.int().optional(),
   moves: z.array(move),
+  serving: z.boolean().optional().describe('All slots are served by their new owners; absent from dry runs'),
+  cleanup: cleanup.optional().describe('The reclamation of disk space; only for the latest plan, once it has ended'),
   shares: z.record(z.string(), z.number()).optional().describe('The resulting slot count of each shard'),
   new_shards: z.array(newShard).optional(),
   replica_changes: z.array(replicaChange).optional().describe('Shards that are resized, or relocated after a split'),
@@ -252,6 +269,7 @@ export type PlanAction = 'pause' | 'resume' | 'cancel';
 export type PlanRequest = Infer<typeof planRequest>;
 export type ReshardRequest = Infer<typeof reshardRequest>;
 export type PlanView = Infer<typeof plan>;
+export type CleanupView = Infer<typeof cleanup>;
 export type PlanMoveView = Infer<typeof move>;
 export type MoveEndingView = Infer<typeof moveEnding>;
 export type NewShardView = Infer<typeof newShard>;

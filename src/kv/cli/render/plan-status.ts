@@ -1,6 +1,7 @@
 /** Renders a started plan: the state of its moves, their outcome after a cancellation, and batch receipts. */
 import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
+import { cleanupSummary } from './cleanup.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { methodOf, planSummary, replicaChangeLines } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
@@ -101,6 +102,8 @@ export async function renderStatus(colors: Colors, plan: PlanView): Promise<stri
   if (plan.cause !== undefined) lines.push(plan.cause);
   if (plan.moves.length > 0) lines.push(await renderMoves(colors, plan));
   lines.push(...replicaChangeLines(plan));
+  if (plan.serving && plan.moves.length > 0) lines.push('serving from the new owners');
+  if (plan.cleanup !== undefined) lines.push(cleanupSummary(plan.cleanup));
   if (hasOutcomes(plan)) lines.push('', await renderOutcomes(colors, plan));
   return lines.join('\n');
 }

@@ -9,6 +9,7 @@ import { ConfirmButton } from '../ui/dialog.js';
 import { Badge, Bar, Time } from '../ui/indicators.js';
 import { Card } from '../ui/layout.js';
 import { ErrorNotice } from '../ui/states.js';
+import { Cleanup } from './cleanup.js';
 import { Moves, Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.js';
 import { Receipts } from './receipts.js';
 import { isActive, movedSlots } from './slot-layout.js';
@@ -82,6 +83,7 @@ function Progress({ plan }: { plan: PlanView }) {
         <b>{countText(moved)}</b> of {plural(total, 'slot')} moved
       </span>
       <Bar label="Slots moved" share={moved / total} tone={plan.state === 'done' ? 'good' : 'info'} />
+      <Cleanup plan={plan} />
     </div>
   );
 }

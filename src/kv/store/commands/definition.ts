@@ -1,4 +1,6 @@
 /** The interface that every log command implements. Definitions are listed in ../registry.ts. */
+
+import type { SlotRanges } from '../../../shardctrl/index.js';
 import { ByteReader } from '../format/byte-reader.js';
 import { ByteWriter } from '../format/byte-writer.js';
 import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
@@ -30,8 +32,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   encode(command: Command): Buffer;
   /** Decodes a command whose header has been checked. Throws `DecodeError`. */
   decode(bytes: Buffer): Command;
-  /** Returns local work that must finish before `apply`, or null. See `StateMachine.prepare`. */
-  prepare?(state: StoreState, command: Command): Promise<void> | null;
+  /** Returns the slots that `apply` may take out of state `None`. The replica first deletes their unowned rows. */
+  claims?(state: StoreState, command: Command): SlotRanges;
   /** Applies the command at log position `index`. Must be deterministic, and may throw only `CorruptStateError`. */
   apply(state: StoreState, command: Command, index: number): Result;
 }

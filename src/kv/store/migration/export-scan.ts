@@ -2,7 +2,7 @@
  * Reads pages of records on the source of a move: all records through the slot index, or only the dirty ones. The rows
  * of all applied entries must have reached the engine.
  */
-import { eachSlot, type SlotRange, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
+import { type SlotRange, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
 import {
@@ -15,7 +15,6 @@ import {
   parseIdempotencyId,
   recordKey,
   slotIndexKey,
-  slotOfIndex,
 } from '../format/key-layout.js';
 import { encodePageRecord, encodeRemoval, PageKind } from '../format/page-codec.js';
 import { recordFault } from '../format/record-codec.js';
@@ -74,7 +73,6 @@ export async function exportRecords(
 ): Promise<ExportPage> {
   if (cursor !== null && 'changes' in cursor) return exportChanges(state, cursor, maxBytes);
   if (since !== null) return exportChanges(state, { changes: state.dirtyKeys.after(slots, since), next: 0 }, maxBytes);
-  if (cursor === null) for (const slot of eachSlot(slots)) state.exported.evict(slot);
   const at: RecordsCursor = cursor ?? { range: 0, pass: 'keys', from: EMPTY };
   const records: PageRecord[] = [];
   let remainingBytes = maxBytes;
@@ -139,14 +137,9 @@ async function exportKeys(
     const rows = await state.engine.getMany(keys.map(recordKey));
     for (let i = 0; i < keys.length; i++) {
       const row = rows[i];
-      const slot = slotOfIndex(index[i]!.key);
-      if (row === undefined) {
-        if (state.exporting(slot)) state.exported.invalidate(slot);
-        continue;
-      }
+      if (row === undefined) continue;
       const fault = recordFault(keys[i]!, row);
       if (fault !== null) throw new CorruptStateError(fault);
-      if (state.exporting(slot)) state.exported.key(slot, keys[i]!, row);
       const record = encodePageRecord(PageKind.Key, keys[i]!, '', row);
       records.push(record);
       bytes += record.length;
@@ -167,7 +160,6 @@ async function exportIdempotency(state: StoreState, from: Buffer, to: Buffer, ma
       const fault = idempotencyFault(id, value);
       if (fault !== null) throw new CorruptStateError(fault);
       const parsed = parseIdempotencyId(id);
-      if (state.exporting(parsed.slot)) state.exported.addIdempotency(id, parsed, value);
       const record = encodePageRecord(PageKind.Idempotency, parsed.key, parsed.token, value);
       records.push(record);
       bytes += record.length;

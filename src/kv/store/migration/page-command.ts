@@ -6,7 +6,14 @@
  *
  *   body := move:f64 slots list(length:u32 page_record)    -- see ../format/page-codec.ts
  */
-import { containsSlot, type MoveId, type SlotRanges, type SlotResponse, SlotState } from '../../../shardctrl/index.js';
+import {
+  containsSlot,
+  type MoveId,
+  NO_SLOTS,
+  type SlotRanges,
+  type SlotResponse,
+  SlotState,
+} from '../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { DecodeError } from '../format/byte-reader.js';
 import { malformed, readList, readSlots, writeList, writeSlots } from '../format/command-fields.js';
@@ -26,7 +33,7 @@ import {
 } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { checkPage } from './move-guards.js';
-import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlot } from './slot-transitions.js';
+import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlot, type Verdict } from './slot-transitions.js';
 
 export interface PageCommand {
   readonly kind: 'page';
@@ -50,17 +57,21 @@ export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
     slots: readSlots(reader),
     records: readList(reader, () => reader.bytes32('record')),
   }),
+  claims: (state, command) => (verdictOf(state, command) === 'do' ? command.slots : NO_SLOTS),
   apply(state, command) {
     const items = decodeItems(command);
     if (!Array.isArray(items)) return items;
     const { move, slots } = command;
-    const verdict = checkSlots(slots, (slot) => checkPage(state.slots.control, slot, move, state.slots.isEmpty(slot)));
+    const verdict = verdictOf(state, command);
     if (verdict !== 'do') return resultOf(state, move, verdict);
     openImport(state, move, slots);
     for (const item of items) merge(state, item);
     return { kind: 'ok' };
   },
 });
+
+const verdictOf = (state: StoreState, { move, slots }: PageCommand): Verdict =>
+  checkSlots(slots, (slot) => checkPage(state.slots.control, slot, move, state.slots.isEmpty(slot)));
 
 /** Validates all records up front, so that a malformed page imports nothing. */
 function decodeItems({ records, slots }: PageCommand): PageItem[] | Malformed {

@@ -1,5 +1,6 @@
 /**
- * The `purge` command: deletes the records of slots that were migrated away or whose import was aborted.
+ * The `purge` command: deletes the records of slots that were migrated away or whose import was aborted, at
+ * feature level 0. Later levels use `disownSlots` instead.
  *
  * Only the leader reads the records (purge-scan.ts). The command carries their keys, their expiry times and the slot's
  * resulting totals, so replicas delete without lookups. It also carries the slot's digest before the deletion, which
@@ -24,7 +25,6 @@ import {
   slotIndexKey,
 } from '../format/key-layout.js';
 import type { RecordTotals } from '../format/slot-totals.js';
-import type { PurgedIdempotency, PurgedKey } from '../state/purge-batch.js';
 import type { StoreState } from '../state/store-state.js';
 import { mayPurge } from './move-guards.js';
 import { endPurge } from './slot-transitions.js';
@@ -36,6 +36,11 @@ export interface PurgeCommand {
   readonly parts: readonly SlotPurge[];
 }
 
+interface PurgedKey {
+  readonly key: Uint8Array;
+  readonly expiresMs: number;
+}
+
 export interface SlotPurge {
   readonly slot: number;
   /** The part applies only if the slot has this digest. */
@@ -43,7 +48,7 @@ export interface SlotPurge {
   /** The slot's totals afterwards. */
   readonly remaining: RecordTotals;
   readonly keys: readonly PurgedKey[];
-  readonly idempotency: readonly PurgedIdempotency[];
+  readonly idempotency: readonly (PurgedKey & { readonly idempotencyKey: string })[];
 }
 
 /** The result's `left` counts the records that remain in the command's purgeable slots. */
@@ -77,7 +82,7 @@ export const purge = defineCommand<PurgeCommand, { readonly kind: 'purged'; read
   },
 });
 
-function purgeSlot({ rows, slots }: StoreState, { slot, remaining, keys, idempotency }: SlotPurge): void {
+function purgeSlot({ rows, slots, unowned }: StoreState, { slot, remaining, keys, idempotency }: SlotPurge): void {
   for (const { key, expiresMs } of keys) {
     rows.delete(recordKey(key));
     rows.delete(slotIndexKey(slot, key));
@@ -89,6 +94,7 @@ function purgeSlot({ rows, slots }: StoreState, { slot, remaining, keys, idempot
     rows.delete(idempotencyExpiryKey(expiresMs, id));
   }
   slots.setTotals(slot, remaining);
+  unowned.requestCompaction();
 }
 
 function writePart(writer: ByteWriter, { slot, digest, remaining, keys, idempotency }: SlotPurge): void {

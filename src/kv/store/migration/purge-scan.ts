@@ -1,16 +1,12 @@
-/** Builds `purge` commands on the leader, from the export cache or by reading the slots' records. */
-import type { EngineRow } from '../../../raft/index.js';
-import {
-  eachSlot,
-  type MoveId,
-  type SlotRange,
-  type SlotRanges,
-  slotOfKey,
-  slotsOf,
-} from '../../../shardctrl/index.js';
+/**
+ * Builds the `purge` commands of feature level 0 on the leader. All replicas adopt the totals computed here. A slot is
+ * therefore purged only if its records add up to its totals, so that local corruption cannot spread.
+ */
+import type { EngineRow, StateEngine } from '../../../raft/index.js';
+import { eachSlot, type MoveId, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
-import { subtractSum } from '../format/digest.js';
-import { idempotencyFault } from '../format/idempotency-codec.js';
+import { subtractHash } from '../format/digest.js';
+import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../format/idempotency-codec.js';
 import {
   idempotencyStart,
   idOfIdempotencyRow,
@@ -19,70 +15,30 @@ import {
   parseIdempotencyId,
   recordKey,
   slotIndexKey,
-  slotOfIndex,
 } from '../format/key-layout.js';
-import { headFault } from '../format/record-codec.js';
+import { expiresOf, hashRecord, headFault } from '../format/record-codec.js';
 import type { RecordTotals } from '../format/slot-totals.js';
-import {
-  addIdempotency,
-  addKey,
-  addTotals,
-  emptyBatch,
-  emptyTotals,
-  type PurgeBatch,
-  sameCounts,
-  sameTotals,
-} from '../state/purge-batch.js';
 import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { mayPurge } from './move-guards.js';
 import type { PurgeCommand, SlotPurge } from './purge-command.js';
 
-/** The scan position in a slot that needs several commands. */
-interface LargeSlot {
-  readonly slot: number;
-  /** The average record size. */
-  readonly bytes: number;
-  pass: 'keys' | 'idempotency';
-  from: Buffer;
-}
+const ROWS_PER_READ = 256;
 
-/** The remaining batches of a large slot found in the export cache. */
-interface CachedSlot {
-  readonly slot: number;
-  readonly batches: PurgeBatch[];
-}
-
-/** Bounds the record data read for one command. */
-const BATCH_BYTES_MAX = 1024 * 1024;
-const EMPTY = Buffer.alloc(0);
-
-/**
- * One scan over the purgeable slots among `slots`. Entries applied before construction must reach the engine before the
- * first `next()`. A slot that changes later has a different digest and is skipped.
- *
- * All replicas adopt the totals computed here. A slot is therefore purged only if its records add up to its totals, so
- * that local corruption cannot spread.
- */
+/** Entries applied before construction must reach the engine before the first `next()`. */
 export class PurgeScan {
   readonly #state: StoreState;
   readonly #move: MoveId;
-  /** A stack with the lowest slot on top. */
-  readonly #pending: number[] = [];
-  /** Each slot's totals after the commands returned so far. */
-  readonly #totals = new Map<number, RecordTotals>();
-  /** The large slot in progress. */
-  #large: LargeSlot | CachedSlot | null = null;
+  readonly #records: AsyncGenerator<SlotPurge, void>;
 
   constructor(state: StoreState, move: MoveId, slots: SlotRanges) {
+    const { slots: table } = state;
+    const purgeable = [...eachSlot(slots)].filter(
+      (slot) => !table.isEmpty(slot) && mayPurge(table.control, slot, move),
+    );
     this.#state = state;
     this.#move = move;
-    for (const slot of eachSlot(slots)) {
-      if (state.slots.isEmpty(slot) || !mayPurge(state.slots.control, slot, move)) continue;
-      this.#pending.push(slot);
-      this.#totals.set(slot, state.slots.totalsOf(slot));
-    }
-    this.#pending.reverse();
+    this.#records = this.#verifiedRecords(new Map(purgeable.map((slot) => [slot, table.totalsOf(slot)])));
   }
 
   /**
@@ -90,230 +46,93 @@ export class PurgeScan {
    * `CorruptStateError` if a record is corrupt or a slot does not match its totals.
    */
   async next(limit: number): Promise<PurgeCommand | null> {
-    for (;;) {
-      const parts = await this.#nextParts(limit);
-      if (parts.length > 0) return { kind: 'purge', move: this.#move, parts };
-      if (this.#pending.length === 0 && this.#large === null) return null;
-    }
-  }
-
-  #nextParts(limit: number): SlotPurge[] | Promise<SlotPurge[]> {
-    if (this.#large === null) return this.#wholeSlots(limit);
-    return 'batches' in this.#large ? this.#nextCachedPart(this.#large) : this.#nextScannedPart(this.#large, limit);
-  }
-
-  /** Returns no parts if the next slots have changed, or if it started on a large slot instead. */
-  async #wholeSlots(limit: number): Promise<SlotPurge[]> {
-    const slots = this.#takeSlots(limit);
-    const [first] = slots;
-    if (first === undefined) return [];
-    if (!fits(this.#totals.get(first)!, limit)) {
-      await this.#beginLarge(first, limit);
-      return [];
-    }
-    const found = new Map<number, PurgeBatch>();
-    for (const slot of slots) {
-      const batches = this.#takeCached(slot);
-      if (batches?.length === 1) found.set(slot, batches[0]!);
-    }
-    for (const range of slotsOf(slots.filter((slot) => !found.has(slot)))) {
-      const everything = Number.MAX_SAFE_INTEGER;
-      await this.#readKeys(found, range, EMPTY, everything);
-      await this.#readIdempotency(found, range, EMPTY, everything);
-    }
     const parts: SlotPurge[] = [];
-    for (const slot of slots) {
-      if (!this.#isUnchanged(slot)) continue;
-      const records = batchFor(found, slot);
-      this.#assertTotals(slot, records.totals);
-      parts.push(this.#part(slot, records));
+    for (let count = 0; count < limit; count++) {
+      const { done, value } = await this.#records.next();
+      if (done) break;
+      parts.push(parts.at(-1)?.slot === value.slot ? join(parts.pop()!, value) : value);
     }
-    return parts;
+    return parts.length === 0 ? null : { kind: 'purge', move: this.#move, parts };
   }
 
-  /** Takes as many slots as fit in one command, and at least one. */
-  #takeSlots(limit: number): number[] {
-    const slots: number[] = [];
-    const together = emptyTotals();
-    for (let slot = this.#pending.at(-1); slot !== undefined; slot = this.#pending.at(-1)) {
-      if (this.#isUnchanged(slot)) {
-        const { keys, bytes, idempotency } = this.#totals.get(slot)!;
-        together.keys += keys;
-        together.bytes += bytes;
-        together.idempotency += idempotency;
-        if (slots.length > 0 && !fits(together, limit)) break;
-        slots.push(slot);
+  /** If another leader purges a slot meanwhile, the slot's digest makes the remaining commands no-ops. */
+  async *#verifiedRecords(slots: ReadonlyMap<number, RecordTotals>): AsyncGenerator<SlotPurge, void> {
+    const { engine, slots: table } = this.#state;
+    for (const [slot, totals] of slots) {
+      const isUnchanged = (): boolean =>
+        mayPurge(table.control, slot, this.#move) && table.hasDigest(slot, totals.digest);
+      try {
+        await verifySlot(engine, slot, totals);
+        if (isUnchanged()) yield* eachRecord(engine, slot, totals);
+      } catch (error) {
+        if (isUnchanged() || !(error instanceof CorruptStateError)) throw error;
       }
-      this.#pending.pop();
     }
-    return slots;
-  }
-
-  #takeCached(slot: number): PurgeBatch[] | null {
-    return this.#state.exported.take(slot, this.#totals.get(slot)!);
-  }
-
-  async #beginLarge(slot: number, limit: number): Promise<void> {
-    const batches = this.#takeCached(slot);
-    if (batches?.every(({ totals }) => totals.keys + totals.idempotency <= limit) === true) {
-      this.#large = { slot, batches };
-      return;
-    }
-    const totals = this.#totals.get(slot)!;
-    const bytes = totals.bytes / (totals.keys + totals.idempotency);
-    if (await this.#verifyLargeSlot(slot, bytes, limit)) this.#large = { slot, bytes, pass: 'keys', from: EMPTY };
-  }
-
-  #nextCachedPart({ slot, batches }: CachedSlot): SlotPurge[] {
-    const batch = this.#isUnchanged(slot) ? batches.shift() : undefined;
-    if (batch !== undefined) return [this.#part(slot, batch)];
-    this.#large = null;
-    return [];
-  }
-
-  /** Checks a slot against its totals before any of it is deleted. Returns false if the slot changed meanwhile. */
-  async #verifyLargeSlot(slot: number, bytes: number, limit: number): Promise<boolean> {
-    const all = emptyTotals();
-    const whole: LargeSlot = { slot, bytes, pass: 'keys', from: EMPTY };
-    for (;;) {
-      const { found, next } = await this.#chunk(whole, limit);
-      if (!this.#isUnchanged(slot)) return false;
-      addTotals(all, found.totals);
-      if (next === null) break;
-      Object.assign(whole, next);
-    }
-    this.#assertTotals(slot, all);
-    return true;
-  }
-
-  async #nextScannedPart(large: LargeSlot, limit: number): Promise<SlotPurge[]> {
-    const { slot } = large;
-    const { found, next } = await this.#chunk(large, limit);
-    if (!this.#isUnchanged(slot)) {
-      this.#large = null;
-      return [];
-    }
-    if (next === null) this.#large = null;
-    else Object.assign(large, next);
-    return found.keys.length + found.idempotency.length === 0 ? [] : [this.#part(slot, found)];
-  }
-
-  #part(slot: number, { keys, idempotency, totals }: PurgeBatch): SlotPurge {
-    return { slot, digest: this.#totals.get(slot)!.digest, remaining: this.#subtract(slot, totals), keys, idempotency };
-  }
-
-  /** Reads part of a large slot. `next` is null at its end. */
-  async #chunk(
-    { slot, bytes, pass, from }: LargeSlot,
-    limit: number,
-  ): Promise<{ readonly found: PurgeBatch; readonly next: Pick<LargeSlot, 'pass' | 'from'> | null }> {
-    const count = Math.max(1, Math.min(limit, Math.floor(BATCH_BYTES_MAX / bytes)));
-    const read = pass === 'keys' ? this.#readKeys : this.#readIdempotency;
-    const found = new Map<number, PurgeBatch>();
-    const last = await read.call(this, found, [slot, slot], from, count);
-    const next: Pick<LargeSlot, 'pass' | 'from'> | null =
-      last !== null ? { pass, from: keyAfter(last) } : pass === 'keys' ? { pass: 'idempotency', from: EMPTY } : null;
-    return { found: batchFor(found, slot), next };
-  }
-
-  /** Adds records to `found`. Returns the last row key if there may be more. */
-  async #readKeys(
-    found: Map<number, PurgeBatch>,
-    range: SlotRange,
-    from: Buffer,
-    limit: number,
-  ): Promise<Buffer | null> {
-    const index = await this.#rows(slotIndexKey, range, from, limit);
-    const perRead = Math.min(index.length, recordsPerRead(this.#state.slots.rangeTotals([range]).bytes));
-    for (let i = 0; i < index.length; i += perRead) await this.#readRecords(found, index.slice(i, i + perRead));
-    return index.length === limit ? index.at(-1)!.key : null;
-  }
-
-  async #readRecords(found: Map<number, PurgeBatch>, index: readonly EngineRow[]): Promise<void> {
-    const keys = index.map(({ key }) => keyOfSlotIndex(key));
-    const rows = await this.#state.engine.getMany(keys.map(recordKey));
-    for (const [i, key] of keys.entries()) {
-      const slot = slotOfIndex(index[i]!.key);
-      if (!this.#isUnchanged(slot)) continue;
-      const row = rows[i];
-      if (row === undefined || slotOfKey(key) !== slot)
-        throw new CorruptStateError(`slot ${slot}: slot index row has no record`);
-      const fault = headFault(key, row);
-      if (fault !== null) throw new CorruptStateError(fault);
-      addKey(batchFor(found, slot), key, row);
-    }
-  }
-
-  /** Like `#readKeys`, for idempotency records. */
-  async #readIdempotency(
-    found: Map<number, PurgeBatch>,
-    range: SlotRange,
-    from: Buffer,
-    limit: number,
-  ): Promise<Buffer | null> {
-    const rows = await this.#rows(idempotencyStart, range, from, limit);
-    for (const { key: rowKey, value } of rows) {
-      const id = idOfIdempotencyRow(rowKey);
-      const parsed = parseIdempotencyId(id);
-      if (!this.#isUnchanged(parsed.slot)) continue;
-      const fault = idempotencyFault(id, value);
-      if (fault !== null) throw new CorruptStateError(fault);
-      addIdempotency(batchFor(found, parsed.slot), id, parsed, value);
-    }
-    return rows.length === limit ? rows.at(-1)!.key : null;
-  }
-
-  #rows(
-    startOf: (slot: number) => Buffer,
-    [first, last]: SlotRange,
-    from: Buffer,
-    limit: number,
-  ): Promise<EngineRow[]> {
-    const start = startOf(first);
-    const gte = from.compare(start) > 0 ? from : start;
-    return this.#state.engine.range({ gte, lt: startOf(last + 1), limit });
-  }
-
-  /** False if another leader has purged the slot or a new move has started on it. */
-  #isUnchanged(slot: number): boolean {
-    const { slots } = this.#state;
-    return mayPurge(slots.control, slot, this.#move) && slots.hasDigest(slot, this.#totals.get(slot)!.digest);
-  }
-
-  #assertTotals(slot: number, read: RecordTotals): void {
-    const expected = this.#totals.get(slot)!;
-    if (sameTotals(read, expected)) return;
-    throw new CorruptStateError(
-      `slot ${slot} has ${read.keys} keys, ${read.idempotency} idempotency records and ${read.bytes} bytes; ` +
-        `expected ${expected.keys}, ${expected.idempotency} and ${expected.bytes}` +
-        (sameCounts(read, expected) ? ' with a different digest' : ''),
-    );
-  }
-
-  /** Subtracts `purged` from the slot's totals and returns the remainder. */
-  #subtract(slot: number, purged: RecordTotals): RecordTotals {
-    const before = this.#totals.get(slot)!;
-    const digest = before.digest.slice();
-    subtractSum(digest, purged.digest, 0);
-    const left: RecordTotals = {
-      keys: before.keys - purged.keys,
-      bytes: before.bytes - purged.bytes,
-      idempotency: before.idempotency - purged.idempotency,
-      digest,
-    };
-    this.#totals.set(slot, left);
-    return left;
   }
 }
 
-const fits = ({ keys, bytes, idempotency }: RecordTotals, limit: number): boolean =>
-  keys + idempotency <= limit && bytes <= BATCH_BYTES_MAX;
+const join = (first: SlotPurge, second: SlotPurge): SlotPurge => ({
+  ...first,
+  remaining: second.remaining,
+  keys: [...first.keys, ...second.keys],
+  idempotency: [...first.idempotency, ...second.idempotency],
+});
 
-function batchFor(found: Map<number, PurgeBatch>, slot: number): PurgeBatch {
-  let batch = found.get(slot);
-  if (batch === undefined) {
-    batch = emptyBatch();
-    found.set(slot, batch);
+async function verifySlot(engine: StateEngine, slot: number, totals: RecordTotals): Promise<void> {
+  let left = totals;
+  for await (const { remaining } of eachRecord(engine, slot, totals)) left = remaining;
+  if ([left.keys, left.bytes, left.idempotency, ...left.digest].some((value) => value !== 0))
+    throw new CorruptStateError(`slot ${slot} has ${totals.keys - left.keys} keys, which do not match its totals`);
+}
+
+/** Yields one part per record, each of which applies after the one before. */
+async function* eachRecord(engine: StateEngine, slot: number, totals: RecordTotals): AsyncGenerator<SlotPurge, void> {
+  let remaining = totals;
+  /** The record's hash must be in `hash` (see digest.ts). */
+  const subtract = (count: 'keys' | 'idempotency', bytes: number): SlotPurge => {
+    const { digest } = remaining;
+    remaining = { ...remaining, [count]: remaining[count] - 1, bytes: remaining.bytes - bytes, digest: digest.slice() };
+    subtractHash(remaining.digest, 0);
+    return { slot, digest, remaining, keys: [], idempotency: [] };
+  };
+  for await (const index of pages(engine, slotIndexKey, slot, Math.min(ROWS_PER_READ, recordsPerRead(totals.bytes)))) {
+    const keys = index.map(({ key }) => keyOfSlotIndex(key));
+    for (const [i, row] of (await engine.getMany(keys.map(recordKey))).entries()) {
+      const key = keys[i]!;
+      if (row === undefined || slotOfKey(key) !== slot)
+        throw new CorruptStateError(`slot ${slot}: slot index row has no record`);
+      assertIntact(headFault(key, row));
+      hashRecord(key, row);
+      yield { ...subtract('keys', key.length + row.length), keys: [{ key, expiresMs: expiresOf(row) }] };
+    }
   }
-  return batch;
+  if (totals.idempotency === 0) return;
+  for await (const rows of pages(engine, idempotencyStart, slot, ROWS_PER_READ)) {
+    for (const { key: rowKey, value: row } of rows) {
+      const id = idOfIdempotencyRow(rowKey);
+      assertIntact(idempotencyFault(id, row));
+      const { key, token } = parseIdempotencyId(id);
+      const idempotency = [{ key, idempotencyKey: token, expiresMs: idempotencyExpires(row) }];
+      hashIdempotency(id, row);
+      yield { ...subtract('idempotency', id.length + row.length), idempotency };
+    }
+  }
+}
+
+async function* pages(
+  engine: StateEngine,
+  startOf: (slot: number) => Buffer,
+  slot: number,
+  limit: number,
+): AsyncGenerator<EngineRow[], void> {
+  for (let gte = startOf(slot); ; ) {
+    const rows = await engine.range({ gte, lt: startOf(slot + 1), limit });
+    yield rows;
+    if (rows.length < limit) return;
+    gte = keyAfter(rows.at(-1)!.key);
+  }
+}
+
+function assertIntact(fault: string | null): void {
+  if (fault !== null) throw new CorruptStateError(fault);
 }

@@ -10,6 +10,7 @@ import {
   eachSlot,
   type MoveId,
   MoveOutcome,
+  NO_SLOTS,
   type SlotRanges,
   type SlotResponse,
   SlotState,
@@ -17,7 +18,7 @@ import {
 import { defineCommand } from '../commands/definition.js';
 import type { StoreState } from '../state/store-state.js';
 import { endImport, MOVE_CODEC } from './slot-commands.js';
-import { checkSlots, SLOT_RESULTS, startMove, stepSlots } from './slot-transitions.js';
+import { checkSlots, disownSlots, SLOT_RESULTS, startMove, stepSlots } from './slot-transitions.js';
 
 interface Step<Kind = string> {
   readonly kind: Kind;
@@ -29,7 +30,7 @@ const COMMON = { level: 1, results: SLOT_RESULTS, ...MOVE_CODEC };
 
 /**
  * Returns how far the restore has come on this shard: `do` if it has not begun, `frozen` while the slots are closed,
- * `aborted` while they are being purged, `stale` once it has ended, and `busy` if the shard does not own them yet.
+ * `aborted` once their records are discarded, `stale` once it has ended, and `busy` if the shard does not own them yet.
  */
 function progressOf({ slots: { control } }: StoreState, { move, slots }: Step) {
   return checkSlots(slots, (slot) => {
@@ -80,7 +81,7 @@ export const restoreOpen = defineCommand<OpenCommand, SlotResponse>({
   }),
   apply(state, command, index) {
     if (progressOf(state, command) !== 'frozen') return { kind: 'stale' };
-    leaveImport(state, command, SlotState.Own, MoveOutcome.Installed);
+    leaveImport(state, command, MoveOutcome.Installed);
     state.revision = Math.max(state.revision, command.revision);
     state.clockMs = Math.max(state.clockMs, command.clockMs);
     // The keys appeared without events, so no watch may continue past this entry.
@@ -90,8 +91,8 @@ export const restoreOpen = defineCommand<OpenCommand, SlotResponse>({
 });
 
 /**
- * Serves the slots again, and fences a late `restore_close`. With `discard`, it first leaves their records to the purge
- * task, and returns `busy` until it is repeated after the purge.
+ * Serves the slots again, and fences a late `restore_close`. With `discard`, it first disowns their records and returns
+ * `busy`, and must then be repeated.
  */
 export const restoreCancel = defineCommand<Step<'restore_cancel'> & { readonly discard: boolean }, SlotResponse>({
   ...COMMON,
@@ -102,17 +103,21 @@ export const restoreCancel = defineCommand<Step<'restore_cancel'> & { readonly d
     writer.u8(Number(command.discard));
   },
   read: (reader) => ({ ...MOVE_CODEC.read(reader), discard: reader.u8('discard') === 1 }),
+  claims: (state, command) => (progressOf(state, command) === 'aborted' ? command.slots : NO_SLOTS),
   apply(state, command) {
     const progress = progressOf(state, command);
     if (progress === 'stale' || progress === 'busy') return { kind: progress };
-    const mustPurge = command.discard && progress !== 'do' && state.slots.rangeTotals(command.slots).bytes > 0;
-    if (mustPurge && progress === 'aborted') return { kind: 'busy' };
-    leaveImport(state, command, mustPurge ? SlotState.None : SlotState.Own, MoveOutcome.Aborted);
-    return { kind: mustPurge ? 'busy' : 'ok' };
+    if (command.discard && progress !== 'do' && state.slots.rangeTotals(command.slots).bytes > 0) {
+      endImport(state, command.slots);
+      disownSlots(state, command.slots, command.move, MoveOutcome.Aborted);
+      return { kind: 'busy' };
+    }
+    leaveImport(state, command, MoveOutcome.Aborted);
+    return { kind: 'ok' };
   },
 });
 
-function leaveImport(state: StoreState, { move, slots }: Step, next: SlotState, outcome: MoveOutcome): void {
+function leaveImport(state: StoreState, { move, slots }: Step, outcome: MoveOutcome): void {
   endImport(state, slots);
-  stepSlots(state, slots, { state: next, outcome, move: 0, highestMove: move });
+  stepSlots(state, slots, { state: SlotState.Own, outcome, move: 0, highestMove: move });
 }

@@ -35,6 +35,7 @@ import { clearChanges } from './forget-command.js';
 import * as guards from './move-guards.js';
 import {
   checkSlots,
+  disownSlots,
   endPurge,
   recordArrival,
   recordFreeze,
@@ -178,7 +179,7 @@ export const thaw = defineStep<Step<'thaw'>>({
   },
 });
 
-/** Destination: aborts the move. Records already imported stay until they are purged. */
+/** Destination: aborts the move. At feature level 0, imported records stay in the totals until they are purged. */
 export const abortImport = defineStep<Step<'abort_import'>>({
   kind: 'abort_import',
   tag: 15,
@@ -186,7 +187,8 @@ export const abortImport = defineStep<Step<'abort_import'>>({
   guard: guards.checkAbortImport,
   apply(state, { move, slots }) {
     endImport(state, slots);
-    stepSlots(state, slots, { state: SlotState.None, outcome: MoveOutcome.Aborted, move: 0, highestMove: move });
+    if (state.level > 0) disownSlots(state, slots, move, MoveOutcome.Aborted);
+    else stepSlots(state, slots, { state: SlotState.None, outcome: MoveOutcome.Aborted, move: 0, highestMove: move });
     return { kind: 'aborted' };
   },
 });
@@ -204,7 +206,7 @@ export const unfreeze = defineStep<Step<'unfreeze'>>({
   },
 });
 
-/** Source: releases slots that the destination has installed, which allows their records to be purged. */
+/** Source: releases slots that the destination has installed, which allows their rows to be deleted. */
 export const deleteSlots = defineStep<Step<'delete'>>({
   kind: 'delete',
   tag: 17,
@@ -223,8 +225,12 @@ export const deleteSlots = defineStep<Step<'delete'>>({
     if (install !== undefined) state.history.append({ kind: 'departed', slots, install });
     state.splits.delete(state.rows, splitKey(move));
     clearChanges(state, state.dirtyKeys, slots);
-    stepSlots(state, slots, { state: SlotState.Purging, outcome: MoveOutcome.Given });
-    endPurge(state, move, slots);
+    if (state.level > 0) {
+      disownSlots(state, slots, move, MoveOutcome.Given);
+    } else {
+      stepSlots(state, slots, { state: SlotState.Purging, outcome: MoveOutcome.Given });
+      endPurge(state, move, slots);
+    }
     return { kind: 'ok' };
   },
 });

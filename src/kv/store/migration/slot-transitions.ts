@@ -91,16 +91,17 @@ export function stepSlots(state: StoreState, slots: SlotRanges, step: SlotStep):
   for (const slot of eachSlot(slots)) stepSlot(state, slot, step);
 }
 
-/** Changes a slot's state and updates what depends on it: expiry hints, the export cache and receipts. */
+/** Changes a slot's state and updates what depends on it: expiry hints and receipts. */
 export function stepSlot(state: StoreState, slot: number, step: SlotStep): void {
   const { control } = state.slots;
   const wasServed = control.serves(slot);
   const obsoleteMove = state.slots.step(slot, step);
+  if (control.state[slot] !== SlotState.None && state.unowned.marked.hasSlot(slot))
+    throw new Error(`invariant: slot ${slot} was claimed before its unowned rows were deleted`);
   if (!wasServed && control.serves(slot)) {
     state.due.keys.slotServed();
     state.due.idempotency.slotServed();
   }
-  if (step.state === SlotState.Own || step.state === SlotState.None) state.exported.evict(slot);
   if (obsoleteMove !== 0) state.receipts.drop(state.rows, obsoleteMove);
 }
 

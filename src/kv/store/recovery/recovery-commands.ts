@@ -6,6 +6,7 @@
  *   reassign    := move:f64 revision:f64 forced:u8 serves:u8 [slots]
  */
 import {
+  ALL_SLOTS,
   containsSlot,
   type MoveId,
   MoveOutcome,
@@ -13,11 +14,12 @@ import {
   SLOT_COUNT,
   type SlotRanges,
   SlotState,
+  subtractSlots,
 } from '../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { readSlots, writeSlots } from '../format/command-fields.js';
 import { splitKey } from '../format/key-layout.js';
-import { stepSlot } from '../migration/slot-transitions.js';
+import { disownSlots, stepSlot } from '../migration/slot-transitions.js';
 import type { StoreState } from '../state/store-state.js';
 
 const { None, Own, Frozen, Purging, Importing } = SlotState;
@@ -62,7 +64,7 @@ export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly
   },
 });
 
-/** Ends all moves and serves exactly `slots`. The records of other slots are purged like those of an aborted import. */
+/** Ends all moves, serves `slots` and disowns all others. */
 export const reassign = defineCommand<ReassignCommand, Outcome>({
   kind: 'reassign',
   tag: 51,
@@ -82,6 +84,7 @@ export const reassign = defineCommand<ReassignCommand, Outcome>({
     forced: reader.u8('forced') === 1,
     slots: reader.u8('serves') === 1 ? readSlots(reader) : NO_SLOTS,
   }),
+  claims: (state, { move, slots }) => (isSuperseded(state, move) ? NO_SLOTS : slots),
   apply(state, { move, revision, forced, slots }, index) {
     if (isSuperseded(state, move)) return { kind: 'stale' };
     const { control } = state.slots;
@@ -91,8 +94,9 @@ export const reassign = defineCommand<ReassignCommand, Outcome>({
       // Watchers cannot follow a slot that arrives or departs without a marker.
       breaksHistory ||= owns !== control.serves(slot) || control.state[slot] === Frozen;
       state.importMarks.close(slot);
-      stepSlot(state, slot, { state: owns ? Own : None, outcome: MoveOutcome.Open, move: 0, highestMove: move });
+      if (owns) stepSlot(state, slot, { state: Own, outcome: MoveOutcome.Open, move: 0, highestMove: move });
     }
+    disownSlots(state, subtractSlots(ALL_SLOTS, slots), move, MoveOutcome.Open);
     for (const prepared of state.txns.allPrepared()) {
       if (prepared.keys.some(({ slot }) => !control.serves(slot))) state.txns.unlock(state.rows, prepared);
     }

@@ -16,7 +16,6 @@ import { LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layou
 import type { NotServing } from '../format/types.js';
 import { ChangeTable } from './change-table.js';
 import { DueHint } from './due-hint.js';
-import { ExportCache } from './export-cache.js';
 import { Handoffs } from './handoffs.js';
 import { History } from './history.js';
 import { ImportHighWaterMarks } from './import-high-water-marks.js';
@@ -42,7 +41,6 @@ export class StoreState {
   /** True once a `forget` without rows has made the change tables equal on all replicas. Not replicated. */
   changeTablesReset = false;
   readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
-  readonly exported: ExportCache = new ExportCache();
   readonly receipts: Receipts;
   readonly splits: MemoryTable<PendingSplit>;
   readonly txns: TxnTable;

@@ -8,7 +8,6 @@ import type { EngineRow, StateRows } from '../../../raft/index.js';
 import { eachSlot, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
 import { historyKey, slotOfRow, Table, tableStart } from '../format/key-layout.js';
-import { type RowReader, tableRows } from './slot-table.js';
 
 const MARKER_KEY = tableStart(Table.Unowned);
 const BITMAP_BYTES = SLOT_COUNT / 8;
@@ -127,12 +126,6 @@ export function decodeMarker(row: Buffer): { readonly marked: RowSet; readonly b
   const bytes = reader.count('bytes');
   const historyEnd = reader.count('history end');
   return { bytes, marked: new RowSet(Uint8Array.from(reader.raw(BITMAP_BYTES, 'slots')), historyEnd) };
-}
-
-/** Returns the unowned rows of an engine snapshot. Rejects with `CorruptStateError`. */
-export async function readUnownedRows(snapshot: RowReader): Promise<RowSet> {
-  const [marker] = await tableRows(snapshot, Table.Unowned);
-  return marker === undefined ? RowSet.EMPTY : decodeMarker(marker.value).marked;
 }
 
 /** Implements `StateMachine.snapshotFilter`. The marker sorts before every row that it marks. */

@@ -18,7 +18,7 @@ import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyStart, slotIndexKey } from '../format/key-layout.js';
 import { type SlotArrays, totalsOf } from '../format/slot-totals.js';
 import { BLOCK_SLOTS, BLOCKS } from '../state/slot-control.js';
-import { type AfterPage, eachRow } from './each-row.js';
+import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
 import { type Finding, Findings } from './findings.js';
 import { hashMemoryState, type MemoryState } from './memory-state.js';
 import { listRecords, type RecordListing } from './record-listing.js';
@@ -29,7 +29,7 @@ import { readStoredState, type StoredState } from './stored-state.js';
 export interface CheckpointRequest {
   /** Whether to scan all records in addition to the metadata. */
   readonly records: boolean;
-  /** Slots that must have been purged from this shard. */
+  /** Slots that must have no rows on this shard, except those that are marked for deletion. */
   readonly gone: SlotRanges;
 }
 
@@ -58,6 +58,7 @@ const slotsOfBlock = (block: number): SlotRange => [block * BLOCK_SLOTS, (block 
 
 export class Checkpoint {
   readonly #snapshot: EngineSnapshot;
+  readonly #source: ScanSource;
   readonly #memory: MemoryState;
   /** Replaced with the recomputed totals after a record scan. */
   #totals: SlotArrays;
@@ -65,6 +66,7 @@ export class Checkpoint {
 
   constructor(snapshot: EngineSnapshot, memory: MemoryState) {
     this.#snapshot = snapshot;
+    this.#source = { range: (range) => snapshot.range(range), unowned: memory.unowned };
     this.#memory = memory;
     this.#totals = memory.totals;
   }
@@ -122,7 +124,7 @@ export class Checkpoint {
     if (!records) return this.#findLeftovers(gone, stored, findings, afterPage);
     const scan = new RecordScan(findings);
     this.#scan = scan;
-    if (!(await scan.run(this.#snapshot, afterPage))) return null;
+    if (!(await scan.run(this.#source, afterPage))) return null;
     this.#totals = scan.totals;
     const odd = checkRecords(scan, this.#memory, findings);
     const leftovers = await this.#findLeftovers(gone, stored, findings, afterPage);
@@ -162,7 +164,7 @@ export class Checkpoint {
         [idempotencyStart(first), idempotencyStart(last + 1)],
       ];
       for (const [from, to] of rows) {
-        if (!(await eachRow(this.#snapshot, from, to, afterPage, ({ key }) => count(key.readUInt16BE(1))))) return null;
+        if (!(await eachRow(this.#source, from, to, afterPage, ({ key }) => count(key.readUInt16BE(1))))) return null;
       }
       for (let slot = first; slot <= last; slot++) {
         if (!this.#reportLeftovers(slot, leftovers.get(slot) ?? 0, stored, findings)) leftovers.delete(slot);
@@ -193,7 +195,7 @@ export class Checkpoint {
 
   /** Lists the records of `slots`. Returns null if cancelled. */
   list(slots: SlotRanges, afterPage: AfterPage): Promise<RecordListing | null> {
-    return listRecords(this.#snapshot, slots, afterPage);
+    return listRecords(this.#source, slots, afterPage);
   }
 
   close(): Promise<void> {

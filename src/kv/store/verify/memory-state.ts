@@ -8,6 +8,7 @@ import type { SlotArrays } from '../format/slot-totals.js';
 import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.js';
 import { hashSlot } from '../state/slot-hash.js';
 import { type Meta, type StoreState, stateHashOf } from '../state/store-state.js';
+import type { RowSet } from '../state/unowned-rows.js';
 import type { AfterPage } from './each-row.js';
 import { copySlotArrays } from './slot-arrays.js';
 
@@ -18,6 +19,8 @@ export interface MemoryState {
   /** The hash of the dirty keys, tombstones and receipts. */
   readonly migrationHash: string;
   readonly meta: Meta;
+  /** Differs between replicas. */
+  readonly unowned: RowSet;
 }
 
 export function copyMemoryState(state: StoreState, index: number): MemoryState {
@@ -28,6 +31,7 @@ export function copyMemoryState(state: StoreState, index: number): MemoryState {
     control: slots.control.copy(),
     migrationHash: state.migrationHash(),
     meta: { revision, clockMs, level },
+    unowned: state.unowned.marked,
   };
 }
 

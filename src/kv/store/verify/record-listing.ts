@@ -16,8 +16,7 @@ import {
   tableStart,
 } from '../format/key-layout.js';
 import { hashRecord, headFault, recordFault, revisionOf } from '../format/record-codec.js';
-import type { RowReader } from '../state/slot-table.js';
-import { type AfterPage, eachRow } from './each-row.js';
+import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
 
 export interface ListedRecord {
   readonly slot: number;
@@ -69,7 +68,7 @@ class Listing {
 
 /** Returns null if cancelled. */
 export async function listRecords(
-  reader: RowReader,
+  reader: ScanSource,
   slots: SlotRanges,
   afterPage: AfterPage,
 ): Promise<RecordListing | null> {
@@ -97,7 +96,7 @@ export async function listRecords(
 }
 
 /** Returns the slots' keys according to the slot index, or null if cancelled. */
-async function keysByIndex(reader: RowReader, slots: SlotRanges, afterPage: AfterPage): Promise<Set<string> | null> {
+async function keysByIndex(reader: ScanSource, slots: SlotRanges, afterPage: AfterPage): Promise<Set<string> | null> {
   const keys = new Set<string>();
   for (const [first, last] of slots) {
     const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), afterPage, (row) => {
@@ -122,7 +121,7 @@ function listedRecord(slot: number, row: Buffer, value: Buffer, isIndexed: boole
 }
 
 async function listIdempotency(
-  reader: RowReader,
+  reader: ScanSource,
   slots: SlotRanges,
   afterPage: AfterPage,
   listing: Listing,

@@ -14,8 +14,7 @@ import {
 } from '../format/key-layout.js';
 import { expiresOf, hashRecord, headFault, recordFault, revisionOf, slotOf } from '../format/record-codec.js';
 import type { SlotArrays } from '../format/slot-totals.js';
-import type { RowReader } from '../state/slot-table.js';
-import { type AfterPage, eachRow } from './each-row.js';
+import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
 import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
 import { countRecord, newSlotArrays } from './slot-arrays.js';
@@ -38,7 +37,7 @@ export class RecordScan {
   }
 
   /** Returns false if cancelled. */
-  async run(reader: RowReader, afterPage: AfterPage): Promise<boolean> {
+  async run(reader: ScanSource, afterPage: AfterPage): Promise<boolean> {
     const tables: readonly (readonly [number, (key: Buffer, value: Buffer) => void])[] = [
       [Table.Record, (key, value) => this.#record(keyOfRecord(key), value)],
       [Table.SlotIndex, (key, value) => this.#indexed(key, value)],

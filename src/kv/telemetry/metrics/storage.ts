@@ -1,6 +1,7 @@
 /** The metrics of stored data, the write-ahead log and the disk. */
 import type { LogStorage } from '../../../raft/index.js';
 import { stateBytesOf } from '../../compaction/compactor.js';
+import { kvMachineOf, shardReplicas } from '../../replica/state-access.js';
 import { counter, gauge, histogram, type Metric } from './metric.js';
 import { type MetricSources, perReplica, perShard } from './sources.js';
 
@@ -19,6 +20,11 @@ export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] =
     'quorate_state_bytes',
     "Size of the replica's database on disk",
     perReplica(node, ({ group }) => stateBytesOf(node.host, group)),
+  ),
+  gauge(
+    'quorate_cleanup_pending_bytes',
+    'Size of moved data whose space is not reclaimed yet, including retired shards',
+    () => shardReplicas(node.host).reduce((sum, replica) => sum + kvMachineOf(replica).unowned.bytes, 0),
   ),
   gauge('quorate_log_bytes', 'Size of the write-ahead log on disk', () => log.stats().bytes),
   gauge('quorate_log_segments', 'Segments of the write-ahead log', () => log.stats().segments),

@@ -198,6 +198,17 @@ export class AppliedState implements ViewableRows {
     this.#open.views.push(taken);
   }
 
+  async writeNow(): Promise<void> {
+    const snapshot = await new Promise<EngineSnapshot | null>((resolve) => {
+      if (this.#closed) return resolve(null);
+      // An empty round with a view is written at once, and reports when it has been.
+      this.view(resolve);
+      this.endRound(this.#open.meta ?? (this.#sealed.at(-1) ?? this.#inFlight)?.meta ?? this.#written);
+    });
+    if (snapshot === null) throw new Error('the applied state is closed');
+    await snapshot.close();
+  }
+
   /** True if the last applied entry requested a view, which must end the round. */
   get viewRequested(): boolean {
     return this.#open.views.length > 0;

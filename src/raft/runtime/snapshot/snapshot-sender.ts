@@ -39,6 +39,8 @@ interface SnapshotSenderOptions {
   readonly send: (to: NodeId, frame: Buffer) => boolean;
   /** See `StateMachine.checkRow`. */
   readonly checkRow: (row: EngineRow) => string | null;
+  /** See `StateMachine.snapshotFilter`. */
+  readonly includes?: ((row: EngineRow) => boolean) | undefined;
   /** Called after `done` if a row is corrupt or unreadable. */
   readonly failed: (error: Error) => void;
   readonly done: (ok: boolean, reason: string) => void;
@@ -139,6 +141,7 @@ export class SnapshotSender {
     for (const row of rows) {
       const fault = this.#options.checkRow(row);
       if (fault !== null) return this.#fail(`local row is corrupt: ${fault}`, new ReplicaCorruptError(fault));
+      if (this.#options.includes?.(row) === false) continue;
       this.#crc = crc32c(row.value, crc32c(row.key, this.#crc));
       page.push([row.key, row.value]);
     }

@@ -16,6 +16,8 @@ interface SnapshotSendersOptions {
   readonly leaderTerm: () => Term | null;
   /** See `StateMachine.checkRow`. */
   readonly checkRow: (row: EngineRow) => string | null;
+  /** See `StateMachine.snapshotFilter`. */
+  readonly newFilter?: () => ((row: EngineRow) => boolean) | undefined;
   readonly started: (to: ReplicaId, node: NodeId, meta: AppliedMeta) => void;
   /** `at` is the snapshot's index. */
   readonly done: (to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string) => void;
@@ -108,6 +110,7 @@ export class SnapshotSenders {
       clock,
       send,
       checkRow,
+      includes: this.#options.newFilter?.(),
       failed: (error) => failed(engine, error),
       done: (ok, reason) => {
         this.#senders.delete(to);

@@ -36,6 +36,23 @@ describe('reshard', () => {
   const isDryRun = (request: RecordedRequest) =>
     request.method === 'POST' && JSON.parse(String(request.body)).dry_run === true;
 
+  const withCleanup = (state: string, phase: string) => ({
+    ...DONE,
+    serving: true,
+    cleanup: { state, replicas: [{ shard: 's1', node: 'n1', phase, bytes: 9 }], unreachable: [] },
+  });
+
+  test('status tells serving from reclaimed space', async () => {
+    const { rows } = await runAgainst(() => json(200, withCleanup('running', 'deleting')), ['reshard', 'status']);
+    expect(rows.slice(-2)).toEqual([['serving from the new owners'], ['reclaiming space on 1 replica']]);
+  });
+
+  test('cleanup --watch waits for the plan and the cleanup, but not for retired shards', async () => {
+    const states = [plan('running', []), withCleanup('running', 'compacting'), withCleanup('retained', 'retained')];
+    const { exit, rows } = await runAgainst(() => json(200, states.shift()), ['reshard', 'cleanup', '--watch']);
+    expect([exit, rows[0]]).toEqual([0, ['space reclaimed; s1 kept until the watch history expires']]);
+  });
+
   test('--dry-run shows the plan and starts nothing', async () => {
     const { exit, rows, err, requests } = await runAgainst(
       () => json(200, DRAFT),

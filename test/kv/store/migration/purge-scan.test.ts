@@ -30,19 +30,13 @@ async function batchSizes(shard: Machine, limit: number): Promise<number[]> {
 describe('a purge command', () => {
   it.each([
     [8, [8]],
-    [7, [4, 4]],
+    [7, [7, 1]],
     [2, [2, 2, 2, 2]],
     [1, times(8, () => 1)],
   ])('combines or splits slots to hold up to %i records', async (limit, counts) => {
     expect(await batchSizes(await released(...idempotentPuts('{a}', 2), ...idempotentPuts('{b}', 2)), limit)).toEqual(
       counts,
     );
-  });
-
-  it('covers at most 1 MiB of values', async () => {
-    const large = (tag: string, count: number) => times(count, (i) => put(`${tag}${i}`, 'v'.repeat(400_000)));
-    expect(await batchSizes(await released(...large('{a}', 2), ...large('{b}', 2)), 100)).toEqual([2, 2]);
-    expect(await batchSizes(await released(...large('{a}', 5)), 100)).toEqual([2, 2, 1]);
   });
 
   it('returns the remaining count and does not restore totals on replay', async () => {
@@ -88,10 +82,9 @@ describe('a purge command', () => {
 
 describe('PurgeScan', () => {
   it.each([
-    ['a small slot', 9, 1],
-    ['a large slot for the first time', 2, 1],
-    ['a large slot to remove it', 2, 3],
-  ])('tolerates another purge while it reads %s', async (_, limit, nth) => {
+    ['verifies', 1],
+    ['lists', 2],
+  ])('tolerates another purge while it %s a slot', async (_, nth) => {
     const shard = await released(...idempotentPuts('{a}', 3));
     const other = (await shard.machine.scanForPurge(7, A).next(1))!;
     const getMany = shard.engine.getMany.bind(shard.engine);
@@ -100,7 +93,7 @@ describe('PurgeScan', () => {
       if (++reads === nth) await shard.run(other);
       return getMany(keys);
     });
-    expect(await shard.machine.scanForPurge(7, A).next(limit)).toBeNull();
+    expect(await shard.machine.scanForPurge(7, A).next(9)).toBeNull();
     expect(await batchSizes(shard, 9)).toEqual([5]);
   });
 

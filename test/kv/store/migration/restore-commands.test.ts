@@ -28,9 +28,9 @@ it.each<[string, KvCommand[], string]>([
     'ok frozen ok ok deleted stale ok stale missing',
   ],
   [
-    'stays closed until discarded records are purged',
-    [INIT, CLOSE, PAGE, DISCARD, DISCARD, OPEN, PUT],
-    'ok frozen ok busy busy stale not_serving',
+    'discards the loaded records in two steps',
+    [INIT, CLOSE, PAGE, DISCARD, OPEN, PUT, DISCARD, del('a')],
+    'ok frozen ok busy stale not_serving ok missing',
   ],
   [
     'keeps idempotency records if nothing was loaded',
@@ -45,5 +45,7 @@ it.each<[string, KvCommand[], string]>([
 ])('%s', async (_, commands, results) => {
   const shard = await Machine.create();
   shard.apply({ kind: 'set_level', level: 1 });
-  expect(commands.map((command) => shard.apply(command).kind).join(' ')).toBe(results);
+  const kinds: string[] = [];
+  for (const command of commands) kinds.push((await shard.run(command)).kind);
+  expect(kinds.join(' ')).toBe(results);
 });

@@ -11,6 +11,7 @@ import {
 import { TotalsTable } from '../../../../src/kv/store/state/totals-table.js';
 import {
   type EngineOp,
+  type EngineRow,
   type EngineSnapshot,
   EntryKind,
   index,
@@ -53,7 +54,7 @@ class RoundRows implements ViewableRows {
     this.#views.push(taken);
   }
 
-  async write(): Promise<void> {
+  async writeNow(): Promise<void> {
     const ops = [...this.#open.values()];
     this.#open.clear();
     await this.#engine.write(ops);
@@ -62,6 +63,7 @@ class RoundRows implements ViewableRows {
 }
 
 const ENGINE = 'shard';
+const ALL_ROWS = { gte: Buffer.from([0]), lt: Buffer.from([0xff]) };
 
 export class Machine {
   readonly engines = new SimEngines();
@@ -96,6 +98,26 @@ export class Machine {
     return this.machine.apply({ term: term(1), index: index(this.#index), kind: EntryKind.Command, data });
   }
 
+  /** Does the local work that must precede the entry, as the applier does. */
+  async prepare(data: Uint8Array): Promise<void> {
+    if (this.machine.unowned.marked.isEmpty || this.machine.screen(data) !== null) return;
+    await this.endRound();
+    const entry = { term: term(1), index: index(this.#index + 1), kind: EntryKind.Command, data };
+    for (let work = this.machine.prepare(entry); work !== null; work = this.machine.prepare(entry)) await work;
+  }
+
+  /** Deletes unowned rows, in steps of two rows. */
+  async sweep(steps = Number.POSITIVE_INFINITY): Promise<void> {
+    const { unowned, sweeper } = this.machine;
+    for (let i = 0; i < steps && unowned.phase === 'deleting'; i++) await sweeper.step({ rows: 2, bytes: 1_000 });
+  }
+
+  /** Returns the rows that a snapshot would hold. */
+  async #replicatedRows(): Promise<EngineRow[]> {
+    const rows = await this.engine.range(ALL_ROWS);
+    return rows.filter(this.machine.snapshotFilter());
+  }
+
   /** Applies, without closing the round. */
   apply(command: KvCommand): KvResult {
     return this.applyBytes(encodeCommand(command, this.nowMs));
@@ -104,11 +126,12 @@ export class Machine {
   /** Ends the round and writes its rows to the engine. */
   async endRound(): Promise<void> {
     this.machine.endRound();
-    await this.#rows.write();
+    await this.#rows.writeNow();
   }
 
   /** Applies a command in a round of its own. */
   async run(command: KvCommand): Promise<KvResult> {
+    await this.prepare(encodeCommand(command, this.nowMs));
     const result = this.apply(command);
     await this.endRound();
     return result;
@@ -124,8 +147,7 @@ export class Machine {
   static async restoredFrom(other: Machine): Promise<Machine> {
     const shard = new Machine();
     shard.engine = await shard.engines.open(ENGINE);
-    const rows = await other.engine.range({ gte: Buffer.from([0]), lt: Buffer.from([0xff]) });
-    await shard.engine.write(rows);
+    await shard.engine.write(await other.#replicatedRows());
     await shard.reopen();
     shard.#index = other.#index;
     return shard;
@@ -134,16 +156,18 @@ export class Machine {
   /** Starts a fork from a copy of the current rows. Returns null if the fork rejects them. */
   async fork(fork = this.machine.forks()[0]!): Promise<Machine | null> {
     const child = await Machine.restoredFrom(this);
+    // Unlike a snapshot, a checkpoint includes unowned rows.
+    await child.engine.write(await this.engine.range(ALL_ROWS));
     if (!(await fork.prepare(child.engine, child.#rows))) return null;
-    await child.#rows.write();
+    await child.#rows.writeNow();
     await child.reopen();
     child.#index = fork.index;
     return child;
   }
 
-  /** Returns all rows in hexadecimal. Totals and events are decoded, because their rows depend on the rounds. */
+  /** Returns the replicated rows in hexadecimal. Totals and events are decoded, as their rows depend on the rounds. */
   async dump(): Promise<string[]> {
-    const rows = await this.engine.range({ gte: Buffer.from([0]), lt: Buffer.from([0xff]) });
+    const rows = await this.#replicatedRows();
     const blocks = rows.filter(({ key }) => key[0] === Table.Totals);
     const journal = rows.filter(({ key }) => key[0] === Table.TotalsJournal);
     const others = rows.filter(

@@ -49,6 +49,7 @@ export class RandomShards {
   static async create(seed: number): Promise<RandomShards> {
     const made = new RandomShards(seed);
     made.#shards = await Promise.all(CLOCKS_MS.map((nowMs, i) => ReplicatedShard.create(made.#random.fork(i), nowMs)));
+    for (const shard of made.#shards) await shard.run({ kind: 'set_level', level: seed & 1 });
     await made.#shards[0]!.run({ kind: 'init', slots: EVERYTHING });
     return made;
   }

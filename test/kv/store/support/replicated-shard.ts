@@ -74,6 +74,8 @@ export class ReplicatedShard {
   }
 
   async #append(data: Buffer): Promise<KvResult> {
+    await this.#leader.prepare(data);
+    await this.#follower.prepare(data);
     const result = this.#leader.applyBytes(data);
     await this.#leader.endRound();
     expect(this.#follower.applyBytes(data)).toEqual(result);
@@ -115,8 +117,9 @@ export class ReplicatedShard {
     return keys;
   }
 
-  /** Applies one purge command. */
+  /** Applies one purge command, or deletes some of the leader's unowned rows. */
   async purgeSome(): Promise<void> {
+    await this.#leader.sweep(3);
     if (this.#purge?.leader !== this.machine) this.#purge = this.#beginPurge();
     if (this.#purge === null) return;
     const batch = await this.#purge.pass.next(this.#random.int(1, 12));

@@ -12,6 +12,7 @@ import { encodeRecord } from '../../../../src/kv/store/format/record-codec.js';
 import type { Finding, RecordListing } from '../../../../src/kv/store/index.js';
 import { SlotControl } from '../../../../src/kv/store/state/slot-control.js';
 import { TotalsTable } from '../../../../src/kv/store/state/totals-table.js';
+import { RowSet } from '../../../../src/kv/store/state/unowned-rows.js';
 import { Checkpoint as View } from '../../../../src/kv/store/verify/checkpoint.js';
 import type { EngineOp, EngineSnapshot } from '../../../../src/raft/index.js';
 import { eachSlot, formatSlots, NO_SLOTS, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
@@ -91,6 +92,7 @@ describe('a mark', () => {
     const shard = await Machine.create();
     const none = () => undefined;
     await shard.machine.open(shard.engine, {
+      writeNow: async () => {},
       get: none,
       peek: none,
       put: none,
@@ -313,7 +315,14 @@ describe('a checkpoint of corrupt rows reports', () => {
       close: () => view.close(),
     };
     const meta = { revision: 0, clockMs: 0, level: 0 };
-    const kept = { index: 1, totals: new TotalsTable(), control: new SlotControl(), migrationHash: '', meta };
+    const kept = {
+      index: 1,
+      totals: new TotalsTable(),
+      control: new SlotControl(),
+      migrationHash: '',
+      meta,
+      unowned: RowSet.EMPTY,
+    };
     const report = await new View(snapshot, kept).read(FULL, UNTHROTTLED);
     expect(report!.blocks).toBeNull();
     expect(report!.findings.map(findingsOf)).toEqual([

@@ -188,8 +188,8 @@ export class MembershipNemesis {
     this.#request(`drain ${id}`, (admin) => admin.removeNode({ id }, TIMEOUT_MS), done);
   }
 
-  /** Called when a shard purges records. If it has no slots left, races a membership change against its retirement. */
-  purged(group: GroupId): void {
+  /** Called when a shard releases slots. If it has none left, races a membership change against its retirement. */
+  released(group: GroupId): void {
     const shard = newestMap(this.#options.nodes)?.shards.find(({ id }) => id === group);
     if (shard === undefined || shard.slots.length > 0 || this.#retiring.has(group)) return;
     this.#retiring.add(group);

@@ -51,9 +51,6 @@ class Fixture {
   empty = true;
   unsettled: (group: number) => string | null = () => null;
   move = 0;
-  /** If true, every check sees a new `reclaim` call. */
-  reclaims = true;
-  #reclaimCalls = 0;
   readonly accounting: ControllerAccounting = new ControllerAccounting({
     nowMs: () => this.nowMs,
     statusOf: () => this.slotStatus,
@@ -62,7 +59,6 @@ class Fixture {
     clocksDiffer: () => false,
     sleptMs: () => this.sleptMs,
     unsettled: (group) => this.unsettled(group),
-    reclaims: () => (this.reclaims ? this.#reclaimCalls++ : 0),
   });
   readonly controller: MemoryController;
 
@@ -349,22 +345,6 @@ describe('ControllerAccounting', () => {
     ]);
     expect(await overlapped((fixture) => fixture.shard({ kind: 'bar', round: 1 }, { kind: 'busy' }))).toEqual([]);
     expect(await overlapped((fixture) => fixture.accounting.newDriver())).toEqual([]);
-  });
-
-  it('detects a finished plan whose source did not reclaim space', async () => {
-    for (const reclaims of [true, false]) {
-      const violations = await audited((fixture) => {
-        fixture.reclaims = reclaims;
-        fixture.apply(move);
-        fixture.start();
-        fixture.freeze();
-        fixture.install();
-        fixture.publish();
-        fixture.done();
-        fixture.apply(finished);
-      });
-      expect(violations).toEqual(reclaims ? [] : [expect.stringContaining('s1 did not reclaim space')]);
-    }
   });
 
   it('detects the retirement of a non-empty shard', async () => {

@@ -10,7 +10,7 @@
  *   batch_done       the source has purged the slots; the reported pause covers the time they were frozen
  *   members_changed  the change is durable on a majority; the replica count is as requested; no one is still joining
  *   shard_retired    the shard owns nothing and has purged everything
- *   plan_finished    totals match the receipts; the outcome is as requested (plan-outcome.ts); sources reclaimed space
+ *   plan_finished    totals match the receipts; the outcome is as requested (plan-outcome.ts)
  */
 
 import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
@@ -49,8 +49,6 @@ export interface ControllerAccountingOptions {
   readonly statusOf: (group: GroupId, slot: number) => SlotStatus;
   /** True if the shard has no slot in any state. */
   readonly isEmpty: (group: GroupId) => boolean;
-  /** Counts the `reclaim` calls on the shard's replicas. */
-  readonly reclaims: (group: GroupId) => number;
   /** Explains why the group's last membership change is not settled, or returns null. */
   readonly unsettled: (group: GroupId) => string | null;
   readonly failed: (what: string) => void;
@@ -90,8 +88,6 @@ interface RunningPlan {
   readonly request: PlanCommand;
   /** The map when the plan was requested. */
   readonly before: ShardMap;
-  /** `reclaim` counts per shard when the plan started. */
-  readonly reclaims: ReadonlyMap<GroupId, number>;
 }
 
 /** The rounds of a copy start at 1. */
@@ -229,14 +225,12 @@ export class ControllerAccounting {
   ): string | null {
     if (result.kind === 'plan_started') {
       if (map === null || !isPlanRequest(command)) return `plan ${result.plan} started without a request`;
-      const reclaims = new Map(map.shards.map(({ id }) => [id, this.#options.reclaims(id)]));
       return this.#begin(machine, {
         id: result.plan,
         paused: false,
         ends: false,
         request: command,
         before: map,
-        reclaims,
       });
     }
     if (result.kind === 'published' && command.kind === 'publish' && batch?.phase !== 'published')
@@ -378,31 +372,7 @@ export class ControllerAccounting {
     this.#running = null;
     const plan = machine.plan(id);
     if (plan === null || running?.id !== id) return `plan ${id} did not run`;
-    return (
-      checkTotals(machine, plan) ??
-      checkOutcome(machine.map()!, plan, running) ??
-      this.#checkSpaceReclaimed(machine, plan, running)
-    );
-  }
-
-  /**
-   * Checks that the sources of a completed plan reclaimed space. Retired shards are exempt because their files are
-   * deleted. So is a shard that lost a member, which may have been the only reachable one.
-   */
-  #checkSpaceReclaimed(
-    machine: ControllerStateMachine,
-    plan: PlanState,
-    { before, reclaims }: RunningPlan,
-  ): string | null {
-    const { id, moves, reason, retiring, status } = plan;
-    if (status !== 'done' || reason !== null) return null;
-    for (const { from, moved } of moves) {
-      if (moved.length === 0 || retiring.includes(from)) continue;
-      if (anyHasLeft(groupOf(before, from)?.members ?? [], membersOf(machine, from))) continue;
-      if (this.#options.reclaims(from) <= (reclaims.get(from) ?? 0))
-        return `${shardName(from)} did not reclaim space after plan ${id}`;
-    }
-    return null;
+    return checkTotals(machine, plan) ?? checkOutcome(machine.map()!, plan, running);
   }
 }
 

@@ -75,7 +75,7 @@ class RowChecker {
     this.#readControl(statusOf);
     this.#readRecords();
     this.#readIdempotency();
-    for (const table of [Table.DirtyKey, Table.Tombstone])
+    for (const table of [Table.DirtyKey, Table.Tombstone, Table.Unowned])
       for (const { key } of this.#of(table)) this.#violations.push(`row ${hex(key)} is left over from a move`);
     this.#compareSums(machine);
     return this.#violations[0] ?? null;

@@ -41,10 +41,14 @@ export class CommittedChanges {
   during(run: () => Promise<void>): Promise<void> {
     let migrating = false;
     let finishing = false;
+    const machines = new WeakMap<object, KvStateMachine>();
     const isChange = (row: Uint8Array): boolean => row[0] === Table.Record && !migrating;
     const record = (row: Uint8Array, revision: number, value: Buffer | null): void =>
       this.record(Buffer.from(row).toString('utf8', 1), revision, value, finishing);
     return withSpies(run, [
+      beforeCall(KvStateMachine.prototype, 'open', function (_, rows) {
+        machines.set(rows, this);
+      }),
       beforeCall(KvStateMachine.prototype, 'apply', ({ data }) => {
         finishing = data[TAG_AT] === txnFinish.tag;
         migrating = data[TAG_AT] === page.tag || data[TAG_AT] === purge.tag;
@@ -55,7 +59,8 @@ export class CommittedChanges {
         record(row, revision, value);
       }),
       beforeCall(AppliedState.prototype, 'delete', function (row) {
-        if (isChange(row)) record(row, revisionOf(this.peek(row)!), null);
+        if (isChange(row) && !machines.get(this)?.unowned.marked.hasRow(Buffer.from(row)))
+          record(row, revisionOf(this.peek(row)!), null);
       }),
     ]);
   }

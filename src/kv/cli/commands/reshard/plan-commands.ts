@@ -1,21 +1,15 @@
 /** Subcommands of `quorate reshard` that inspect or control an existing plan. */
 import type { Argv } from 'yargs';
-import type { PlanAction, QuorateClient } from '../../../client/index.js';
+import type { PlanAction } from '../../../client/index.js';
 import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/options.js';
 import { CliError } from '../../common/errors.js';
 import { colorsFor, print, printAndFail, write } from '../../common/output.js';
 import { planHeadline, renderCancellation, renderReceipts, renderStatus } from '../../render/plan-status.js';
 import { withClient } from '../with-client.js';
-import { planFailure, watchPlan } from './run-plan.js';
+import { cleanup } from './cleanup.js';
+import { latestPlan, NO_PLAN, planFailure, watchPlan } from './run-plan.js';
 
-const NO_PLAN = 'no plan found: this cluster has not been resharded yet';
 const PLAN_ID = { type: 'string', describe: 'Plan ID (default: the latest plan)' } as const;
-
-async function latestPlanId(client: QuorateClient): Promise<string> {
-  const plan = await client.planStatus();
-  if (plan === null) throw new CliError(NO_PLAN);
-  return plan.id;
-}
 
 const status = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -44,7 +38,7 @@ const receipts = (yargs: Argv<GlobalOptions>) =>
     (command) => command.positional('id', PLAN_ID),
     async (args) => {
       const [id, found] = await withClient(args, async (client) => {
-        const plan = args.id ?? (await latestPlanId(client));
+        const plan = args.id ?? (await latestPlan(client)).id;
         return [plan, await client.planReceipts(plan)] as const;
       });
       await print(args.output, { id, receipts: found }, (colors) => renderReceipts(colors, id, found));
@@ -58,7 +52,7 @@ const control = (action: Exclude<PlanAction, 'cancel'>, describe: string) => (ya
     (command) => command.positional('id', PLAN_ID),
     async (args) => {
       const plan = await withClient(args, async (client) => {
-        const id = args.id ?? (await latestPlanId(client));
+        const id = args.id ?? (await latestPlan(client)).id;
         return client.planAction(id, action);
       });
       await print(args.output, plan, (colors) => planHeadline(colors, plan));
@@ -72,7 +66,7 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
     (command) => command.positional('id', PLAN_ID).option('watch', WATCH_OPTION),
     async (args) => {
       const plan = await withClient(args, async (client) => {
-        const id = args.id ?? (await latestPlanId(client));
+        const id = args.id ?? (await latestPlan(client)).id;
         const cancelled = await client.planAction(id, 'cancel');
         if (!args.watch) return cancelled;
         if (args.output === 'table') await write(`${await renderCancellation(colorsFor(process.stdout), cancelled)}\n`);
@@ -85,6 +79,7 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
 export const PLAN_COMMANDS = [
   status,
   receipts,
+  cleanup,
   control('pause', 'Pause a plan after the batches in flight'),
   control('resume', 'Resume a paused plan'),
   cancel,

@@ -63,7 +63,7 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       if (args.shards === undefined && args.replicas === undefined) {
         throw new UsageError(
-          '--shards, --replicas or a subcommand is required: status, receipts, pause, resume or cancel',
+          '--shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume or cancel',
         );
       }
       const requested =

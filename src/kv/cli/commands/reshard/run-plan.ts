@@ -7,6 +7,8 @@ import { renderPlan } from '../../render/plan-preview.js';
 import { planBars, planLog } from '../../render/plan-progress.js';
 import { isFinished, planHeadline, renderStatus } from '../../render/plan-status.js';
 
+export const NO_PLAN = 'no plan found: this cluster has not been resharded yet';
+
 export interface PlanRun {
   readonly output: OutputFormat;
   readonly dryRun: boolean;
@@ -49,6 +51,13 @@ const sameMoves = (a: PlanView, b: PlanView): boolean => {
     moves.map(({ from, to, method, slots }) => `${from} ${to} ${method} ${slots}`).join('\n');
   return text(a) === text(b);
 };
+
+/** Throws `CliError` if there has been no plan. */
+export async function latestPlan(client: QuorateClient): Promise<PlanView> {
+  const plan = await client.planStatus();
+  if (plan === null) throw new CliError(NO_PLAN);
+  return plan;
+}
 
 /** Returns an error if the plan failed or was cancelled, otherwise null. */
 export function planFailure(plan: PlanView): CliError | null {
