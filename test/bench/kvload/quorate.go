@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 )
 
@@ -67,11 +68,20 @@ func (q *quorate) get(key string) error { return q.request("GET", "/v1/kv/"+key,
 
 func (q *quorate) put(key, value string) error { return q.request("PUT", "/v1/kv/"+key, value) }
 
-// scan decodes the items, because etcd's client does too.
-func (q *quorate) scan(start, end string, limit int) (int, error) {
-	var page struct{ Items []struct{ Key, Value string } }
-	err := q.requestJSON("GET", fmt.Sprintf("/v1/kv?start=%s&end=%s&limit=%d", start, end, limit), "", &page)
-	return len(page.Items), err
+// scan decodes the items, because etcd's client does too. A short page need not be the last.
+func (q *quorate) scan(start, end string, limit int) (found int, err error) {
+	for cursor := ""; ; {
+		var page struct {
+			Items  []struct{ Key, Value string }
+			Cursor string
+		}
+		path := fmt.Sprintf("/v1/kv?start=%s&end=%s&limit=%d%s", start, end, limit-found, cursor)
+		err = q.requestJSON("GET", path, "", &page)
+		if found += len(page.Items); err != nil || found >= limit || page.Cursor == "" {
+			return found, err
+		}
+		cursor = "&cursor=" + url.QueryEscape(page.Cursor)
+	}
 }
 
 func (q *quorate) putAll(values map[string]string) error {

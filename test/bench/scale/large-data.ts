@@ -97,7 +97,7 @@ export const STEP_NAMES = Object.keys(STEPS) as (keyof typeof STEPS)[];
 
 export async function measureLargeData(steps: typeof STEP_NAMES, options: Options): Promise<void> {
   const { keys, shards, memoryBytes } = options;
-  await withCluster({ shards, config: { memory_bytes: memoryBytes } }, async (cluster, client) => {
+  await withCluster({ shards, config: { memory: memoryBytes } }, async (cluster, client) => {
     await observe(`Load in key order into ${shards} shards, ${mib(memoryBytes)} per node`, cluster, () =>
       load(cluster, keys),
     );
