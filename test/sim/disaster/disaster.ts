@@ -30,6 +30,7 @@ const SHAPES = [
 ] as const;
 const EXPECTED_ERRORS = /wrong_incarnation|ended by the recovery/;
 const TRIGGERS = ['begin_export', 'page', 'freeze', 'install', 'delete', 'txn_prepare', 'txn_decide', 'txn_finish'];
+const SPLIT_TRIGGERS = ['split', 'split', 'bar', 'delete'];
 
 const mapOf = ({ nodes }: SimCluster) => nodes.sort((a, b) => b.maps.epoch - a.maps.epoch)[0]!.maps.map!;
 
@@ -65,8 +66,10 @@ class Disaster {
     const lags = this.#lost.length > 1 && random.chance(0.5);
     const endLag = lags ? await this.#startLag() : null;
     const clients = Promise.all([1, 2, 3].map(() => ledger.run(() => random.int(0, 40))));
-    await this.#reshard(this.#lost[0]!, random.pick([2, 4]));
-    await this.#awaitTrigger();
+    const shards = random.pick([2, 4, 6]);
+    await this.#reshard(this.#lost[0]!, shards);
+    // Doubling consists of three splits, each applied by up to three replicas.
+    await (shards === 6 ? this.#awaitTrigger(SPLIT_TRIGGERS, 9) : this.#awaitTrigger(TRIGGERS, 30));
     const checkCounters = this.#noteCounters();
     for (const id of this.#lost) cluster.kill(id, 'power-cut');
     ledger.stop();
@@ -119,10 +122,10 @@ class Disaster {
   }
 
   /** Returns just after a replica has applied a random step, or once the plan is over. */
-  async #awaitTrigger(): Promise<void> {
+  async #awaitTrigger(kinds: readonly string[], maxCount: number): Promise<void> {
     const { scheduler } = this.#cluster;
-    const kind = this.#random.pick(TRIGGERS);
-    let left = this.#random.int(1, 30);
+    const kind = this.#random.pick(kinds);
+    let left = this.#random.int(1, maxCount);
     const spy = beforeCall(KvStateMachine.prototype, 'apply', ({ data }) => {
       const decoded = decodeCommand(data);
       if ('command' in decoded && decoded.command.kind === kind) left--;

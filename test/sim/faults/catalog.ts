@@ -66,6 +66,7 @@ export const FAULTS = [
   'graceful_stop',
   'rolling_upgrade',
   'disk_replacement',
+  'splits',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -136,6 +137,7 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['graceful_stop', 0.25],
   ['rolling_upgrade', 0.25],
   ['disk_replacement', 0.25],
+  ['splits', 0.4],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */
@@ -163,6 +165,7 @@ const DISTURBS_CONTROLLER_OUTAGE: readonly Fault[] = [
   'joint_partition',
   'isolated_candidate',
   'graceful_stop',
+  'splits',
 ];
 
 /** Faults that lose data permanently. */
@@ -180,6 +183,7 @@ const DISTURBS_AUTO_BALANCE: readonly Fault[] = [
   'leader_transfer',
   'leader_isolation',
   'all_down',
+  'splits',
 ];
 
 /** Draws a non-empty set of faults, adding prerequisites and removing conflicting faults. */
@@ -242,6 +246,7 @@ const REPLAYED: ReadonlySet<number> = new Set([
   Method.SlotCommand,
   Method.Page,
   Method.CutOver,
+  Method.Split,
   Method.OwnershipHint,
   Method.Members,
 ]);

@@ -33,6 +33,7 @@ import { InterruptedChange } from './membership/interrupted-change.js';
 import { JointPartition } from './membership/joint-partition.js';
 import { MembershipNemesis } from './membership/membership-nemesis.js';
 import { ControllerOutage } from './migration/controller-outage.js';
+import { InterruptedSplit } from './migration/interrupted-split.js';
 import { ReplayedSteps } from './migration/replayed-steps.js';
 import { RestartedLeader } from './migration/restarted-leader.js';
 import { TriggeredFaults } from './migration/triggered-faults.js';
@@ -103,6 +104,7 @@ const MID_STEP_INTERVAL_MS = 3_000;
 const ROLLBACK_INTERVAL_MS = 6_000;
 const READ_FLOOD_INTERVAL_MS = 10_000;
 const PLAN_OPTIONS_INTERVAL_MS = 6_000;
+const SPLIT_INTERVAL_MS = 5_000;
 const ISOLATED_CANDIDATE_INTERVAL_MS = 8_000;
 const DEPOSED_READ_INTERVAL_MS = 5_000;
 const MESSAGE_DROP_INTERVAL_MS = 6_000;
@@ -134,6 +136,7 @@ export class Nemesis {
   readonly #leaderIsolation: LeaderIsolation;
   readonly #triggered: TriggeredFaults;
   readonly #interruptedChange: InterruptedChange;
+  readonly #interruptedSplit: InterruptedSplit;
   readonly #disks: DiskNemesis;
   readonly #deposedRead: DeposedLeaderRead;
   readonly #outage: ControllerOutage;
@@ -182,6 +185,14 @@ export class Nemesis {
       random: random.fork('change ambush'),
       transferLeader: (view, to) => this.#transferLeader(view, to),
       quickRestart: (view) => this.#quickRestart(this.#node(view.node)),
+    });
+    this.#interruptedSplit = new InterruptedSplit({
+      ...options,
+      random: random.fork('splits'),
+      transferLeader: (view) => this.#transferLeader(view),
+      quickRestart: (node) => this.#quickRestart(node),
+      cancelPlan: () => this.#planControl.cancel(),
+      isActive: () => this.#active,
     });
     this.#timedFaults = TIMED_FAULTS.filter((fault) => options.faults.has(fault));
     this.#disks = new DiskNemesis({
@@ -298,6 +309,7 @@ export class Nemesis {
       this.#repeat(READ_FLOOD_INTERVAL_MS, () => floodWithReads(this.#anyNode(), this.#random, this.#options.trace));
     if (faults.has('mid_step_crash')) this.#repeat(MID_STEP_INTERVAL_MS, () => this.#midStep.inject(this.#anyNode()));
     if (faults.has('plan_options')) this.#repeat(PLAN_OPTIONS_INTERVAL_MS, () => this.#randomReshards.begin());
+    if (faults.has('splits')) this.#repeat(SPLIT_INTERVAL_MS, () => this.#randomReshards.splitOrMerge());
     if (faults.has('auto_balance')) {
       this.#repeat(BALANCE_INTERVAL_MS, () => this.#autoBalance.begin());
       this.#repeat(HOT_READ_INTERVAL_MS, () => this.#autoBalance.readHotKeys());
@@ -354,6 +366,7 @@ export class Nemesis {
   applied(command: KvCommand, result: KvResult, group: number): void {
     if (!this.#active) return;
     this.#triggered.applied(command, result, group);
+    this.#interruptedSplit.applied(command, result);
     this.#replayedSteps.applied(command, result, group);
     if (this.#options.faults.has('controller_outage')) this.#outage.applied(command, result, group);
     if (this.#options.faults.has('restarted_leader')) this.#restartedLeader.applied(command, result, group);

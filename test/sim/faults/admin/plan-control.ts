@@ -34,6 +34,10 @@ export class PlanControl {
       this.#control(this.#options.random.pick(['pause', 'pause', 'resume', 'resume', 'cancel'] as const));
   }
 
+  cancel(): void {
+    this.#control('cancel');
+  }
+
   #control(action: PlanAction): void {
     const { nodes, random, scheduler, trace } = this.#options;
     const node = random.pick(nodes);

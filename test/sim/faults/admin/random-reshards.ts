@@ -8,6 +8,7 @@ import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
 import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
+import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
@@ -55,6 +56,13 @@ export class RandomReshards {
     else this.#start(spec, RETRIES);
   }
 
+  /** For the `splits` fault. Doubling copies nothing; adding one shard to several also copies into it. */
+  splitOrMerge(): void {
+    const count = newestMap(this.#options.nodes)?.shards.length ?? 1;
+    const shards = this.#random.pick(count < 4 ? [count + 1, 4] : [2, 3]);
+    this.#start({ shards, method: 'auto', dry_run: false, max_pause_ms: TIMEOUT_MS }, RETRIES);
+  }
+
   end(): void {
     this.#active = false;
   }
@@ -72,6 +80,7 @@ export class RandomReshards {
     return {
       shards,
       dry_run: false,
+      method: random.pick(['auto', 'copy'] as const),
       by: random.pick(['slots', 'bytes', 'keys'] as const),
       ...(weighed.length === 0
         ? {}

@@ -1,0 +1,65 @@
+/**
+ * The `splits` fault: splits and merges shards in turn, and interrupts each split as the first replica applies it.
+ * Checkpoints take milliseconds, so randomly timed faults rarely hit one.
+ */
+import type { KvCommand, KvResult, SplitCommand } from '../../../../src/kv/store/index.js';
+import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import { leaderOf } from '../../invariants/invariant.js';
+import type { TriggeredFaultsOptions } from './triggered-faults.js';
+
+interface InterruptedSplitOptions extends TriggeredFaultsOptions {
+  readonly nodes: readonly SimNode[];
+  readonly quickRestart: (node: SimNode) => void;
+  readonly cancelPlan: () => void;
+  readonly isActive: () => boolean;
+}
+
+const DELAYS_MS = [0, 5, 30, 150] as const;
+/** Long enough for the source to compact its log past the split. */
+const MAX_ISOLATION_MS = 6_000;
+
+export class InterruptedSplit {
+  readonly #options: InterruptedSplitOptions;
+  readonly #seen = new Set<number>();
+
+  constructor(options: InterruptedSplitOptions) {
+    this.#options = options;
+  }
+
+  applied(command: KvCommand, result: KvResult): void {
+    const { faults, random, scheduler, targetSlots, isActive } = this.#options;
+    if (command.kind !== 'split' || result.kind !== 'frozen' || !faults.has('splits')) return;
+    if (this.#seen.has(command.move)) return;
+    this.#seen.add(command.move);
+    const traffic = () => targetSlots(command.slots, random.pick(['rewrite', 'list', 'transactions', 'remove']));
+    for (const inject of [traffic, ...random.shuffle(this.#interruptions(command)).slice(0, random.int(0, 2))]) {
+      scheduler.after(random.between(0, random.pick(DELAYS_MS)), () => isActive() && inject());
+    }
+  }
+
+  #interruptions({ from, members }: SplitCommand): (() => void)[] {
+    const { nodes, random, leaders, transferLeader, quickRestart, cancelPlan } = this.#options;
+    const hosts = nodes.filter(({ id }) => members.some(({ node }) => node === id));
+    const leader = hosts.find(({ id }) => id === leaderOf(leaders(), from)?.node) ?? hosts[0]!;
+    return [
+      () => quickRestart(leader),
+      () => quickRestart(random.pick(hosts)),
+      () => hosts.forEach(quickRestart),
+      () => this.#isolate(leader),
+      () => this.#isolate(random.pick(hosts)),
+      () => {
+        const controller = leaderOf(leaders(), CONTROLLER_GROUP);
+        if (controller !== undefined) transferLeader(controller);
+      },
+      cancelPlan,
+    ];
+  }
+
+  #isolate({ id }: SimNode): void {
+    const { network, nodes, random, scheduler, trace } = this.#options;
+    trace.add('nemesis', `isolating ${id} during a split`);
+    network.isolate(id, nodes);
+    scheduler.after(random.between(200, MAX_ISOLATION_MS), () => network.heal());
+  }
+}
