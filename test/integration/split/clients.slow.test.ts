@@ -134,7 +134,7 @@ it('is not starved by transactions that always hold a lock', async () => {
     return count;
   });
   await cluster.scheduler.runFor(100);
-  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 4, method: 'auto', dry_run: false }, 8_000)));
+  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 4, dry_run: false }, 8_000)));
   await cluster.until(() => [3, 4].every((shard) => cluster.leaderOf(shard) !== null), 'both splits', 1_000);
   isRunning = false;
   const counts = await cluster.settle(Promise.all(clients));

@@ -17,7 +17,7 @@ export async function oneShard(nodes = 3): Promise<SimCluster> {
 }
 
 export async function startSplit(cluster: SimCluster): Promise<void> {
-  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 2, method: 'auto', dry_run: false }, 8_000)));
+  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 2, dry_run: false }, 8_000)));
 }
 
 /** Starts a split and waits until it has reached `stage`. Returns the function that lets it continue. */

@@ -1,5 +1,6 @@
 /** The metrics of stored data, the write-ahead log and the disk. */
 import type { LogStorage } from '../../../raft/index.js';
+import { SlotState } from '../../../shardctrl/index.js';
 import { stateBytesOf } from '../../compaction/compactor.js';
 import { kvMachineOf, shardReplicas } from '../../replica/state-access.js';
 import { counter, gauge, histogram, type Metric } from './metric.js';
@@ -10,6 +11,11 @@ export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] =
     'quorate_shard_keys',
     'Keys in the slots that the shard serves',
     perShard(node, (machine) => machine.servedTotals().keys),
+  ),
+  gauge(
+    'quorate_shard_frozen_slots',
+    'Slots that a cutover or a split has frozen and not yet released',
+    perShard(node, (machine) => machine.countIn(SlotState.Frozen)),
   ),
   gauge(
     'quorate_shard_logical_bytes',

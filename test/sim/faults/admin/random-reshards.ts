@@ -60,7 +60,7 @@ export class RandomReshards {
   splitOrMerge(): void {
     const count = newestMap(this.#options.nodes)?.shards.length ?? 1;
     const shards = this.#random.pick(count < 4 ? [count + 1, 4] : [2, 3]);
-    this.#start({ shards, method: 'auto', dry_run: false, max_pause_ms: TIMEOUT_MS }, RETRIES);
+    this.#start({ shards, dry_run: false, max_pause_ms: TIMEOUT_MS }, RETRIES);
   }
 
   end(): void {
