@@ -59,11 +59,16 @@ export class SlotTable {
 
   /** Loads the table. Rejects with `CorruptStateError`. */
   async open(engine: RowReader): Promise<void> {
-    for (const { key, value } of await tableRows(engine, Table.Control)) {
+    const [control, blocks, journal] = await Promise.all([
+      tableRows(engine, Table.Control),
+      tableRows(engine, Table.Totals),
+      tableRows(engine, Table.TotalsJournal),
+    ]);
+    for (const { key, value } of control) {
       const fault = this.control.decodeBlock(key[1]!, value);
       if (fault !== null) throw new CorruptStateError(`${fault} (block ${key[1]})`);
     }
-    this.#totals.open(await tableRows(engine, Table.Totals), await tableRows(engine, Table.TotalsJournal));
+    this.#totals.open(blocks, journal);
     this.#slotsInState.fill(0);
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       const highestMove = this.control.highestMove[slot]!;

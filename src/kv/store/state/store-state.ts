@@ -83,13 +83,11 @@ export class StoreState {
       return state;
     }
     state.#readMeta(meta);
-    await state.slots.open(engine);
-    await state.dirtyKeys.open(engine);
-    await state.tombstones.open(engine);
-    await state.txns.open(engine);
-    await state.receipts.open(engine);
-    await state.splits.open(engine);
-    await state.handoffs.open(engine);
+    // Concurrently, because the slots of a split are unavailable meanwhile.
+    const { slots, dirtyKeys, tombstones, txns, receipts, splits, handoffs } = state;
+    await Promise.all(
+      [slots, dirtyKeys, tombstones, txns, receipts, splits, handoffs].map((table) => table.open(engine)),
+    );
     state.history.open();
     state.unowned.open();
     return state;

@@ -144,12 +144,13 @@ export class TotalsTable {
     const fault = totalsFault(key, row);
     if (fault !== null) throw new CorruptStateError(fault);
     const slots: number[] = [];
+    const view = new DataView(row.buffer, row.byteOffset, row.length);
     for (let at = HEAD_BYTES; at < row.length; at += ENTRY_BYTES) {
-      const slot = row.readUInt16LE(at);
-      this.keys[slot] = row.readDoubleLE(at + 2);
-      this.bytes[slot] = row.readDoubleLE(at + 10);
-      this.idempotency[slot] = row.readDoubleLE(at + 18);
-      for (let i = 0; i < 4; i++) this.digest[slot * 4 + i] = row.readUInt32LE(at + 26 + i * 4);
+      const slot = view.getUint16(at, true);
+      this.keys[slot] = view.getFloat64(at + 2, true);
+      this.bytes[slot] = view.getFloat64(at + 10, true);
+      this.idempotency[slot] = view.getFloat64(at + 18, true);
+      for (let i = 0; i < 4; i++) this.digest[slot * 4 + i] = view.getUint32(at + 26 + i * 4, true);
       slots.push(slot);
     }
     return slots;
