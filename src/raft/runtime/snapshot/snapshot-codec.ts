@@ -4,12 +4,15 @@
  *
  *   frame := version:u8(1) msgpack(SnapshotFrame)       property names are part of the format
  */
+import { crc32c } from '@node-rs/crc32';
 import { Packr } from 'msgpackr';
 import type { ConfState, GroupId, Index, ReplicaId, Term } from '../../core/index.js';
 
 const VERSION = 1;
 /** Maximum number of unacknowledged frames. */
 export const WINDOW_FRAMES = 4;
+/** MessagePack type bytes. */
+const Type = { Pair: 0x92, Bin8: 0xc4, Bin32: 0xc6, Array32: 0xdd } as const;
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
 export interface FrameHeader {
@@ -39,12 +42,45 @@ export type SnapshotFrame = FrameHeader &
     | { readonly kind: 'refuse'; readonly reason: string }
   );
 
+export const bytesOfRows = (rows: readonly SnapshotRow[]): number =>
+  rows.reduce((sum, row) => sum + row[0].length + row[1].length, 0);
+
+/** Continues `crc` over all keys and values. Joining them costs less than a native call for each. */
+export function crcOfRows(rows: readonly SnapshotRow[], crc: number): number {
+  const joined = Buffer.allocUnsafe(bytesOfRows(rows));
+  let at = 0;
+  for (const row of rows) at = append(joined, append(joined, at, row[0]), row[1]);
+  return at === 0 ? crc : crc32c(joined, crc);
+}
+
+function append(target: Buffer, at: number, bytes: Buffer): number {
+  target.set(bytes, at);
+  return at + bytes.length;
+}
+
+function appendBin(target: Buffer, at: number, bytes: Buffer): number {
+  const isShort = bytes.length <= 0xff;
+  target[at] = isShort ? Type.Bin8 : Type.Bin32;
+  return append(target, target.writeUIntBE(bytes.length, at + 1, isShort ? 1 : 4), bytes);
+}
+
+/** Several times faster than msgpackr, which searches its extension types for every buffer. */
+function packRows(rows: readonly SnapshotRow[]): Buffer {
+  const packed = Buffer.allocUnsafe(5 + 11 * rows.length + bytesOfRows(rows));
+  packed[0] = Type.Array32;
+  let at = packed.writeUInt32BE(rows.length, 1);
+  for (const row of rows) {
+    packed[at++] = Type.Pair;
+    at = appendBin(packed, appendBin(packed, at, row[0]), row[1]);
+  }
+  return packed.subarray(0, at);
+}
+
 export function encodeSnapshotFrame(frame: SnapshotFrame): Buffer {
-  const body = packr.pack(frame);
-  const bytes = Buffer.allocUnsafe(1 + body.length);
-  bytes[0] = VERSION;
-  body.copy(bytes, 1);
-  return bytes;
+  if (frame.kind !== 'rows') return Buffer.concat([Buffer.of(VERSION), packr.pack(frame)]);
+  const { rows, ...header } = frame;
+  // The rows take the place of the null, which is the last byte.
+  return Buffer.concat([Buffer.of(VERSION), packr.pack({ ...header, rows: null }).subarray(0, -1), packRows(rows)]);
 }
 
 /** Returns null for a malformed frame or an unknown version. */

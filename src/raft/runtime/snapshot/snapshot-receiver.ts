@@ -2,11 +2,10 @@
  * Receives a snapshot stream into a new engine, and hands it to `SnapshotInstaller` once it is complete, verified and
  * flushed. Engine operations run serially. Out-of-order frames within the window are buffered.
  */
-import { crc32c } from '@node-rs/crc32';
 import type { GroupId, NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
-import type { Clock, EngineOp, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
+import type { Clock, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
 import { asError } from '../context/corruption.js';
-import { encodeSnapshotFrame, type SnapshotFrame, WINDOW_FRAMES } from './snapshot-codec.js';
+import { bytesOfRows, crcOfRows, encodeSnapshotFrame, type SnapshotFrame, WINDOW_FRAMES } from './snapshot-codec.js';
 
 export interface StagedSnapshot {
   readonly meta: SnapshotMeta;
@@ -165,15 +164,10 @@ export class SnapshotReceiver {
     if (frame.kind === 'begin') return 'unexpected begin frame';
     stream.engine ??= await this.#options.engines.open(stream.engineName);
     if (frame.kind === 'rows') {
-      const ops: EngineOp[] = [];
-      let bytes = 0;
-      for (const [key, value] of frame.rows) {
-        stream.crc = crc32c(value, crc32c(key, stream.crc));
-        ops.push({ key, value });
-        bytes += key.length + value.length;
-      }
+      const ops = frame.rows.map(([key, value]) => ({ key, value }));
+      stream.crc = crcOfRows(frame.rows, stream.crc);
       stream.rowCount += ops.length;
-      this.#options.charge({ rows: ops.length, bytes });
+      this.#options.charge({ rows: ops.length, bytes: bytesOfRows(frame.rows) });
       await stream.engine!.write(ops);
     } else if (frame.kind === 'end') {
       if (frame.rowCount !== stream.rowCount || frame.crc !== stream.crc) return 'row count or checksum mismatch';

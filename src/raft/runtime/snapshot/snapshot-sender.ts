@@ -6,12 +6,12 @@
  * `end` frame are resent; the latter lets the receiver report other gaps. A slow receiver is tolerated indefinitely;
  * only a silent one fails the stream.
  */
-import { crc32c } from '@node-rs/crc32';
 import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
 import type { Clock, EngineRow, EngineSnapshot, ThrottledJob, Timer } from '../../ports.js';
 import { ROWS_END } from '../apply/applied-state.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import {
+  crcOfRows,
   encodeSnapshotFrame,
   type FrameHeader,
   type SnapshotFrame,
@@ -142,9 +142,9 @@ export class SnapshotSender {
       const fault = this.#options.checkRow(row);
       if (fault !== null) return this.#fail(`local row is corrupt: ${fault}`, new ReplicaCorruptError(fault));
       if (this.#options.includes?.(row) === false) continue;
-      this.#crc = crc32c(row.value, crc32c(row.key, this.#crc));
       page.push([row.key, row.value]);
     }
+    this.#crc = crcOfRows(page, this.#crc);
     this.#rowCount += page.length;
     this.#push({ kind: 'rows', rows: page });
     this.#fill();
