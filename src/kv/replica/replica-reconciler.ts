@@ -6,7 +6,8 @@
  * removed without this check once their change history has expired, because shard ids are never reused.
  *
  * A group that still has its initial members is bootstrapped identically by each of them. In any other group a new
- * replica starts empty and waits for a snapshot. A decommissioned node keeps its data for the operator to inspect.
+ * replica starts empty and waits for a snapshot. So do all replicas of a shard that is split off, until a fork fills
+ * them. A decommissioned node keeps its data for the operator to inspect.
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../raft/index.js';
 import {

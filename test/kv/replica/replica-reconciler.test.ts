@@ -85,6 +85,14 @@ describe('ReplicaReconciler', () => {
     expect(log).toEqual(['create 1 as 1 of 2, first', 'create 2 as 2 of 2']);
   });
 
+  it('starts the replica of a shard that is split off blank, and keeps it when the split is published', async () => {
+    const { publish, log } = setup();
+    const child = { ...mapOf(1, [2]).shards[0]!, asFounded: false };
+    await publish({ ...mapOf(1, []), shards: [{ ...child, slots: [], splitFrom: 1 }] });
+    await publish({ ...mapOf(2, []), shards: [child] });
+    expect(log).toEqual(['join 2 as 1']);
+  });
+
   it('never creates the replicas of another incarnation', async () => {
     const { publish, log, maps, scheduler } = setup();
     const node = { id: 'n1', http: '', peer: '', labels: {} };
