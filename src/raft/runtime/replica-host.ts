@@ -1,21 +1,8 @@
 /**
  * Hosts all replicas of a node: creates and removes them, dispatches incoming frames, and runs their ticks and turns.
- *
- * Each turn's messages are batched into one frame per peer. Appends get one frame and transport lane per group, so that
- * a busy group cannot delay heartbeats or other groups on a slow link.
  */
 
-import {
-  type ConfState,
-  type GroupId,
-  index,
-  type Member,
-  type Message,
-  MessageType,
-  type NodeId,
-  type ReplicaId,
-  term,
-} from '../core/index.js';
+import { type ConfState, type GroupId, index, type Member, type NodeId, type ReplicaId, term } from '../core/index.js';
 import {
   Channel,
   type Clock,
@@ -29,7 +16,7 @@ import {
   type Timer,
   type Transport,
 } from '../ports.js';
-import { decodeMessages, encodeMessages, type GroupMessage } from '../transport/index.js';
+import { decodeMessages } from '../transport/index.js';
 import { RowCache } from './apply/row-cache.js';
 import { asError, isCorruption, UnsupportedFormatError } from './context/corruption.js';
 import {
@@ -42,11 +29,13 @@ import { RaftStats } from './context/raft-stats.js';
 import { forcedLog, forcedReplicaId } from './forced-log.js';
 import { Forker } from './forker.js';
 import { GroupEngines } from './group-engines.js';
+import { PeerOutbox } from './peer-outbox.js';
 import { PauseDetector } from './read/pause-detector.js';
 import { ReadBudget } from './read/read-budget.js';
 import { Replica, type SharedResources } from './replica.js';
 import { LogReserve } from './snapshot/log-reserve.js';
 import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
+import { TurnLoop } from './turn-loop.js';
 
 interface ReplicaHostOptions {
   readonly clock: Clock;
@@ -78,13 +67,8 @@ interface DamagedReplica {
 
 const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
-const COMMIT_NOTICE_DELAY_MS = 2;
-
 /** How often to check for a full disk while waiting for a group to be created or removed. */
 const FULL_POLL_MS = 100;
-
-const isCommitNotice = (message: Message): boolean =>
-  message.type === MessageType.Append && message.entries.length === 0;
 
 export class ReplicaHost {
   readonly stats = new RaftStats();
@@ -97,13 +81,8 @@ export class ReplicaHost {
   readonly #damaged = new Map<GroupId, DamagedReplica>();
   /** Groups being created, replaced or removed. Each has one operation at a time, and `close` waits for them. */
   readonly #busy = new Map<GroupId, Promise<void>>();
-  /** Replaced rather than cleared, like `#urgent` (docs/design/raft.md, "Garbage collection"). */
-  #dirty = new Set<Replica>();
-  readonly #outgoing = new Map<NodeId, GroupMessage[]>();
-  /** Peers with messages that must be sent in this turn. */
-  #urgent = new Set<NodeId>();
-  #flushTimer: Timer | null = null;
-  #scheduled = false;
+  readonly #outbox: PeerOutbox;
+  readonly #turns: TurnLoop;
   #tick: Timer | null = null;
   #closed = false;
   #closing: Promise<void> | null = null;
@@ -117,6 +96,13 @@ export class ReplicaHost {
       pauseDetector: new PauseDetector(options.clock, options.settings.heartbeatMs),
       readBudget: new ReadBudget(options.clock),
     };
+    this.#turns = new TurnLoop(options.clock, this.#shared.readBudget, () => this.#outbox.flush());
+    this.#outbox = new PeerOutbox({
+      clock: options.clock,
+      transport: options.transport,
+      wake: () => this.#turns.wake(),
+      unreachable: (group, to) => this.get(group)?.reportUnreachable(to),
+    });
     this.#environment = {
       clock: options.clock,
       random: options.random,
@@ -125,7 +111,7 @@ export class ReplicaHost {
       throttle: options.throttle,
       settings: options.settings,
       newMachine: options.newMachine,
-      sendRaft: (to, group, message) => this.#queue(to, group, message),
+      sendRaft: (to, group, message) => this.#outbox.add(to, group, message),
       sendSnapshot: (to, frame) => options.transport.send(to, Channel.Snapshot, frame),
       newEngineName: (group) => this.#engines.newName(group),
       changed: (group) => options.changed(group),
@@ -191,7 +177,7 @@ export class ReplicaHost {
   }
 
   #openReplica(id: ReplicaId, recovered: RecoveredGroup, engine?: StateEngine): Promise<Replica> {
-    const schedule = (replica: Replica): void => this.#schedule(replica);
+    const schedule = (replica: Replica): void => this.#turns.schedule(replica);
     return Replica.open({ id, recovered, engine, environment: this.#environment, shared: this.#shared, schedule });
   }
 
@@ -373,7 +359,7 @@ export class ReplicaHost {
     return done;
   }
 
-  // ---- Frames
+  // ---- Frames and ticks
 
   #onRaftFrame(from: NodeId, frame: Buffer): void {
     if (this.#closed) return;
@@ -391,82 +377,6 @@ export class ReplicaHost {
     if (frame === null) this.#options.event('warn', 'dropped a malformed snapshot frame', { from });
     else if (held.holds(frame.group)) held.add(frame.group, () => this.#onSnapshotFrame(from, bytes));
     else this.#replicas.get(frame.group)?.onSnapshotFrame(from, frame);
-  }
-
-  #queue(to: NodeId, group: GroupId, message: Message): void {
-    const waiting = this.#outgoing.get(to);
-    if (waiting === undefined) this.#outgoing.set(to, [{ group, message }]);
-    else waiting.push({ group, message });
-    if (isCommitNotice(message)) this.#flushLater();
-    else {
-      this.#urgent.add(to);
-      this.#wake();
-    }
-  }
-
-  /** Delays commit-only Appends so that they can share a frame with the next message. Halves frames under load. */
-  #flushLater(): void {
-    this.#flushTimer ??= this.#options.clock.after(COMMIT_NOTICE_DELAY_MS, () => {
-      this.#flushTimer = null;
-      if (this.#closed) return;
-      for (const to of this.#outgoing.keys()) this.#urgent.add(to);
-      this.#flush();
-    });
-  }
-
-  #flush(): void {
-    for (const to of this.#urgent) {
-      const batch = this.#outgoing.get(to);
-      if (batch === undefined || batch.length === 0) continue;
-      this.#outgoing.set(to, []);
-      for (const [lane, part] of byLane(batch)) this.#send(to, part, lane);
-    }
-    if (this.#urgent.size > 0) this.#urgent = new Set();
-  }
-
-  #send(to: NodeId, batch: readonly GroupMessage[], lane: GroupId | undefined): void {
-    for (const frame of encodeMessages(batch)) {
-      if (this.#options.transport.send(to, Channel.Raft, frame, lane)) continue;
-      for (const { group, message } of batch) this.#replicas.get(group)?.reportUnreachable(message.to);
-      return;
-    }
-  }
-
-  // ---- Turns
-
-  #schedule(replica: Replica): void {
-    this.#dirty.add(replica);
-    this.#wake();
-  }
-
-  #wake(): void {
-    if (this.#scheduled || this.#closed) return;
-    this.#scheduled = true;
-    this.#options.clock.soon(() => this.#turn());
-  }
-
-  #turn(): void {
-    if (this.#closed) return;
-    const dirty = this.#dirty;
-    this.#dirty = new Set();
-    this.#runReplicas(dirty);
-    this.#flush();
-    // Reset after the flush, so that the messages just sent do not schedule another turn.
-    this.#scheduled = false;
-    if (this.#dirty.size > 0) this.#wake();
-  }
-
-  /** The replica that exhausts the read budget goes last in the next turn, so that it cannot starve the others. */
-  #runReplicas(replicas: ReadonlySet<Replica>): void {
-    const { readBudget } = this.#shared;
-    readBudget.reset();
-    let last: Replica | null = null;
-    for (const replica of replicas) {
-      const hadTime = !readBudget.exhausted;
-      replica.runTurn();
-      if (hadTime && readBudget.exhausted) last = replica;
-    }
-    if (last !== null && this.#dirty.delete(last)) this.#dirty.add(last);
   }
 
   #armTick(): void {
@@ -491,26 +401,11 @@ export class ReplicaHost {
   async #close(): Promise<void> {
     this.#closed = true;
     this.#tick?.cancel();
-    this.#flushTimer?.cancel();
+    this.#turns.close();
+    this.#outbox.close();
     const stopped = await Promise.allSettled([...this.#replicas.values()].map((replica) => replica.stop()));
     await this.#doneOrFull(Promise.allSettled(this.#busy.values()));
     const failed = stopped.find((result) => result.status === 'rejected');
     if (failed !== undefined) throw failed.reason;
   }
-}
-
-/**
- * Assigns messages to transport lanes. A group's Appends must stay in order, and TimeoutNow must not overtake them
- * because they may commit a membership change. Other messages tolerate reordering and get no lane.
- */
-function byLane(batch: readonly GroupMessage[]): Map<GroupId | undefined, GroupMessage[]> {
-  const lanes = new Map<GroupId | undefined, GroupMessage[]>();
-  for (const outgoing of batch) {
-    const { type } = outgoing.message;
-    const lane = type === MessageType.Append || type === MessageType.TimeoutNow ? outgoing.group : undefined;
-    const part = lanes.get(lane);
-    if (part === undefined) lanes.set(lane, [outgoing]);
-    else part.push(outgoing);
-  }
-  return lanes;
 }

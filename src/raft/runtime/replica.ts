@@ -2,6 +2,7 @@
  * One replica of a Raft group: the API for proposals, reads and status. Calls queue their work, and the host runs it in
  * the replica's next turn (ready-loop.ts).
  */
+
 import {
   type ConfChange,
   type ConfChangeResult,
@@ -28,10 +29,11 @@ import { createState, type OpenState } from './apply/open-state.js';
 import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
 import type { RowCache } from './apply/row-cache.js';
 import { asCorruption, asError } from './context/corruption.js';
-import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
+import type { EventLevel, ReplicaEnvironment } from './context/environment.js';
 import type { ReplicaContext } from './context/replica-context.js';
 import { ReplicaLifecycle } from './context/replica-lifecycle.js';
 import { EntryBlocks } from './entry-blocks.js';
+import { FirstCampaign } from './first-campaign.js';
 import { GroupPeers } from './group-peers.js';
 import { LogWriter } from './log-writer.js';
 import { ProposalInbox } from './proposal-inbox.js';
@@ -47,9 +49,6 @@ import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
 import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import { startSnapshotJob } from './snapshot/snapshot-job.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
-
-/** Shorter than the minimum election timeout, so that no other member campaigns in the meantime. */
-const PREFERRED_LEADER_TICKS = 8 * TICKS_PER_HEARTBEAT;
 
 /** Budgets and clocks that exist once per node. */
 export interface SharedResources {
@@ -98,7 +97,7 @@ export class Replica {
   readonly #compaction: LogCompaction;
   readonly #installer: SnapshotInstaller;
   readonly #readyLoop: ReadyLoop;
-  #preferredLeaderTicks = 0;
+  readonly #firstCampaign: FirstCampaign;
   #sealed = false;
   #stopping: Promise<void> | null = null;
   #reported: RoleStatus | null = null;
@@ -131,6 +130,7 @@ export class Replica {
       changed: () => environment.changed(this.group),
       event: (level, text) => this.#event(level, text),
     };
+    this.#firstCampaign = new FirstCampaign(context);
     this.#leaderContact = new LeaderContact(this.#core, shared.pauseDetector);
     this.#peers = new GroupPeers(context, this.#leaderContact, shared.pauseDetector);
     const logWriter = new LogWriter(context, this.#peers);
@@ -418,8 +418,7 @@ export class Replica {
   tick(beat: boolean): void {
     if (!this.#lifecycle.active || this.#sealed) return;
     this.#applier.offerForks();
-    if (this.#preferredLeaderTicks > 0 && --this.#preferredLeaderTicks % TICKS_PER_HEARTBEAT === 0)
-      this.#campaignIfLeaderless();
+    this.#firstCampaign.tick();
     try {
       this.#core.tick(beat);
     } catch (error) {
@@ -430,23 +429,9 @@ export class Replica {
     if (this.#core.hasReady() || this.#reads.waiting || !this.#inbox.empty) this.#schedule();
   }
 
-  /**
-   * Campaigns to lead a new group, so that leaders follow the planned placement. Retries on each heartbeat interval for
-   * a while, because the other members may not exist yet.
-   */
+  /** Campaigns to lead a new group, so that leaders follow the planned placement. */
   campaignAsPreferredLeader(): void {
-    this.#preferredLeaderTicks = PREFERRED_LEADER_TICKS;
-    this.#campaignIfLeaderless();
-  }
-
-  #campaignIfLeaderless(): void {
-    if (!this.#lifecycle.active) return;
-    if (this.#core.leader !== NO_REPLICA) {
-      this.#preferredLeaderTicks = 0;
-      return;
-    }
-    this.#core.campaign();
-    this.#schedule();
+    this.#firstCampaign.start();
   }
 
   /** Reports that a node's process has exited. If it was the leader, an election starts without the usual timeout. */
