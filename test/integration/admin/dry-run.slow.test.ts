@@ -108,7 +108,7 @@ describe('a dry run', () => {
     await cluster.settle(
       Promise.all(Array.from({ length: 4_000 }, (_, i) => cluster.send('n1', put(`more-${i}`, 'v')))),
     );
-    const done = await runPlan(cluster, { shards: 3, by: 'bytes' });
+    const done = await runPlan(cluster, { shards: 3, by: 'bytes', method: 'copy' });
     const next = await dryRun(cluster, { shards: 2 });
     expect(next.predicted).toMatchObject({ basis: 'measured' });
     expect(next.predicted!.from).toContain(`receipts of plan ${done.id}`);

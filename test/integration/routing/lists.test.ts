@@ -80,13 +80,13 @@ describe('a list', () => {
     expect(listed).toEqual(tagged);
   });
 
-  it('includes installed slots while the controller has no quorum', async () => {
+  it.each(['auto', 'copy'] as const)('includes installed slots without a controller quorum (%s)', async (method) => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
     const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
     for (const key of keys) await cluster.put('n1', key, 'v');
     cluster.network.setFaults({ delayMinMs: 5, delayMaxMs: 6 });
     unwrap(
-      await cluster.settle(cluster.node('n1').admin.reshard({ shards: 3, dry_run: false, max_pause_ms: 5_000 }, 5_000)),
+      await cluster.settle(cluster.node('n1').admin.reshard({ shards: 3, method, dry_run: false, max_pause_ms: 5_000 }, 5_000)),
     );
     const installed = (): boolean => cluster.leaderOf(3) !== null && cluster.shard(3).servedSlots().length > 0;
     await cluster.until(installed, 'the first batch to be installed');

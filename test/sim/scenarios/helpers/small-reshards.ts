@@ -29,6 +29,7 @@ export async function splitOff(
   map: ShardMap,
   count: number,
   maxPauseMs: number,
+  method: ReshardRequest['method'] = 'auto',
 ): Promise<boolean> {
   const retired = controllerOf(context)?.retired();
   if (retired === undefined) return false;
@@ -37,6 +38,7 @@ export async function splitOff(
   const shards = map.shards.length + count;
   return reshard(context, {
     shards,
+    method,
     weights,
     exclude_shards: allButLargest(map),
     max_pause_ms: maxPauseMs,

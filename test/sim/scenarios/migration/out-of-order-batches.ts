@@ -27,7 +27,7 @@ export const outOfOrderBatches: Scenario = {
     if (map === null) return;
     const completed = await atFirstCutover(
       (request) => holdBack(context, request),
-      () => splitOff(context, map, 2, random.int(...PAUSE_MS)),
+      () => splitOff(context, map, 2, random.int(...PAUSE_MS), 'copy'),
     );
     context.network.filterRaft(null);
     if (completed) await verifyPlan(context);
