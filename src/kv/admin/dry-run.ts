@@ -1,12 +1,11 @@
 /** Computes a plan without starting it, using the controller's planner on the latest map and slot statistics. */
 
 import {
-  DRIVER_DEFAULTS,
   type DraftResult,
   draftBalance,
   draftMove,
   draftReshard,
-  forecastOf,
+  forecastDraft,
   intersectSlots,
   mapDuringReshard,
   nextShardId,
@@ -49,7 +48,7 @@ export async function prepareReshard(
   { method, dry_run: dryRun }: ReshardRequest,
   deadline: Deadline,
 ): Promise<Result<PreparedReshard>> {
-  const latest = await latestMap(context, Math.max(1, deadline.remainingMs));
+  const latest = await latestMap(context, Math.max(1, deadline.remainingMs), dryRun ? 'unavailable' : 'no_leader');
   if (!latest.ok) return latest;
   const { map, retired } = latest.value;
   const stats = dryRun || requested.by !== 'slots' ? await requiredStats(context, map, requested, deadline) : ok(null);
@@ -57,7 +56,7 @@ export async function prepareReshard(
   const nextShard = nextShardId(map, retired);
   const spec = { ...requested, downNodes: downNodes(context), figures: stats.value };
   const { splitSources, warnings } =
-    method === 'copy' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec);
+    method === 'copy' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec, halfOf(deadline));
   return ok({ map, nextShard, spec: { ...spec, splitSources }, warnings });
 }
 
@@ -110,15 +109,21 @@ export async function dryRunBalance(
   return withForecast(context, draftBalance(map, valid, downNodes(context), stats), { map, stats, limits }, deadline);
 }
 
-async function latestMap(context: AdminContext, timeoutMs: number): Promise<Result<MapResponse>> {
+async function latestMap(
+  context: AdminContext,
+  timeoutMs: number,
+  code: 'unavailable' | 'no_leader' = 'unavailable',
+): Promise<Result<MapResponse>> {
   const response = await context.controller.map(null, timeoutMs);
   if (response === 'missing') return noMap(context);
-  return response === null ? controllerTimeout(context, 'unavailable') : ok(response);
+  return response === null ? controllerTimeout(context, code) : ok(response);
 }
 
-/** Uses at most half of the remaining time, leaving the rest for later steps. */
+/** A step's timeout, which leaves time for the later steps. */
+const halfOf = (deadline: Deadline): number => Math.max(1, deadline.remainingMs) / 2;
+
 function collectStats(context: AdminContext, map: ShardMap, by: ShareBy, deadline: Deadline) {
-  const halfMs = Math.max(1, deadline.remainingMs) / 2;
+  const halfMs = halfOf(deadline);
   return collectSlotStats(context, map, by === 'slots' ? Math.min(halfMs, OPTIONAL_DATA_MS) : halfMs);
 }
 
@@ -140,7 +145,7 @@ async function requiredStats(
 }
 
 async function withForecast(
-  { controller, clock }: AdminContext,
+  { controller, clock, throttle }: AdminContext,
   result: DraftResult,
   { map, stats, limits }: { map: ShardMap; stats: SlotStatsSnapshot; limits: PlanLimits },
   deadline: Deadline,
@@ -149,6 +154,6 @@ async function withForecast(
   const sizes = new SlotSizes(stats);
   const timeoutMs = Math.min(OPTIONAL_DATA_MS, Math.max(1, deadline.remainingMs));
   const throughput = (await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT;
-  const forecast = forecastOf(result.draft.moves, sizes, throughput, DRIVER_DEFAULTS, limits);
+  const forecast = forecastDraft(result.draft, { map, sizes, throughput, limits, throttle });
   return ok(draftView(result.draft, { map, sizes, throughput, limits, forecast, nowMs: clock.wallMs() }));
 }

@@ -7,6 +7,9 @@ import {
   type PlanThroughput,
   type ShardBalance,
   type ShardMap,
+  type SlotMove,
+  SPLIT_COST_DEFAULT,
+  type SplitCost,
   shardName,
 } from '../../shardctrl/index.js';
 import type { NewShardView, PredictedView, ShardBalanceView } from '../api/index.js';
@@ -45,13 +48,20 @@ const MIB = 1024 * 1024;
 
 /** @param forecast null if slot statistics are unavailable */
 export function predictedView(
+  moves: readonly SlotMove[],
   forecast: PlanForecast | null,
   throughput: PlanThroughput,
   { maxRate }: Pick<PlanLimits, 'maxRate'>,
 ): PredictedView {
   const rateLimit = maxRate === null ? '' : `; copying is limited to ${(maxRate / MIB).toFixed(1)} MiB/s`;
-  const source = `${sourceOf(throughput)}${rateLimit}`;
-  const basis = throughput.plan === null ? 'defaults' : 'measured';
+  const splitCost = throughput.split ?? SPLIT_COST_DEFAULT;
+  const splits = moves.filter(({ split }) => split).length;
+  const onlySplits = splits > 0 && splits === moves.length;
+  const source = [
+    ...(splits > 0 ? [splitSourceOf(splitCost)] : []),
+    ...(onlySplits ? [] : [`${sourceOf(throughput)}${rateLimit}`]),
+  ].join('; ');
+  const basis = (onlySplits ? splitCost : throughput).plan === null ? 'defaults' : 'measured';
   if (forecast === null) {
     const from = `unknown: some shards did not report slot statistics; ${source}`;
     return { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis, from };
@@ -67,6 +77,9 @@ export function predictedView(
   };
 }
 
+const splitSourceOf = ({ plan, duration_ms: durationMs }: SplitCost): string =>
+  `${Math.round(durationMs)} ms per split, ${plan === null ? 'by default' : `as in plan ${plan}`}`;
+
 function sourceOf({
   plan,
   batches,
@@ -79,7 +92,7 @@ function sourceOf({
     `${Math.round(batchMs)} ms per batch`,
     `${Math.round(keysPerSecond)} keys/s`,
     `${(bytesPerSecond / MIB).toFixed(1)} MiB/s`,
-    `${(overheadMs / 1_000).toFixed(1)} s for setup and cleanup`,
+    `${(overheadMs / 1_000).toFixed(1)} s for setup`,
   ];
   const origin =
     plan === null

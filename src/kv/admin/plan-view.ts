@@ -82,7 +82,7 @@ export function draftView(
     warnings: draft.warnings,
     ...commonFields(draft),
     ...replicaChanges(draft, 'planned'),
-    predicted: predictedView(forecast, throughput, limits),
+    predicted: predictedView(draft.moves, forecast, throughput, limits),
   };
 }
 

@@ -3,6 +3,7 @@
  * but each rewrites them as it compacts, so the source's disk use can double. The new shard also needs a replica on
  * each node of the source, even if it then moves elsewhere. Copying needs neither.
  */
+
 import * as z from 'zod';
 import type { DiskSpace, GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import {
@@ -18,6 +19,7 @@ import {
   shardName,
 } from '../../shardctrl/index.js';
 import { stateBytesOf } from '../compaction/compactor.js';
+import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
@@ -32,6 +34,8 @@ const diskUseMethod = defineMethod(Method.DiskUse, z.object({}), diskUse);
 type Disks = ReadonlyMap<NodeId, z.infer<typeof diskUse>>;
 
 interface SplitSpaceOptions {
+  readonly self: NodeId;
+  readonly liveness: NodeLiveness;
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly capacity: ClusterCapacity;
@@ -60,9 +64,9 @@ export class SplitSpace {
   }
 
   /** Returns the shards that the reshard may split. `nextShard` is the lowest shard id never used. */
-  async sources(map: ShardMap, nextShard: GroupId, spec: ReshardSpec): Promise<SplitSources> {
+  async sources(map: ShardMap, nextShard: GroupId, spec: ReshardSpec, timeoutMs = TIMEOUT_MS): Promise<SplitSources> {
     if (activeLevel(map) < 1 || spec.shards <= map.shards.length) return NO_SPLIT_SOURCES;
-    const disks = await this.#gather(map.nodes.map(({ id }) => id).filter((id) => !spec.downNodes?.includes(id)));
+    const disks = await this.#gather(map, Math.min(timeoutMs, TIMEOUT_MS));
     const warnings: string[] = [];
     // Without one source the planner may choose another, which has to be checked in turn.
     for (let splitSources = map.shards.map(({ id }) => id); ; ) {
@@ -75,9 +79,10 @@ export class SplitSpace {
     }
   }
 
-  async #gather(nodes: readonly NodeId[]): Promise<Disks> {
-    const { rpc } = this.#options;
-    const results = await Promise.all(nodes.map((node) => rpc.request(node, diskUseMethod, {}, TIMEOUT_MS)));
+  async #gather(map: ShardMap, timeoutMs: number): Promise<Disks> {
+    const { self, liveness, rpc } = this.#options;
+    const nodes = map.nodes.map(({ id }) => id).filter((id) => id === self || liveness.isReachable(id));
+    const results = await Promise.all(nodes.map((node) => rpc.request(node, diskUseMethod, {}, timeoutMs)));
     return new Map(results.flatMap((result, i) => (result.kind === 'reply' ? [[nodes[i]!, result.value]] : [])));
   }
 

@@ -15,7 +15,6 @@ const groupMembers = {
   pinned: z.boolean(),
   avoids: z.array(z.string()).default([]),
   rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),
-  splitFrom: count.optional(),
 };
 
 export const shardMapSchema: z.ZodType<ShardMap> = z.object({
@@ -29,6 +28,7 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
       ),
       ...groupMembers,
       weight: z.number().default(WEIGHT_DEFAULT),
+      splitFrom: count.optional(),
     }),
   ),
   controller: z.object(groupMembers),

@@ -11,7 +11,7 @@ export interface PlanThroughput {
   readonly plan: PlanId | null;
   /** Number of batches measured. */
   readonly batches: number;
-  /** Overhead before the first batch and after the last: creating shards, compacting, deleting replicas. */
+  /** Overhead before the first batch and after the last: creating and retiring shards. */
   readonly around_ms: number;
   /** Fixed cost per batch. */
   readonly batch_ms: number;
@@ -20,13 +20,34 @@ export interface PlanThroughput {
   /** Median and maximum pause. */
   readonly pause_ms: number;
   readonly pause_ms_max: number;
+  /** Absent until a split has been measured. The fields above describe copies. */
+  readonly split?: SplitCost;
+}
+
+/** The cost of one split, which hardly depends on the amount of data. */
+export interface SplitCost {
+  /** The plan that was measured, or null for the defaults. */
+  readonly plan: PlanId | null;
+  readonly duration_ms: number;
+  readonly pause_ms: number;
+}
+
+export const SPLIT_COST_DEFAULT: SplitCost = { plan: null, duration_ms: 600, pause_ms: 200 };
+
+/** The cost of the plan's median split. Null if it has published none. */
+export function splitCostOf({ id, moves }: PlanState): SplitCost | null {
+  const costs = moves
+    .filter((move) => move.split && move.published_ms !== null)
+    .map((move) => ({ plan: id, duration_ms: move.published_ms! - move.started_ms!, pause_ms: move.pause_ms! }))
+    .sort((a, b) => a.duration_ms - b.duration_ms);
+  return costs[costs.length >> 1] ?? null;
 }
 
 /** Measured on three nodes sharing two cores with their clients. */
 export const THROUGHPUT_DEFAULT: PlanThroughput = {
   plan: null,
   batches: 0,
-  around_ms: 1_500,
+  around_ms: 200,
   batch_ms: 60,
   keys_per_s: 8_000,
   bytes_per_s: 8 * 1024 * 1024,
@@ -34,11 +55,11 @@ export const THROUGHPUT_DEFAULT: PlanThroughput = {
   pause_ms_max: 150,
 };
 
-/** Measures a plan's throughput. Returns null if no receipt has timestamps. */
+/** Measures the throughput of a plan's copies. Returns null if none of their receipts has timestamps. */
 export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]): PlanThroughput | null {
-  const timed = receipts.filter(
-    ({ started_ms: startedMs, published_ms: publishedMs }) => startedMs !== undefined && publishedMs !== undefined,
-  );
+  const splits = new Set(plan.moves.filter(({ split }) => split).map(({ id }) => id));
+  const onlyCopies = splits.size === 0 && plan.resizes === undefined;
+  const timed = receipts.filter((receipt) => receipt.published_ms !== undefined && !splits.has(receipt.planMove));
   if (timed.length === 0) return null;
   const spans = timed.map(({ started_ms: startedMs, published_ms: publishedMs }): Span => [startedMs!, publishedMs!]);
   const keys = timed.reduce((sum, receipt) => sum + receipt.keys, 0);
@@ -49,7 +70,7 @@ export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]
   return {
     plan: plan.id,
     batches: spans.length,
-    around_ms: overheadTimeMs(plan, spans) ?? THROUGHPUT_DEFAULT.around_ms,
+    around_ms: (onlyCopies ? overheadTimeMs(plan, spans) : null) ?? THROUGHPUT_DEFAULT.around_ms,
     batch_ms: batchMs * slowdown,
     keys_per_s: keysPerSecond / slowdown,
     bytes_per_s: bytesPerSecond / slowdown,

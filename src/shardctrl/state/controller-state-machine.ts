@@ -19,7 +19,7 @@ import type { Batch, PlanId, PlanState, PlanSummary, StoredReceipt, Tombstone } 
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
-import { type PlanThroughput, throughputOf } from '../planner/plan-forecast.js';
+import { type PlanThroughput, splitCostOf, THROUGHPUT_DEFAULT, throughputOf } from '../planner/plan-forecast.js';
 import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
 import { decodeControllerCommand } from './command-codec.js';
 import { applyCommand, requiredLevel } from './commands/registry.js';
@@ -140,11 +140,21 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#opened.plan(id) === null ? null : this.#opened.slotStats(id);
   }
 
-  /** The throughput of the newest plan that moved enough keys and had no rate limit, or null. */
+  /** The latest measurements of copies and splits, or null if there are none. */
   throughput(): PlanThroughput | null {
+    const copies = this.#copyThroughput();
+    for (const { id } of this.history()) {
+      const split = splitCostOf(this.plan(id)!);
+      if (split !== null) return { ...(copies ?? THROUGHPUT_DEFAULT), split };
+    }
+    return copies;
+  }
+
+  /** Measures the newest plan that copied enough keys and had no rate limit. */
+  #copyThroughput(): PlanThroughput | null {
     for (const { id } of this.history()) {
       const plan = this.plan(id);
-      const representative = plan !== null && plan.maxRate === undefined && keysOf(plan) >= THROUGHPUT_MIN_KEYS;
+      const representative = plan !== null && plan.maxRate === undefined && copiedKeys(plan) >= THROUGHPUT_MIN_KEYS;
       const throughput = representative ? this.#throughputOf(plan) : null;
       if (throughput !== null) return throughput;
     }
@@ -217,4 +227,5 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
 
 /** Smaller plans are dominated by fixed delays and would overstate the cost per key. */
 const THROUGHPUT_MIN_KEYS = 1_000;
-const keysOf = ({ moves }: PlanState): number => moves.reduce((sum, { keys }) => sum + keys, 0);
+const copiedKeys = ({ moves }: PlanState): number =>
+  moves.reduce((sum, { keys, split }) => sum + (split ? 0 : keys), 0);

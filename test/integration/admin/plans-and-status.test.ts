@@ -80,7 +80,9 @@ describe('a running plan', () => {
       .moves.map(({ moved }) => moved.length > 0);
   const running = async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
-    const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, method: 'copy', dry_run: false }, 3_000)));
+    const { id } = unwrap(
+      await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, method: 'copy', dry_run: false }, 3_000)),
+    );
     const control = (action: PlanAction, by = 'n4') =>
       cluster.settle(cluster.node(by).admin[`${action}Plan`]({ id }, 3_000));
     return { cluster, id, steer: control };

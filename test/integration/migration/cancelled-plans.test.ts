@@ -181,7 +181,9 @@ describe('cancelling a plan', () => {
 describe('cancelling a plan with many batches', () => {
   it('accounts for every slot of each move', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 13 });
-    const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, method: 'copy', dry_run: false }, 5_000)));
+    const { id } = unwrap(
+      await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, method: 'copy', dry_run: false }, 5_000)),
+    );
     const plan = () => cluster.controller().latestPlan()!;
     await cluster.until(() => plan().moves.some(({ moved }) => moved.length > 0), 'some slots to arrive');
     await cluster.settle(cluster.node('n4').admin.cancelPlan({ id }, 5_000));

@@ -86,7 +86,9 @@ describe('a list', () => {
     for (const key of keys) await cluster.put('n1', key, 'v');
     cluster.network.setFaults({ delayMinMs: 5, delayMaxMs: 6 });
     unwrap(
-      await cluster.settle(cluster.node('n1').admin.reshard({ shards: 3, method, dry_run: false, max_pause_ms: 5_000 }, 5_000)),
+      await cluster.settle(
+        cluster.node('n1').admin.reshard({ shards: 3, method, dry_run: false, max_pause_ms: 5_000 }, 5_000),
+      ),
     );
     const installed = (): boolean => cluster.leaderOf(3) !== null && cluster.shard(3).servedSlots().length > 0;
     await cluster.until(installed, 'the first batch to be installed');

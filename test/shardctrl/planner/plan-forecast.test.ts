@@ -33,7 +33,7 @@ const receipt = (fromMs: number, toMs: number, keys: number, pauseMs: number | n
 });
 
 describe('throughputOf', () => {
-  const ended = { id: 'p3', created_ms: 0, ended_ms: 8_000 } as PlanState;
+  const ended = { id: 'p3', created_ms: 0, ended_ms: 8_000, moves: [] as PlanState['moves'] } as PlanState;
   const { batch_ms: batchMs, keys_per_s: keysPerSecond, bytes_per_s: bytesPerSecond } = THROUGHPUT_DEFAULT;
 
   it('returns null without timed receipts', () => {

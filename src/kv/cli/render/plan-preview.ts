@@ -54,11 +54,12 @@ function specText({ by = 'slots', excluded_shards = [], excluded_nodes = [] }: P
   return parts.filter((part) => part !== '').join('; ');
 }
 
-/** Empty if the plan has no estimate. The estimate covers only slot moves. */
-function predictedText({ predicted, moves, replica_changes }: PlanView): string {
-  if (predicted === undefined || (moves.length === 0 && replica_changes !== undefined)) return '';
+/** Empty if the plan has no estimate. */
+function predictedText({ predicted }: PlanView): string {
+  if (predicted === undefined) return '';
   const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches, from } = predicted;
   if (batches === null) return `estimate: ${from}`;
+  if (batches === 0) return `estimate: ${durationText(timeMs)}`;
   const pauses = `typical pause ${durationText(pauseMs)}, longest ${durationText(pause_ms_max)}`;
   return `estimate: ${durationText(timeMs)} in ${plural(batches, 'batch', 'batches')}; ${pauses} (${from})`;
 }

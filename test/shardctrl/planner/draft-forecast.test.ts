@@ -1,0 +1,56 @@
+/** Forecasts of plans that split, copy under load, or relocate replicas. */
+
+import { expect, it } from 'vitest';
+import {
+  draftReshard,
+  forecastDraft,
+  SLOT_COUNT,
+  SlotSizes,
+  SPLIT_COST_DEFAULT,
+  snapshotSlotStats,
+  THROUGHPUT_DEFAULT,
+} from '../../../src/shardctrl/index.js';
+import { MemoryController, nodesOf, receiptOf } from '../support/memory-controller.js';
+
+/** `rowMs` is the time that the throttle allows per row. */
+async function durationMs(from: number, shards: number, { keysPerSlot = 10, rowMs = 0, nodes = 3 } = {}) {
+  const map = { ...(await MemoryController.cluster(3, from)).map, nodes: nodesOf(nodes) };
+  const stats = Array.from({ length: SLOT_COUNT }, (_, slot) => ({ slot, keys: keysPerSlot, bytes: keysPerSlot }));
+  const figures = snapshotSlotStats(1, stats, []);
+  const result = draftReshard(map, from + 1, { shards, replicas: null, figures, splitSources: [1, 2, 3] });
+  if (!result.ok) throw new Error(result.missing);
+  return forecastDraft(result.draft, {
+    map,
+    sizes: new SlotSizes(figures),
+    throughput: THROUGHPUT_DEFAULT,
+    limits: { max_pause_ms: null, maxRate: null },
+    throttle: { forecastMs: (_, { rows }) => rows * rowMs },
+  })!.durationMs;
+}
+
+it.each([
+  [2, 4, 1],
+  [3, 6, 2],
+  [1, 8, 7],
+])('splits %i shards into %i in %i rounds at any size and load', async (from, to, rounds) => {
+  expect(await durationMs(from, to, { keysPerSlot: 1e6, rowMs: 1 })).toBe(rounds * SPLIT_COST_DEFAULT.duration_ms);
+});
+
+it('copies no faster than the throttle allows', async () => {
+  expect(await durationMs(2, 1)).toBeLessThan(81_920);
+  expect(await durationMs(2, 1, { rowMs: 1 })).toBe(81_920);
+});
+
+it('adds a snapshot for each replica that is relocated', async () => {
+  expect(await durationMs(1, 2, { nodes: 6, rowMs: 1 })).toBeGreaterThan(3 * 2 * 81_920);
+});
+
+it('measures a split, and does not take it for a fast copy', async () => {
+  const controller = await MemoryController.open();
+  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodesOf(3), shards: 1, replicas: 3, level: 1 });
+  controller.apply({ kind: 'reshard', shards: 2, splitSources: [1] });
+  controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[8_192, 16_383]] }, 2_000);
+  controller.apply({ kind: 'publish', move: controller.index, receipt: receiptOf({ keys: 1e6, pause_ms: 40 }) }, 2_300);
+  const split = { plan: 'p1', duration_ms: 300, pause_ms: 40 };
+  expect(controller.machine.throughput()).toEqual({ ...THROUGHPUT_DEFAULT, split });
+});
