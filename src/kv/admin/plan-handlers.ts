@@ -32,7 +32,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const resizes = replicas !== null && maps.map?.shards.some(({ members }) => members.length !== replicas);
       const error = resizes ? maps.requireLevel(1, 'a different replication factor') : null;
       if (error !== null) return { ok: false, error };
-      const limits = planLimits(request);
+      const limits = planLimits(context, request);
       const prepared = await prepareReshard(context, spec.value, request, deadline);
       if (!prepared.ok) return prepared;
       const command = { kind: 'reshard', ...prepared.value.spec, ...limits } as const;
@@ -48,7 +48,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       if (!parsed.ok) return fail('invalid_argument', `slots: ${parsed.detail}`);
       const to = parseShardName(request.to);
       if (to === null) return fail('invalid_argument', `to: "${request.to}" is not a shard id such as s1`);
-      const limits = planLimits(request);
+      const limits = planLimits(context, request);
       if (request.dry_run) return dryRunMove(context, parsed.slots, to, limits, timeoutMs);
       const command = { kind: 'move', slots: parsed.slots, to, downNodes: downNodes(context), ...limits } as const;
       const started = await proposePlanCommand(context, command, timeoutMs);
@@ -113,8 +113,9 @@ export async function proposePlanCommand(
   return ok(planView(report.plan, report.batches, context.nowMs()));
 }
 
-export const planLimits = (request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
+export const planLimits = ({ maps }: AdminContext, request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
   max_pause_ms: request.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
+  ...(request.max_pause_ms === undefined && maps.level > 0 && { adaptivePause: true }),
   maxRate: request.max_rate_bytes ?? null,
 });
 

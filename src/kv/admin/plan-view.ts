@@ -30,6 +30,7 @@ export function planView(plan: PlanState, batches: readonly Batch[], nowMs: numb
     ...(plan.cause === undefined ? {} : { cause: plan.cause }),
     created: new Date(plan.created_ms).toISOString(),
     max_pause_ms: plan.max_pause_ms,
+    ...(plan.adaptivePause && { adaptive_pause: true }),
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
     moves: plan.moves.map((move) => moveView(plan, move, batches, nowMs)),
     serving: plan.forgotten ? plan.status === 'done' : plan.moves.every(isMoved),
@@ -118,7 +119,8 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
   const movedCount = countSlots(move.moved);
   const running = phase !== 'done' && move.started_ms !== null && plan.status === 'running';
   const elapsedMs = move.started_ms === null ? 0 : (running ? nowMs : (move.published_ms ?? nowMs)) - move.started_ms;
-  const timed = running && elapsedMs > 0 && movedCount > 0;
+  const { keys, bytes, share } = progressOf(move, moveBatches);
+  const timed = running && elapsedMs > 0 && share > 0;
   const ending = endingOf(plan, move, moveBatches);
   return {
     id: move.id,
@@ -128,15 +130,24 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
     to: shardName(move.to),
     method: methodOf(move.split),
     phase,
-    keys: move.keys,
-    bytes: move.bytes,
-    rate: timed ? Math.round((move.keys * 1000) / elapsedMs) : null,
+    keys,
+    bytes,
+    rate: timed ? Math.round((keys * 1000) / elapsedMs) : null,
     // A plan that is stopping will not move the remaining slots.
-    eta_ms: timed && plan.ending === null ? Math.round((elapsedMs * (slotCount - movedCount)) / movedCount) : null,
+    eta_ms: timed && plan.ending === null ? Math.round((elapsedMs * (1 - share)) / share) : null,
     pause_ms: move.pause_ms === null ? null : Math.round(move.pause_ms),
     checksum: movedCount === 0 ? null : move.digest,
     ...(ending === null ? {} : { ending }),
   };
+}
+
+/** Includes the batches that are being copied. Their `share` goes by bytes, since one slot may hold most of the data. */
+function progressOf(move: PlanMove, batches: readonly Batch[]): { keys: number; bytes: number; share: number } {
+  const copying = batches.flatMap(({ phase, progress }) => (phase === 'running' && progress ? [progress] : []));
+  const keys = copying.reduce((sum, progress) => sum + progress.keys, move.keys);
+  const bytes = copying.reduce((sum, progress) => sum + progress.bytes, move.bytes);
+  const total = copying.at(-1)?.moveBytes;
+  return { keys, bytes, share: total ? Math.min(1, bytes / total) : countSlots(move.moved) / countSlots(move.slots) };
 }
 
 /** Converts one page of receipts. `after` is the number of receipts before the page. */

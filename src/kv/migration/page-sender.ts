@@ -2,13 +2,10 @@
  * Sends the pages of one copy to the destination's leader, with retries and throttling. Rejects with `ShardUnavailable`
  * when the deadline passes or the source replica loses leadership.
  */
-import type { Clock, GroupId, Replica } from '../../raft/index.js';
+import type { Clock, GroupId, Replica, ThrottledJob, Work } from '../../raft/index.js';
 import { ShardUnavailable, type SlotResponse } from '../../shardctrl/index.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import { delay, withTimeout } from '../rpc/waiting.js';
-import { COPY_PAGE_BYTES } from './copy-slots.js';
-import type { Pacer } from './pacer.js';
-import type { MigrationThrottle } from './throttle.js';
+import { withTimeout } from '../rpc/waiting.js';
 
 /** Doubles with each retry, to allow for slow disks and links. */
 const FIRST_ATTEMPT_MS = 2_000;
@@ -17,26 +14,17 @@ const LEADERSHIP_POLL_MS = 500;
 interface PageSenderOptions {
   readonly clock: Clock;
   readonly shardClient: ShardClient;
-  readonly throttle: MigrationThrottle;
   readonly source: Replica;
   readonly destination: GroupId;
-  /** Bytes per second, or null for no limit. */
-  readonly maxRate: number | null;
   /** Monotonic. */
   readonly deadlineMs: number;
 }
 
 export class PageSender {
   readonly #options: PageSenderOptions;
-  readonly #pacer: Pacer;
 
   constructor(options: PageSenderOptions) {
     this.#options = options;
-    this.#pacer = options.throttle.createPacer(options.maxRate, options.deadlineMs);
-  }
-
-  get maxInflight(): number {
-    return this.#pacer.maxInflight;
   }
 
   async send(commands: readonly Buffer[]): Promise<SlotResponse> {
@@ -52,35 +40,18 @@ export class PageSender {
     }
   }
 
-  async sendThrottled(page: Buffer): Promise<SlotResponse> {
-    const { clock, throttle } = this.#options;
-    await throttle.yieldToCutovers();
-    const startedMs = clock.monotonicMs();
-    const response = await this.send([page]);
-    await this.#sleep(this.#pacer.delayAfterPage(page.length, startedMs, page.length / COPY_PAGE_BYTES));
-    return response;
+  /** Waits for the job's turn, which can take minutes under a low rate limit. */
+  async pace(job: ThrottledJob, work: Work): Promise<void> {
+    await this.#whileLeader(job.pace(work));
+    if (this.#options.clock.monotonicMs() > this.#options.deadlineMs) throw new ShardUnavailable('the copy timed out');
   }
 
-  awaitLowLoad(): Promise<void> {
-    return this.#options.throttle.awaitLowLoad(this.#pacer, (delayMs) => this.#sleep(delayMs));
-  }
-
-  async #whileLeader(pending: Promise<SlotResponse>): Promise<SlotResponse> {
+  async #whileLeader<T>(pending: Promise<T>): Promise<T> {
     for (;;) {
       const response = await withTimeout(this.#options.clock, pending, LEADERSHIP_POLL_MS, null);
       if (response !== null) return response;
       this.#assertLeader();
     }
-  }
-
-  /** Sleeps in steps, because a low rate limit can produce delays of minutes. */
-  async #sleep(delayMs: number): Promise<void> {
-    let remainingMs = delayMs;
-    do {
-      await delay(this.#options.clock, Math.min(remainingMs, LEADERSHIP_POLL_MS));
-      this.#assertLeader();
-      remainingMs -= LEADERSHIP_POLL_MS;
-    } while (remainingMs > 0);
   }
 
   #assertLeader(): void {

@@ -3,12 +3,13 @@
  * See docs/design/migration.md.
  */
 
-import type { Clock, NodeId, ReplicaHost } from '../../raft/index.js';
+import type { Clock, NodeId, ReplicaHost, Work } from '../../raft/index.js';
 import {
   type CopyResponse,
   type CutoverRequest,
   type CutoverResponse,
   ShardUnavailable,
+  type SlotResponse,
   SlotState,
 } from '../../shardctrl/index.js';
 import type { LeaderResponse } from '../cluster/leader-call.js';
@@ -18,16 +19,21 @@ import type { ShardClient } from '../replica/shard-client.js';
 import type { CopyRequest } from '../replica/shard-methods.js';
 import { readState } from '../replica/state-access.js';
 import { encodeCommand } from '../store/index.js';
-import { type CopyResult, copySlots } from './copy-slots.js';
+import type { Throttle } from '../throttle/throttle.js';
+import { type Copied, type CopyJob, copyAndInstall, copyChanges, copyRecords } from './copy-slots.js';
 import type { LocalShards } from './local-shards.js';
 import type { OrphanedMoves } from './orphaned-moves.js';
 import type { OwnershipHints } from './ownership-hints.js';
 import { PageSender } from './page-sender.js';
+import { PageStream } from './page-stream.js';
 import { SingleFlight } from './single-flight.js';
-import type { MigrationThrottle } from './throttle.js';
 
 /** Upper bound on the duration of a healthy commit. */
 const MAX_COMMIT_MS = 500;
+/** How long one call sends pages. */
+const SLICE_MS = 1_000;
+/** Other requests wait while a page is applied. Several of these fit into the window of a page stream. */
+const MAX_PAGE: Work = { rows: 256, bytes: 128 * 1024 };
 
 interface MigrationSourceOptions {
   readonly self: NodeId;
@@ -36,19 +42,17 @@ interface MigrationSourceOptions {
   readonly maps: Pick<ShardMapCache, 'epoch'>;
   readonly shards: LocalShards;
   readonly shardClient: ShardClient;
-  readonly throttle: MigrationThrottle;
+  readonly throttle: Throttle;
   readonly hints: Pick<OwnershipHints, 'broadcast'>;
   readonly lockQueues: LockQueues;
   readonly orphans: OrphanedMoves;
 }
 
-interface PendingInstall {
-  readonly command: Buffer;
-  /** The command is not sent after this monotonic time. */
-  readonly deadlineMs: number;
-}
+type InstallSent = { readonly kind: 'install_sent'; readonly answer: SlotResponse };
+/** `since` is a sequence number of the job's state machine. */
+type CopyWork = (job: CopyJob, since: number) => Promise<Copied | SlotResponse>;
 
-type InstallSent = Extract<CopyResult, { kind: 'install_sent' }>;
+const smallerOf = (a: Work, b: Work): Work => ({ rows: Math.min(a.rows, b.rows), bytes: Math.min(a.bytes, b.bytes) });
 
 export class MigrationSource {
   readonly #options: MigrationSourceOptions;
@@ -58,10 +62,18 @@ export class MigrationSource {
     this.#options = options;
   }
 
-  /** Copies all records of the slots or, given a cursor, the changes since a previous copy. */
+  /** Copies the next records of the slots or, given `since`, the next changes. */
   async copy(request: CopyRequest): Promise<LeaderResponse<CopyResponse>> {
+    const { slots, since, cursor, notesMax } = request;
     this.#options.orphans.watchCopy(request);
-    const response = await this.#copy(request, null);
+    this.#delayWrites(request, request.write_delay_ms ?? 0);
+    const response = await this.#copy(request, Math.min(SLICE_MS, request.timeout_ms / 2), (job, sequence) => {
+      if (since !== null) return copyChanges(job, sequence);
+      if (cursor !== undefined) return copyRecords(job, cursor);
+      // An older driver cannot resume a bulk copy.
+      const shouldStop = () => notesMax !== null && job.machine.changesAfter(slots, 0) > notesMax;
+      return copyRecords({ ...job, shouldStop }, null);
+    });
     if (!response.ok) return response;
     if (response.value.kind === 'install_sent') throw new Error('invariant: a plain copy sent an install');
     return { ok: true, value: response.value };
@@ -74,51 +86,65 @@ export class MigrationSource {
     );
   }
 
+  #delayWrites({ from, move, slots }: CopyRequest | CutoverRequest, delayMs: number): void {
+    const source = this.#options.shards.leader(from);
+    if (source !== null) this.#options.lockQueues.of(source).brake.set(move, slots, delayMs);
+  }
+
+  /** Runs `work`, which reads no further page after `sliceMs`. */
   async #copy(
     request: CopyRequest,
-    install: PendingInstall | null,
+    sliceMs: number,
+    work: CopyWork,
   ): Promise<LeaderResponse<CopyResponse | InstallSent>> {
     const { self, clock, host, shards, shardClient, throttle } = this.#options;
-    const { from, to: destination, move, slots, since: cursor, maxRate } = request;
+    const { from, to: destination, move, slots, since, throttled = since === null } = request;
     const source = shards.leader(from);
     if (source === null) return shards.redirect(from);
-    const deadlineMs = clock.monotonicMs() + request.timeout_ms;
+    const startedMs = clock.monotonicMs();
+    const throttledJob = throttle.start('copy', request.maxRate);
     // Change sequence numbers are local to a leader and term. Any other cursor restarts from the first dirty key.
     const issuer = `${self}/${source.term}`;
-    const isOwnCursor = cursor?.by === issuer;
-    const isBulk = cursor === null;
-    const sequence = isOwnCursor ? cursor.note : 0;
+    const isOwnCursor = since?.by === issuer;
     // Without the barrier, a deposed leader could copy stale state.
     if (!isOwnCursor && !(await shards.readBarrier(source))) return shards.redirect(from);
-    const sender = new PageSender({ clock, shardClient, throttle, source, destination, maxRate, deadlineMs });
+    const sender = new PageSender({
+      clock,
+      shardClient,
+      source,
+      destination,
+      deadlineMs: startedMs + request.timeout_ms,
+    });
+    const pacing = {
+      pageSize: () => smallerOf(throttledJob.step, MAX_PAGE),
+      pace: async (page: Work) => (throttled ? sender.pace(throttledJob, page) : throttle.charge('copy', page)),
+      shouldStop: () => clock.monotonicMs() > startedMs + sliceMs,
+    };
     try {
-      const result = await readState(host, source, (machine) =>
-        copySlots({
+      const value = await readState(host, source, async (machine): Promise<CopyResponse | InstallSent> => {
+        if (since === null) await source.settled();
+        const stream = new PageStream({
+          clock,
           move,
           slots,
-          machine,
-          since: isBulk ? null : sequence,
-          maxDirtyKeys: request.notesMax,
-          settled: () => source.settled(),
-          // Changes are not throttled, or the copy might never catch up with clients.
-          send: (page) => (isBulk ? sender.sendThrottled(page) : sender.send([page])),
-          maxInflight: () => (isBulk ? sender.maxInflight : 1),
-          awaitLowLoad: () => sender.awaitLowLoad(),
-          install: install && {
-            isLate: () => clock.monotonicMs() > install.deadlineMs,
-            send: (page) => sender.send(page === null ? [install.command] : [page, install.command]),
-          },
-        }),
-      );
+          mayCompress: machine.level > 0,
+          send: (commands) => sender.send(commands),
+        });
+        const result = await work({ slots, machine, stream, ...pacing }, isOwnCursor ? since.note : 0);
+        if ('kind' in result) return { kind: 'install_sent', answer: result };
+        if (stream.rejection !== null) return { kind: 'refused', answer: stream.rejection };
+        const { upTo, ...scan } = result;
+        const left = machine.changesAfter(slots, upTo);
+        return { kind: 'copied', ...stream.sent, ...scan, mark: { by: issuer, note: upTo }, left };
+      });
       // An install is final, even if this replica has lost leadership since.
-      if (result?.kind === 'install_sent' && result.answer.kind === 'installed') return { ok: true, value: result };
-      if (result === null || !source.isReadyLeader) return shards.redirect(from);
-      if (result.kind !== 'copied') return { ok: true, value: result };
-      const { upTo, ...totals } = result;
-      return { ok: true, value: { ...totals, mark: { by: issuer, note: upTo } } };
+      const isInstalled = value?.kind === 'install_sent' && value.answer.kind === 'installed';
+      return value !== null && (isInstalled || source.isReadyLeader) ? { ok: true, value } : shards.redirect(from);
     } catch (error) {
       if (error instanceof ShardUnavailable) return shards.redirect(from);
       throw error;
+    } finally {
+      throttledJob.cancel();
     }
   }
 
@@ -142,6 +168,7 @@ export class MigrationSource {
     const elapsedMs = (): number => clock.monotonicMs() - startedMs;
 
     const freeze = await shards.slotCommand(from, { kind: 'freeze', move, round, slots });
+    this.#delayWrites(request, 0);
     if (!freeze.ok) return freeze;
     if (freeze.value.kind !== 'frozen') return respond({ kind: 'refused', shard: from, answer: freeze.value });
     const frozen = freeze.value.receipt;
@@ -158,7 +185,8 @@ export class MigrationSource {
     const copy = await this.#copy(
       // Backing out takes two commits, so it is worth waiting that much longer for the install.
       { from, to, move, slots, since, maxRate: null, notesMax: null, timeout_ms: budgetMs + 2 * commitMs },
-      { command, deadlineMs: clock.monotonicMs() + budgetMs },
+      budgetMs,
+      (job, sequence) => copyAndInstall(job, sequence, command),
     );
     // The install may still commit. The driver finds out when it fences the round.
     if (!copy.ok) return shards.leader(from) === null ? copy : respond({ kind: 'late', frozen, mark: since });

@@ -101,7 +101,6 @@ export class ClusterNode {
     this.#shards = new ShardServices(
       context,
       this.#watches,
-      { requests: () => this.#keys.requestCount, busyMs: ports.busyMs },
       () => router.wake(),
       this.#keys.transactions.recovery,
     );

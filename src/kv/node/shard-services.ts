@@ -6,14 +6,12 @@ import { importPage } from '../migration/destination.js';
 import { LocalShards } from '../migration/local-shards.js';
 import { OrphanedMoves } from '../migration/orphaned-moves.js';
 import { OwnershipHints } from '../migration/ownership-hints.js';
-import type { NodeActivity } from '../migration/pacer.js';
 import { purgeTask } from '../migration/purge-task.js';
 import { ShardPortAdapter } from '../migration/shard-port-adapter.js';
 import { serveShardQueries } from '../migration/shard-queries.js';
 import { MigrationSource } from '../migration/source.js';
 import { SplitMembers } from '../migration/split-members.js';
 import { SplitSource } from '../migration/split-source.js';
-import { MigrationThrottle } from '../migration/throttle.js';
 import { expiryTask } from '../replica/expiry-task.js';
 import { initialSlotsTask } from '../replica/initial-slots-task.js';
 import { levelTask } from '../replica/level-task.js';
@@ -36,12 +34,10 @@ export class ShardServices {
   constructor(
     context: NodeContext,
     watches: WatchServices,
-    activity: NodeActivity,
     onSlotsChanged: () => void,
     txnRecovery: MaintenanceTask,
   ) {
     const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
-    const throttle = new MigrationThrottle(clock, host, activity);
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
     const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
@@ -52,7 +48,7 @@ export class ShardServices {
       maps,
       shards,
       shardClient,
-      throttle,
+      throttle: context.throttle,
       hints,
       orphans,
       lockQueues: context.lockQueues,

@@ -80,6 +80,14 @@ export class LocalExecutor {
     }
     if (isTxn(command)) return this.#transact(replica, command, waiter);
     const queue = this.#options.lockQueues.of(replica);
+    const delayMs = queue.brake.delayOf(slot);
+    if (delayMs > 0) {
+      return queue.brake.hold(delayMs, (isFresh) =>
+        isFresh && !replica.stopped
+          ? this.write(replica, slot, command, buffer, waiter)
+          : waiter.rejected('not_leader'),
+      );
+    }
     const target = queue.isIdle || !replica.isReadyLeader ? null : writeTarget(command);
     const key = target === null ? null : lockKey(target.key);
     if (key === null || !queue.isLocked(key.name)) return this.propose(replica, command, buffer, waiter);

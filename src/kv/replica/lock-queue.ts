@@ -11,6 +11,7 @@ import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import { withTimeout } from '../rpc/waiting.js';
 import type { LockKey, Prepared, TxnView } from '../store/index.js';
 import { kvMachineOf } from './state-access.js';
+import { WriteBrake } from './write-brake.js';
 
 /** How long one attempt of a request waits for locks. Its router then retries. */
 export const LOCK_WAIT_MS = 500;
@@ -45,6 +46,8 @@ interface Drain {
 }
 
 export class LockQueue {
+  /** Requests pass the brake before they enter the queue. */
+  readonly brake: WriteBrake;
   readonly #clock: Clock;
   readonly #txns: TxnView;
   #waiting: Waiting[] = [];
@@ -57,6 +60,7 @@ export class LockQueue {
   constructor(clock: Clock, txns: TxnView) {
     this.#clock = clock;
     this.#txns = txns;
+    this.brake = new WriteBrake(clock);
   }
 
   /** True if no key is locked or about to be. */

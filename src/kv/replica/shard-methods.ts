@@ -69,6 +69,9 @@ const copyRequest = z.object({
   /** Older nodes omit these two. */
   maxRate: z.number().min(1).nullable().default(null),
   notesMax: count.nullable().default(null),
+  cursor: z.base64().nullish(),
+  throttled: z.boolean().optional(),
+  write_delay_ms: count.optional(),
   timeout_ms: z.number(),
 });
 const cutoverRequest = z.object({
@@ -80,8 +83,9 @@ const cutoverRequest = z.object({
 });
 export type CopyRequest = z.infer<typeof copyRequest>;
 
+const scan = z.object({ cursor: z.base64().nullable(), keys: count, bytes: count, totalBytes: count });
 const copyResponse = z.discriminatedUnion('kind', [
-  z.object({ kind: z.literal('copied'), records: count, bytes: count, mark, left: count }),
+  z.object({ kind: z.literal('copied'), records: count, bytes: count, mark, left: count, scan: scan.optional() }),
   z.object({ kind: z.literal('refused'), answer: slotResponse }),
 ]);
 const handedOver = z.object({ kind: z.literal('installed'), frozen, installed, pause_ms: z.number().nullable() });

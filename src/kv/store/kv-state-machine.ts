@@ -32,9 +32,10 @@ import { malformed } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
 import { decodeCheckedRecord } from './format/record-codec.js';
 import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
-import { type ExportCursor, type ExportPage, exportRecords } from './migration/export-scan.js';
+import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
+import { RecordExport } from './migration/record-export.js';
 import { RowSweeper } from './migration/row-sweeper.js';
 import { forksOf } from './migration/split-fork.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
@@ -330,13 +331,12 @@ export class KvStateMachine implements StateMachine {
     return BackupView.open(this.#opened.engine.snapshot());
   }
 
-  exportRecords(
-    slots: SlotRanges,
-    since: number | null,
-    cursor: ExportCursor | null,
-    maxBytes: number,
-  ): Promise<ExportPage> {
-    return exportRecords(this.#opened, slots, since, cursor, maxBytes);
+  exportRecords(slots: SlotRanges, from: Buffer | null): RecordExport {
+    return new RecordExport(this.#opened, slots, from);
+  }
+
+  exportChanges(slots: SlotRanges, since: number): ChangeExport {
+    return new ChangeExport(this.#opened, slots, since);
   }
 
   /** The sequence number of the latest change to an exporting slot. Local to this process. */

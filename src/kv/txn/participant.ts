@@ -56,7 +56,9 @@ export class Participant {
         proceed: () => resolve(propose(request)),
         giveUp: () => resolve(LOCKED),
       };
-      queue.enter(request, mayWait);
+      const delayMs = Math.max(0, ...keys.map(({ slot }) => queue.brake.delayOf(slot)));
+      if (delayMs === 0) queue.enter(request, mayWait);
+      else queue.brake.hold(delayMs, (isFresh) => (isFresh ? queue.enter(request, mayWait) : request.giveUp()));
     });
   }
 

@@ -10,6 +10,7 @@ import {
   type Batch,
   DRIVER_ENDED,
   isMoved,
+  isResumable,
   isSplitting,
   type PlanMove,
   type PlanState,
@@ -20,7 +21,7 @@ import {
 import { shardName } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import { firstSlots, formatSlots } from '../model/slot-ranges.js';
-import { packBatch } from '../planner/batch-packing.js';
+import { batchSizesFor, packBatch } from '../planner/batch-packing.js';
 import { BatchRun } from './batch-run.js';
 import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { CutoverLock } from './cutover-lock.js';
@@ -70,7 +71,9 @@ class PlanReconciler {
   constructor(scope: LeaderScope) {
     this.#scope = scope;
     const inFlight = scope.controller.state().batches();
-    this.#inherited = new Map(inFlight.map((batch) => [batch.move, DRIVER_ENDED]));
+    this.#inherited = new Map(
+      inFlight.filter((batch) => !isResumable(batch)).map((batch) => [batch.move, DRIVER_ENDED]),
+    );
   }
 
   start(): void {
@@ -198,12 +201,15 @@ class PlanReconciler {
       await shards.probeWritable(move.to, timeoutMs);
     };
     if ((await this.#scope.retry(pending, probe, limit)) === null) return;
-    const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), settings.batchSlots);
+    // A source at level 0 may be unable to resume a copy.
+    const sizes = level === 0 ? { ...settings, wideBatch: null } : batchSizesFor(settings, plan.maxRate !== undefined);
+    const slotsMax = Math.max(sizes.batchSlots, sizes.wideBatch?.slots ?? 0);
+    const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), slotsMax);
     const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);
     const stats = await this.#scope.retry(pending, measure, limit);
     if (stats === null || window.length === 0) return;
-    const limits = { keys: settings.batchKeys, bytes: settings.batchBytes, slots: settings.batchSlots };
-    const slots = packBatch(window, stats, limits, move.failures);
+    const bySlot = new Map(stats.map((stat) => [stat.slot, stat]));
+    const slots = packBatch(window, (slot) => bySlot.get(slot), sizes, move.failures);
     const result = await this.#scope.propose({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots });
     // The plan was paused or ended, or the slots were taken. Back off before reconciling again.
     if (result.kind !== 'batch_started') await this.#scope.sleep(settings.backoffMinMs);

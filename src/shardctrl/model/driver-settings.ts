@@ -13,6 +13,8 @@ export interface DriverSettings {
   readonly batchKeys: number;
   readonly batchBytes: number;
   readonly batchSlots: number;
+  /** The same limits for moves with much data. They keep a copy short enough for `dirtyKeysMax`. */
+  readonly wideBatch: { readonly keys: number; readonly bytes: number; readonly slots: number };
   /** Consecutive failed batches of one move that fail the plan. */
   readonly attemptsMax: number;
   /** Digest mismatches that abort a batch. */
@@ -23,7 +25,7 @@ export interface DriverSettings {
   readonly notReadyMax: number;
   /** Times a cutover may be deferred because it is predicted to exceed the pause limit. */
   readonly deferralsMax: number;
-  /** A cutover starts once at most this many dirty keys remain, or after `catchUpPassesMax` passes. */
+  /** A cutover starts once at most this many dirty keys remain, or after `catchUpPassesMax` futile passes. */
   readonly cutoverThreshold: number;
   readonly catchUpPassesMax: number;
   /** More dirty keys than this abort the batch, since the source keeps them in memory. */
@@ -69,6 +71,7 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   batchKeys: 4_000,
   batchBytes: 1024 * 1024,
   batchSlots: 512,
+  wideBatch: { keys: 256 * 1024, bytes: 64 * 1024 * 1024, slots: 4_096 },
   attemptsMax: 10,
   copiesMax: 3,
   freezesMax: 5,

@@ -86,6 +86,8 @@ export interface ShardResize {
 /** Limits set by the operator. */
 export interface PlanLimits {
   readonly max_pause_ms: number | null;
+  /** `max_pause_ms` is only a minimum, which rises with the commit latency. From feature level 1. */
+  readonly adaptivePause?: true | undefined;
   /** Copy rate limit in bytes per second. */
   readonly maxRate: number | null;
 }
@@ -103,6 +105,8 @@ export interface PlanState {
   readonly ended_ms: number | null;
   /** A cutover that freezes slots for longer is abandoned and retried. */
   readonly max_pause_ms: number;
+  /** See `PlanLimits`. */
+  readonly adaptivePause?: true;
   /** Copy rate limit in bytes per second; absent if unlimited. */
   readonly maxRate?: number;
   readonly moves: readonly PlanMove[];
@@ -146,7 +150,21 @@ export interface Batch extends SlotMove {
   readonly epoch: number;
   /** Set at the publication of a copy, from feature level 1. */
   readonly installIndex?: number;
+  /** Set if the bulk copy takes more than one call, from feature level 1. */
+  readonly progress?: BatchProgress;
 }
+
+export interface BatchProgress {
+  /** Where the bulk copy resumes. Null once the slots may have been frozen. */
+  readonly cursor: string | null;
+  /** Confirmed by the destination so far. */
+  readonly keys: number;
+  readonly bytes: number;
+  /** The size of the whole plan move, or null if it is unknown. */
+  readonly moveBytes: number | null;
+}
+
+export const isResumable = ({ progress }: Batch): boolean => progress !== undefined && progress.cursor !== null;
 
 /** Abort reason after a leader change, which does not count as a failure. The state machine matches on this text. */
 export const DRIVER_ENDED = 'its driver has ended';

@@ -116,6 +116,16 @@ export interface ChangeCursor {
   readonly note: number;
 }
 
+/** What one call of a bulk copy has achieved. Sizes are counted as in `SlotTotals`. */
+export interface ScanProgress {
+  /** Where the next call continues, on any replica of the source. Null once all records are copied. */
+  readonly cursor: string | null;
+  readonly keys: number;
+  readonly bytes: number;
+  /** The current size of the slots. */
+  readonly totalBytes: number;
+}
+
 export type CopyResponse =
   | {
       readonly kind: 'copied';
@@ -125,12 +135,14 @@ export type CopyResponse =
       readonly mark: ChangeCursor;
       /** Dirty keys and idempotency records that remain to be copied. */
       readonly left: number;
+      /** Set by a bulk copy, except on older nodes. */
+      readonly scan?: ScanProgress | undefined;
     }
   | { readonly kind: 'refused'; readonly answer: SlotResponse };
 
 export type MemberStepResponse = { readonly kind: 'begun' } | { readonly kind: 'refused'; readonly detail: string };
 
-/** Tells the source leader to send records to the destination. */
+/** Tells the source leader to send records to the destination. Older nodes omit and ignore the optional fields. */
 export interface CopyRequest {
   readonly from: GroupId;
   readonly to: GroupId;
@@ -140,8 +152,14 @@ export interface CopyRequest {
   readonly since: ChangeCursor | null;
   /** Rate limit in bytes per second, or null. */
   readonly maxRate: number | null;
-  /** Stop early above this many dirty keys, since the batch will be aborted anyway. Null means no limit. */
+  /** A copy in one call stops above this many dirty keys, since the batch will be aborted. Null means no limit. */
   readonly notesMax: number | null;
+  /** Continues a bulk copy, or starts one if null. If absent, the whole copy takes one call. */
+  readonly cursor?: string | null | undefined;
+  /** Whether the node's throttle and `maxRate` apply. Default: only to a bulk copy. */
+  readonly throttled?: boolean | undefined;
+  /** Delays clients' writes to the slots by up to this long, for the next few seconds. */
+  readonly write_delay_ms?: number | undefined;
 }
 
 /**
@@ -193,7 +211,7 @@ export type SplitResponse = Extract<CutoverResponse, { kind: 'installed' | 'refu
 /** Unless noted, calls reject with `ShardUnavailable` if there is no definite response within `timeoutMs`. */
 export interface ShardPort {
   slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotResponse>;
-  /** Resolves once the destination has confirmed every page, or has rejected one. */
+  /** Sends pages for about a second. Resolves once the destination has confirmed them all, or has rejected one. */
   copy(request: CopyRequest, timeoutMs: number): Promise<CopyResponse>;
   cutOver(request: CutoverRequest, timeoutMs: number): Promise<CutoverResponse>;
   split(request: SplitRequest, timeoutMs: number): Promise<SplitResponse>;

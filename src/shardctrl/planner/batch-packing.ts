@@ -1,50 +1,58 @@
-/** Splits a move into batches that are small enough for a short freeze and large enough to amortize round trips. */
+/**
+ * Splits a move into batches. Small batches keep a plan responsive. Where there is much data, a wide batch takes their
+ * place, so that one scan of the source and one cutover serve many slots.
+ */
 
-import type { SlotStats } from '../model/shard-port.js';
-import { eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
+import type { DriverSettings } from '../model/driver-settings.js';
+import { eachSlot, type SlotRanges, slotsOf, subtractSlots } from '../model/slot-ranges.js';
 import type { DataSize } from '../model/slot-stats.js';
 
-interface BatchLimits {
-  readonly keys: number;
-  readonly bytes: number;
-  readonly slots: number;
-}
+export type BatchSizes = Pick<DriverSettings, 'batchKeys' | 'batchBytes' | 'batchSlots'> & {
+  readonly wideBatch: BatchLimits | null;
+};
+type BatchLimits = DriverSettings['wideBatch'];
+type SizeOf = (slot: number) => DataSize | undefined;
+
+/** A wide batch is used if it reaches this share of its limit on keys or bytes. */
+const WIDE_MIN_SHARE = 1 / 8;
+
+/** Under a rate limit, a wide batch would save no time and would collect dirty keys for long. */
+export const batchSizesFor = (sizes: BatchSizes, isRateLimited: boolean): BatchSizes =>
+  isRateLimited ? { ...sizes, wideBatch: null } : sizes;
 
 /**
- * Takes the lowest slots that fit within the limits, and at least one. Slots without stats are empty. Each failure
- * halves the limits, since a smaller batch may fit within the pause limit.
+ * Takes the lowest slots that fit within the limits, and at least one. Each failure halves the limits, since a smaller
+ * batch has fewer dirty keys.
  */
-export function packBatch(
-  slots: SlotRanges,
-  stats: readonly SlotStats[],
-  limits: BatchLimits,
-  failures: number,
-): SlotRanges {
-  const sizes = new Map(stats.map((stat) => [stat.slot, stat]));
-  const divisor = 2 ** Math.min(failures, 30);
-  const left = { keys: limits.keys / divisor, bytes: limits.bytes / divisor, slots: limits.slots / divisor };
-  const packed: number[] = [];
-  for (const slot of eachSlot(slots)) {
-    const size = sizes.get(slot);
-    left.keys -= size?.keys ?? 0;
-    left.bytes -= size?.bytes ?? 0;
-    left.slots -= 1;
-    if (packed.length > 0 && (left.keys < 0 || left.bytes < 0 || left.slots < 0)) break;
-    packed.push(slot);
+export function packBatch(slots: SlotRanges, sizeOf: SizeOf, sizes: BatchSizes, failures: number): SlotRanges {
+  const { batchKeys, batchBytes, batchSlots, wideBatch } = sizes;
+  const scale = 2 ** -failures;
+  if (wideBatch !== null) {
+    const { packed, keys, bytes } = fill(slots, sizeOf, wideBatch, scale);
+    if (Math.max(keys / wideBatch.keys, bytes / wideBatch.bytes) >= WIDE_MIN_SHARE) return slotsOf(packed);
   }
-  return slotsOf(packed);
+  return slotsOf(fill(slots, sizeOf, { keys: batchKeys, bytes: batchBytes, slots: batchSlots }, scale).packed);
 }
 
-/** The number of batches `packBatch` would produce if none failed. */
-export function countBatches(slots: SlotRanges, sizeOf: (slot: number) => DataSize, limits: BatchLimits): number {
-  let count = 0;
-  let left = { keys: -1, bytes: -1, slots: -1 };
+function fill(slots: SlotRanges, sizeOf: SizeOf, limits: BatchLimits, scale: number) {
+  const batch = { packed: [] as number[], keys: 0, bytes: 0 };
   for (const slot of eachSlot(slots)) {
-    const { keys, bytes } = sizeOf(slot);
-    left = { keys: left.keys - keys, bytes: left.bytes - bytes, slots: left.slots - 1 };
-    if (left.keys >= 0 && left.bytes >= 0 && left.slots >= 0) continue;
-    count++;
-    left = { keys: limits.keys - keys, bytes: limits.bytes - bytes, slots: limits.slots - 1 };
+    const size = sizeOf(slot);
+    const keys = batch.keys + (size?.keys ?? 0);
+    const bytes = batch.bytes + (size?.bytes ?? 0);
+    const count = batch.packed.length + 1;
+    if (count > 1 && (keys > scale * limits.keys || bytes > scale * limits.bytes || count > scale * limits.slots))
+      break;
+    batch.packed.push(slot);
+    batch.keys = keys;
+    batch.bytes = bytes;
   }
+  return batch;
+}
+
+/** The number of batches if none fails. */
+export function countBatches(slots: SlotRanges, sizeOf: SizeOf, sizes: BatchSizes): number {
+  let count = 0;
+  for (let left = slots; left.length > 0; count++) left = subtractSlots(left, packBatch(left, sizeOf, sizes, 0));
   return count;
 }

@@ -1,9 +1,8 @@
 /** Estimates a plan's duration and pauses from the receipts of an earlier plan, or from defaults. */
 
-import type { DriverSettings } from '../model/driver-settings.js';
 import type { PlanId, PlanLimits, PlanState, SlotMove, StoredReceipt } from '../model/plan.js';
 import type { SlotSizes } from '../model/slot-stats.js';
-import { countBatches } from './batch-packing.js';
+import { type BatchSizes, batchSizesFor, countBatches } from './batch-packing.js';
 
 /** Sent between nodes as is. */
 export interface PlanThroughput {
@@ -132,8 +131,6 @@ export interface PlanForecast {
   readonly maxPauseMs: number;
 }
 
-type BatchSizes = Pick<DriverSettings, 'batchKeys' | 'batchBytes' | 'batchSlots'>;
-
 /** Returns null if the size of a moving slot is unknown. */
 export function forecastOf(
   moves: readonly SlotMove[],
@@ -148,13 +145,14 @@ export function forecastOf(
     if (size === null) return null;
     keys += size.keys;
     bytes += size.bytes;
-    const { batchKeys, batchBytes, batchSlots } = batchSizes;
-    batches += countBatches(slots, (slot) => sizes.of(slot), { keys: batchKeys, bytes: batchBytes, slots: batchSlots });
+
+    batches += countBatches(slots, (slot) => sizes.of(slot), batchSizesFor(batchSizes, limits.maxRate !== null));
   }
   if (batches === 0) return { batches, durationMs: 0, medianPauseMs: 0, maxPauseMs: 0 };
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * bytes) / limits.maxRate;
   const workloadMs = Math.max(workloadTimeMs(throughput, { batches, keys, bytes }), limitedMs);
-  const capped = (pauseMs: number): number => Math.min(pauseMs, limits.max_pause_ms ?? pauseMs);
+  const capped = (pauseMs: number): number =>
+    limits.adaptivePause ? pauseMs : Math.min(pauseMs, limits.max_pause_ms ?? pauseMs);
   return {
     batches,
     durationMs: Math.round(throughput.around_ms + workloadMs),

@@ -4,7 +4,6 @@ import type { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { LocalShards } from '../../../src/kv/migration/local-shards.js';
 import { OrphanedMoves } from '../../../src/kv/migration/orphaned-moves.js';
 import { MigrationSource } from '../../../src/kv/migration/source.js';
-import { MigrationThrottle } from '../../../src/kv/migration/throttle.js';
 import { LockQueues } from '../../../src/kv/replica/lock-queue.js';
 import { ShardClient } from '../../../src/kv/replica/shard-client.js';
 import type { CallResult } from '../../../src/kv/rpc/rpc.js';
@@ -13,14 +12,17 @@ import { TxnTable } from '../../../src/kv/store/state/txn-table.js';
 import type { ReplicaHost } from '../../../src/raft/index.js';
 import { ShardUnavailable, type SlotRanges, type SlotResponse, SlotState } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { idleThrottle } from '../../support/throttle.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
+
+const NOTHING = { isDone: true, next: async () => [] };
 
 function createSource(clock: SimClock, replica: object, shardClient: ShardClient, sentHints: object[] = []) {
   const host = { get: () => replica, groups: () => [1] } as unknown as ReplicaHost;
   const maps = { epoch: 3 };
   const hints = { broadcast: (hint: object) => sentHints.push(hint) };
   const shards = new LocalShards({ clock, host, proposalClockOf: () => ({ next: () => 6 }), onSlotsChanged: () => {} });
-  const throttle = new MigrationThrottle(clock, host, { requests: () => 0, busyMs: () => 0 });
+  const throttle = idleThrottle(clock);
   const failed = (error: unknown) => expect.fail(String(error));
   const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
   return new MigrationSource({
@@ -64,7 +66,8 @@ describe('copy to a slow or unreachable destination', () => {
       countIn: () => 0,
       slotsInState: () => [],
       moveOf: () => 0,
-      exportRecords: async () => ({ records: [], next: null }),
+      exportRecords: () => NOTHING,
+      slotTotals: () => ({ bytes: 0 }),
     };
     const replica = {
       isReadyLeader: true,
@@ -149,7 +152,7 @@ describe('cutover', () => {
         changesAfter: () => 0,
         countIn: () => 0,
         stateOf: () => state,
-        exportRecords: async () => ({ records: [], next: null }),
+        exportChanges: () => NOTHING,
       },
       propose: (_command: Buffer, to: { applied: (result: SlotResponse, index: number) => void }) => {
         freezes++;

@@ -56,7 +56,9 @@ describe('a corrupt row', () => {
     const request = { start: Buffer.alloc(0), end: null, limit: 9, maxBytes: 999, keysOnly: false };
     for await (const flip of flips(shard, 0x10)) {
       await expect(shard.machine.listPage(request), flip).rejects.toThrow(CorruptStateError);
-      await expect(shard.machine.exportRecords(EVERYTHING, null, null, 999), flip).rejects.toThrow(CorruptStateError);
+      await expect(shard.machine.exportRecords(EVERYTHING, null).next({ rows: 9, bytes: 999 }), flip).rejects.toThrow(
+        CorruptStateError,
+      );
       const bit = Number(/\d+/.exec(flip)![0]);
       // An overwrite verifies only the old header.
       if (bit < 45 * 8) expect(() => shard.apply(put('a', 'x')), flip).toThrow(CorruptStateError);

@@ -1,6 +1,5 @@
 /** Tests how much data exports, purges and lists read from the engine. */
 import { describe, expect, it, vi } from 'vitest';
-import { copySlots } from '../../../src/kv/migration/copy-slots.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { EVERYTHING, put } from './support/commands.js';
 import { Machine } from './support/machine.js';
@@ -13,24 +12,13 @@ it('reads each large value once during a copy', async () => {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (let i = 0; i < 40; i++) await shard.run(put(`{user}${i}`, 'v'.repeat(64 * 1024)));
+  // With these, the slot is read through its index.
+  for (let i = 0; i < 100; i++) shard.apply(put(`{other}${i}`, 'v'));
   await shard.run({ kind: 'begin_export', move: 7, slots: SLOTS });
   const getMany = vi.spyOn(shard.engine, 'getMany');
-  const send = async () => ({ kind: 'ok' }) as const;
-  const job = { move: 7, slots: SLOTS, machine: shard.machine, since: null, maxDirtyKeys: null, send };
-  expect(
-    await copySlots({
-      ...job,
-      settled: async () => {},
-      maxInflight: () => 1,
-      awaitLowLoad: async () => {},
-      install: null,
-    }),
-  ).toMatchObject({
-    kind: 'copied',
-    records: 40,
-  });
+  expect((await exportSince(shard, SLOTS, null, 32 * 1024)).flat()).toHaveLength(40);
   const read = getMany.mock.calls.reduce((sum, [keys]) => sum + keys.length, 0);
-  expect(read).toBeLessThan(80);
+  expect(read).toBe(40);
 });
 
 it('skips hidden keys in large batches during a short list', async () => {

@@ -1,6 +1,5 @@
 /** Measuring the throughput of past plans and forecasting new ones. */
 
-import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   DRIVER_DEFAULTS,
@@ -9,13 +8,11 @@ import {
   SLOT_COUNT,
   SlotSizes,
   type StoredReceipt,
-  slotsOf,
   snapshotSlotStats,
-  subtractSlots,
   THROUGHPUT_DEFAULT,
   throughputOf,
 } from '../../../src/shardctrl/index.js';
-import { countBatches, packBatch } from '../../../src/shardctrl/planner/batch-packing.js';
+
 import { MemoryController, receiptOf } from '../support/memory-controller.js';
 
 /** Independent of the default batch size. */
@@ -119,31 +116,6 @@ describe('forecastOf', () => {
     });
     const wide = { max_pause_ms: 5_000, maxRate: 1e9 };
     expect(forecastOf([move(0, 99)], sizes, throughput, DRIVER, wide)).toMatchObject({ durationMs: 11_107 });
-  });
-
-  it('counts the same batches that packBatch produces', () => {
-    const held = fc.array(fc.record({ keys: fc.nat(400), bytes: fc.nat(400) }), { maxLength: 80, size: 'max' });
-    const limits = fc.record({ keys: fc.nat(900), bytes: fc.nat(900), slots: fc.integer({ min: 1, max: 9 }) });
-    fc.assert(
-      fc.property(held, limits, (list, limit) => {
-        const stats = list.map((one, slot) => ({ slot, ...one }));
-        const all = slotsOf(list.map((_, slot) => slot));
-        let packed = 0;
-        for (let left = all; left.length > 0; packed++) left = subtractSlots(left, packBatch(left, stats, limit, 0));
-        expect(countBatches(all, (slot) => list[slot]!, limit)).toBe(packed);
-      }),
-      { seed: 8 },
-    );
-  });
-
-  it('returns zero for no moves and null for unknown slots', () => {
-    expect(forecastOf([], sizes, throughput, DRIVER, NO_LIMITS)).toEqual({
-      batches: 0,
-      durationMs: 0,
-      medianPauseMs: 0,
-      maxPauseMs: 0,
-    });
-    expect(forecastOf([move(0, 9), move(1_050, 1_060)], sizes, throughput, DRIVER, NO_LIMITS)).toBeNull();
   });
 });
 

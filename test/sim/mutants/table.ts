@@ -335,6 +335,22 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
+    name: 'frozen-batch-resumable',
+    property: 'a new driver resumes only batches that were never frozen',
+    file: 'src/shardctrl/migration/progress-recorder.ts',
+    find: 'if (this.#isResumable) await this.#record();',
+    replace: '',
+    seed: 6,
+  },
+  {
+    name: 'resumed-copy-skips-keys',
+    property: 'a copy resumes at the first record that it has not sent',
+    file: 'src/kv/store/migration/record-export.ts',
+    find: 'this.#rows[0]?.key ?? this.#unread[0]?.gte ?? null',
+    replace: 'this.#unread[0]?.gte ?? null',
+    seed: 6,
+  },
+  {
     name: 'unfreeze-before-abort',
     property: 'a slot never has two owners',
     file: 'src/shardctrl/migration/batch-run.ts',

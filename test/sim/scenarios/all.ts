@@ -28,6 +28,7 @@ import { emptyShardMerge } from './migration/empty-shard-merge.js';
 import { lateBalance } from './migration/late-balance.js';
 import { leaderlessSource } from './migration/leaderless-source.js';
 import { outOfOrderBatches } from './migration/out-of-order-batches.js';
+import { resumedCopy } from './migration/resumed-copy.js';
 import { returningSlot } from './migration/returning-slot.js';
 import { shardWithoutSlots } from './migration/shard-without-slots.js';
 import { deposedLeaderHeartbeats } from './raft/deposed-leader-heartbeats.js';
@@ -49,6 +50,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   verifiedWhileStalled,
   snapshotOverBacklog,
   cancelledSlowCopy,
+  resumedCopy,
   returningSlot,
   lostTimeoutNow,
   startWithOldMap,

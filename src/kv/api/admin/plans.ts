@@ -9,7 +9,12 @@ const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly; de
 
 export const planRequest = z.strictObject({
   dry_run: z.boolean().default(false).describe('Return the plan without starting it'),
-  max_pause_ms: z.int().min(1).max(3_600_000).optional().describe('The longest time a slot may be frozen'),
+  max_pause_ms: z
+    .int()
+    .min(1)
+    .max(3_600_000)
+    .optional()
+    .describe('The longest time a slot may be frozen. Default: follows the commit latency, and is at least 50'),
   max_rate_bytes: z.int().min(1_024).optional().describe('Copy rate limit, in bytes per second; splits copy nothing'),
 });
 
@@ -133,6 +138,7 @@ export const plan = component('Plan', {
   cause: z.string().optional().describe('Why a rebalancing plan was started'),
   created: timestamp,
   max_pause_ms: z.int().optional(),
+  adaptive_pause: z.boolean().optional().describe('The pause target rises above max_pause_ms if commits are slow'),
   max_rate_bytes: z.int().optional(),
   moves: z.array(move),
   serving: z.boolean().optional().describe('All slots are served by their new owners; absent from dry runs'),

@@ -12,8 +12,9 @@
 import { slotOfKey } from '../../../shardctrl/index.js';
 import { asBuffer, ByteReader, DecodeError } from './byte-reader.js';
 import { checkKeyLength } from './command-fields.js';
+import { CorruptStateError } from './corrupt-state-error.js';
 import { idempotencyFault, idempotencySlot, isIdempotencyKey } from './idempotency-codec.js';
-import { idempotencyId } from './key-layout.js';
+import { idempotencyId, parseIdempotencyId } from './key-layout.js';
 import { contentFault, recordFault, slotOf } from './record-codec.js';
 import type { PageRecord } from './types.js';
 
@@ -55,6 +56,21 @@ export function encodePageRecord(kind: PageKind, key: Uint8Array, token: string,
   return record;
 }
 
+/** Verifies and encodes a stored record. Throws `CorruptStateError`. */
+export function encodeKeyRecord(key: Uint8Array, row: Buffer): PageRecord {
+  const fault = recordFault(key, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  return encodePageRecord(PageKind.Key, key, '', row);
+}
+
+/** Verifies and encodes a stored idempotency record. Throws `CorruptStateError`. */
+export function encodeIdempotencyRecord(id: Buffer, row: Buffer): PageRecord {
+  const fault = idempotencyFault(id, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  const { key, token } = parseIdempotencyId(id);
+  return encodePageRecord(PageKind.Idempotency, key, token, row);
+}
+
 export function encodeRemoval(key: Uint8Array, token: string, revision: number): PageRecord {
   const body = Buffer.allocUnsafe(8);
   body.writeDoubleLE(revision, 0);
@@ -71,7 +87,7 @@ export function decodePageRecord(bytes: Uint8Array): PageItem {
   const tokenLength = reader.u8('page record');
   checkKeyLength(keyLength);
   const key = reader.raw(keyLength, 'key');
-  const token = reader.raw(tokenLength, 'idempotency key').toString('latin1');
+  const token = tokenLength === 0 ? '' : reader.raw(tokenLength, 'idempotency key').toString('latin1');
   const wantsToken = kind === PageKind.Idempotency || kind === PageKind.IdempotencyRemoved;
   if (wantsToken ? !isIdempotencyKey(token) : token !== '') throw new DecodeError('has an invalid idempotency key');
   const body = reader.raw(reader.remaining, 'page record');

@@ -4,7 +4,7 @@
  * The higher revision wins, and a removal leaves a tombstone until the move ends. Pages can therefore arrive late,
  * twice or out of order and still produce the same slot.
  *
- *   body := move:f64 slots list(length:u32 page_record)    -- see ../format/page-codec.ts
+ *   body := move:f64 slots records    -- see ../format/record-list.ts
  */
 import {
   containsSlot,
@@ -16,12 +16,13 @@ import {
 } from '../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { DecodeError } from '../format/byte-reader.js';
-import { malformed, readList, readSlots, writeList, writeSlots } from '../format/command-fields.js';
+import { malformed, readSlots, writeSlots } from '../format/command-fields.js';
 import { idempotencyExpires } from '../format/idempotency-codec.js';
-import { idempotencyId, recordKey } from '../format/key-layout.js';
+import { idempotencyId, idempotencyRowKey, recordKey } from '../format/key-layout.js';
 import { decodePageRecord, type PageItem } from '../format/page-codec.js';
 import { revisionOf } from '../format/record-codec.js';
-import type { Malformed, PageRecord } from '../format/types.js';
+import { type RecordList, readRecords, writeRecords } from '../format/record-list.js';
+import type { Malformed } from '../format/types.js';
 import { idempotencySubject, keySubject } from '../state/change-table.js';
 import {
   peekRecord,
@@ -35,12 +36,11 @@ import type { StoreState } from '../state/store-state.js';
 import { checkPage } from './move-guards.js';
 import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlot, type Verdict } from './slot-transitions.js';
 
-export interface PageCommand {
+export interface PageCommand extends RecordList {
   readonly kind: 'page';
   readonly move: MoveId;
   /** All slots of the move, including those without a record in this page. */
   readonly slots: SlotRanges;
-  readonly records: readonly PageRecord[];
 }
 
 export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
@@ -48,14 +48,14 @@ export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
   tag: 4,
   results: SLOT_RESULTS,
   addsData: true,
-  write(writer, { move, slots, records }) {
+  write(writer, { move, slots, ...list }) {
     writeSlots(writer.f64(move), slots);
-    writeList(writer, records, (record) => writer.bytes32(record));
+    writeRecords(writer, list);
   },
   read: (reader) => ({
     move: reader.count('move'),
     slots: readSlots(reader),
-    records: readList(reader, () => reader.bytes32('record')),
+    ...readRecords(reader),
   }),
   claims: (state, command) => (verdictOf(state, command) === 'do' ? command.slots : NO_SLOTS),
   apply(state, command) {
@@ -111,7 +111,7 @@ function merge(state: StoreState, item: PageItem): void {
 function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): void {
   const { slot, key, row } = item;
   const rowKey = recordKey(key);
-  const old = state.importMarks.isNew(slot, key) ? undefined : peekRecord(state, key, rowKey);
+  const old = state.importMarks.isNew(slot, rowKey) ? undefined : peekRecord(state, key, rowKey);
   const revision = revisionOf(row);
   if (old !== undefined && revisionOf(old) >= revision) return;
   if (state.tombstones.revisionOf(slot, keySubject(key)) >= revision) return;
@@ -120,7 +120,7 @@ function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): 
 
 function mergeIdempotency(state: StoreState, item: Extract<PageItem, { kind: 'idempotency' }>): void {
   const { slot, key, token, id, row } = item;
-  const old = readIdempotency(state, id);
+  const old = state.importMarks.isNew(slot, idempotencyRowKey(id)) ? undefined : readIdempotency(state, id);
   const expiresMs = idempotencyExpires(row);
   if (old !== undefined && idempotencyExpires(old) >= expiresMs) return;
   if (state.tombstones.revisionOf(slot, idempotencySubject(key, token)) >= expiresMs) return;

@@ -55,7 +55,8 @@ export const restoreClose = defineCommand<Step<'restore_close'>, SlotResponse>({
       // A prepared transaction may still create keys.
       if (state.txns.hasLocksIn(slots)) return { kind: 'busy' };
       stepSlots(state, slots, startMove(SlotState.Importing, move));
-      for (const slot of eachSlot(slots)) state.importMarks.open(slot);
+      // A slot without keys may still have idempotency records.
+      for (const slot of eachSlot(slots)) if (state.slots.isEmpty(slot)) state.importMarks.open(slot);
     } else if (progress !== 'frozen') {
       return { kind: progress === 'busy' ? 'busy' : 'stale' };
     }

@@ -206,7 +206,7 @@ export class ChangeTable {
     return found;
   }
 
-  /** Counts what `after` would return. Called for each page of a bulk copy, hence the shortcut for sequence 0. */
+  /** Counts what `after` would return. */
   countAfter(slots: SlotRanges, sequence: number): number {
     let count = 0;
     for (const slot of eachSlot(slots)) {

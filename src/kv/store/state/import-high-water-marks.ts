@@ -1,6 +1,6 @@
 /**
- * Tracks the highest key imported into each slot. A bulk copy arrives in key order, so a key above the mark cannot
- * exist yet and needs no lookup. Not persisted: after a restart every key is looked up, with the same result.
+ * Tracks the highest row key imported into each slot. A bulk copy arrives in that order, so a row above the mark cannot
+ * exist yet and needs no lookup. Not persisted: after a restart every row is looked up, with the same result.
  */
 export class ImportHighWaterMarks {
   /** Latin-1 strings, which compare in byte order. Empty before the first key. */

@@ -87,6 +87,27 @@ function checkSplitOrder(state: ControllerState, move: PlanMove, slots: SlotRang
   return state.changes.has(move.from) ? 'the members of the source are changing' : null;
 }
 
+/** Records how far the bulk copy has come. A null cursor is final, so a late command cannot make the batch resumable. */
+export const batchProgress = defineCommand(
+  'batch_progress',
+  {
+    move: field.count,
+    progress: z.object({
+      cursor: z.base64().nullable(),
+      keys: field.count,
+      bytes: field.count,
+      moveBytes: field.count.nullable(),
+    }),
+  },
+  (state, { move, progress }) => {
+    const batch = state.batches.get(move);
+    if (batch === undefined) return ENDED;
+    if (batch.progress?.cursor !== null) state.putBatch({ ...batch, progress });
+    return { kind: 'ok' };
+  },
+  { level: 1 },
+);
+
 /**
  * Transfers the slots to the destination in a new epoch. Also accepted for a batch being cancelled, because the driver
  * publishes only installed batches and Install is final.

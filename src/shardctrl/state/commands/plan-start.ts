@@ -22,6 +22,8 @@ const nodeIds = z.array(field.name).max(1_024).readonly().default([]);
 
 const planFields = {
   max_pause_ms: z.number().min(1).nullable().default(null),
+  /** Proposed only from feature level 1. */
+  adaptivePause: z.literal(true).optional(),
   /** Bytes per second; null means unlimited. */
   maxRate: z.number().min(1).nullable().default(null),
   /** The proposer's view of liveness, which is not otherwise in the log. */
@@ -156,7 +158,7 @@ function newPlan(
   kind: PlanState['kind'],
   draft: PlanDraft,
   noop: boolean,
-  { max_pause_ms: maxPauseMs, maxRate }: PlanLimits,
+  { max_pause_ms: maxPauseMs, adaptivePause, maxRate }: PlanLimits,
   stampMs: number,
 ): Omit<PlanState, 'id'> {
   return {
@@ -167,6 +169,7 @@ function newPlan(
     created_ms: stampMs,
     ended_ms: noop ? stampMs : null,
     max_pause_ms: maxPauseMs ?? LEGACY_MAX_PAUSE_MS,
+    ...(adaptivePause && { adaptivePause }),
     ...(maxRate === null ? {} : { maxRate }),
     moves: draft.moves.map(({ from, to, slots, split }, i) => ({
       id: `m${i + 1}`,

@@ -1,7 +1,7 @@
 /** Tests that a copy of served slots converges on the frozen source however it is interrupted. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { copySlots } from '../../../../src/kv/migration/copy-slots.js';
+import { copyAndInstall, copyChanges, copyRecords } from '../../../../src/kv/migration/copy-slots.js';
 import {
   ShardUnavailable,
   type SlotRanges,
@@ -11,7 +11,7 @@ import {
 } from '../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
-import { freeze, install, keysIn } from '../support/moves.js';
+import { copyJob, exportSince, freeze, install, keysIn } from '../support/moves.js';
 
 const SLOTS: SlotRanges = [[0, 8_191]];
 const KEYS = keysIn(SLOTS, 6);
@@ -29,6 +29,8 @@ interface Copy {
   /** Client operations between pages. */
   readonly meanwhile: readonly Change[];
   readonly restart: boolean;
+  /** The call returns after one page. */
+  readonly isShort: boolean;
 }
 
 const key = fc.nat(KEYS.length - 1);
@@ -42,6 +44,7 @@ const copy: fc.Arbitrary<Copy> = fc.record({
   pages: fc.oneof(fc.nat(3), fc.constant(99)),
   meanwhile: fc.array(change, { maxLength: 6 }),
   restart: fc.boolean(),
+  isShort: fc.boolean(),
 });
 
 async function applyChange(shard: Machine, step: Change): Promise<void> {
@@ -65,11 +68,7 @@ it('sends the changes of many slot ranges in one page', async () => {
   expect(slots.length).toBeGreaterThan(2);
   await shard.run({ kind: 'begin_export', move: 7, slots });
   for (const key of keys) await shard.run(put(key, 'value'));
-  const { records, next } = await shard.machine.exportRecords(slots, 0, null, 1_000);
-  expect([records.length, next]).toEqual([4, null]);
-  const some = await shard.machine.exportRecords(slots, 0, null, records[0]!.length + 1);
-  const rest = await shard.machine.exportRecords(slots, 0, some.next, 1_000);
-  expect([some.records.length, rest.records.length, rest.next]).toEqual([2, 2, null]);
+  expect((await exportSince(shard, slots, 0, 1_000)).map(({ length }) => length)).toEqual([4]);
 });
 
 it('resumes an interrupted copy under puts, deletes and expiry', async () => {
@@ -83,7 +82,8 @@ it('resumes an interrupted copy under puts, deletes and expiry', async () => {
         for (const step of before) await applyChange(from, step);
         await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
         let since: number | null = null;
-        const copyOnce = async (pages: number, meanwhile: readonly Change[]): Promise<boolean> => {
+        let cursor: string | null = null;
+        const copyOnce = async (pages: number, meanwhile: readonly Change[], isShort = false): Promise<boolean> => {
           let [sent, at] = [0, 0];
           const send = async (page: Buffer): Promise<SlotResponse> => {
             if (sent++ >= pages) throw new ShardUnavailable('broken off');
@@ -93,26 +93,17 @@ it('resumes an interrupted copy under puts, deletes and expiry', async () => {
             if (next !== undefined) await applyChange(from, next);
             return answer;
           };
-          const job = {
-            move: 7,
-            slots: SLOTS,
-            machine: from.machine,
-            since,
-            maxDirtyKeys: null,
-            settled: async () => {},
-            send,
-            maxInflight: () => 1,
-            awaitLowLoad: async () => {},
-            install: null,
-          };
-          const copied = await copySlots(job).catch(() => null);
-          if (copied?.kind === 'copied') since = copied.upTo;
-          return copied?.kind === 'copied';
+          const job = { ...copyJob(from.machine, SLOTS, send), shouldStop: () => isShort };
+          const copied = await (since === null ? copyRecords(job, cursor) : copyChanges(job, since)).catch(() => null);
+          if (copied === null) return false;
+          cursor = copied.scan?.cursor ?? null;
+          if (cursor === null) since = copied.upTo;
+          return true;
         };
         for (const step of steps) {
           if (step.kind !== 'copy') await applyChange(from, step);
           else {
-            await copyOnce(step.pages, step.meanwhile);
+            await copyOnce(step.pages, step.meanwhile, step.isShort);
             if (!step.restart) continue;
             // A restart reassigns the sequence numbers.
             await from.reopen();
@@ -130,24 +121,12 @@ it('resumes an interrupted copy under puts, deletes and expiry', async () => {
   );
 }, 120_000);
 
-it('stops early when the change backlog exceeds its limit', async () => {
+it('sends no install once the cutover is late', async () => {
   const from = await Machine.create();
   await from.run({ kind: 'init', slots: EVERYTHING });
-  for (let i = 0; i < 200; i++) from.apply(put(`{user}${i}`, 'v'.repeat(32 * 1024)));
-  await from.endRound();
   await from.run({ kind: 'begin_export', move: 7, slots: EVERYTHING });
-  let written = 0;
-  const send = async () => {
-    for (let i = 0; i < 10; i++) from.apply(put(`{user}session:${written++}`, 'v', { ttlMs: 1_000 }));
-    return { kind: 'ok' } as const;
-  };
-  const job = { move: 7, slots: EVERYTHING, machine: from.machine, since: null, maxDirtyKeys: 45, send };
-  const copied = await copySlots({
-    ...job,
-    settled: async () => {},
-    maxInflight: () => 1,
-    awaitLowLoad: async () => {},
-    install: null,
-  });
-  expect(copied).toMatchObject({ kind: 'copied', records: 5, left: 50 });
+  for (let i = 0; i < 40; i++) from.apply(put(`key-${i}`, 'v'.repeat(32 * 1024)));
+  const job = copyJob(from.machine, EVERYTHING, async () => ({ kind: 'ok' }));
+  const shouldStop = () => job.stream.sent.records > 0;
+  expect(await copyAndInstall({ ...job, shouldStop }, 0, Buffer.from('install'))).toEqual({ upTo: 16 });
 });

@@ -39,8 +39,8 @@ describe.each([
   });
 });
 
-it('skips a key that is deleted during the export', async () => {
-  const from = await shardAfter(put('{a}1', 'v'), put('{a}2', 'v'), BEGIN);
+it('skips a key that is deleted after its index row was read', async () => {
+  const from = await shardAfter(put('{b}1', 'v'), put('{b}2', 'v'), put('{a}1', 'v'), put('{a}2', 'v'), BEGIN);
   const getMany = from.engine.getMany.bind(from.engine);
   vi.spyOn(from.engine, 'getMany').mockImplementationOnce(async (keys) => {
     await from.run(del('{a}1'));

@@ -206,10 +206,10 @@ describe('a copy', () => {
     const slots = slotsOf(KEYS.map((key) => slotOfKey(Buffer.from(key))));
     expect(slots.length).toBeGreaterThan(10);
     await from.run({ kind: 'begin_export', move: 7, slots });
-    const whole = await from.machine.exportRecords(slots, null, null, 1_000_000);
-    expect([whole.records.length, whole.next]).toEqual([2 * KEYS.length, null]);
+    const whole = await exportSince(from, slots, null, 1_000_000);
+    expect(whole.map(({ length }) => length)).toEqual([2 * KEYS.length]);
     const pages = await exportSince(from, slots, null, 300);
-    expect(pages.flat()).toEqual(whole.records);
+    expect(pages.flat()).toEqual(whole[0]);
     // A page ends with the record that reaches its size.
     for (const page of pages.slice(0, -1)) {
       const bytes = page.map(({ length }) => length);

@@ -1,6 +1,8 @@
 /** Runs the steps of a move between two test shards. */
 
-import type { ExportCursor, KvResult, PageRecord } from '../../../../src/kv/store/index.js';
+import type { CopyJob } from '../../../../src/kv/migration/copy-slots.js';
+import { PageStream } from '../../../../src/kv/migration/page-stream.js';
+import type { KvResult, KvStateMachine, PageRecord } from '../../../../src/kv/store/index.js';
 import type { FreezeReceipt, MoveId, SlotRanges, SlotResponse } from '../../../../src/shardctrl/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { Machine } from './machine.js';
@@ -30,18 +32,23 @@ export async function exportSince(
   maxBytes = 300,
 ): Promise<PageRecord[][]> {
   const pages: PageRecord[][] = [];
-  let cursor: ExportCursor | null = null;
-  do {
-    const page: { records: PageRecord[]; next: ExportCursor | null } = await source.machine.exportRecords(
-      slots,
-      since,
-      cursor,
-      maxBytes,
-    );
-    pages.push(page.records);
-    cursor = page.next;
-  } while (cursor !== null);
+  const records =
+    since === null ? source.machine.exportRecords(slots, null) : source.machine.exportChanges(slots, since);
+  do pages.push(await records.next({ rows: Number.POSITIVE_INFINITY, bytes: maxBytes }));
+  while (!records.isDone);
   return pages;
+}
+
+/** An unthrottled copy for move 7, which hands each page to `send`. */
+export function copyJob(
+  machine: KvStateMachine,
+  slots: SlotRanges,
+  send: (page: Buffer) => Promise<SlotResponse>,
+): CopyJob {
+  const clock = { monotonicMs: () => 0 };
+  const stream = new PageStream({ clock, move: 7, slots, mayCompress: false, send: ([page]) => send(page!) });
+  const pageSize = () => ({ rows: 256, bytes: 32 * 1024 });
+  return { machine, slots, stream, pageSize, pace: () => stream.drain(), shouldStop: () => false };
 }
 
 export async function importPages(

@@ -3,7 +3,7 @@
  * docs/design/migration.md).
  */
 import { expect } from 'vitest';
-import type { ExportCursor, ExportPage, KvStateMachine, PageRecord } from '../../../../src/kv/store/index.js';
+import type { KvStateMachine, PageRecord } from '../../../../src/kv/store/index.js';
 import type { FreezeReceipt, MoveId, SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { exportSince, freeze, importPages, install } from './moves.js';
@@ -16,15 +16,6 @@ const REPEATED_PAGES = 6;
 
 type Phase = 'planned' | 'copying' | 'copied' | 'frozen' | 'aborting' | 'installed' | 'purging' | 'given' | 'aborted';
 
-/** A bulk or incremental copy. Only the leader that started it can continue it. */
-interface Pass {
-  readonly leader: KvStateMachine;
-  readonly since: number | null;
-  /** Where the next pass begins. */
-  readonly upTo: number;
-  readonly cursor: ExportCursor | null;
-}
-
 const BEFORE_FREEZE: ReadonlySet<Phase> = new Set<Phase>(['planned', 'copying', 'copied']);
 
 export class RandomMove {
@@ -36,11 +27,12 @@ export class RandomMove {
   phase: Phase = 'planned';
   #round = 0;
   #receipt: FreezeReceipt | null = null;
-  #pass: Pass | null = null;
+  /** Where the bulk copy continues, under any leader. */
+  #position: Buffer | null = null;
   /** Pages already delivered. */
   readonly #sent: PageRecord[][] = [];
-  /** The last pass that was completed. */
-  #copied: Pass | null = null;
+  /** Where the copy of changes continues, or null during the bulk copy. Sequence numbers are local to each leader. */
+  #copied: { readonly leader: KvStateMachine; readonly upTo: number } | null = null;
 
   constructor(random: SimRandom, id: MoveId, slots: SlotRanges, from: ReplicatedShard, to: ReplicatedShard) {
     this.#random = random;
@@ -88,30 +80,27 @@ export class RandomMove {
 
   async #copyPage(): Promise<void> {
     const { machine } = this.#from;
-    const pass = this.#pass?.leader === machine ? this.#pass : this.#newPass();
-    const page: ExportPage = await machine.exportRecords(this.slots, pass.since, pass.cursor, this.#pageBytes());
-    const answer = await this.#to.run({ kind: 'page', move: this.#id, slots: this.slots, records: page.records });
-    this.#pass = pass;
+    const source =
+      this.#copied === null
+        ? machine.exportRecords(this.slots, this.#position)
+        : machine.exportChanges(this.slots, this.#since);
+    const records = await source.next({ rows: 100, bytes: this.#pageBytes() });
+    const answer = await this.#to.run({ kind: 'page', move: this.#id, slots: this.slots, records });
     if (answer.kind === 'busy') {
       // Leftovers of an earlier move must be purged first.
       expect(this.#to.machine.purged(this.slots)).toBe(false);
       return;
     }
     expect(answer).toEqual({ kind: 'ok' });
-    this.#sent.push(page.records);
-    this.#pass = { ...pass, cursor: page.next };
-    if (page.next !== null) return;
-    this.#copied = pass;
-    this.#pass = null;
-    this.phase = 'copied';
+    this.#sent.push(records);
+    const { position } = source;
+    if (Buffer.isBuffer(position)) this.#position = position;
+    else this.#copied = { leader: machine, upTo: position ?? 0 };
+    if (source.isDone) this.phase = 'copied';
   }
 
-  /** Starts a bulk copy or an incremental one. Sequence numbers are local to each leader. */
-  #newPass(): Pass {
-    const leader = this.#from.machine;
-    if (this.#copied === null) return { leader, since: null, upTo: 0, cursor: null };
-    const since = this.#copied.leader === leader ? this.#copied.upTo : 0;
-    return { leader, since, upTo: leader.changeSequence, cursor: null };
+  get #since(): number {
+    return this.#copied?.leader === this.#from.machine ? this.#copied.upTo : 0;
   }
 
   #pageBytes(): number {
@@ -152,12 +141,12 @@ export class RandomMove {
 
   /** Delivers the changes in random order, mixed with old pages. */
   async #drain(): Promise<void> {
-    const pass = this.#newPass();
-    const changes = await exportSince(this.#from, this.slots, pass.since, this.#pageBytes());
+    const copied = { leader: this.#from.machine, upTo: this.#from.machine.changeSequence };
+    const changes = await exportSince(this.#from, this.slots, this.#since, this.#pageBytes());
     const repeated = this.#random.shuffle(this.#sent).slice(0, REPEATED_PAGES);
     await importPages(this.#to, this.#id, this.slots, this.#random.shuffle([...changes, ...repeated]));
     this.#sent.push(...changes);
-    this.#copied = pass;
+    this.#copied = copied;
   }
 
   async #thaw(): Promise<void> {

@@ -7,7 +7,7 @@ import { beforeCall, withSpies } from '../../common/spy.js';
 
 export class LocalChangeCursor {
   readonly #failed: (what: string) => void;
-  readonly #cursors = new WeakMap<object, Set<number>>();
+  readonly #cursors = new WeakMap<object, number>();
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
@@ -16,17 +16,16 @@ export class LocalChangeCursor {
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
     return withSpies(run, [
-      beforeCall(KvStateMachine.prototype, 'exportRecords', function (_slots, since) {
+      beforeCall(KvStateMachine.prototype, 'exportChanges', function (_slots, since) {
         self.copies(this, since);
       }),
     ]);
   }
 
-  /** `since`: null for all records, 0 for all changes. */
-  copies(machine: Pick<KvStateMachine, 'changeSequence'>, since: number | null): void {
-    const cursors = this.#cursors.get(machine) ?? new Set([0]);
-    if (since !== null && !cursors.has(since))
+  /** A copy may stop at any change that existed when it began. `since` is 0 for all changes. */
+  copies(machine: Pick<KvStateMachine, 'changeSequence'>, since: number): void {
+    if (since > (this.#cursors.get(machine) ?? 0))
       this.#failed(`local change cursor: a copy resumes from ${since}, which this state machine never issued`);
-    this.#cursors.set(machine, cursors.add(machine.changeSequence));
+    this.#cursors.set(machine, machine.changeSequence);
   }
 }

@@ -47,7 +47,7 @@ describe('migration ordering rules', () => {
     const failed: string[] = [];
     const rule = new LocalChangeCursor((what) => failed.push(what));
     const leader = { changeSequence: 4 };
-    for (const since of [null, 0, 4]) rule.copies(leader, since);
+    for (const since of [0, 2, 4]) rule.copies(leader, since);
     expect(failed).toEqual([]);
     rule.copies({ changeSequence: 9 }, 4);
     expect(failed).toHaveLength(1);
