@@ -98,12 +98,7 @@ export class ClusterNode {
     this.#watches = new WatchServices(context, setup);
     this.#keys = new KeyServices(context, setup, this.#watches.service);
     const { meter, router } = this.#keys;
-    this.#shards = new ShardServices(
-      context,
-      this.#watches,
-      () => router.wake(),
-      this.#keys.transactions.recovery,
-    );
+    this.#shards = new ShardServices(context, this.#watches, () => router.wake(), this.#keys.transactions.recovery);
     const shards = this.#shards.port;
     this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({

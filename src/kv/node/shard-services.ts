@@ -31,12 +31,7 @@ export class ShardServices {
   readonly #maintenance: ShardMaintenance;
 
   /** @param onSlotsChanged wakes requests that are waiting for a slot */
-  constructor(
-    context: NodeContext,
-    watches: WatchServices,
-    onSlotsChanged: () => void,
-    txnRecovery: MaintenanceTask,
-  ) {
+  constructor(context: NodeContext, watches: WatchServices, onSlotsChanged: () => void, txnRecovery: MaintenanceTask) {
     const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
