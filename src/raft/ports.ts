@@ -325,8 +325,10 @@ export interface StateMachine {
    * decode the entry: skipping it would make this replica diverge from those that can.
    */
   apply(entry: Entry): unknown;
-  /** Called after each round of entries, before the round's rows are written as one atomic batch. */
+  /** Called after each round of entries, before their proposers get the results. */
   endRound(): void;
+  /** Called before the rows of one or more rounds are written as an atomic batch. Adds rows that summarize them. */
+  endBatch?(): void;
   /**
    * Describes the corruption in a row, or returns null. Called for every row of an outgoing snapshot, so that
    * corruption does not spread to healthy replicas.

@@ -151,7 +151,11 @@ export class KvStateMachine implements StateMachine {
   }
 
   endRound(): void {
-    this.#opened.endRound();
+    this.#opened.history.endRound(this.clockMs);
+  }
+
+  endBatch(): void {
+    this.#opened.endBatch();
   }
 
   checkRow(key: Buffer, value: Buffer): string | null {
@@ -209,7 +213,10 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.txns;
   }
 
-  get history(): Omit<History, 'open' | 'beginEntry' | 'append' | 'endRound' | 'trim' | 'expire' | 'startAfter'> {
+  get history(): Omit<
+    History,
+    'open' | 'beginEntry' | 'append' | 'endRound' | 'writeRow' | 'trim' | 'expire' | 'startAfter'
+  > {
     return this.#opened.history;
   }
 

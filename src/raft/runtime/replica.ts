@@ -539,6 +539,8 @@ export class Replica {
   }
 
   async #stop(): Promise<void> {
+    // Starts writing the buffered rows, so that the next start need not replay them.
+    void this.settled();
     this.#lifecycle.stop();
     await this.#installer.stopReceiving();
     await this.#installer.settled();

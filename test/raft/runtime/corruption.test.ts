@@ -218,7 +218,7 @@ describe('opening a replica', () => {
     const early = n2.disk.list().map((name) => ({ name, bytes: n2.disk.contents(name) }));
     await world.put(['b=1', 'c=1', 'd=1']);
     await world.converged();
-    await world.scheduler.runFor(100);
+    await world.run(n2.replica.settled());
     n2.crash('kill');
     for (const name of n2.disk.list()) n2.disk.remove(name);
     for (const { name, bytes } of early) n2.disk.put(name, bytes);

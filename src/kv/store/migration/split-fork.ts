@@ -41,7 +41,7 @@ async function prepareChild(engine: StateEngine, rows: StateRows, move: MoveId):
   const child = new StoreState(engine, rows);
   disownTheRest(child, source, split);
   inherit(child, source, split);
-  child.endRound();
+  child.endBatch();
   return true;
 }
 

@@ -1,6 +1,6 @@
 /**
- * A shard's recent changes, for watchers. The events of an apply round form one row, written atomically with the data.
- * Rounds differ between replicas, so the rows stay out of the state hash; the events above the floor are the same.
+ * A shard's recent changes, for watchers. The events of consecutive entries form a row, written atomically with the
+ * data. Rows differ between replicas, so they stay out of the state hash; the events above the floor are the same.
  *
  * Rows are numbered consecutively. They can therefore be searched and deleted by key alone, and read before they have
  * reached the engine. Both kinds of row are framed by checked-row.ts.
@@ -17,7 +17,7 @@ import { historyKey, Table, tableStart } from '../format/key-layout.js';
 
 /** Sorts before the rows, so that a scan of the previous table stops here instead of stepping over trimmed rows. */
 const HEAD_KEY = tableStart(Table.History);
-/** A larger round is split between entries. */
+/** A row ends with the entry that reaches this size, with the engine batch, or when a watcher reads. */
 const ROW_BYTES = 32 * 1024;
 /** Bound the time for which one read or one trim blocks the event loop. */
 const ROWS_PER_READ = 128;
@@ -48,6 +48,7 @@ export class History {
   #oldest: Row | null = null;
   #newest: Row | null = null;
   #pending: ByteWriter | null = null;
+  #roundClockMs = 0;
   #entryIndex = 0;
   #lastEventIndex = 0;
   readonly #roundListeners = new Set<() => void>();
@@ -77,11 +78,11 @@ export class History {
   }
 
   get bytes(): number {
-    return (this.#newest?.endOffset ?? 0) - (this.#oldest?.offset ?? 0);
+    return (this.#newest?.endOffset ?? 0) - (this.#oldest?.offset ?? 0) + (this.#pending?.length ?? 0);
   }
 
   beginEntry(index: number, clockMs: number): void {
-    if (this.#pending !== null && this.#pending.length >= ROW_BYTES) this.#writeRow(clockMs);
+    if (this.#pending !== null && this.#pending.length >= ROW_BYTES) this.writeRow(clockMs);
     this.#entryIndex = index;
   }
 
@@ -92,7 +93,7 @@ export class History {
   }
 
   endRound(clockMs: number): void {
-    this.#writeRow(clockMs);
+    this.#roundClockMs = clockMs;
     for (const listener of this.#roundListeners) listener();
   }
 
@@ -102,7 +103,8 @@ export class History {
     return () => this.#roundListeners.delete(listener);
   }
 
-  #writeRow(clockMs: number): void {
+  /** Ends the current row, if it has events. */
+  writeRow(clockMs: number): void {
     if (this.#pending === null) return;
     const events = this.#pending.done();
     const after = this.#newest?.last ?? this.#floor;
@@ -121,6 +123,7 @@ export class History {
    * Earlier events of the same row are included. `through` is the last index covered, or null if no events remain.
    */
   read(after: number, maxBytes: number): { readonly events: Buffer; readonly through: number | null } {
+    this.writeRow(this.#roundClockMs);
     const parts: Buffer[] = [];
     let through = after;
     let number = this.#rowAfter(after);
@@ -160,8 +163,8 @@ export class History {
 
   /** Raises the floor and deletes the rows that have no event above it. */
   trim(floor: number, clockMs: number): void {
-    // A replica that is catching up can apply an event and its trim in the same round.
-    this.#writeRow(clockMs);
+    // A replica that is catching up can apply an event and its trim in the same batch.
+    this.writeRow(clockMs);
     const kept = this.#rowAfter(floor);
     while (this.#firstRow < kept) this.#rows.delete(historyKey(this.#firstRow++));
     this.expire(floor);

@@ -1,6 +1,6 @@
 /**
  * The state that commands operate on: rows, slot tables, the revision counter and the clock. The in-memory part equals
- * the stored rows plus the changes of the current apply round (one batch of entries).
+ * the stored rows plus the changes of the current engine batch.
  *
  *   meta row := version:u8=1 crc:u32 layout:u8 ever_owned:u8 revision:f64 clock_ms:f64 [level:u8]
  *
@@ -101,10 +101,10 @@ export class StoreState {
     this.#writtenMeta = row;
   }
 
-  /** Writes the slot states, totals, history and meta row that changed in this apply round. */
-  endRound(): void {
+  /** Writes the slot states, totals, history and meta row that changed in this engine batch. */
+  endBatch(): void {
     this.slots.write(this.rows);
-    this.history.endRound(this.clockMs);
+    this.history.writeRow(this.clockMs);
     const meta = encodeMeta(this);
     if (this.#writtenMeta?.equals(meta) === true) return;
     this.#writtenMeta = meta;

@@ -23,7 +23,7 @@ const HEAD_BYTES = 5;
 const ENTRY_BYTES = 42;
 
 export interface JournalSize {
-  /** Entries per row, up to 255. Keep it small: the last row is rewritten in every apply round until it is full. */
+  /** Entries per row, up to 255. Keep it small: the last row is rewritten in every engine batch until it is full. */
   readonly entries: number;
   /** The journal is merged into the blocks when it has this many rows. */
   readonly rows: number;

@@ -94,6 +94,7 @@ export class AppliedState implements ViewableRows {
   #onFailure: (error: Error) => void;
   #closed = false;
   readonly #pace: (write: () => void) => void;
+  readonly #beforeSeal: () => void;
   readonly #cache: RowScope;
   #pacing = false;
 
@@ -101,6 +102,7 @@ export class AppliedState implements ViewableRows {
    * @param initial The engine's meta row, or index 0 for a new group.
    * @param cache A scope used only by this instance.
    * @param pace Delays the next write. Bypassed for large batches and those with waiters.
+   * @param beforeSeal Called between rounds, as the last chance to add rows to the open batch.
    */
   constructor(
     engine: StateEngine,
@@ -108,7 +110,9 @@ export class AppliedState implements ViewableRows {
     onFailure: (error: Error) => void,
     cache: RowScope,
     pace: (write: () => void) => void = (write) => write(),
+    beforeSeal: () => void = () => {},
   ) {
+    this.#beforeSeal = beforeSeal;
     this.#cache = cache;
     this.#pace = pace;
     this.engine = engine;
@@ -217,17 +221,21 @@ export class AppliedState implements ViewableRows {
   /** Ends a round. Its rows are written atomically with `meta`, possibly together with other rounds. */
   endRound(meta: AppliedMeta): void {
     this.#open.meta = meta;
-    if (this.viewRequested) {
-      this.#sealed.push(this.#open);
-      this.#open = newBatch();
-    }
+    if (this.viewRequested) this.#sealed.push(this.#seal());
     this.#scheduleWrite();
   }
 
   /** Delays writes to coalesce rounds and repeated updates. This is safe because the log provides durability. */
   #scheduleWrite(): void {
     if (this.#inFlight !== null || !this.#anyToWrite || this.#closed) return;
-    if (this.#sealed.length > 0 || this.#settledWaiters.length > 0 || this.#open.bytes >= WRITE_AT_BYTES) {
+    // A new member can only use a snapshot whose configuration includes it.
+    const confChanged = this.#open.meta?.conf !== this.#written.conf;
+    if (
+      this.#sealed.length > 0 ||
+      this.#settledWaiters.length > 0 ||
+      confChanged ||
+      this.#open.bytes >= WRITE_AT_BYTES
+    ) {
       this.#write();
     } else if (!this.#pacing) {
       this.#pacing = true;
@@ -242,9 +250,8 @@ export class AppliedState implements ViewableRows {
     return this.#sealed.length > 0 || this.#open.meta !== null;
   }
 
-  #next(): Batch {
-    const sealed = this.#sealed.shift();
-    if (sealed !== undefined) return sealed;
+  #seal(): Batch {
+    this.#beforeSeal();
     const batch = this.#open;
     this.#open = newBatch();
     return batch;
@@ -252,7 +259,7 @@ export class AppliedState implements ViewableRows {
 
   #write(): void {
     if (this.#inFlight !== null || !this.#anyToWrite || this.#closed) return;
-    const batch = this.#next();
+    const batch = this.#sealed.shift() ?? this.#seal();
     const meta = batch.meta!;
     this.#inFlight = batch;
     batch.ops.push({ key: META_KEY, value: encodeMeta(meta) });

@@ -18,8 +18,11 @@ interface StateBase {
   readonly meta: AppliedMeta;
 }
 
-/** How long rows are buffered before they are written to the engine. */
-const WRITE_DELAY_MS = 32;
+/**
+ * The longest that rows are buffered before they are written to the engine. Each write costs as much as dozens of rows,
+ * which adds up on a node with many groups.
+ */
+const WRITE_DELAY_MS = 1_000;
 
 /** The caller must still call `machine.open`. `failed` is called if an engine write fails. */
 export function createState(
@@ -33,6 +36,7 @@ export function createState(
   const pace = (write: () => void): void => {
     clock.after(WRITE_DELAY_MS, write);
   };
-  const rows = new AppliedState(base.engine, base.meta, failed, rowCache.scope(), pace);
-  return { engineName: base.engineName, rows, machine: environment.newMachine(group) };
+  const machine = environment.newMachine(group);
+  const rows = new AppliedState(base.engine, base.meta, failed, rowCache.scope(), pace, () => machine.endBatch?.());
+  return { engineName: base.engineName, rows, machine };
 }

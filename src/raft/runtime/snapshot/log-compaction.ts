@@ -4,6 +4,7 @@
  */
 import type { Index, RaftCore } from '../../core/index.js';
 import type { Applier } from '../apply/applier.js';
+import { asError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import { CatchUpTracker } from './catch-up-tracker.js';
 import type { LogReserve } from './log-reserve.js';
@@ -36,37 +37,38 @@ export class LogCompaction {
     const { environment, group, lifecycle } = this.#context;
     if (this.#running || !lifecycle.active) return;
     const { rows } = this.#applier.state;
-    const target = this.#target(rows.written.index, environment.settings.snapshotLogBytes);
+    const target = this.#target(this.#core.appliedIndex, environment.settings.snapshotLogBytes);
     if (target <= this.#core.firstIndex) return;
     this.#running = true;
-    await rows.engine.flush().then(
-      () => {
-        this.#running = false;
-        if (!lifecycle.active || rows !== this.#applier.state.rows) return;
-        const targetTerm = this.#core.termAt(target);
-        if (targetTerm === null) return;
-        environment.log.compact(group, target, targetTerm);
-        this.#core.compact(target);
-      },
-      (error: Error) => {
-        this.#running = false;
-        this.#applier.engineFailed(rows.engine, error);
-      },
-    );
+    const isCurrent = (): boolean => lifecycle.active && rows === this.#applier.state.rows;
+    try {
+      await rows.settled(target);
+      // A state that is being replaced settles without writing.
+      if (!isCurrent() || rows.written.index < target) return;
+      await rows.engine.flush();
+    } catch (error) {
+      return this.#applier.engineFailed(rows.engine, asError(error));
+    } finally {
+      this.#running = false;
+    }
+    const targetTerm = this.#core.termAt(target);
+    if (!isCurrent() || targetTerm === null) return;
+    environment.log.compact(group, target, targetTerm);
+    this.#core.compact(target);
   }
 
   /**
    * Chooses the index to compact to. Retains up to twice the limit for a lagging follower, and as much as the node's
    * reserve allows for a follower that is receiving a snapshot.
    */
-  #target(written: Index, limit: number): Index {
+  #target(applied: Index, limit: number): Index {
     const { lifecycle } = this.#context;
-    if (this.#core.role !== 'leader' || !lifecycle.active) return written;
+    if (this.#core.role !== 'leader' || !lifecycle.active) return applied;
     const { progress } = this.#core.status();
     const excessBytes = this.#core.logBytes - 2 * limit;
-    const floorNow = (): Index => this.catchUps.floor(progress, this.#core.firstIndex, written, excessBytes <= 0);
+    const floorNow = (): Index => this.catchUps.floor(progress, this.#core.firstIndex, applied, excessBytes <= 0);
     const floor = floorNow();
-    if (excessBytes > 0 && floor < written && !this.#reserve.take(this, excessBytes)) {
+    if (excessBytes > 0 && floor < applied && !this.#reserve.take(this, excessBytes)) {
       this.#dropSlowest(floor);
       return floorNow();
     }

@@ -19,7 +19,7 @@ function filled(count: number, rows = new MemoryRows()): History {
   for (let index = 1; index <= count; index++) {
     history.beginEntry(index, index);
     history.append({ kind: 'delete', key, revision: index });
-    history.endRound(index);
+    history.writeRow(index);
   }
   return history;
 }
@@ -45,10 +45,10 @@ describe('History', () => {
           if (step === 'trim') {
             floor = Math.floor(i / 2);
             history.trim(floor, 0);
-          } else if (step !== 'none') history.endRound(0);
+          } else if (step !== 'none') history.writeRow(0);
           if (step === 'restart') history = opened(rows);
         }
-        history.endRound(0);
+        history.writeRow(0);
         expect(history.floor).toBe(floor);
         for (let after = floor; after <= entries.length; after++) {
           expect(indexesAfter(history, after)).toEqual(all.filter((index) => index > after));

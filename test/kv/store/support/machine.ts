@@ -126,6 +126,7 @@ export class Machine {
   /** Ends the round and writes its rows to the engine. */
   async endRound(): Promise<void> {
     this.machine.endRound();
+    this.machine.endBatch();
     await this.#rows.writeNow();
   }
 
