@@ -268,11 +268,38 @@ export interface StateEngines {
 
 // ---- State machine
 
+/** Keeps rows in memory, and up to date, until it is released. It can be used again afterwards. */
+export interface RowHold {
+  /** Returns null if all rows are in memory, or else their load, which rejects if the engine is unreadable. */
+  add(keys: readonly Uint8Array[]): Promise<void> | null;
+  /**
+   * Runs a query whose keys are not known in advance. Returns null if it completed. Otherwise it was aborted by an
+   * exception at the first row that is not in memory: wait for the returned load, then try again.
+   */
+  attempt(query: () => void): Promise<void> | null;
+  release(): void;
+}
+
+/** Loads rows off the event loop, so that the synchronous reads that follow do not wait for the disk. */
+export interface RowLoader {
+  /** True if the row is in the cache. Any other access may evict it. */
+  isCached(key: Uint8Array): boolean;
+  /** Starts loading a row into the cache. Best effort. */
+  prefetch(key: Uint8Array): void;
+  hold(): RowHold;
+}
+
 /** Synchronous row access for a state machine. Reads see earlier writes immediately. */
 export interface StateRows {
+  /** Absent if all rows are in memory. */
+  readonly loader?: RowLoader;
+  /** Blocks on the disk unless the row is cached or held. */
   get(key: Uint8Array): Buffer | undefined;
-  /** Like `get`, but does not populate the cache. Use it for scans. */
-  peek(key: Uint8Array): Buffer | undefined;
+  /**
+   * Like `get`, but does not populate the cache. Use it for scans.
+   * @param readAhead Further rows to load if this one aborts a `RowHold.attempt`.
+   */
+  peek(key: Uint8Array, readAhead?: () => Uint8Array[]): Buffer | undefined;
   put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
 }
@@ -314,6 +341,8 @@ export interface StateMachine {
    * log. Must refuse whatever `apply` cannot decode, because such an entry would stop every replica.
    */
   screen?(data: Uint8Array): unknown;
+  /** Announces an entry that will probably be applied soon, so that its rows can be loaded early. Must not throw. */
+  prefetch?(entry: Entry): void;
   /**
    * Called before `apply`, once all earlier entries are applied. Returns null if the entry can be applied now, or local
    * work to wait for, after which it is called again. The work must not affect the entry's outcome. A rejection counts

@@ -28,6 +28,9 @@ import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
 
+/** Bounds the retries that pile up behind a stalled disk. */
+const LOADING_READS_MAX = 65_536;
+
 /** Why a request was not executed. A rejected write was certainly not applied. */
 export type Rejection = ProposalRejection | 'no_replica' | 'too_stale' | 'clock_unsynced' | 'locked';
 
@@ -60,8 +63,16 @@ export interface LocalExecutorOptions {
   readonly coordinate: (home: Replica, txn: TxnPart, waiter: KeyWriteWaiter) => void;
 }
 
+/** Continues a read after a wait, unless the replica has stopped. */
+function resume(replica: Replica, waiter: KeyReadWaiter, ready: () => void): void {
+  if (replica.stopped || replica.damage !== null || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
+}
+
 export class LocalExecutor {
+  /** Counts key reads by whether they were served from memory. */
+  readonly cacheReads = { hit: 0, miss: 0 };
   readonly #options: LocalExecutorOptions;
+  #loading = 0;
 
   constructor(options: LocalExecutorOptions) {
     this.#options = options;
@@ -146,10 +157,11 @@ export class LocalExecutor {
     sessionIndex: number | null,
     waiter: KeyReadWaiter,
   ): void {
-    const reader =
-      maxStalenessMs !== null
-        ? waiter
-        : { ready: () => this.#whenUnlocked(replica, key, waiter), rejected: () => waiter.rejected() };
+    const reader = {
+      ready: () =>
+        maxStalenessMs === null ? this.#whenUnlocked(replica, key, waiter) : this.#whenLoaded(replica, key, waiter),
+      rejected: () => waiter.rejected(),
+    };
     if (maxStalenessMs === null ? hasReached(replica, sessionIndex) : replica.stalenessMs() <= maxStalenessMs) {
       if (!readStateSync(replica, reader)) waiter.rejected('no_replica');
       return;
@@ -160,16 +172,39 @@ export class LocalExecutor {
     replica.read(reader);
   }
 
-  /** Calls `waiter.ready` once the transaction that holds the key now, if any, has finished. */
+  /** Continues once the transaction that holds the key now, if any, has finished. */
   #whenUnlocked(replica: Replica, key: Buffer, waiter: KeyReadWaiter): void {
     const { txns } = kvMachineOf(replica);
     const holder = txns.holderOf(key);
-    if (holder === undefined) return waiter.ready();
+    if (holder === undefined) return this.#whenLoaded(replica, key, waiter);
     void awaitUnlock(this.#options.clock, txns, holder).then((unlocked) => {
       if (!unlocked) waiter.rejected('locked');
-      else if (replica.stopped || replica.damage !== null || !readStateSync(replica, waiter))
-        waiter.rejected('no_replica');
+      else resume(replica, waiter, () => this.#whenLoaded(replica, key, waiter));
     });
+  }
+
+  /**
+   * Calls `waiter.ready` once the key's record is in memory. The state may advance meanwhile: `lookup` then sees the
+   * newer record and checks ownership itself, and a lock taken since does not concern this read (locked-reads.ts).
+   */
+  #whenLoaded(replica: Replica, key: Buffer, waiter: KeyReadWaiter): void {
+    if (this.#loading >= LOADING_READS_MAX) return waiter.rejected('overloaded');
+    const machine = kvMachineOf(replica);
+    const loaded = (error?: Error): void => {
+      this.#loading--;
+      resume(replica, waiter, () => {
+        if (replica.machine !== machine) return this.#whenLoaded(replica, key, waiter);
+        if (error !== undefined) throw error;
+        waiter.ready();
+      });
+    };
+    if (machine.load(key, loaded)) {
+      this.cacheReads.miss++;
+      this.#loading++;
+    } else {
+      this.cacheReads.hit++;
+      waiter.ready();
+    }
   }
 
   /** Reads a key from the applied state and counts it as load. */

@@ -33,7 +33,7 @@ export async function readState<T>(
 }
 
 /** Calls `waiter.ready` now. If the state is unreadable, stops the replica and returns false. */
-export function readStateSync(replica: Replica, waiter: ReadWaiter): boolean {
+export function readStateSync(replica: Replica, waiter: Pick<ReadWaiter, 'ready'>): boolean {
   try {
     waiter.ready();
     return true;

@@ -3,35 +3,16 @@
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
 
-import {
-  type EngineRow,
-  type Entry,
-  type Fork,
-  type StateEngine,
-  type StateMachine,
-  UnsupportedFormatError,
-  type ViewableRows,
-} from '../../raft/index.js';
-import {
-  type MoveId,
-  NO_SLOTS,
-  SLOT_COUNT,
-  type SlotRanges,
-  SlotState,
-  type SlotStats,
-  type SlotTotals,
-  slotOfKey,
-  slotsOf,
-} from '../../shardctrl/index.js';
+import { type EngineRow, type Entry, type Fork, type StateEngine, type StateMachine, type ViewableRows } from '../../raft/index.js';
+import { type MoveId, NO_SLOTS, SLOT_COUNT, type SlotRanges, SlotState, type SlotStats, type SlotTotals, slotOfKey, slotsOf } from '../../shardctrl/index.js';
 import { BackupView } from './backup/backup-view.js';
-import { decodeCommand, decodeHeader, stampOf } from './command-codec.js';
+import { stampOf } from './command-codec.js';
 import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
 import { asBuffer } from './format/byte-reader.js';
-import { malformed } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
 import { decodeCheckedRecord } from './format/record-codec.js';
-import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
+import { type ListPage, type ListRequest, type LookupResult, type Malformed } from './format/types.js';
 import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
@@ -39,26 +20,22 @@ import { RecordExport } from './migration/record-export.js';
 import { RowSweeper } from './migration/row-sweeper.js';
 import { forksOf } from './migration/split-fork.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
-import type { AnyDefinition, KvCommand, KvResult } from './registry.js';
+import { type KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
-import type { History } from './state/history.js';
-import type { PendingSplit } from './state/pending-splits.js';
+import { type History } from './state/history.js';
+import { type PendingSplit } from './state/pending-splits.js';
 import { isDue } from './state/record-table.js';
 import { slotsWhere } from './state/slot-sets.js';
 import { StoreState } from './state/store-state.js';
-import type { JournalSize } from './state/totals-table.js';
-import type { TxnView } from './state/txn-table.js';
+import { type JournalSize } from './state/totals-table.js';
+import { type TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
+import { EntryLoader } from './entry-loader.js';
+import { loadRow, queryRows } from './state/row-queries.js';
 
 type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
-
-interface DecodedEntry {
-  readonly entry: Entry;
-  readonly definition: AnyDefinition;
-  readonly command: KvCommand;
-}
 
 const NO_FORKS: readonly Fork[] = [];
 const MISSING: LookupResult = { kind: 'missing' };
@@ -66,7 +43,7 @@ const MISSING: LookupResult = { kind: 'missing' };
 export class KvStateMachine implements StateMachine {
   #state: StoreState | null = null;
   #sweeper!: RowSweeper;
-  #decoded: DecodedEntry | null = null;
+  #entries!: EntryLoader;
   /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
   #served: SlotRanges = NO_SLOTS;
   readonly #servedStates = new Uint8Array(SLOT_COUNT);
@@ -83,6 +60,7 @@ export class KvStateMachine implements StateMachine {
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     this.#state = await StoreState.open(engine, rows, this.#journal);
     this.#sweeper = new RowSweeper(this.#state, rows);
+    this.#entries = new EntryLoader(this.#state, this.#sweeper);
     this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
   }
 
@@ -92,39 +70,29 @@ export class KvStateMachine implements StateMachine {
   }
 
   screen(data: Uint8Array): Malformed | null {
-    const decoded = decodeCommand(data);
-    return 'command' in decoded ? null : decoded;
+    return this.#entries.screen(data);
+  }
+
+  prefetch(entry: Entry): void {
+    this.#entries.prefetch(entry);
   }
 
   prepare(entry: Entry): Promise<void> | null {
-    const { definition, command } = this.#decode(entry);
-    if (definition.claims === undefined || this.unowned.marked.isEmpty) return null;
-    return this.#sweeper.stepIfMarked(definition.claims(this.#opened, command));
-  }
-
-  #decode(entry: Entry): DecodedEntry {
-    if (this.#decoded?.entry === entry) return this.#decoded;
-    const bytes = asBuffer(entry.data);
-    try {
-      const definition = decodeHeader(bytes);
-      this.#decoded = { entry, definition, command: definition.decode(bytes) };
-      return this.#decoded;
-    } catch (error) {
-      throw new UnsupportedFormatError(`log entry ${entry.index} (${malformed(error).detail})`);
-    }
+    return this.#entries.prepare(entry);
   }
 
   /** Applies a committed entry. Throws `UnsupportedFormatError` or `CorruptStateError`. */
   apply(entry: Entry): KvResult {
-    const { definition, command } = this.#decode(entry);
-    this.#decoded = null;
+    const { definition, command } = this.#entries.take(entry);
     const state = this.#opened;
     if ((definition.level ?? 0) > state.level) {
       return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
     }
     state.history.beginEntry(entry.index, state.clockMs);
     if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(asBuffer(entry.data)));
-    return definition.apply(state, command, entry.index);
+    const result = definition.apply(state, command, entry.index);
+    this.#entries.release();
+    return result;
   }
 
   /** Only the first `mark` with a token counts, so all replicas that expect it use the same index. */
@@ -186,6 +154,16 @@ export class KvStateMachine implements StateMachine {
     const record = decodeCheckedRecord(key, row);
     // A locked key does not expire, because its transaction has seen it and may still renew it.
     return isDue(state.clockMs, row) && !state.txns.isLocked(key) ? MISSING : { kind: 'found', record };
+  }
+
+  /** Loads the record for `lookup`. See `loadRow`. */
+  load(key: Uint8Array, loaded: (error?: Error) => void): boolean {
+    return loadRow(this.#opened.rows, recordKey(key), loaded);
+  }
+
+  /** See `queryRows`. */
+  query<T>(query: () => T): Promise<T> {
+    return queryRows(this.#opened.rows, query);
   }
 
   /** The replicated clock: the highest timestamp applied, in Unix time. */

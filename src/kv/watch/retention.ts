@@ -34,7 +34,8 @@ export class Retention {
     isDue: (shard) => shard.machine.history.bytes > 0 && shard.machine.history.exceeds(this.#limits(shard, SLACK)),
     run: async (shard) => {
       const { history } = shard.machine;
-      const end = history.floorFor(this.#limits(shard, 1));
+      const limits = this.#limits(shard, 1);
+      const end = await shard.machine.query(() => history.floorFor(limits));
       while (shard.isCurrent() && history.hasRowsUpTo(end)) {
         if (!(await shard.propose({ kind: 'trim', floor: history.stepTowards(end) }))) return;
       }

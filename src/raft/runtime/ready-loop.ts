@@ -86,6 +86,7 @@ export class ReadyLoop {
     if (ready.snapshot !== null) installer.install(ready);
     else if (ready.seq > 0) logWriter.write(ready);
     this.#commitTimer.committed(ready.committed);
+    applier.appended(ready.entries);
     applier.push(ready.committed);
     if (ready.reads.length > 0) {
       reads.onReadStates(ready.reads);

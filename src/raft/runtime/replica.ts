@@ -350,12 +350,13 @@ export class Replica {
       waiter.rejected('not_leader');
       return;
     }
-    const refusal = this.machine.screen?.(data) ?? null;
+    const kept = this.#blocks.keep(data);
+    const refusal = this.machine.screen?.(kept) ?? null;
     if (refusal !== null) {
       waiter.applied(refusal, this.applied);
       return;
     }
-    this.#inbox.add(this.#blocks.keep(data), waiter);
+    this.#inbox.add(kept, waiter);
     this.#schedule();
   }
 

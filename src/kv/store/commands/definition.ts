@@ -1,10 +1,11 @@
 /** The interface that every log command implements. Definitions are listed in ../registry.ts. */
 
-import type { SlotRanges } from '../../../shardctrl/index.js';
+import { type SlotRanges } from '../../../shardctrl/index.js';
+import type { RowHold } from '../../../raft/index.js';
 import { ByteReader } from '../format/byte-reader.js';
 import { ByteWriter } from '../format/byte-writer.js';
 import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
-import type { StoreState } from '../state/store-state.js';
+import { type StoreState } from '../state/store-state.js';
 
 export interface Tagged {
   readonly kind: string;
@@ -34,6 +35,13 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   decode(bytes: Buffer): Command;
   /** Returns the slots that `apply` may take out of state `None`. The replica first deletes their unowned rows. */
   claims?(state: StoreState, command: Command): SlotRanges;
+  /**
+   * Lists the keys of the rows that `apply` may read, so that it does not block on the disk. Also called when the entry
+   * is appended, on an earlier state. Must not throw.
+   */
+  reads?(state: StoreState, command: Command): Buffer[];
+  /** Loads rows that depend on the exact state into `hold`. Called right before `apply`, until it returns null. */
+  load?(state: StoreState, command: Command, hold: RowHold): Promise<void> | null;
   /** Applies the command at log position `index`. Must be deterministic, and may throw only `CorruptStateError`. */
   apply(state: StoreState, command: Command, index: number): Result;
 }

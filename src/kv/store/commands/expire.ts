@@ -14,6 +14,7 @@ import {
   keyAfter,
   keyExpiryKey,
   parseIdempotencyId,
+  recordKey,
   subjectOfExpiry,
   tableStart,
   timeOfExpiry,
@@ -21,7 +22,7 @@ import {
 import type { DueHint } from '../state/due-hint.js';
 import type { StoreState } from '../state/store-state.js';
 import { defineCommand } from './definition.js';
-import { IdempotencyHandle } from './idempotency.js';
+import { IdempotencyHandle, tokenRowKey } from './idempotency.js';
 import { KeyHandle } from './key-handle.js';
 
 const SCAN_ROWS = 1_000;
@@ -45,6 +46,7 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
     keys: readList(reader, () => ({ key: readKey(reader), revision: reader.count('revision') })),
     idempotency: readList(reader, () => ({ key: readKey(reader), idempotencyKey: readToken(reader) })),
   }),
+  reads: (_, { keys, idempotency }) => [...keys.map(({ key }) => recordKey(key)), ...idempotency.map(({ key, idempotencyKey }) => tokenRowKey(key, idempotencyKey))],
   apply(state, { keys, idempotency }) {
     const { control } = state.slots;
     let removed = 0;

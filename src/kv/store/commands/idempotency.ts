@@ -2,6 +2,7 @@
  * Makes a retried write take effect once. The result of a write with an idempotency key is recorded in the key's slot,
  * so it survives leader changes and migrates with the slot.
  */
+import { slotOfKey } from '../../../shardctrl/index.js';
 import type { WriteResult } from '../../api/keys.js';
 import {
   encodeIdempotency,
@@ -10,7 +11,7 @@ import {
   recordedResult,
   sameFingerprint,
 } from '../format/idempotency-codec.js';
-import { idempotencyId } from '../format/key-layout.js';
+import { idempotencyId, idempotencyRowKey } from '../format/key-layout.js';
 import { idempotencySubject } from '../state/change-table.js';
 import { putIdempotency, readIdempotency, removeIdempotency } from '../state/record-table.js';
 import { type StoreState, timeAfter } from '../state/store-state.js';
@@ -22,6 +23,10 @@ export const IDEMPOTENCY_TTL_MS = 600_000;
 export interface Conflict {
   readonly kind: 'conflict';
 }
+
+/** Returns the key of the row that an `IdempotencyHandle` reads. */
+export const tokenRowKey = (key: Uint8Array, token: string): Buffer =>
+  idempotencyRowKey(idempotencyId(slotOfKey(key), key, token));
 
 /** Access to the record of one idempotency key in a served slot. Valid for one change. */
 export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {

@@ -13,6 +13,7 @@ export const trim = defineCommand<{ readonly kind: 'trim'; readonly floor: numbe
   ignoresStamp: true,
   write: (writer, { floor }) => writer.f64(floor),
   read: (reader) => ({ floor: reader.count('floor') }),
+  load: ({ history, clockMs }, { floor }, hold) => hold.attempt(() => history.locateTrim(floor, clockMs)),
   apply(state, { floor }) {
     state.history.trim(floor, state.clockMs);
     return { kind: 'ok' };

@@ -4,11 +4,12 @@
  */
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { Condition, WriteResult } from '../../api/keys.js';
+import { recordKey } from '../format/key-layout.js';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
 import { decodeWrite, encodeWrite, type WriteCodec, type WriteFields } from '../format/write-codec.js';
 import type { StoreState } from '../state/store-state.js';
 import type { CommandDefinition, Tagged } from './definition.js';
-import { type Conflict, IdempotencyHandle } from './idempotency.js';
+import { type Conflict, IdempotencyHandle, tokenRowKey } from './idempotency.js';
 import { KeyHandle } from './key-handle.js';
 
 /** What a write may do to its key. */
@@ -50,6 +51,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
     applyTo: spec.apply,
+    reads: (_, { key, idempotency }) => idempotency === null ? [recordKey(key)] : [recordKey(key), tokenRowKey(key, idempotency.key)],
     apply(state, command) {
       const { key, idempotency } = command;
       const slot = slotOfKey(key);

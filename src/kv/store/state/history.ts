@@ -8,7 +8,7 @@
  *   head := floor:f64 first_row:f64
  *   row  := after:f64 last:f64 clock_ms:f64 offset:f64 event+    -- see event-codec.ts
  */
-import type { StateRows } from '../../../raft/index.js';
+import { type StateRows } from '../../../raft/index.js';
 import { ByteWriter } from '../format/byte-writer.js';
 import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
@@ -22,6 +22,7 @@ const ROW_BYTES = 32 * 1024;
 /** Bound the time for which one read or one trim blocks the event loop. */
 const ROWS_PER_READ = 128;
 const ENTRIES_PER_TRIM = 1_024;
+const READ_AHEAD_ROWS = 15;
 
 /** Holds all events of the log entries in `(after, last]`. */
 interface Row {
@@ -128,7 +129,7 @@ export class History {
     let through = after;
     let number = this.#rowAfter(after);
     for (let bytes = 0; number < this.#nextRow && bytes < maxBytes && parts.length < ROWS_PER_READ; number++) {
-      const { events, last } = this.#row(number);
+      const { events, last } = this.#row(number, READ_AHEAD_ROWS);
       parts.push(events);
       bytes += events.length;
       through = last;
@@ -161,11 +162,18 @@ export class History {
     return clockMs >= sinceMs && this.#newest!.endOffset - offset <= maxBytes;
   }
 
-  /** Raises the floor and deletes the rows that have no event above it. */
-  trim(floor: number, clockMs: number): void {
+  /** Returns the number of the first row that a trim keeps, after reading all rows that the trim will read. */
+  locateTrim(floor: number, clockMs: number): number {
     // A replica that is catching up can apply an event and its trim in the same batch.
     this.writeRow(clockMs);
     const kept = this.#rowAfter(floor);
+    if (kept < this.#nextRow) this.#row(kept);
+    return kept;
+  }
+
+  /** Raises the floor and deletes the rows that have no event above it. */
+  trim(floor: number, clockMs: number): void {
+    const kept = this.locateTrim(floor, clockMs);
     while (this.#firstRow < kept) this.#rows.delete(historyKey(this.#firstRow++));
     this.expire(floor);
     this.#loadEnds();
@@ -196,16 +204,17 @@ export class History {
   #rowAfter(index: number): number {
     const newest = this.#newest;
     if (newest === null || index >= newest.last) return this.#nextRow;
-    // Every row covers at least one entry, so a reader near the end needs few probes or none.
+    // Every row covers at least one entry, so a reader near either end needs few probes or none.
     const end = this.#nextRow - 1;
     const start = Math.max(this.#firstRow, end - Math.max(0, newest.after - index));
-    return firstWhere(start, end, (number) => this.#row(number).last > index);
+    const latest = this.#firstRow + Math.max(0, index + 1 - this.#oldest!.last);
+    return firstWhere(start, Math.min(end, latest), (number) => this.#row(number).last > index);
   }
 
-  #row(number: number): Row {
+  #row(number: number, readAhead = 0): Row {
     if (this.#newest !== null && number === this.#nextRow - 1) return this.#newest;
     const key = historyKey(number);
-    const row = this.#rows.peek(key);
+    const row = this.#rows.peek(key, () => Array.from({ length: readAhead }, (_, i) => historyKey(number + 1 + i)));
     if (row === undefined) throw new CorruptStateError(`history row ${number} is missing`);
     const reader = readHistoryRow(key, row);
     const after = reader.count('after');

@@ -6,10 +6,11 @@ import { slotOfKey } from '../../../shardctrl/index.js';
 import { TXN_RESULT_BYTES_MAX } from '../../api/cluster-limits.js';
 import type { Compare, TxnOp } from '../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
-import { type Conflict, IdempotencyHandle } from '../commands/idempotency.js';
+import { type Conflict, IdempotencyHandle, tokenRowKey } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
-import { type LockKey, lockName } from '../format/txn-keys.js';
+import { recordKey } from '../format/key-layout.js';
+import { keysOf, type LockKey, lockName } from '../format/txn-keys.js';
 import type { Committed, Decision, Evaluation, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
@@ -17,6 +18,13 @@ import { resultBytes } from './conclude.js';
 
 /** The result of a part that was not evaluated. `Committed` is the replayed result of an earlier request. */
 export type NotAdmitted = Blocked | Conflict | Committed;
+
+/** Lists the rows that any step of the part may read. */
+export function rowsOfPart(part: TxnPart): Buffer[] {
+  const rows = [...part.compare, ...part.success, ...part.failure].map(({ key }) => recordKey(key));
+  if (part.idempotency !== null && rows.length > 0) rows.push(tokenRowKey(keysOf(part)[0]!.key, part.idempotency.key));
+  return rows;
+}
 
 /** Returns null if the part may run, after removing those of its keys that have expired. */
 export function admit(state: StoreState, { idempotency }: TxnPart, keys: readonly LockKey[]): NotAdmitted | null {

@@ -15,7 +15,7 @@ import { readDecision, readId, writeDecision, writeId } from '../format/txn-code
 import { isEmpty } from '../format/txn-keys.js';
 import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
-import { type NotAdmitted, remember, write } from './execute.js';
+import { type NotAdmitted, remember, rowsOfPart, write } from './execute.js';
 import { decodePart, readPart, writePart } from './part-codec.js';
 import { prepare } from './participant-commands.js';
 
@@ -58,6 +58,7 @@ export const txnBegin = defineCommand<BeginCommand, Begun | NotAdmitted>({
   hasTraits: true,
   write: (writer, { home, part }) => writePart(writer, part).u32(home),
   read: (reader) => ({ part: readPart(reader), home: reader.u32('home') }),
+  reads: (_, { part }) => rowsOfPart(part),
   apply(state, { home, part }, index) {
     const id = { home, index };
     const vote = isEmpty(part) ? null : prepare(state, id, part, index);
@@ -78,6 +79,10 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
     if (result !== null) writer.raw(Buffer.from(JSON.stringify(result)));
   },
   read: (reader) => ({ id: readId(reader), decision: readDecision(reader), result: readResult(reader) }),
+  reads({ txns }, { id }) {
+    const prepared = txns.prepared(id);
+    return prepared === undefined ? [] : rowsOfPart(decodePart(prepared.part));
+  },
   apply(state, { id, decision, result }) {
     const { txns, rows } = state;
     const prepared = txns.prepared(id);

@@ -5,11 +5,12 @@
  *   txn_finish  := id [prepare_index:f64 succeeded:u8 revision:f64]
  */
 import { defineCommand } from '../commands/definition.js';
+import { recordKey } from '../format/key-layout.js';
 import { readId, writeId } from '../format/txn-codec.js';
 import { keysOf } from '../format/txn-keys.js';
 import type { TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
-import { admit, evaluate, type NotAdmitted, write } from './execute.js';
+import { admit, evaluate, type NotAdmitted, rowsOfPart, write } from './execute.js';
 import { decodePart, encodePart, readNonEmptyPart, writePart } from './part-codec.js';
 
 interface PrepareCommand {
@@ -52,6 +53,7 @@ export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({
   hasTraits: true,
   write: (writer, { id, part }) => writeId(writePart(writer, part), id),
   read: (reader) => ({ part: readNonEmptyPart(reader), id: readId(reader) }),
+  reads: (_, { part }) => rowsOfPart(part),
   apply: (state, { id, part }, index) => prepare(state, id, part, index),
 });
 
@@ -71,6 +73,7 @@ export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
     const prepareIndex = reader.count('index');
     return { id, commit: { prepareIndex, succeeded: reader.u8('branch') === 1, revision: reader.count('revision') } };
   },
+  reads: ({ txns }, { id }) => txns.prepared(id)?.keys.map(({ key }) => recordKey(key)) ?? [],
   apply(state, { id, commit }) {
     const prepared = state.txns.prepared(id);
     if (prepared === undefined) return { kind: 'ok' };

@@ -9,7 +9,7 @@ import { defineCommand } from '../commands/definition.js';
 import { keysOf } from '../format/txn-keys.js';
 import type { Invalid, TxnPart } from '../format/txn-types.js';
 import { commitRevision, conclude } from './conclude.js';
-import { admit, evaluate, type NotAdmitted, remember, write } from './execute.js';
+import { admit, evaluate, type NotAdmitted, remember, rowsOfPart, write } from './execute.js';
 import { readNonEmptyPart, writePart } from './part-codec.js';
 
 interface TxnCommand {
@@ -27,6 +27,7 @@ export const txn = defineCommand<TxnCommand, NotAdmitted | Invalid>({
   hasTraits: true,
   write: (writer, { part, shard }) => writePart(writer, part).u32(shard),
   read: (reader) => ({ part: readNonEmptyPart(reader), shard: reader.u32('shard') }),
+  reads: (_, { part }) => rowsOfPart(part),
   apply(state, { part, shard }) {
     const keys = keysOf(part);
     const notAdmitted = admit(state, part, keys);

@@ -7,10 +7,11 @@
  * A view request seals the open batch. The engine snapshot is taken after that batch is written and before the next.
  */
 import { crc32c } from '@node-rs/crc32';
-import type { ConfState, Index, SnapshotMeta, Term } from '../../core/index.js';
-import type { EngineOp, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
-import { asError, EngineReadError, isCorruption, ReplicaCorruptError } from '../context/corruption.js';
-import { asBuffer, type RowScope } from './row-cache.js';
+import { type ConfState, type Index, type SnapshotMeta, type Term } from '../../core/index.js';
+import { type EngineOp, type EngineSnapshot, type StateEngine, type ViewableRows } from '../../ports.js';
+import { asError, ReplicaCorruptError } from '../context/corruption.js';
+import { type RowCache } from './row-cache.js';
+import { nameOf, RowReader } from './row-reader.js';
 
 /** Key of the row that holds `AppliedMeta`. The prefix 0x00 is reserved for the runtime. */
 export const META_KEY: Buffer = Buffer.from([0x00, 0x6d]);
@@ -84,6 +85,7 @@ export const isRuntimeRow = (key: Buffer): boolean => key[0] === META_KEY[0];
 
 export class AppliedState implements ViewableRows {
   readonly engine: StateEngine;
+  readonly loader: RowReader;
   #open = newBatch();
   /** Unwritten batches that end with a view request, oldest first. Usually empty. */
   readonly #sealed: Batch[] = [];
@@ -95,12 +97,10 @@ export class AppliedState implements ViewableRows {
   #closed = false;
   readonly #pace: (write: () => void) => void;
   readonly #beforeSeal: () => void;
-  readonly #cache: RowScope;
   #pacing = false;
 
   /**
    * @param initial The engine's meta row, or index 0 for a new group.
-   * @param cache A scope used only by this instance.
    * @param pace Delays the next write. Bypassed for large batches and those with waiters.
    * @param beforeSeal Called between rounds, as the last chance to add rows to the open batch.
    */
@@ -108,12 +108,12 @@ export class AppliedState implements ViewableRows {
     engine: StateEngine,
     initial: AppliedMeta,
     onFailure: (error: Error) => void,
-    cache: RowScope,
+    cache: RowCache,
     pace: (write: () => void) => void = (write) => write(),
     beforeSeal: () => void = () => {},
   ) {
     this.#beforeSeal = beforeSeal;
-    this.#cache = cache;
+    this.loader = new RowReader(engine, cache, (name) => this.#buffered(name));
     this.#pace = pace;
     this.engine = engine;
     this.#written = initial;
@@ -132,35 +132,15 @@ export class AppliedState implements ViewableRows {
   }
 
   get(key: Uint8Array): Buffer | undefined {
-    const name = this.#cache.nameOf(key);
-    const cached = this.#cache.get(name);
-    if (cached !== undefined) return cached ?? undefined;
-    const value = this.#find(key, name);
-    this.#cache.fill(name, value);
-    return value === null ? undefined : asBuffer(value);
+    return this.loader.get(key);
   }
 
-  peek(key: Uint8Array): Buffer | undefined {
-    const name = this.#cache.nameOf(key);
-    const cached = this.#cache.peek(name);
-    if (cached !== undefined) return cached ?? undefined;
-    const value = this.#find(key, name);
-    return value === null ? undefined : asBuffer(value);
+  peek(key: Uint8Array, readAhead?: () => Uint8Array[]): Buffer | undefined {
+    return this.loader.peek(key, readAhead);
   }
 
-  #find(key: Uint8Array, name: string): Uint8Array | null {
-    const op = this.#open.byName.get(name) ?? this.#sealedOp(name) ?? this.#inFlight?.byName.get(name);
-    return op === undefined ? this.#read(key) : op.value;
-  }
-
-  /** Wraps I/O errors so that they are not mistaken for corruption. */
-  #read(key: Uint8Array): Buffer | null {
-    try {
-      return this.engine.get(key) ?? null;
-    } catch (error) {
-      if (isCorruption(error)) throw error;
-      throw new EngineReadError(asError(error).message, { cause: error });
-    }
+  #buffered(name: string): Op | undefined {
+    return this.#open.byName.get(name) ?? this.#sealedOp(name) ?? this.#inFlight?.byName.get(name);
   }
 
   #sealedOp(name: string): Op | undefined {
@@ -183,8 +163,8 @@ export class AppliedState implements ViewableRows {
     const first = key[0];
     if (first === undefined || first === 0x00 || first === 0xff)
       throw new Error('invariant: a state machine wrote a row outside of its range');
-    const name = this.#cache.nameOf(key);
-    this.#cache.update(name, value);
+    const name = nameOf(key);
+    this.loader.written(key, name, value);
     const open = this.#open;
     const op = open.byName.get(name);
     if (op !== undefined) {

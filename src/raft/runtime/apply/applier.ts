@@ -2,13 +2,13 @@
  * Applies committed entries to the state machine in rounds. Each round's rows are written atomically with the applied
  * index. Proposals complete at the end of their round, without waiting for the engine.
  */
-import { type Entry, EntryKind } from '../../core/index.js';
-import type { Fork, StateEngine } from '../../ports.js';
+import { type Entry, EntryKind, index } from '../../core/index.js';
+import { type Fork, type StateEngine } from '../../ports.js';
 import { asError } from '../context/corruption.js';
-import type { ReplicaContext } from '../context/replica-context.js';
+import { type ReplicaContext } from '../context/replica-context.js';
 import { ApplyQueue } from './apply-queue.js';
-import type { OpenState } from './open-state.js';
-import type { PendingProposals } from './pending-proposals.js';
+import { type OpenState } from './open-state.js';
+import { type PendingProposals } from './pending-proposals.js';
 
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
@@ -21,6 +21,7 @@ export class Applier {
   #state: OpenState;
   /** The state whose machine is preparing for the next entry. A snapshot may replace it meanwhile. */
   #preparing: OpenState | null = null;
+  #prefetchedIndex = 0;
 
   constructor(context: ReplicaContext, proposals: PendingProposals, state: OpenState) {
     this.#context = context;
@@ -35,6 +36,29 @@ export class Applier {
   /** True if the backlog of committed entries exceeds its limit. */
   get overloaded(): boolean {
     return this.#queue.bytes > this.#context.environment.settings.maxUncommittedBytes;
+  }
+
+  /** Loads the rows of new log entries while they are being synced and replicated. */
+  appended(entries: readonly Entry[]): void {
+    const first = entries[0];
+    if (first === undefined) return;
+    // After a change of leader, the entries may replace others.
+    this.#prefetchedIndex = Math.min(this.#prefetchedIndex, first.index - 1);
+    const { core } = this.#context;
+    const next = Math.max(this.#prefetchedIndex, core.appliedIndex) + 1;
+    if (next === first.index) this.#prefetch(entries);
+    else if (first.index <= core.appliedIndex + ROUND_ENTRIES) this.#prefetch(core.entriesFrom(index(next), ROUND_BYTES));
+  }
+
+  /** Stays within a round of the applied index. Rows loaded earlier might be evicted before they are used. */
+  #prefetch(entries: readonly Entry[]): void {
+    const lastIndex = this.#context.core.appliedIndex + ROUND_ENTRIES;
+    for (const entry of entries) {
+      if (entry.index > lastIndex) return;
+      if (entry.index <= this.#prefetchedIndex) continue;
+      this.#prefetchedIndex = entry.index;
+      if (entry.kind === EntryKind.Command) this.#state.machine.prefetch?.(entry);
+    }
   }
 
   push(committed: readonly Entry[]): void {
@@ -70,6 +94,7 @@ export class Applier {
       return false;
     }
     const entries = this.#queue.take(ROUND_ENTRIES, ROUND_BYTES);
+    this.#prefetch(entries);
     let from = 0;
     while (from < entries.length && !rows.saturated && !this.#isWaiting) from = this.#applyRound(entries, from);
     if (from < entries.length) this.#queue.putBack(entries.slice(from));

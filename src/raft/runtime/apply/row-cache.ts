@@ -1,121 +1,141 @@
 /**
- * A node-wide LRU cache of rows. Even a hit in the engine's block cache costs as much as the rest of applying a small
- * write.
+ * A node-wide cache of rows, outside the JavaScript heap, where the garbage collector would copy every row twice and
+ * keep as much again in evicted ones.
  *
- * Values are stored as latin1 strings, which need no off-heap allocation and, unlike buffer views, do not retain the
- * frame they arrived in.
+ * Rows are appended to a ring, overwriting the oldest, and found through a lossy hash index (Lim et al., "MICA", NSDI
+ * 2014). A row that is read shortly before it would be overwritten is appended again, which approximates LRU.
+ *
+ *   row := scope:i32 key_length:i32 value_length:i32 key value padding
  */
-import { LRUCache } from 'lru-cache';
-
-/** Larger values cost more to copy than they save. */
-const VALUE_BYTES_MAX = 4_096;
-/** Estimated bookkeeping cost per row. */
-const ROW_OVERHEAD_BYTES = 128;
-
-/** Marks a row that does not exist. Outside latin1, so no value can equal it. */
-const ABSENT = '\u0100';
-
-/** Mutable, so that a write of the same size can skip the LRU update. */
-interface CachedRow {
-  text: string;
-}
+const HEADER_BYTES = 12;
+/** The `value_length` of a row that is known not to exist. */
+const ABSENT = -1;
+/** Index slots per bucket. */
+const WAYS = 8;
+/** A hash and a position. */
+const SLOT_BYTES = 12;
+const CACHE_BYTES_PER_SLOT = 128;
+/** Keeps offsets within 32-bit arithmetic. */
+const CACHE_BYTES_MAX = 2 ** 31;
+/** A larger row would evict too many others. */
+const ROW_SHARE_MAX = 1 / 8;
+/** The part of the ring that is overwritten next. */
+const OLDEST_SHARE = 1 / 4;
 
 export class RowCache {
-  readonly #rows: LRUCache<string, CachedRow> | null;
+  readonly #ring: Buffer;
+  readonly #words: Int32Array;
+  readonly #hashes: Int32Array;
+  /** Positions count all bytes ever appended. Those more than a lap behind `#head` are void, as is 0. */
+  readonly #positions: Float64Array;
+  #head: number;
   #scopes = 0;
 
-  /** A size of 0 disables the cache. */
+  /** The memory becomes resident as it fills. A size of 0 disables the cache. */
   constructor(maxBytes: number) {
-    this.#rows =
-      maxBytes <= 0
-        ? null
-        : new LRUCache({
-            maxSize: maxBytes,
-            sizeCalculation: (row, key) => key.length + row.text.length + ROW_OVERHEAD_BYTES,
-          });
+    const bytes = Math.min(maxBytes, CACHE_BYTES_MAX);
+    const slots = WAYS * Math.max(1, Math.floor(bytes / CACHE_BYTES_PER_SLOT / WAYS));
+    this.#hashes = new Int32Array(slots);
+    this.#positions = new Float64Array(slots);
+    this.#words = new Int32Array(Math.max(1, Math.floor((bytes - slots * SLOT_BYTES) / 4)));
+    this.#ring = Buffer.from(this.#words.buffer);
+    this.#head = 2 * this.#ring.length;
   }
 
-  get bytes(): number {
-    return this.#rows?.calculatedSize ?? 0;
+  /** Returns a new namespace for one engine. Every write to that engine must be passed to `update`. */
+  newScope(): number {
+    return this.#scopes++;
   }
 
-  /** Returns a new namespace for one engine. All writes to that engine must go through it. */
-  scope(): RowScope {
-    return new RowScope(this.#rows, `${(this.#scopes++).toString(36)}/`);
-  }
-}
-
-export class RowScope {
-  readonly #rows: LRUCache<string, CachedRow> | null;
-  readonly #prefix: string;
-  #lastKey: Uint8Array | null = null;
-  #lastName = '';
-  /** The most recently used row. Updating it after eviction is harmless. */
-  #lastRow: CachedRow | undefined = undefined;
-  #lastRowName = '';
-
-  constructor(rows: LRUCache<string, CachedRow> | null, prefix: string) {
-    this.#rows = rows;
-    this.#prefix = prefix;
+  has(scope: number, key: Uint8Array): boolean {
+    return this.#find(scope, key) >= 0;
   }
 
-  /**
-   * Returns the cache key for a row. Reuses the last string and its hash, because a read is often followed by a write
-   * of the same row. `key` must not be mutated.
-   */
-  nameOf(key: Uint8Array): string {
-    if (key === this.#lastKey) return this.#lastName;
-    this.#lastKey = key;
-    this.#lastName = this.#prefix + textOf(key);
-    return this.#lastName;
+  /** Returns a copy of the value, null if the row is known not to exist, or undefined on a miss. */
+  get(scope: number, key: Uint8Array): Buffer | null | undefined {
+    const slot = this.#find(scope, key);
+    if (slot < 0) return undefined;
+    const at = this.#offsetOf(slot);
+    const length = this.#words[(at >> 2) + 2]!;
+    const value = length === ABSENT ? null : Buffer.allocUnsafe(length);
+    const from = at + HEADER_BYTES + key.length;
+    if (value !== null) this.#ring.copy(value, 0, from, from + length);
+    const isOld = this.#head - this.#positions[slot]! > (1 - OLDEST_SHARE) * this.#ring.length;
+    if (isOld) this.#append(slot, scope, key, value);
+    return value;
   }
 
-  /** Returns null if the row is known not to exist, and undefined on a cache miss. */
-  get(name: string): Buffer | null | undefined {
-    const row = this.#rows?.get(name);
-    if (row === undefined) return undefined;
-    this.#lastRow = row;
-    this.#lastRowName = name;
-    return bytesOf(row);
-  }
-
-  /** Like `get`, but does not update recency. */
-  peek(name: string): Buffer | null | undefined {
-    const row = this.#rows?.peek(name);
-    return row === undefined ? undefined : bytesOf(row);
-  }
-
-  /** Caches the result of a read. */
-  fill(name: string, value: Uint8Array | null): void {
-    if (value === null || value.length <= VALUE_BYTES_MAX) this.#store(name, value === null ? ABSENT : textOf(value));
-  }
-
-  #store(name: string, text: string): void {
-    if (this.#rows === null) return;
-    this.#lastRow = { text };
-    this.#lastRowName = name;
-    this.#rows.set(name, this.#lastRow);
+  /** Adds a row's current value. */
+  fill(scope: number, key: Uint8Array, value: Uint8Array | null): void {
+    const hash = hashOf(scope, key);
+    if (this.#find(scope, key, hash) >= 0) return;
+    const first = this.#bucketOf(hash);
+    let oldest = first;
+    for (let slot = first + 1; slot < first + WAYS; slot++) {
+      if (this.#positions[slot]! < this.#positions[oldest]!) oldest = slot;
+    }
+    this.#hashes[oldest] = hash;
+    this.#append(oldest, scope, key, value);
   }
 
   /** Updates a row if it is cached. Writes alone do not populate the cache. */
-  update(name: string, value: Uint8Array | null): void {
-    const row = name === this.#lastRowName ? this.#lastRow : this.#rows?.peek(name);
-    if (row === undefined) return;
-    if (value !== null && value.length > VALUE_BYTES_MAX) {
-      this.#lastRowName = '';
-      this.#rows?.delete(name);
-      return;
+  update(scope: number, key: Uint8Array, value: Uint8Array | null): void {
+    const slot = this.#find(scope, key);
+    if (slot < 0) return;
+    const at = this.#offsetOf(slot);
+    if ((value?.length ?? ABSENT) <= this.#words[(at >> 2) + 2]!) this.#setValue(at, key, value);
+    else this.#append(slot, scope, key, value);
+  }
+
+  /** Returns the row's index slot, or -1. */
+  #find(scope: number, key: Uint8Array, hash = hashOf(scope, key)): number {
+    const first = this.#bucketOf(hash);
+    for (let slot = first; slot < first + WAYS; slot++) {
+      if (this.#hashes[slot] !== hash || this.#head - this.#positions[slot]! > this.#ring.length) continue;
+      if (this.#matches(this.#offsetOf(slot), scope, key)) return slot;
     }
-    const text = value === null ? ABSENT : textOf(value);
-    if (text.length === row.text.length) row.text = text;
-    else this.#store(name, text);
+    return -1;
+  }
+
+  #matches(at: number, scope: number, key: Uint8Array): boolean {
+    if (this.#words[at >> 2] !== scope || this.#words[(at >> 2) + 1] !== key.length) return false;
+    for (let i = 0; i < key.length; i++) if (this.#ring[at + HEADER_BYTES + i] !== key[i]) return false;
+    return true;
+  }
+
+  #append(slot: number, scope: number, key: Uint8Array, value: Uint8Array | null): void {
+    const capacity = this.#ring.length;
+    const bytes = (HEADER_BYTES + key.length + (value?.length ?? 0) + 3) & ~3;
+    this.#positions[slot] = 0;
+    if (bytes > capacity * ROW_SHARE_MAX) return;
+    const bytesToEnd = capacity - (this.#head % capacity);
+    if (bytes > bytesToEnd) this.#head += bytesToEnd;
+    this.#positions[slot] = this.#head;
+    this.#head += bytes;
+    const at = this.#offsetOf(slot);
+    this.#words[at >> 2] = scope;
+    this.#words[(at >> 2) + 1] = key.length;
+    this.#ring.set(key, at + HEADER_BYTES);
+    this.#setValue(at, key, value);
+  }
+
+  #setValue(at: number, key: Uint8Array, value: Uint8Array | null): void {
+    this.#words[(at >> 2) + 2] = value?.length ?? ABSENT;
+    if (value !== null) this.#ring.set(value, at + HEADER_BYTES + key.length);
+  }
+
+  #bucketOf(hash: number): number {
+    return (hash % this.#hashes.length) & -WAYS;
+  }
+
+  #offsetOf(slot: number): number {
+    return (this.#positions[slot]! % this.#ring.length) | 0;
   }
 }
 
-const bytesOf = ({ text }: CachedRow): Buffer | null => (text === ABSENT ? null : Buffer.from(text, 'latin1'));
-
-/** Wraps the bytes without copying. */
-export const asBuffer = (bytes: Uint8Array): Buffer =>
-  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-
-const textOf = (bytes: Uint8Array): string => asBuffer(bytes).toString('latin1');
+/** FNV-1a, folded to 31 bits. Keys chosen to collide only evict each other. */
+function hashOf(scope: number, key: Uint8Array): number {
+  let hash = Math.imul(scope + 1, 0x9e3779b1);
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key[i]!, 0x01000193);
+  return (hash ^ (hash >>> 15)) & 0x7fffffff;
+}

@@ -48,7 +48,7 @@ class Fixture {
   async open(): Promise<{ engine: StateEngine; state: AppliedState }> {
     const engine = await this.run(this.engines.open('g1-1'));
     const meta = AppliedState.readMeta(engine) ?? START;
-    return { engine, state: new AppliedState(engine, meta, (error) => this.failures.push(error), this.cache.scope()) };
+    return { engine, state: new AppliedState(engine, meta, (error) => this.failures.push(error), this.cache) };
   }
 }
 

@@ -1,97 +1,75 @@
 /** Tests the node-wide row cache. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
+import { SimRandom } from '../../../support/random.js';
 
 const key = (name: string): Buffer => Buffer.from(name);
+const A = key('a');
 
 it('caches exact bytes and absent rows', () => {
-  const rows = new RowCache(10_000).scope();
-  const name = rows.nameOf(key('a'));
-  expect(rows.get(name)).toBeUndefined();
+  const cache = new RowCache(10_000);
+  expect(cache.get(0, A)).toBeUndefined();
   const bytes = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
-  rows.fill(name, bytes);
-  expect(rows.get(name)).toEqual(bytes);
-  rows.update(name, Buffer.alloc(0));
-  expect(rows.get(name)).toEqual(Buffer.alloc(0));
-  rows.update(name, null);
-  expect(rows.get(name)).toBeNull();
+  cache.fill(0, A, bytes);
+  const first = cache.get(0, A);
+  for (const value of [key('x'), Buffer.alloc(0), null, bytes]) {
+    cache.update(0, A, value);
+    expect(cache.get(0, A)).toEqual(value);
+  }
+  expect(first).toEqual(bytes);
 });
 
 it('does not cache rows that are only written', () => {
-  const rows = new RowCache(10_000).scope();
-  rows.update(rows.nameOf(key('a')), key('1'));
-  expect(rows.get(rows.nameOf(key('a')))).toBeUndefined();
+  const cache = new RowCache(10_000);
+  cache.update(0, A, key('1'));
+  expect(cache.has(0, A)).toBe(false);
 });
 
 it('evicts a row whose new value is too large', () => {
-  const rows = new RowCache(1_000_000).scope();
-  const name = rows.nameOf(key('a'));
-  rows.fill(name, key('1'));
-  rows.update(name, Buffer.alloc(100_000));
-  expect(rows.get(name)).toBeUndefined();
-});
-
-it('isolates scopes', () => {
   const cache = new RowCache(10_000);
-  const [one, other] = [cache.scope(), cache.scope()];
-  one.fill(one.nameOf(key('a')), key('1'));
-  expect(other.get(other.nameOf(key('a')))).toBeUndefined();
+  cache.fill(0, A, key('1'));
+  cache.update(0, A, Buffer.alloc(2_000));
+  expect(cache.has(0, A)).toBe(false);
 });
 
-it('stays within its budget and keeps hot rows', () => {
-  const cache = new RowCache(50_000);
-  const rows = cache.scope();
-  const popular = rows.nameOf(key('popular'));
-  rows.fill(popular, key('1'));
-  for (let i = 0; i < 10_000; i++) {
-    rows.fill(rows.nameOf(key(`row ${i}`)), Buffer.alloc(i % 4_000));
-    assert.deepEqual(rows.get(popular), key('1'));
-    assert.ok(cache.bytes <= 50_000);
+it('keeps hot rows, and uses most of its budget for the others', () => {
+  const cache = new RowCache(200_000);
+  const others = Array.from({ length: 10_000 }, (_, i) => key(`row ${i}`));
+  cache.fill(0, A, key('1'));
+  for (const other of others) {
+    cache.fill(0, other, Buffer.alloc(400));
+    assert.deepEqual(cache.get(0, A), key('1'));
   }
+  const cachedBytes = 400 * others.filter((other) => cache.has(0, other)).length;
+  expect(cachedBytes).toBeGreaterThan(160_000);
+  expect(cachedBytes).toBeLessThan(200_000);
 });
 
-it('never returns an outdated value', () => {
-  const step = fc.record({
-    scope: fc.nat(1),
-    key: fc.nat(1),
-    kind: fc.constantFrom('get' as const, 'fill' as const, 'update' as const),
-    // Same size, different size, deleted, too large to cache, and large enough to evict others.
-    value: fc.constantFrom('a', 'b', 'cc', null, 'x'.repeat(5_000), 'y'.repeat(600)),
-  });
-  fc.assert(
-    fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
-      const cache = new RowCache(1_500);
-      const scopes = [cache.scope(), cache.scope()].map((rows) => ({ rows, truth: new Map<number, string | null>() }));
-      for (const { scope, key: number, kind, value } of steps) {
-        const { rows, truth } = scopes[scope]!;
-        const name = rows.nameOf(key(String(number)));
-        if (kind === 'get') {
-          const cached = rows.get(name);
-          if (cached !== undefined) assert.equal(cached?.toString() ?? null, truth.get(number) ?? null);
-        } else if (kind === 'update') {
-          truth.set(number, value);
-          rows.update(name, value === null ? null : key(value));
-        } else {
-          // Callers only fill the cache with the current value.
-          const now = truth.get(number) ?? null;
-          rows.fill(name, now === null ? null : key(now));
-        }
-      }
-      for (const { rows, truth } of scopes) {
-        for (const [number, now] of truth) {
-          const cached = rows.get(rows.nameOf(key(String(number))));
-          if (cached !== undefined) assert.equal(cached?.toString() ?? null, now);
-        }
-      }
-    }),
-    { numRuns: 3_000 },
+it("never returns an outdated value or another scope's", () => {
+  const random = new SimRandom(1);
+  const cache = new RowCache(2_500);
+  const rows = [cache.newScope(), cache.newScope()].flatMap((scope) =>
+    Array.from({ length: 15 }, (_, i) => ({ scope, key: key(`${i}`), value: null as Buffer | null })),
   );
+  let hits = 0;
+  for (let step = 0; step < 50_000; step++) {
+    const row = random.pick(rows);
+    const cached = cache.get(row.scope, row.key);
+    if (cached !== undefined) {
+      assert.deepEqual(cached, row.value);
+      hits++;
+    }
+    if (random.chance(0.5)) cache.fill(row.scope, row.key, row.value);
+    if (random.chance(0.5)) continue;
+    row.value = random.chance(0.1) ? null : Buffer.alloc(random.int(0, 300), step);
+    cache.update(row.scope, row.key, row.value);
+  }
+  expect(hits).toBeGreaterThan(10_000);
 });
 
 it('caches nothing at size 0', () => {
-  const rows = new RowCache(0).scope();
-  rows.fill(rows.nameOf(key('a')), key('1'));
-  expect(rows.get(rows.nameOf(key('a')))).toBeUndefined();
+  const cache = new RowCache(0);
+  cache.fill(0, A, null);
+  expect(cache.has(0, A)).toBe(false);
 });

@@ -1,0 +1,191 @@
+/**
+ * The read side of the applied state. A row comes from the cache, the write buffer or the held rows, into which the
+ * engine's rows are loaded off the event loop. Only a row that nobody has loaded is read with a blocking call.
+ *
+ * A load starts only for a row that is not in the write buffer, so the engine has its current value. A later write
+ * updates the held row, and the loaded value is then discarded.
+ */
+import type { EngineOp, RowHold, RowLoader, StateEngine } from '../../ports.js';
+import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
+import { LoadQueue } from './load-queue.js';
+import type { RowCache } from './row-cache.js';
+
+const PREFETCHED_ROWS_MAX = 8_192;
+/** Further values are not kept. They are read again when needed, by then from the operating system's cache. */
+const HELD_BYTES_MAX = 64 * 1024 * 1024;
+/** Aborts a query. Shared, because capturing a stack costs more than the query. */
+const NOT_IN_MEMORY = new Error('a row is not in memory');
+
+interface HeldRow {
+  readonly key: Uint8Array;
+  readonly name: string;
+  /** Null if the row does not exist, undefined if it is not in memory. */
+  value: Uint8Array | null | undefined;
+  /** A load in progress counts as one. */
+  holders: number;
+  loadedBytes: number;
+  isPrefetched: boolean;
+  /** Null unless the row is loading. */
+  waiters: { resolve(): void; reject(error: Error): void }[] | null;
+}
+
+export class RowReader implements RowLoader {
+  readonly #engine: StateEngine;
+  readonly #cache: RowCache;
+  readonly #scope: number;
+  readonly #buffered: (name: string) => EngineOp | undefined;
+  readonly #loads: LoadQueue<HeldRow>;
+  #held = new Map<string, HeldRow>();
+  #heldBytes = 0;
+  /** Receives the keys that the running query lacks. Null outside of queries. */
+  #missing: Uint8Array[] | null = null;
+
+  /** @param buffered Returns the latest write to a row that the engine has not completed. */
+  constructor(engine: StateEngine, cache: RowCache, buffered: (name: string) => EngineOp | undefined) {
+    this.#engine = engine;
+    this.#cache = cache;
+    this.#scope = cache.newScope();
+    this.#buffered = buffered;
+    this.#loads = new LoadQueue(engine, {
+      loaded: (row, value) => this.#loaded(row, value),
+      failed: (row, error) => {
+        for (const { reject } of this.#endLoad(row)) reject(asReadError(error));
+      },
+    });
+  }
+
+  get(key: Uint8Array): Buffer | undefined {
+    const cached = this.#cache.get(this.#scope, key);
+    if (cached !== undefined) return cached ?? undefined;
+    const value = this.peek(key);
+    this.#cache.fill(this.#scope, key, value ?? null);
+    return value;
+  }
+
+  peek(key: Uint8Array, readAhead?: () => Uint8Array[]): Buffer | undefined {
+    const name = nameOf(key);
+    const value = this.#inMemory(key, name);
+    if (value !== undefined) return value === null ? undefined : asBuffer(value);
+    if (this.#missing !== null && this.#held.get(name)?.waiters !== null) {
+      this.#missing.push(key, ...(readAhead?.() ?? []));
+      throw NOT_IN_MEMORY;
+    }
+    try {
+      return this.#engine.get(key);
+    } catch (error) {
+      throw asReadError(error);
+    }
+  }
+
+  #inMemory(key: Uint8Array, name: string): Uint8Array | null | undefined {
+    const value = (this.#held.get(name) ?? this.#buffered(name))?.value;
+    return value === undefined ? this.#cache.get(this.#scope, key) : value;
+  }
+
+  /** Must be called for every write. */
+  written(key: Uint8Array, name: string, value: Uint8Array | null): void {
+    this.#cache.update(this.#scope, key, value);
+    const row = this.#held.get(name);
+    if (row !== undefined) row.value = value;
+  }
+
+  isCached(key: Uint8Array): boolean {
+    return this.#cache.has(this.#scope, key);
+  }
+
+  prefetch(key: Uint8Array): void {
+    if (this.isCached(key) || this.#held.size >= PREFETCHED_ROWS_MAX) return;
+    const row = this.#acquire(key);
+    row.isPrefetched = true;
+    this.#release(row);
+  }
+
+  hold(): RowHold {
+    const rows: HeldRow[] = [];
+    const add = (keys: readonly Uint8Array[]): Promise<void> | null => {
+      const loads: Promise<void>[] = [];
+      for (const key of keys) {
+        const row = this.#acquire(key);
+        rows.push(row);
+        if (row.waiters !== null) loads.push(new Promise((resolve, reject) => row.waiters!.push({ resolve, reject })));
+      }
+      return loads.length > 1 ? Promise.all(loads).then(() => undefined) : (loads[0] ?? null);
+    };
+    return {
+      add,
+      attempt: (query) => add(this.#missingFor(query)),
+      release: () => {
+        while (rows.length > 0) this.#release(rows.pop()!);
+      },
+    };
+  }
+
+  #missingFor(query: () => void): Uint8Array[] {
+    const missing: Uint8Array[] = [];
+    this.#missing = missing;
+    try {
+      query();
+    } catch (error) {
+      if (error !== NOT_IN_MEMORY) throw error;
+    } finally {
+      this.#missing = null;
+    }
+    return missing;
+  }
+
+  #acquire(key: Uint8Array): HeldRow {
+    const name = nameOf(key);
+    let row = this.#held.get(name);
+    if (row === undefined) {
+      const value = this.#inMemory(key, name);
+      row = { key, name, value, holders: 0, loadedBytes: 0, isPrefetched: false, waiters: null };
+      this.#held.set(name, row);
+      if (value === undefined) this.#startLoad(row);
+    }
+    row.holders++;
+    return row;
+  }
+
+  #release(row: HeldRow): void {
+    if (--row.holders > 0) return;
+    if (row.isPrefetched && row.value !== undefined) this.#cache.fill(this.#scope, row.key, row.value);
+    this.#heldBytes -= row.loadedBytes;
+    this.#held.delete(row.name);
+    // Keeps the map in the young generation (docs/design/raft.md, "Garbage collection").
+    if (this.#held.size === 0) this.#held = new Map();
+  }
+
+  #startLoad(row: HeldRow): void {
+    row.holders++;
+    row.waiters = [];
+    this.#loads.add(row);
+  }
+
+  #loaded(row: HeldRow, value: Buffer | null): void {
+    const wasWritten = row.value !== undefined;
+    if (!wasWritten && this.#heldBytes < HELD_BYTES_MAX) {
+      row.value = value;
+      row.loadedBytes = value?.length ?? 0;
+      this.#heldBytes += row.loadedBytes;
+    }
+    for (const { resolve } of this.#endLoad(row)) resolve();
+  }
+
+  #endLoad(row: HeldRow): NonNullable<HeldRow['waiters']> {
+    const waiters = row.waiters!;
+    row.waiters = null;
+    this.#release(row);
+    return waiters;
+  }
+}
+
+/** Wraps I/O errors so that they are not mistaken for corruption. */
+const asReadError = (error: unknown): Error =>
+  isCorruption(error) ? error : new EngineReadError(asError(error).message, { cause: error });
+
+/** Wraps the bytes without copying. */
+const asBuffer = (bytes: Uint8Array): Buffer =>
+  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+
+/** Returns a row's key as a string, for use in maps. */
+export const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');
