@@ -7,24 +7,20 @@
  * cursors track what has been returned in a Ready. Truncation can move `stable` and `handedToWrite` back.
  */
 import { LostEntriesError } from './lost-entries-error.js';
-import { type Entry, EntryKind, type Index, index, NO_ENTRIES, type SnapshotMeta, type Term, term } from './types.js';
+import { CHUNK_ENTRIES, PackedEntries } from './packed-entries.js';
+import { type Entry, EntryKind, type Index, index, NO_ENTRIES, type SnapshotMeta, type Term } from './types.js';
 
 /** Estimated cost of an entry beyond its payload, so that empty entries count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;
 
-const COMPACTED: Entry = Object.freeze({
-  term: term(0),
-  index: index(0),
-  kind: EntryKind.Noop,
-  data: new Uint8Array(0),
-});
-
 export const entryBytes = (entry: Entry): number => entry.data.length + ENTRY_OVERHEAD_BYTES;
 
 export class LogView {
-  /** Live entries start at `#head`. Earlier slots are trimmed once they make up half of the array. */
+  /** The entries in `(base, packedLast]`, all of them applied. */
+  readonly #packed = new PackedEntries();
+  #packedLast: number;
+  /** The entries after `packedLast`. */
   #entries: Entry[];
-  #head = 0;
   #base: number;
   #baseTerm: number;
   #bytes = 0;
@@ -48,7 +44,7 @@ export class LogView {
     applied: Index,
     commit: Index,
   ) {
-    this.#base = compacted.index;
+    this.#base = this.#packedLast = compacted.index;
     this.#baseTerm = compacted.term;
     this.#entries = [];
     if (applied < compacted.index) {
@@ -68,6 +64,7 @@ export class LogView {
     this.#dropConfIndexes();
     this.#stable = this.#handedToWrite = this.last;
     this.commitTo(commit);
+    this.#pack();
   }
 
   get base(): number {
@@ -77,11 +74,10 @@ export class LogView {
     return this.#base + 1;
   }
   get last(): number {
-    return this.#base + this.#entries.length - this.#head;
+    return this.#packedLast + this.#entries.length;
   }
   get lastTerm(): number {
-    const n = this.#entries.length;
-    return n === this.#head ? this.#baseTerm : (this.#entries[n - 1] as Entry).term;
+    return this.termOrZero(this.last);
   }
   get commit(): number {
     return this.#commit;
@@ -104,10 +100,8 @@ export class LogView {
 
   /** The entry at `i`, which must be in memory. */
   at(i: number): Entry {
-    const entry = this.#entries[i - this.#base - 1 + this.#head];
-    if (entry === undefined || i <= this.#base)
-      throw new Error(`invariant: entry ${i} is not in (${this.#base}, ${this.last}]`);
-    return entry;
+    if (i <= this.#base || i > this.last) throw new Error(`invariant: entry ${i} is not in (${this.#base}, ${this.last}]`);
+    return i > this.#packedLast ? this.#entries[this.#position(i)]! : this.#packed.at(i);
   }
 
   /** Returns 0 if the index is compacted or past the end. */
@@ -168,7 +162,7 @@ export class LogView {
       this.#bytes -= size;
       this.#uncommittedBytes -= size;
     }
-    this.#entries.length = from - this.#base - 1 + this.#head;
+    this.#entries.length = this.#position(from);
     this.#stable = Math.min(this.#stable, from - 1);
     this.#handedToWrite = Math.min(this.#handedToWrite, from - 1);
     const conf = this.#confIndexes;
@@ -244,6 +238,22 @@ export class LogView {
     if (to <= this.#applied) return;
     this.#applied = to;
     this.#dropConfIndexes();
+    this.#pack();
+  }
+
+  /** Packs at least half of the entries or none, which keeps the cost per entry constant during a long replay. */
+  #pack(): void {
+    // The last applied entry is left, because its term is read often.
+    const count = this.#position(this.#applied);
+    if (count < CHUNK_ENTRIES || 2 * count < this.#entries.length) return;
+    let at = 0;
+    for (; at + CHUNK_ENTRIES <= count; at += CHUNK_ENTRIES) this.#packed.append(this.#entries.slice(at, at + CHUNK_ENTRIES));
+    this.#dropUnpacked(at);
+  }
+
+  #dropUnpacked(count: number): void {
+    this.#entries = this.#entries.slice(count);
+    this.#packedLast += count;
   }
 
   #dropConfIndexes(): void {
@@ -254,27 +264,21 @@ export class LogView {
   compact(to: number): void {
     if (to > this.#applied) throw new Error(`invariant: compaction to ${to}, but applied only up to ${this.#applied}`);
     if (to <= this.#base) return;
-    const newBaseTerm = this.termOrZero(to);
-    const end = this.#position(to);
-    for (let i = this.#head; i <= end; i++) {
-      this.#bytes -= entryBytes(this.#entries[i] as Entry);
-      this.#entries[i] = COMPACTED;
+    this.#baseTerm = this.termOrZero(to);
+    for (let i = this.first; i <= to; i++) {
+      this.#bytes -= i > this.#packedLast ? entryBytes(this.at(i)) : this.#packed.payloadBytes(i) + ENTRY_OVERHEAD_BYTES;
     }
-    this.#head = end + 1;
+    this.#packed.discard(to);
+    if (to > this.#packedLast) this.#dropUnpacked(to - this.#packedLast);
     this.#base = to;
-    this.#baseTerm = newBaseTerm;
-    if (this.#head * 2 >= this.#entries.length) {
-      this.#entries = this.#entries.slice(this.#head);
-      this.#head = 0;
-    }
     this.#sliced = NO_ENTRIES;
   }
 
   /** Discards all entries and restarts the log after `snapshot`. */
   restore(snapshot: SnapshotMeta): void {
     this.#entries = [];
-    this.#head = 0;
-    this.#base = snapshot.index;
+    this.#packed.discard(this.#packedLast);
+    this.#base = this.#packedLast = snapshot.index;
     this.#baseTerm = snapshot.term;
     this.#bytes = 0;
     this.#uncommittedBytes = 0;
@@ -302,18 +306,16 @@ export class LogView {
     if (cached.length > 0 && (cached[0] as Entry).index === from && this.#slicedBytes <= maxBytes) {
       if ((cached[cached.length - 1] as Entry).index === this.last) return cached;
     }
-    const entries = this.#entries;
-    const start = this.#position(from);
-    let end = start;
+    const entries: Entry[] = [];
     let bytes = 0;
-    while (end < entries.length) {
-      const size = entryBytes(entries[end] as Entry);
-      if (end > start && bytes + size > maxBytes) break;
-      bytes += size;
-      end++;
+    for (let i = from; i <= this.last; i++) {
+      const entry = this.at(i);
+      if (i > from && bytes + entryBytes(entry) > maxBytes) break;
+      bytes += entryBytes(entry);
+      entries.push(entry);
     }
-    if (end === start) return NO_ENTRIES;
-    this.#sliced = entries.slice(start, end);
+    if (entries.length === 0) return NO_ENTRIES;
+    this.#sliced = entries;
     this.#slicedBytes = bytes;
     return this.#sliced;
   }
@@ -327,6 +329,6 @@ export class LogView {
   }
 
   #position(i: number): number {
-    return i - this.#base - 1 + this.#head;
+    return i - this.#packedLast - 1;
   }
 }
