@@ -221,8 +221,9 @@ export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
  * corrupt. No other error implies corruption.
  */
 export interface StateEngine {
-  /** Sees every write whose promise has resolved. */
+  /** Sees every write whose promise has resolved. Blocks on the disk. */
   get(key: Uint8Array): Buffer | undefined;
+  /** Sees every write that resolved before the call. Each row may also reflect later ones. */
   getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]>;
   /**
    * Writes a batch atomically, in call order. A power loss preserves a prefix of the batches. After a failure, all

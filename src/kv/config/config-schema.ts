@@ -5,12 +5,14 @@
 
 import * as z from 'zod';
 import { isLoopback, parseAddress } from '../../raft/transport/address.js';
+import { bytesOfSize } from '../api/byte-size.js';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX, NODE_ID } from '../api/cluster-limits.js';
 
 const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
 const MAX_VALUE_BYTES = 16 * 1024 * 1024;
+const MIN_MEMORY_BYTES = 256 * 1024 * 1024;
 const DEFAULT_REPLICAS = 3;
 const MAX_JOIN_ADDRESSES = 32;
 
@@ -26,6 +28,14 @@ const integer = (min: number, max: number) =>
     .int({ error: (issue) => (issue.code === 'invalid_type' ? undefined : 'must be an integer') })
     .min(min, { error: `must be at least ${min}` })
     .max(max, { error: `must be at most ${max}` });
+
+const memoryBytesOf = (size: unknown): number => bytesOfSize(`${size}`) ?? bytesOfSize(`${size}B`) ?? 0;
+const memory = z
+  .unknown()
+  .refine((size) => typeof size !== 'object' && memoryBytesOf(size) >= MIN_MEMORY_BYTES, {
+    error: 'must be a size of at least 256MiB, such as 512MiB or 4GiB',
+  })
+  .transform(memoryBytesOf);
 
 const origin = z
   .string()
@@ -74,6 +84,7 @@ export const configSchema = z.strictObject({
     })
     .optional(),
   insecure: z.boolean().default(false),
+  memory: memory.optional(),
   raft: z
     .strictObject({
       heartbeat_ms: integer(5, 60_000).default(100),

@@ -45,6 +45,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'tls.api_cert_file', kind: 'text', describe: 'Certificate shown to clients (default: tls.cert_file)' },
   { path: 'tls.api_key_file', kind: 'text', describe: 'Private key of tls.api_cert_file' },
   { path: 'insecure', kind: 'boolean', describe: 'Allow listening beyond loopback without TLS and authentication' },
+  { path: 'memory', kind: 'text', describe: "Memory to plan for, e.g. 512MiB (default: the container's limit)" },
   { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'Heartbeat interval' },
   { path: 'raft.election_timeout_ms', kind: 'integer', describe: 'Election timeout' },
   { path: 'raft.snapshot_log_bytes', kind: 'integer', describe: 'Log retained for a lagging replica' },

@@ -53,6 +53,8 @@ export interface NodeConfig {
   readonly join: readonly string[];
   /** Null without TLS. */
   readonly tls: TlsFiles | null;
+  /** Absent if it follows the container's limit. */
+  readonly memoryBytes?: number | undefined;
   readonly raft: {
     readonly heartbeatMs: number;
     readonly electionTimeoutMs: number;
@@ -176,6 +178,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     labels: checked.labels,
     ...membershipOf(checked),
     tls: tlsFilesOf(checked),
+    memoryBytes: checked.memory,
     raft: {
       heartbeatMs: raft.heartbeat_ms,
       electionTimeoutMs: raft.election_timeout_ms,

@@ -258,6 +258,10 @@ export class ClusterNode {
     return this.#keys.transactions;
   }
 
+  get cacheReads(): KeyServices['cacheReads'] {
+    return this.#keys.cacheReads;
+  }
+
   get router(): Router {
     return this.#keys.router;
   }

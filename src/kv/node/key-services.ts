@@ -21,6 +21,7 @@ const MIN_ATTEMPT_MS = 500;
 export class KeyServices {
   readonly meter: LoadMeter;
   readonly router: Router;
+  readonly cacheReads: LocalExecutor['cacheReads'];
   readonly transactions: Transactions;
   readonly kv: KvService;
   readonly #forwards: ForwardService;
@@ -38,6 +39,7 @@ export class KeyServices {
       lockQueues: context.lockQueues,
       coordinate: (home, txn, waiter) => this.transactions.coordinator.execute(home, txn, waiter),
     });
+    this.cacheReads = executor.cacheReads;
     this.transactions = new Transactions(context, executor);
     this.#forwards = new ForwardService({ host, rpc, maps, executor });
     this.router = new Router({

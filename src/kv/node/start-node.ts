@@ -2,18 +2,19 @@
 
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { getHeapStatistics } from 'node:v8';
 import { diskSpace, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
 import type { NodeConfig } from '../config/config.js';
 import { EventLog } from '../monitor/event-log.js';
-import { LogMemory } from '../replica/log-memory.js';
+import { logLimitBytes } from '../replica/log-memory.js';
 import { Budget } from '../resources/budget.js';
-import { readResources } from '../resources/process-limits.js';
+import { MemoryPlan } from '../resources/memory-plan.js';
+import { memoryMetrics } from '../telemetry/metrics/memory.js';
+import { containerBytes, readResources } from '../resources/process-limits.js';
 import { checkNewNodeFits, checkReplicasCanOpen } from '../resources/startup-checks.js';
 import { Usage } from '../resources/usage.js';
-import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
+import { openLevelEngines, writeBufferBytesFor } from '../store/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
 import { nodeMetrics } from '../telemetry/metrics/node.js';
 import { processMetrics } from '../telemetry/metrics/process.js';
@@ -34,7 +35,7 @@ const MIB = 1024 * 1024;
 /** How long HTTP requests in flight may take during a graceful shutdown. */
 const SHUTDOWN_GRACE_MS = 5_000;
 const MAX_OPERATIONS = 20_000;
-const MONITOR_INTERVAL_MS = 1_000;
+const MONITOR_INTERVAL_MS = 250;
 
 export interface StartNodeOptions {
   /** Default: JSON lines on stdout at the configured level. */
@@ -93,7 +94,8 @@ async function openNode(
   const event = events.emit;
   const fatal = (error: Error): void => lifecycle.fail(error);
   const logDirectory = join(config.dataDir, 'log');
-  const budget = new Budget(readResources(options.nodesInProcess ?? 1));
+  const budget = new Budget(readResources(options.nodesInProcess ?? 1, config.memoryBytes));
+  const memory = new MemoryPlan(budget.memoryBytes, Number.isFinite(config.memoryBytes ?? containerBytes()));
   const clock = createNodeClock();
   lifecycle.onStop(clock.close);
   const tracing = await startTracing(config.id, log);
@@ -106,7 +108,7 @@ async function openNode(
   lifecycle.onStop(() => wal.close());
   wal.onFailure(fatal);
   if (identity.clusterId === null) checkNewNodeFits(config, budget);
-  const engines = await openEngines(config, budget);
+  const engines = await openEngines(config, memory);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
   const telemetry = startTelemetry(config.id, log);
   lifecycle.onStop(() => telemetry.close());
@@ -121,12 +123,9 @@ async function openNode(
   });
   lifecycle.onStop(() => transport.close());
 
-  const logMemory = new LogMemory(config.raft.snapshotLogBytes, {
-    heapBytes: getHeapStatistics().heap_size_limit / budget.resources.nodes,
-    memoryBytes: budget.resources.memoryBytes,
-  });
+  const raft = raftSettingsOf(config, memory);
   const node = await ClusterNode.start(
-    { ...setupOf(config, identity, logMemory, budget), auth },
+    { ...setupOf(config, identity, raft, budget), auth },
     {
       clock,
       random: systemRandom,
@@ -183,10 +182,11 @@ async function openNode(
   const usage = new Usage({ self: config.id, budget, host, maps, connections: http?.connections ?? null, event });
   maps.onChange(() => usage.update());
   telemetry.register(processMetrics(clock, budget, usage));
+  telemetry.register(memoryMetrics(node, memory, () => engines.compressionRatio()));
   const monitor = setInterval(() => {
     usage.update();
-    // Not `process.memoryUsage`, which opens a file and throws if no descriptor is free.
-    logMemory.update(host, getHeapStatistics().external_memory);
+    const sizes = host.groups().map((group) => host.get(group)?.logBytes ?? 0);
+    raft.snapshotLogBytes = Math.min(config.raft.snapshotLogBytes, logLimitBytes(sizes, memory.logBytes(host.size)));
   }, MONITOR_INTERVAL_MS);
   lifecycle.onStop(() => clearInterval(monitor));
   // This runs first. After a fatal error, the node must not acknowledge anything more to its peers.
@@ -194,29 +194,31 @@ async function openNode(
   return { http: http?.url ?? null, kv: node.kv, admin: node.admin };
 }
 
-function openEngines({ dataDir }: NodeConfig, budget: Budget): ReturnType<typeof openLevelEngines> {
-  const largeWriteBuffers = largeWriteBuffersFor(budget.memoryBytes, diskSpace(dataDir).totalBytes);
+function openEngines({ dataDir }: NodeConfig, memory: MemoryPlan): ReturnType<typeof openLevelEngines> {
   return openLevelEngines({
     directory: join(dataDir, 'state'),
-    largeWriteBuffers,
-    largeCachesBytes: budget.cacheBytes,
+    cacheBytes: memory.blockCacheBytes,
+    writeBufferBytes: writeBufferBytesFor(memory.memtableBytes(1), diskSpace(dataDir).totalBytes),
+    memtableBytes: (engines) => memory.memtableBytes(engines),
   });
 }
 
-function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory, budget: Budget): NodeSetup {
-  const raft: RaftSettings = {
+/** The caller lowers `snapshotLogBytes` while the logs are short of memory. */
+function raftSettingsOf(config: NodeConfig, memory: MemoryPlan): RaftSettings & { snapshotLogBytes: number } {
+  return {
     heartbeatMs: config.raft.heartbeatMs,
     electionTimeoutMs: config.raft.electionTimeoutMs,
-    get snapshotLogBytes() {
-      return logMemory.groupBytes;
-    },
-    catchUpLogBytes: logMemory.catchUpBytes,
+    snapshotLogBytes: config.raft.snapshotLogBytes,
+    catchUpLogBytes: Math.min(8 * config.raft.snapshotLogBytes, memory.catchUpBytes),
     maxInflightMessages: 256,
     maxInflightBytes: 16 * MIB,
     maxMessageBytes: 1 * MIB,
     maxUncommittedBytes: Math.max(config.limits.inflightBytes, 16 * MIB),
-    rowCacheBytes: 32 * MIB,
+    rowCacheBytes: memory.rowCacheBytes,
   };
+}
+
+function setupOf(config: NodeConfig, identity: Identity, raft: RaftSettings, budget: Budget): NodeSetup {
   return {
     self: {
       id: config.id,

@@ -12,7 +12,7 @@ const RUNTIME_FILES = 48;
 export const ENGINE_FILES = 3;
 /** Allows for a second engine while a snapshot arrives, or for the segments that hold the replica's log. */
 const REPLICA_FILES = 2 * ENGINE_FILES;
-/** Slot tables (1 MiB, measured), a small memtable, a small block cache and rows waiting to be written. */
+/** Slot tables (1 MiB, measured), a block cache, rows waiting to be written, and a useful memtable and log. */
 const REPLICA_BYTES = 8 * MIB;
 /** The maximum size of request headers. */
 const CONNECTION_BYTES = 32 * 1024;
@@ -62,11 +62,6 @@ export class Budget {
   /** Memory for responses that clients have not read yet. */
   get responseBytes(): number {
     return this.memoryBytes / 8;
-  }
-
-  /** Memory for block caches beyond the small one that every replica has. */
-  get cacheBytes(): number {
-    return this.memoryBytes / 16;
   }
 
   /** The limit on client connections, which get the descriptors that `replicas` replicas leave. */

@@ -6,13 +6,21 @@ import type { Resources } from './budget.js';
 /** Assumed without /proc. Node.js raises the soft limit at startup, on macOS to at least this value. */
 const OPEN_FILES_DEFAULT = 10_240;
 
-/** @param nodes the number of nodes that run in this process */
-export function readResources(nodes: number): Resources {
+/** The container's memory limit, or Infinity. Without one, `constrainedMemory` returns 0 or a huge number. */
+export function containerBytes(): number {
+  const limit = process.constrainedMemory();
+  return limit && limit < totalmem() ? limit : Number.POSITIVE_INFINITY;
+}
+
+/**
+ * @param nodes the number of nodes that run in this process
+ * @param memoryBytes each node's `memory` setting, which can only lower the limit
+ */
+export function readResources(nodes: number, memoryBytes = Number.POSITIVE_INFINITY): Resources {
   const limits = existsSync('/proc/self/limits') ? readFileSync('/proc/self/limits', 'utf8') : '';
   return {
     openFiles: Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? OPEN_FILES_DEFAULT),
-    // `constrainedMemory` returns 0 if there is no known container limit.
-    memoryBytes: Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY),
+    memoryBytes: Math.min(totalmem(), containerBytes(), nodes * memoryBytes),
     nodes,
   };
 }

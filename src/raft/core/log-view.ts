@@ -8,7 +8,7 @@
  */
 import { LostEntriesError } from './lost-entries-error.js';
 import { CHUNK_ENTRIES, PackedEntries } from './packed-entries.js';
-import { type Entry, EntryKind, type Index, index, NO_ENTRIES, type SnapshotMeta, type Term } from './types.js';
+import { type Entry, EntryKind, type Index, NO_ENTRIES, type SnapshotMeta, type Term } from './types.js';
 
 /** Estimated cost of an entry beyond its payload, so that empty entries count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;

@@ -1,5 +1,6 @@
 /** Parsers for option values and positionals. Each throws a `UsageError` that names the argument. */
 import { decodeBase64 } from '../../api/base64.js';
+import { bytesOfSize } from '../../api/byte-size.js';
 import { UsageError } from '../common/errors.js';
 
 const DURATION = /^([1-9][0-9]*)(ms|s|m|h|d)$/;
@@ -15,17 +16,13 @@ export function parseDuration(flag: string, text: string): number {
   return Number(match[1]) * unitMs;
 }
 
-const SIZE = /^([1-9][0-9]{0,11})(B|KiB|MiB|GiB)$/;
-const UNIT_BYTES: Readonly<Record<string, number>> = { B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3 };
-
 /** Parses `500KiB`, `10MiB` or `1GiB` into bytes. */
 export function parseByteSize(flag: string, text: string): number {
-  const match = SIZE.exec(text);
-  const unitBytes = UNIT_BYTES[match?.[2] ?? ''];
-  if (match === null || unitBytes === undefined) {
+  const bytes = bytesOfSize(text);
+  if (bytes === null) {
     throw new UsageError(`${flag}: invalid size ${JSON.stringify(text)} (examples: 4096B, 500KiB, 10MiB, 1GiB)`);
   }
-  return Number(match[1]) * unitBytes;
+  return bytes;
 }
 
 export function parseInteger(flag: string, text: string, min: number, max: number): number {

@@ -1,4 +1,4 @@
 /** Public interface of the LevelDB storage engine. */
 export { EngineCorruptError } from './errors.js';
 export { openLevelEngines } from './level-engines.js';
-export { largeWriteBuffersFor } from './level-write-buffers.js';
+export { writeBufferBytesFor } from './level-write-buffers.js';

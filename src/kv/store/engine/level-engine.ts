@@ -10,24 +10,18 @@ import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Level } from 'level';
-import type {
-  EngineOp,
-  EngineRange,
-  EngineRow,
-  EngineSnapshot,
-  ReclaimOutcome,
-  StateEngine,
-  ThrottledJob,
-} from '../../../raft/index.js';
+import { type EngineOp, type EngineRange, type EngineRow, type EngineSnapshot, type ReclaimOutcome, type StateEngine, type ThrottledJob } from '../../../raft/index.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
 import { writeCheckpoint } from './level-checkpoint.js';
-import { type Db, LevelView, readRange, SENTINEL_KEY } from './level-range.js';
+import { type Db, LevelView, readRange, SENTINEL_KEY, type NativeSnapshot } from './level-range.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
-import type { SerialQueue } from './serial-queue.js';
-
-type NativeBatch = ReturnType<typeof newBatch>;
+import { type SerialQueue } from './serial-queue.js';
+import { type TableFile } from './compression-ratio.js';
+import { type EncodedBatch, LevelBatches } from './level-batches.js';
+import { type WriteBuffers } from './level-write-buffers.js';
+import { liveTables } from './reclaim/live-tables.js';
 
 /** Sorts below every key in use. Compacting this empty range only flushes the memtable. */
 const UNUSED_KEY = Buffer.alloc(0);
@@ -42,9 +36,8 @@ const POLL_MS = 100;
 const LONG_READ_MS = 10_000;
 /** Enough for a table and a new log file. */
 const FLUSH_FREE_BYTES = 16 * 1024 * 1024;
-const NO_SYNC = { sync: false };
-/** Exports and purges read each row once, and would evict the blocks that clients use. */
-const BYPASS_CACHE = { fillCache: false };
+/** A memtable's skip list node, lengths and sequence number. */
+const ROW_OVERHEAD_BYTES = 32;
 
 export interface LevelEngineOptions {
   /** Cache of uncompressed blocks. */
@@ -53,20 +46,25 @@ export interface LevelEngineOptions {
   readonly writeBufferBytes: number;
 }
 
-interface LevelEngineQueues {
+/** What an engine shares with others. */
+interface SharedParts {
   readonly flushes: SerialQueue;
+  /** The `compactRange` calls of flushes. Each occupies a libuv thread, often for much longer than its flush. */
+  readonly flushCalls: SerialQueue;
   readonly reclaims: SerialQueue;
+  readonly writeBuffers: WriteBuffers;
+  /** See placeholder-db.ts. */
+  readonly latest: NativeSnapshot;
 }
-
-const newBatch = (db: Db) => db.batch();
 
 export class LevelEngine implements StateEngine {
   readonly #name: string;
   readonly #directory: string;
   readonly #db: Db;
-  readonly #queues: LevelEngineQueues;
+  readonly #shared: SharedParts;
   readonly #onClosed: () => void;
   readonly #reclaimer: Reclaimer;
+  readonly #batches: LevelBatches;
   /** The tail of the write queue. After a write fails, all later writes fail with the same error. */
   #lastWrite: Promise<void> = Promise.resolve();
   #hasSentinel = false;
@@ -77,18 +75,16 @@ export class LevelEngine implements StateEngine {
   #writesFlushed = 0;
   /** While a write is in flight, a view of the state before it. */
   #beforeWrite: LevelView | null = null;
-  /** Resolves when the write in flight has ended. */
-  #commit: Promise<unknown> = Promise.resolve();
   readonly #views = new Set<LevelView>();
-  /** Pending `getMany` calls, each of which holds an implicit snapshot. */
-  readonly #lookups = new Set<Promise<unknown>>();
+  #isEvicting = false;
   #closing: Promise<void> | null = null;
 
-  private constructor(name: string, directory: string, db: Db, queues: LevelEngineQueues, onClosed: () => void) {
+  private constructor(name: string, directory: string, db: Db, shared: SharedParts, onClosed: () => void) {
     this.#name = name;
     this.#directory = directory;
     this.#db = db;
-    this.#queues = queues;
+    this.#batches = new LevelBatches(db);
+    this.#shared = shared;
     this.#onClosed = onClosed;
     this.#reclaimer = new Reclaimer({
       name,
@@ -107,7 +103,7 @@ export class LevelEngine implements StateEngine {
     name: string,
     directory: string,
     options: LevelEngineOptions,
-    queues: LevelEngineQueues,
+    shared: SharedParts,
     onClosed: () => void,
   ): Promise<LevelEngine> {
     const db = new Level<Uint8Array, Buffer>(directory, {
@@ -117,7 +113,7 @@ export class LevelEngine implements StateEngine {
       writeBufferSize: options.writeBufferBytes,
     }) as Db;
     await db.open();
-    return new LevelEngine(name, directory, db, queues, onClosed);
+    return new LevelEngine(name, directory, db, shared, onClosed);
   }
 
   get(key: Uint8Array): Buffer | undefined {
@@ -129,17 +125,16 @@ export class LevelEngine implements StateEngine {
   }
 
   getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
-    const lookup = this.#mapErrors(this.#commit.then(() => this.#db.getMany(keys as Uint8Array[], BYPASS_CACHE)));
-    this.#lookups.add(lookup);
-    const ended = (): boolean => this.#lookups.delete(lookup);
-    lookup.then(ended, ended);
-    return lookup;
+    const options = { keyEncoding: 'buffer', valueEncoding: 'buffer', snapshot: this.#shared.latest };
+    return this.#mapErrors(this.#db.getMany(keys as Uint8Array[], options));
   }
 
   write(ops: readonly EngineOp[]): Promise<void> {
     if (this.#closing !== null) return Promise.reject(this.#closedError());
-    const batch = this.#encode(ops);
-    return this.#enqueue(() => this.#begin(batch));
+    for (const op of ops) this.#reclaimer.written(op);
+    const batch = this.#batches.encode(ops);
+    this.#shared.writeBuffers.grow(this, batch.bytes + ops.length * ROW_OVERHEAD_BYTES);
+    return this.#enqueue(() => this.#write(batch));
   }
 
   #enqueue(work: () => Promise<void>): Promise<void> {
@@ -167,7 +162,24 @@ export class LevelEngine implements StateEngine {
   }
 
   flush(): Promise<void> {
-    return this.#queues.flushes.run(() => this.#flushNow());
+    return this.#shared.flushes.run(() => this.#flushNow());
+  }
+
+  /** Best effort. If LevelDB fails, the next write reports it. */
+  evictMemtable(): void {
+    if (this.#isEvicting) return;
+    this.#isEvicting = true;
+    this.#shared.flushes
+      .run(async () => {
+        this.#isEvicting = false;
+        if (await this.canFlush()) await this.#flushMemtable(await this.#logs());
+      })
+      .catch(() => undefined);
+  }
+
+  tables(): TableFile[] {
+    if (this.#closing !== null) return [];
+    return liveTables(this.#db).map(({ name, sizeBytes }) => ({ path: join(this.#directory, name), sizeBytes }));
   }
 
   canFlush(): Promise<boolean> {
@@ -199,7 +211,7 @@ export class LevelEngine implements StateEngine {
   }
 
   reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome> {
-    return this.#queues.reclaims.run(() => this.#reclaimer.run(minGarbageShare, pace));
+    return this.#shared.reclaims.run(() => this.#reclaimer.run(minGarbageShare, pace));
   }
 
   async #spanAllKeys(): Promise<void> {
@@ -240,21 +252,10 @@ export class LevelEngine implements StateEngine {
   }
 
   async #closeNow(): Promise<void> {
-    await Promise.allSettled([this.#lastWrite, ...this.#lookups]);
+    this.#shared.writeBuffers.release(this);
+    await this.#lastWrite.catch(() => undefined);
     await this.#db.close();
     this.#onClosed();
-  }
-
-  /** Copies the operations, so the caller may reuse its buffers at once. */
-  #encode(ops: readonly EngineOp[]): NativeBatch {
-    const batch = newBatch(this.#db);
-    for (let i = 0; i < ops.length; i++) {
-      const { key, value } = ops[i]!;
-      this.#reclaimer.written(ops[i]!);
-      if (value === null) batch.del(key);
-      else batch.put(key, value as Buffer);
-    }
-    return batch;
   }
 
   #closeView(view: LevelView): Promise<void> {
@@ -263,24 +264,17 @@ export class LevelEngine implements StateEngine {
     return closed;
   }
 
-  #begin(batch: NativeBatch): Promise<void> {
-    const done = this.#write(batch);
-    this.#commit = done.catch(() => undefined);
-    return done;
-  }
-
   /**
    * No native snapshot may be open during a write (see level-range.ts): compaction can start before the event loop sees
-   * the write complete. `getMany` calls therefore run between writes.
+   * the write complete.
    */
-  async #write(batch: NativeBatch): Promise<void> {
-    if (this.#lookups.size > 0) await Promise.allSettled(this.#lookups);
+  async #write(batch: EncodedBatch): Promise<void> {
     for (const view of this.#views) view.releaseSnapshot();
     const before = new LevelView(this.#db);
     before.releaseSnapshot();
     this.#beforeWrite = before;
     try {
-      await this.#mapErrors(batch.write(NO_SYNC));
+      await this.#mapErrors(batch.write());
       this.#writesDone++;
     } finally {
       this.#beforeWrite = null;
@@ -312,9 +306,13 @@ export class LevelEngine implements StateEngine {
    * `compactRange` can wait much longer on the compaction thread that all engines share.
    */
   async #flushMemtable(logs: readonly string[]): Promise<boolean> {
+    const call = (): Promise<void> => {
+      this.#shared.writeBuffers.release(this);
+      return this.#db.compactRange(UNUSED_KEY, UNUSED_KEY);
+    };
     for (;;) {
       const isNew = this.#memtableFlush === null;
-      this.#memtableFlush ??= this.#db.compactRange(UNUSED_KEY, UNUSED_KEY).finally(() => {
+      this.#memtableFlush ??= this.#shared.flushCalls.run(call).finally(() => {
         this.#memtableFlush = null;
       });
       const finished = this.#memtableFlush.then(() => true);

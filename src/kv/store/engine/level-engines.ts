@@ -10,7 +10,10 @@ import { join, sep } from 'node:path';
 import { isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
 import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
-import { WriteBuffers } from './level-write-buffers.js';
+import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
+import { compressionRatio } from './compression-ratio.js';
+import { openPlaceholder } from './placeholder-db.js';
+import type { NativeSnapshot } from './level-range.js';
 import { syncPath } from './recovery/file-sync.js';
 import { type LogRepair, repairLevelLogs } from './recovery/log-repair.js';
 import { readManifest } from './recovery/manifest.js';
@@ -21,20 +24,19 @@ import { SerialQueue } from './serial-queue.js';
 const NAME = /^[a-z0-9-]+$/;
 /**
  * Each flush waits for LevelDB's shared compaction thread, so flushing engines serially would take minutes under load
- * while Raft logs grow in memory. Each flush occupies a libuv thread.
+ * while Raft logs grow in memory.
  */
 const CONCURRENT_FLUSHES = 8;
+/** Half of a node's thread pool, so that reads and writes always find a thread. */
+const FLUSH_THREADS = 16;
 const TRASH = '.trash';
-const LARGE_CACHE_BYTES = 8 * 1024 * 1024;
-const SMALL_CACHE_BYTES = 1024 * 1024;
+const CACHE_BYTES = 256 * 1024;
 
 export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   /** Created if missing. The caller must hold the lock on the node's data directory. */
   readonly directory: string;
-  /** How many engines get a large memtable; 0 by default. Ignored if `writeBufferBytes` is set. */
-  readonly largeWriteBuffers?: number;
-  /** Total size of the large block caches; further engines get a small one. Unlimited by default. */
-  readonly largeCachesBytes?: number;
+  /** The budget for all memtables, given the number of open engines. Unlimited by default. */
+  readonly memtableBytes?: (engines: number) => number;
   /** Whether to verify all tables when an engine is opened. True by default. */
   readonly checkTables?: boolean;
   /** Called when recovery truncates or removes a log. */
@@ -46,13 +48,20 @@ class LevelEngines implements StateEngines {
   readonly #writeBuffers: WriteBuffers;
   readonly #flushes = Array.from({ length: CONCURRENT_FLUSHES }, () => new SerialQueue());
   readonly #reclaims = new SerialQueue();
-  readonly #open = new Set<string>();
+  readonly #flushCalls = Array.from({ length: FLUSH_THREADS }, () => new SerialQueue());
+  readonly #sizes: LevelEngineOptions;
+  readonly #latest: NativeSnapshot;
+  /** Null while an engine is opening. */
+  readonly #open = new Map<string, LevelEngine | null>();
   #opened = 0;
   #trash = 0;
 
-  constructor(options: LevelEnginesOptions) {
+  constructor(options: LevelEnginesOptions, latest: NativeSnapshot) {
+    const { cacheBytes = CACHE_BYTES, writeBufferBytes = SMALL_BUFFER_BYTES, memtableBytes } = options;
+    this.#sizes = { cacheBytes, writeBufferBytes };
+    this.#latest = latest;
     this.#options = options;
-    this.#writeBuffers = new WriteBuffers(options.largeWriteBuffers ?? 0);
+    this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
   }
 
   /** Rejects with `EngineCorruptError` if the files are corrupt, and with other errors if they cannot be read. */
@@ -69,28 +78,31 @@ class LevelEngines implements StateEngines {
   async #openAfter(name: string, recover?: (directory: string) => Promise<void>): Promise<StateEngine> {
     const directory = this.#path(name);
     if (this.#open.has(name)) throw new Error(`engine ${name} is already open`);
-    this.#open.add(name);
-    const largeCache = this.#open.size * LARGE_CACHE_BYTES <= (this.#options.largeCachesBytes ?? Infinity);
+    this.#open.set(name, null);
     try {
       await mkdir(directory, { recursive: true });
       await recover?.(directory);
       await disableInfoLog(directory);
-      const queues = { flushes: this.#flushes[this.#opened++ % CONCURRENT_FLUSHES]!, reclaims: this.#reclaims };
-      const sizes: LevelEngineOptions = {
-        cacheBytes: this.#options.cacheBytes ?? (largeCache ? LARGE_CACHE_BYTES : SMALL_CACHE_BYTES),
-        writeBufferBytes: this.#options.writeBufferBytes ?? this.#writeBuffers.acquire(name),
+      const number = this.#opened++;
+      const shared = {
+        flushes: this.#flushes[number % CONCURRENT_FLUSHES]!,
+        flushCalls: this.#flushCalls[number % FLUSH_THREADS]!,
+        reclaims: this.#reclaims,
+        writeBuffers: this.#writeBuffers,
+        latest: this.#latest,
       };
-      const engine = await LevelEngine.open(name, directory, sizes, queues, () => this.#closed(name));
+      const engine = await LevelEngine.open(name, directory, this.#sizes, shared, () => this.#open.delete(name));
+      this.#open.set(name, engine);
       return await this.#syncAfterOpen(engine, directory);
     } catch (error) {
-      this.#closed(name);
+      this.#open.delete(name);
       throw asOpenError(name, error);
     }
   }
 
-  #closed(name: string): void {
-    this.#open.delete(name);
-    this.#writeBuffers.release(name);
+  /** Samples the tables of all open engines. */
+  compressionRatio(): Promise<number> {
+    return compressionRatio([...this.#open.values()].flatMap((engine) => engine?.tables() ?? []));
   }
 
   /** At open, LevelDB replaces CURRENT and deletes the old MANIFEST without syncing the directory. */
@@ -192,9 +204,10 @@ function asOpenError(name: string, error: unknown): unknown {
 }
 
 /** Opens the directory, not the engines in it. */
-export async function openLevelEngines(options: LevelEnginesOptions): Promise<StateEngines> {
+export async function openLevelEngines(options: LevelEnginesOptions): Promise<LevelEngines> {
   await mkdir(options.directory, { recursive: true });
-  const engines = new LevelEngines(options);
+  const { latest } = await openPlaceholder(join(options.directory, `${TRASH}-`));
+  const engines = new LevelEngines(options, latest);
   await engines.emptyTrash();
   return engines;
 }

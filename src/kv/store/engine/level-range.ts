@@ -17,7 +17,7 @@ import { SerialQueue } from './serial-queue.js';
 
 /** On Node, `Level` is `ClassicLevel`, but only the latter's type declares `compactRange` and `getProperty`. */
 export type Db = ClassicLevel<Uint8Array, Buffer>;
-type NativeSnapshot = ReturnType<Db['snapshot']>;
+export type NativeSnapshot = ReturnType<Db['snapshot']>;
 type RowIterator = ReturnType<typeof newIterator>;
 
 const PAGE_ROWS = 1000;

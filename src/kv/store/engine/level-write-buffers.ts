@@ -1,42 +1,56 @@
 /**
- * Chooses the memtable size of each engine on a node.
+ * Shares one memory budget among the memtables of a node's engines, like RocksDB's write buffer manager. Each memtable
+ * may grow large, and the largest is flushed when together they exceed the budget.
  *
- * LevelDB compacts a table after about 100 lookups have missed in it (`allowed_seeks` in version_set.cc, not
- * configurable). Every write looks up its key and a new table spans the key space, so each memtable flush rewrites most
- * of a shard. Only a larger memtable makes that rarer, and its size is fixed at open.
+ * Large memtables matter because LevelDB compacts a table after about 100 lookups have missed in it (`allowed_seeks` in
+ * version_set.cc, not configurable). Every write looks up its key and a new table spans the key space, so each flush
+ * rewrites most of a shard.
  */
 const MIB = 1024 * 1024;
 /** LevelDB's default. */
-const SMALL_BYTES = 4 * MIB;
-/** Also bounds the log that LevelDB replays after a crash. */
-const LARGE_BYTES_MAX = 32 * MIB;
-const LARGE_COUNT_MAX = 8;
-/** An engine holds two memtables during a flush. This limits them to an eighth of the memory. */
-const MEMORY_BYTES_EACH = 16 * LARGE_BYTES_MAX;
+export const SMALL_BUFFER_BYTES = 4 * MIB;
+/** Bounds the log that LevelDB replays after a crash. */
+const BUFFER_BYTES_MAX = 64 * MIB;
 /** On a smaller disk, the Raft log leaves too little space to compact large tables. */
 const DISK_BYTES_MIN = 5 * 1024 * MIB;
 
-/** Returns how many engines may have a large memtable, given the node's total memory and disk size. */
-export const largeWriteBuffersFor = (memoryBytes: number, diskBytes: number): number =>
-  diskBytes < DISK_BYTES_MIN ? 0 : Math.min(LARGE_COUNT_MAX, Math.floor(memoryBytes / MEMORY_BYTES_EACH));
+/** Returns the limit for a single memtable. It is jittered so that a shard's replicas do not all compact at once. */
+export const writeBufferBytesFor = (totalBytes: number, diskBytes: number): number =>
+  diskBytes < DISK_BYTES_MIN
+    ? SMALL_BUFFER_BYTES
+    : Math.round(Math.min(totalBytes, BUFFER_BYTES_MAX) * (1 - Math.random() / 4));
 
-/** Assigns the large memtables to the engines opened first. */
+interface BufferOwner {
+  /** Starts writing the memtable to a table. */
+  evictMemtable(): void;
+}
+
 export class WriteBuffers {
-  readonly #largeCount: number;
-  readonly #large = new Set<string>();
+  readonly #eachBytes: number;
+  readonly #totalBytes: () => number;
+  readonly #sizes = new Map<BufferOwner, number>();
+  #sumBytes = 0;
 
-  constructor(largeCount: number) {
-    this.#largeCount = largeCount;
+  /** @param eachBytes The size at which LevelDB flushes a memtable by itself. */
+  constructor(eachBytes: number, totalBytes: () => number) {
+    this.#eachBytes = eachBytes;
+    this.#totalBytes = totalBytes;
   }
 
-  /** Returns a size in bytes. Large sizes are jittered so that a shard's replicas do not all compact at once. */
-  acquire(engine: string): number {
-    if (this.#large.size >= this.#largeCount) return SMALL_BYTES;
-    this.#large.add(engine);
-    return Math.round(LARGE_BYTES_MAX * (1 - Math.random() / 2));
+  grow(owner: BufferOwner, bytes: number): void {
+    const size = (this.#sizes.get(owner) ?? 0) + bytes;
+    this.#sizes.set(owner, size);
+    this.#sumBytes += bytes;
+    if (size > this.#eachBytes) this.release(owner);
+    if (this.#sumBytes <= this.#totalBytes()) return;
+    const [largest] = [...this.#sizes].reduce((a, b) => (b[1] > a[1] ? b : a));
+    this.release(largest);
+    largest.evictMemtable();
   }
 
-  release(engine: string): void {
-    this.#large.delete(engine);
+  /** Call when a memtable is flushed or closed. */
+  release(owner: BufferOwner): void {
+    this.#sumBytes -= this.#sizes.get(owner) ?? 0;
+    this.#sizes.delete(owner);
   }
 }

@@ -18,6 +18,7 @@ import type { Series } from './metric.js';
 export interface MetricSources {
   readonly admin: AdminService;
   readonly auth: Authenticator;
+  readonly cacheReads: Readonly<Record<string, number>>;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly monitor: Monitor;

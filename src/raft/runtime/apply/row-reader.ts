@@ -184,7 +184,7 @@ const asReadError = (error: unknown): Error =>
   isCorruption(error) ? error : new EngineReadError(asError(error).message, { cause: error });
 
 /** Wraps the bytes without copying. */
-const asBuffer = (bytes: Uint8Array): Buffer =>
+export const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 /** Returns a row's key as a string, for use in maps. */

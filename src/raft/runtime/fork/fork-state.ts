@@ -2,7 +2,7 @@
 import { type HardState, index, type SnapshotMeta, term } from '../../core/index.js';
 import type { EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../../ports.js';
 import { encodeMeta, META_KEY } from '../apply/applied-state.js';
-import { asBuffer } from '../apply/row-cache.js';
+import { asBuffer } from '../apply/row-reader.js';
 
 /** Depends only on the fork, so it is equal on all members whatever the index and members of their checkpoints. */
 const startOf = (fork: Fork): SnapshotMeta => ({

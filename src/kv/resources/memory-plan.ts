@@ -1,0 +1,47 @@
+/** Sizes a node's caches and buffers from its `memory` setting. docs/design/node.md has the table of shares. */
+const MIB = 1024 * 1024;
+/** Without a setting or a container limit the host may be shared, so a node takes only what its replicas need. */
+const UNLIMITED_BYTES_MIN = 512 * MIB;
+const UNLIMITED_BYTES_PER_REPLICA = 64 * MIB;
+const BLOCK_CACHE_BYTES_MAX = 2 * MIB;
+
+export class MemoryPlan {
+  readonly #memoryBytes: number;
+  readonly #isDedicated: boolean;
+
+  /** @param isDedicated True if the memory is the node's own, and false if it is the host's. */
+  constructor(memoryBytes: number, isDedicated: boolean) {
+    this.#memoryBytes = memoryBytes;
+    this.#isDedicated = isDedicated;
+  }
+
+  /** The amount that the shares refer to. */
+  totalBytes(replicas = 0): number {
+    if (this.#isDedicated) return this.#memoryBytes;
+    return Math.min(this.#memoryBytes, Math.max(UNLIMITED_BYTES_MIN, replicas * UNLIMITED_BYTES_PER_REPLICA));
+  }
+
+  get rowCacheBytes(): number {
+    return this.totalBytes() / 16;
+  }
+
+  /** Per replica. Small, because it lies between the row cache and the operating system's cache. */
+  get blockCacheBytes(): number {
+    return Math.min(BLOCK_CACHE_BYTES_MAX, Math.floor(this.totalBytes() / 2_048));
+  }
+
+  /** For all memtables, except those being flushed. */
+  memtableBytes(replicas: number): number {
+    return this.totalBytes(replicas) * (3 / 32);
+  }
+
+  /** For the entries that all Raft logs retain. */
+  logBytes(replicas: number): number {
+    return this.totalBytes(replicas) * (3 / 32);
+  }
+
+  /** For further entries while followers receive snapshots. That is rare, so it may use a host's memory. */
+  get catchUpBytes(): number {
+    return this.#memoryBytes / 4;
+  }
+}
