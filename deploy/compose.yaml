@@ -8,6 +8,7 @@ x-build: &build
 
 x-environment: &environment
   QUORATE_BOOTSTRAP_NODES: n1=n1:7101,n2=n2:7101,n3=n3:7101
+  QUORATE_MEMORY: 1GiB
   QUORATE_TLS_CERT_FILE: /etc/quorate/certs/{id}.crt
   QUORATE_TLS_KEY_FILE: /etc/quorate/certs/{id}.key
   QUORATE_TLS_CA_FILE: /etc/quorate/certs/ca.crt

@@ -55,7 +55,8 @@ service:
   annotations: {}
 clusterDomain: cluster.local
 
-# A node sizes its caches from the memory limit. A CPU limit would pause it and cause elections.
+# A node sizes its caches from the memory limit, or from `config.memory` if that is lower.
+# A CPU limit would pause it and cause elections.
 resources:
   requests: { cpu: 500m, memory: 2Gi }
   limits: { memory: 2Gi }

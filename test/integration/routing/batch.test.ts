@@ -111,7 +111,7 @@ describe('a batch', () => {
   });
 
   it('does not buffer all the large values that it touches at once', async () => {
-    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1 });
+    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, raft: { rowCacheBytes: 64 * MIB } });
     for (const key of keys(20)) await cluster.put('n1', key, 'x'.repeat(MIB));
     await cluster.scheduler.runFor(500);
     const before = cluster.replica('n1', 1).applied;

@@ -293,6 +293,23 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
+    name: 'held-row-misses-write',
+    property: 'a row that was loaded from disk reflects later writes',
+    file: 'src/raft/runtime/apply/row-reader.ts',
+    find: 'if (row !== undefined) row.value = value;',
+    replace: '',
+    seed: 1,
+  },
+  {
+    name: 'apply-blocks-on-disk',
+    property: 'applying an entry never blocks on the disk',
+    file: 'src/kv/store/entry-loader.ts',
+    find: 'state.entryRows?.add(keys) ?? null',
+    replace: 'null',
+    caughtBy: 'blocking read',
+    seed: 1,
+  },
+  {
     name: 'shard-clock-goes-back',
     property: 'the time of a shard never decreases',
     file: 'src/kv/store/kv-state-machine.ts',

@@ -1,5 +1,6 @@
 /** Creates all invariants of a run and connects them to the simulated cluster. Register new invariants here. */
 
+import { NoBlockingReads } from '../invariants/no-blocking-reads.js';
 import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
 import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { NO_NETWORK_FAULTS, type SimNetwork } from '../../support/network.js';
@@ -250,6 +251,7 @@ export class Invariants {
       this.#accounting,
       this.changes,
       this.commandChecker,
+      new NoBlockingReads(failed),
     ];
     const observed = listeners.reduce<() => Promise<void>>(
       (run, listener) => () => listener.during(run),

@@ -72,7 +72,7 @@ function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftS
     maxMessageBytes: random.pick(faults.has('leader_isolation') ? [1, 60, 200, MIB] : [200, 500, 5_000, MIB]),
     // Sometimes small enough to be reached.
     maxUncommittedBytes: seed.fork('limits').chance(0.3) ? seed.fork('limit').pick([50_000, 50_000, 5_000]) : 16 * MIB,
-    rowCacheBytes: 64 * 1024,
+    rowCacheBytes: seed.fork('row cache').pick([2_000, 8_000, 64 * 1024]),
   };
 }
 

@@ -89,6 +89,10 @@ export class SimEngine implements StateEngine {
   }
 
   get(key: Uint8Array): Buffer | undefined {
+    return this.#read(key);
+  }
+
+  #read(key: Uint8Array): Buffer | undefined {
     this.#assertOpen();
     this.#assertReadable(key, key);
     const value = this.#disk.rows.get(key);
@@ -97,7 +101,7 @@ export class SimEngine implements StateEngine {
 
   async getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
     this.#assertOpen();
-    const values = keys.map((key) => this.get(key));
+    const values = keys.map((key) => this.#read(key));
     return this.#after('read', () => values);
   }
 
