@@ -304,7 +304,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'apply-blocks-on-disk',
     property: 'applying an entry never blocks on the disk',
     file: 'src/kv/store/entry-loader.ts',
-    find: 'state.entryRows?.add(keys) ?? null',
+    find: 'this.#hold.add(keys)',
     replace: 'null',
     caughtBy: 'blocking read',
     seed: 1,

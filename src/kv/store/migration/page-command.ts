@@ -15,6 +15,7 @@ import {
   SlotState,
 } from '../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
+import { tokenRowKey } from '../commands/idempotency.js';
 import { DecodeError } from '../format/byte-reader.js';
 import { malformed, readSlots, writeSlots } from '../format/command-fields.js';
 import { idempotencyExpires } from '../format/idempotency-codec.js';
@@ -58,8 +59,9 @@ export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
     ...readRecords(reader),
   }),
   claims: (state, command) => (verdictOf(state, command) === 'do' ? command.slots : NO_SLOTS),
+  load: (state, command, hold) => hold.add(rowsToMerge(state, command)),
   apply(state, command) {
-    const items = decodeItems(command);
+    const items = itemsOf(command);
     if (!Array.isArray(items)) return items;
     const { move, slots } = command;
     const verdict = verdictOf(state, command);
@@ -84,6 +86,25 @@ function decodeItems({ records, slots }: PageCommand): PageItem[] | Malformed {
   } catch (error) {
     return malformed(error);
   }
+}
+
+const decodedItems = new WeakMap<PageCommand, PageItem[] | Malformed>();
+
+function itemsOf(command: PageCommand): PageItem[] | Malformed {
+  if (!decodedItems.has(command)) decodedItems.set(command, decodeItems(command));
+  return decodedItems.get(command)!;
+}
+
+/** Lists the rows that `merge` will read. */
+function rowsToMerge({ importMarks, slots }: StoreState, command: PageCommand): Buffer[] {
+  const items = itemsOf(command);
+  const isNew = importMarks.rehearse((slot) => slots.control.state[slot] === SlotState.None);
+  const rows: Buffer[] = [];
+  for (const item of Array.isArray(items) ? items : []) {
+    const row = item.kind === 'key' || item.token === '' ? recordKey(item.key) : tokenRowKey(item.key, item.token);
+    if (item.kind === 'removed' || !isNew(item.slot, row)) rows.push(row);
+  }
+  return rows;
 }
 
 function openImport(state: StoreState, move: MoveId, slots: SlotRanges): void {

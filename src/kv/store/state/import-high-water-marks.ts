@@ -11,6 +11,16 @@ export class ImportHighWaterMarks {
     this.#lastKeys.set(slot, '');
   }
 
+  /** Returns an `isNew` that works on a copy of the marks, in which the unowned slots have been opened. */
+  rehearse(isUnowned: (slot: number) => boolean): (slot: number, key: Buffer) => boolean {
+    const copy = new ImportHighWaterMarks();
+    return (slot, key) => {
+      const last = isUnowned(slot) ? '' : this.#lastKeys.get(slot);
+      if (last !== undefined && !copy.#lastKeys.has(slot)) copy.#lastKeys.set(slot, last);
+      return copy.isNew(slot, key);
+    };
+  }
+
   close(slot: number): void {
     this.#lastKeys.delete(slot);
   }
