@@ -18,7 +18,7 @@ const LAYERS = {
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */
 const ADAPTERS = [
-  /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|log-worker|directory-lock)\.ts$/,
+  /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|free-buffer|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
   /^src\/kv\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,

@@ -1,5 +1,6 @@
 /** Implements `LogFiles` with node:fs. */
 
+import { freeBuffer } from './free-buffer.js';
 import {
   closeSync,
   constants,
@@ -71,6 +72,10 @@ class NodeLogFile implements LogFile {
       have += got;
     }
     return have === length ? bytes : bytes.subarray(0, have);
+  }
+
+  free(bytes: Buffer): void {
+    freeBuffer(bytes);
   }
 
   write(buffers: readonly Uint8Array[], offset: number): void {

@@ -28,6 +28,8 @@ interface OpenLogOptions {
 }
 
 const RING_BYTES = 4 * 1024 * 1024;
+/** The worker keeps few objects alive, so a larger young generation would only add resident memory. */
+const WORKER_LIMITS = { maxYoungGenerationSizeMb: 3 };
 
 /** Opens or creates the log. Rejects with `LogLockedError`, `LogCorruptError`, `LogFullError` or an I/O error. */
 export async function openLogStorage(options: OpenLogOptions): Promise<LogStorage> {
@@ -44,7 +46,7 @@ export async function openLogStorage(options: OpenLogOptions): Promise<LogStorag
   };
   const url = options.workerUrl ?? new URL('./log-worker.js', import.meta.url);
   // An embedding process may have flags that break a worker, such as `--input-type` or a loader.
-  const worker = new Worker(url, { workerData, execArgv: [] });
+  const worker = new Worker(url, { workerData, execArgv: [], resourceLimits: WORKER_LIMITS });
   try {
     return new WorkerLogStorage(worker, lock, control, ring, await opened(worker));
   } catch (error) {

@@ -4,7 +4,7 @@ import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import { NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
+import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
 import type { ClusterView, MapView } from '../../../src/kv/client/index.js';
 import type { LocalSecurity } from '../../../src/kv/tls/cert-directory.js';
 import { freePorts } from './ports.js';
@@ -246,7 +246,7 @@ export class LocalCluster {
       detached,
       // The node exits when the IPC channel closes, so it cannot outlive this process.
       stdio: ['ignore', log, log, 'ipc'],
-      env: { ...nodeEnvironment(), QUORATE_DEV_CHILD: '1', ...environment },
+      env: { ...ALLOCATOR_VARIABLES, ...nodeEnvironment(), QUORATE_DEV_CHILD: '1', ...environment },
     });
     closeSync(log);
     node.process = child;

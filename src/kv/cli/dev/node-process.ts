@@ -3,7 +3,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync, renameSync, statSync } from 'node:fs';
 import { environmentName } from '../../config/config-settings.js';
-import { DEV_CHILD_VARIABLE } from '../node/runtime-flags.js';
+import { ALLOCATOR_VARIABLES, DEV_CHILD_VARIABLE } from '../node/runtime-flags.js';
 import type { NodeFiles } from './dev-directory.js';
 
 const BACKOFF_MS = { first: 500, max: 10_000 } as const;
@@ -36,7 +36,7 @@ export interface NodeProcessOptions {
 }
 
 function childEnvironment(): NodeJS.ProcessEnv {
-  const env: NodeJS.ProcessEnv = { ...process.env, [DEV_CHILD_VARIABLE]: '1' };
+  const env: NodeJS.ProcessEnv = { ...ALLOCATOR_VARIABLES, ...process.env, [DEV_CHILD_VARIABLE]: '1' };
   for (const name of [...PER_NODE_VARIABLES, 'QUORATE_CONFIG']) delete env[name];
   return env;
 }

@@ -26,6 +26,9 @@ export const NODE_FLAGS: readonly string[] = [...STARTUP_FLAGS, ...RUNTIME_FLAGS
 /** Each LevelDB write blocks a libuv thread; with the default of four and eight busy shards, reads queued for 39 ms. */
 const THREAD_POOL_SIZE = '32';
 
+/** Read by glibc at startup. By default it spreads memtables over eight arenas per core, and each keeps its peak size. */
+export const ALLOCATOR_VARIABLES = { MALLOC_ARENA_MAX: '2' };
+
 const nameOf = (flag: string): string => flag.replaceAll('_', '-').replace(/^--(no-)?|=.*/g, '');
 
 /** Available from Node.js 22.15, except on Windows. */
@@ -37,17 +40,18 @@ export function tuneRuntime(): void {
   env['UV_THREADPOOL_SIZE'] ??= THREAD_POOL_SIZE;
   const given = [...execArgv, ...(env['NODE_OPTIONS']?.split(' ') ?? [])].map(nameOf);
   const missing = (flags: readonly string[]): string[] => flags.filter((flag) => !given.includes(nameOf(flag)));
-  if (missing(NODE_FLAGS).length === 0) return;
   // `execve` would close the IPC channel to a process manager.
-  if (process.channel === undefined && process.platform !== 'win32') {
+  if (missing(NODE_FLAGS).length > 0 && process.channel === undefined && process.platform !== 'win32') {
     (process as { execve?: Execve }).execve?.(
       execPath,
       [execPath, ...missing(NODE_FLAGS), ...execArgv, ...argv.slice(1)],
-      env,
+      { ...ALLOCATOR_VARIABLES, ...env },
     );
   }
   const { setFlagsFromString } = process.getBuiltinModule('node:v8');
   for (const flag of missing([...RUNTIME_FLAGS, FAST_GROWTH_FLAG])) setFlagsFromString(flag);
+  // The main heap is sized by now. These flags would override the log worker's own limit.
+  setFlagsFromString('--min-semi-space-size=0 --max-semi-space-size=0');
 }
 
 /** Set to 1 by `quorate dev`: the node shuts down when its IPC channel closes. */

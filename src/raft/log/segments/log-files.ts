@@ -3,6 +3,8 @@ export interface LogFile {
   sizeBytes(): number;
   /** Up to `length` bytes from `offset`; fewer at the end of the file. */
   read(offset: number, length: number): Buffer;
+  /** Frees the result of a large read, which must not be used afterwards. */
+  free?(bytes: Buffer): void;
   /** Writes all buffers consecutively, or throws. ENOSPC and EDQUOT can leave a partial write. */
   write(buffers: readonly Uint8Array[], offset: number): void;
   truncate(length: number): void;

@@ -105,6 +105,7 @@ function replaySealed(replay: Replay, candidates: readonly Candidate[], i: numbe
   const sealed = sealedLength(candidate, candidates[i + 1]!, bytes.length);
   const scan = scanSegment(bytes, candidate.segment, replay.salt, sealed, candidate.name);
   applyScan(replay, candidate, bytes, scan);
+  candidate.file.free?.(bytes);
 }
 
 function noteMissing(table: GroupTable, candidates: readonly Candidate[], i: number): void {
@@ -143,6 +144,7 @@ function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): v
   replay.lastHasHole = scan.items.some((item) => item.kind === 'hole');
   truncateTail(last, bytes);
   rewriteUnsynced(last, bytes, scan.synced);
+  last.file.free?.(bytes);
 }
 
 /** Returns the preamble's size if the file is so long that the preamble must have been synced, otherwise 0. */

@@ -14,6 +14,7 @@
  */
 import { readFile, truncate, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
+import { freeBuffer } from '../../../../raft/index.js';
 import { syncPath } from './file-sync.js';
 import type { LevelManifest } from './manifest.js';
 import { walkRecords } from './record-format.js';
@@ -100,6 +101,8 @@ export async function repairLevelLogs(
     }
     const file = await readFile(join(directory, name));
     const { end, broken } = walkRecords(file, (batch) => sequence.accept(batch));
+    const fileBytes = file.length;
+    freeBuffer(file);
     // A rotated log is never empty. If this one is, the start of the next cannot be validated.
     const lostStart = !sequence.started && i < logs.length - 1;
     if (broken === null && !lostStart) continue;
@@ -107,7 +110,7 @@ export async function repairLevelLogs(
     await removeAll(directory, later(i + 1));
     if (broken === null) return { cut: null, removed: later(i + 1) };
     await cut(join(directory, name), end);
-    const lost = { file: name, atBytes: end, lostBytes: file.length - end, reason: broken };
+    const lost = { file: name, atBytes: end, lostBytes: fileBytes - end, reason: broken };
     return { cut: lost, removed: later(i + 1) };
   }
   return { cut: null, removed: [] };

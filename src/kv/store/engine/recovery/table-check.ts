@@ -4,6 +4,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { freeBuffer } from '../../../../raft/index.js';
 import { LevelFileError } from '../errors.js';
 import type { LevelManifest } from './manifest.js';
 import { checkBlock, FOOTER_BYTES, type Handle, handlesIn, readFooter, tableNames } from './table-format.js';
@@ -33,6 +34,7 @@ async function checkTableFile(
   }
   try {
     checkTable(table);
+    freeBuffer(table);
   } catch (error) {
     if (error instanceof RangeError) throw new LevelFileError(name, error.message, { cause: error });
     throw error;
