@@ -3,16 +3,27 @@
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
 
-import { type EngineRow, type Entry, type Fork, type StateEngine, type StateMachine, type ViewableRows } from '../../raft/index.js';
-import { type MoveId, NO_SLOTS, SLOT_COUNT, type SlotRanges, SlotState, type SlotStats, type SlotTotals, slotOfKey, slotsOf } from '../../shardctrl/index.js';
+import type { EngineRow, Entry, Fork, StateEngine, StateMachine, ViewableRows } from '../../raft/index.js';
+import {
+  type MoveId,
+  NO_SLOTS,
+  SLOT_COUNT,
+  type SlotRanges,
+  SlotState,
+  type SlotStats,
+  type SlotTotals,
+  slotOfKey,
+  slotsOf,
+} from '../../shardctrl/index.js';
 import { BackupView } from './backup/backup-view.js';
 import { stampOf } from './command-codec.js';
 import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
+import { EntryLoader } from './entry-loader.js';
 import { asBuffer } from './format/byte-reader.js';
 import { recordKey } from './format/key-layout.js';
 import { decodeCheckedRecord } from './format/record-codec.js';
-import { type ListPage, type ListRequest, type LookupResult, type Malformed } from './format/types.js';
+import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
 import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
@@ -20,20 +31,19 @@ import { RecordExport } from './migration/record-export.js';
 import { RowSweeper } from './migration/row-sweeper.js';
 import { forksOf } from './migration/split-fork.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
-import { type KvResult } from './registry.js';
+import type { KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
-import { type History } from './state/history.js';
-import { type PendingSplit } from './state/pending-splits.js';
+import type { History } from './state/history.js';
+import type { PendingSplit } from './state/pending-splits.js';
 import { isDue } from './state/record-table.js';
+import { loadRow, queryRows } from './state/row-queries.js';
 import { slotsWhere } from './state/slot-sets.js';
 import { StoreState } from './state/store-state.js';
-import { type JournalSize } from './state/totals-table.js';
-import { type TxnView } from './state/txn-table.js';
+import type { JournalSize } from './state/totals-table.js';
+import type { TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
-import { EntryLoader } from './entry-loader.js';
-import { loadRow, queryRows } from './state/row-queries.js';
 
 type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 

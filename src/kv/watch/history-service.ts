@@ -58,13 +58,15 @@ async function read(
   if (isRetired ? replica.applied <= after : replica.stalenessMs() > maxStalenessMs) return null;
   if (replica.applied <= after && waitMs > 0) await nextRound(clock, replica, waitMs);
   if (runningReplica(host, shard) !== replica || replica.applied < after) return null;
-  return readState(host, replica, (machine) => machine.query(() => {
-    if (replica.machine !== machine || runningReplica(host, shard) !== replica) return null;
-    const { history } = machine;
-    if (after < history.floor) return 'expired';
-    const { events, through } = history.read(after, maxBytes);
-    return { events, through: through ?? replica.applied, more: through !== null };
-  }));
+  return readState(host, replica, (machine) =>
+    machine.query(() => {
+      if (replica.machine !== machine || runningReplica(host, shard) !== replica) return null;
+      const { history } = machine;
+      if (after < history.floor) return 'expired';
+      const { events, through } = history.read(after, maxBytes);
+      return { events, through: through ?? replica.applied, more: through !== null };
+    }),
+  );
 }
 
 function nextRound(clock: Clock, replica: Replica, timeoutMs: number): Promise<void> {

@@ -100,7 +100,8 @@ export class LogView {
 
   /** The entry at `i`, which must be in memory. */
   at(i: number): Entry {
-    if (i <= this.#base || i > this.last) throw new Error(`invariant: entry ${i} is not in (${this.#base}, ${this.last}]`);
+    if (i <= this.#base || i > this.last)
+      throw new Error(`invariant: entry ${i} is not in (${this.#base}, ${this.last}]`);
     return i > this.#packedLast ? this.#entries[this.#position(i)]! : this.#packed.at(i);
   }
 
@@ -247,7 +248,8 @@ export class LogView {
     const count = this.#position(this.#applied);
     if (count < CHUNK_ENTRIES || 2 * count < this.#entries.length) return;
     let at = 0;
-    for (; at + CHUNK_ENTRIES <= count; at += CHUNK_ENTRIES) this.#packed.append(this.#entries.slice(at, at + CHUNK_ENTRIES));
+    for (; at + CHUNK_ENTRIES <= count; at += CHUNK_ENTRIES)
+      this.#packed.append(this.#entries.slice(at, at + CHUNK_ENTRIES));
     this.#dropUnpacked(at);
   }
 
@@ -266,7 +268,8 @@ export class LogView {
     if (to <= this.#base) return;
     this.#baseTerm = this.termOrZero(to);
     for (let i = this.first; i <= to; i++) {
-      this.#bytes -= i > this.#packedLast ? entryBytes(this.at(i)) : this.#packed.payloadBytes(i) + ENTRY_OVERHEAD_BYTES;
+      this.#bytes -=
+        i > this.#packedLast ? entryBytes(this.at(i)) : this.#packed.payloadBytes(i) + ENTRY_OVERHEAD_BYTES;
     }
     this.#packed.discard(to);
     if (to > this.#packedLast) this.#dropUnpacked(to - this.#packedLast);

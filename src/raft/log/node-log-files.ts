@@ -1,6 +1,5 @@
 /** Implements `LogFiles` with node:fs. */
 
-import { freeBuffer } from './free-buffer.js';
 import {
   closeSync,
   constants,
@@ -19,6 +18,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { DurationHistogram } from '../duration-histogram.js';
+import { freeBuffer } from './free-buffer.js';
 import type { LogFile, LogFiles } from './segments/log-files.js';
 
 const MIB = 1024 * 1024;

@@ -44,7 +44,11 @@ it('serves reads, writes, batches, transactions and history without a blocking r
     expect((await call(cluster, 'n1', ...request)).status, request[0]).toBe(200);
     await emptyWriteBuffers(cluster);
   }
-  const results = await batch(cluster, 'n1', KEYS.map((key) => ({ op: 'get', key })));
+  const results = await batch(
+    cluster,
+    'n1',
+    KEYS.map((key) => ({ op: 'get', key })),
+  );
   expect(results.map(({ value }) => value)).toEqual(['4', '4', '3', '3']);
   const shard = cluster.shard(1);
   expect(await cluster.settle(shard.query(() => shard.history.read(0, 2 ** 20)))).toMatchObject({ through: null });

@@ -27,7 +27,10 @@ it('keeps the logs of many groups near their budget', async () => {
     await world.until(() => world.scheduler.nowMs >= nowMs + 1_000);
     const sizes = replicas.map(({ logBytes }) => logBytes);
     limitBytes = logLimitBytes(sizes, budgetBytes);
-    peakBytes = Math.max(peakBytes, sizes.reduce((sum, size) => sum + size));
+    peakBytes = Math.max(
+      peakBytes,
+      sizes.reduce((sum, size) => sum + size),
+    );
   }
 
   expect(replicas.every((replica) => replica.applied > 4_000)).toBe(true);

@@ -6,7 +6,11 @@ import { readResources } from '../../../src/kv/resources/process-limits.js';
 
 const MIB = 1024 * 1024;
 const load = (memory: string) =>
-  loadNodeConfig({ file: undefined, env: { QUORATE_MEMORY: memory }, flags: { id: 'n1', data_dir: 'data', join: 'h:1' } });
+  loadNodeConfig({
+    file: undefined,
+    env: { QUORATE_MEMORY: memory },
+    flags: { id: 'n1', data_dir: 'data', join: 'h:1' },
+  });
 
 it.each(['512MiB', '536870912'])('accepts %s', (memory) => {
   expect(load(memory)).toMatchObject({ config: { memoryBytes: 512 * MIB } });
@@ -25,7 +29,8 @@ it("defaults to the container's limit and never exceeds it", () => {
 
 it('keeps the same budgets for any number of replicas', () => {
   const plan = new MemoryPlan(512 * MIB, true);
-  for (const count of [1, 24]) expect(plan.rowCacheBytes + plan.memtableBytes(count) + plan.logBytes(count)).toBe(128 * MIB);
+  for (const count of [1, 24])
+    expect(plan.rowCacheBytes + plan.memtableBytes(count) + plan.logBytes(count)).toBe(128 * MIB);
 });
 
 it("takes only what its replicas need of a host's memory", () => {

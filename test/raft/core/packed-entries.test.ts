@@ -23,6 +23,9 @@ it('returns the appended entries across applying and compaction', () => {
     if (random.chance(0.4)) log.compact(random.int(log.base, log.applied));
     const kept = all.slice(log.base);
     assert.deepEqual(log.slice(log.first, Number.POSITIVE_INFINITY), kept);
-    assert.equal(log.bytes, kept.reduce((sum, entry) => sum + entryBytes(entry), 0));
+    assert.equal(
+      log.bytes,
+      kept.reduce((sum, entry) => sum + entryBytes(entry), 0),
+    );
   }
 });

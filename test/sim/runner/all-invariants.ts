@@ -1,6 +1,5 @@
 /** Creates all invariants of a run and connects them to the simulated cluster. Register new invariants here. */
 
-import { NoBlockingReads } from '../invariants/no-blocking-reads.js';
 import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
 import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { NO_NETWORK_FAULTS, type SimNetwork } from '../../support/network.js';
@@ -55,6 +54,7 @@ import { NoCopyWhileFrozen } from '../invariants/migration/no-copy-while-frozen.
 import { OneOwner } from '../invariants/migration/one-owner.js';
 import { SplitInheritance } from '../invariants/migration/split-inheritance.js';
 import { ThawAfterFence } from '../invariants/migration/thaw-after-fence.js';
+import { NoBlockingReads } from '../invariants/no-blocking-reads.js';
 import { CompleteReads } from '../invariants/reads/complete-reads.js';
 import { ConfirmedReads } from '../invariants/reads/confirmed-reads.js';
 import { HeartbeatStaleness } from '../invariants/reads/heartbeat-staleness.js';

@@ -1,11 +1,11 @@
 /** The interface that every log command implements. Definitions are listed in ../registry.ts. */
 
-import { type SlotRanges } from '../../../shardctrl/index.js';
 import type { RowHold } from '../../../raft/index.js';
+import type { SlotRanges } from '../../../shardctrl/index.js';
 import { ByteReader } from '../format/byte-reader.js';
 import { ByteWriter } from '../format/byte-writer.js';
 import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
-import { type StoreState } from '../state/store-state.js';
+import type { StoreState } from '../state/store-state.js';
 
 export interface Tagged {
   readonly kind: string;

@@ -46,7 +46,10 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
     keys: readList(reader, () => ({ key: readKey(reader), revision: reader.count('revision') })),
     idempotency: readList(reader, () => ({ key: readKey(reader), idempotencyKey: readToken(reader) })),
   }),
-  reads: (_, { keys, idempotency }) => [...keys.map(({ key }) => recordKey(key)), ...idempotency.map(({ key, idempotencyKey }) => tokenRowKey(key, idempotencyKey))],
+  reads: (_, { keys, idempotency }) => [
+    ...keys.map(({ key }) => recordKey(key)),
+    ...idempotency.map(({ key, idempotencyKey }) => tokenRowKey(key, idempotencyKey)),
+  ],
   apply(state, { keys, idempotency }) {
     const { control } = state.slots;
     let removed = 0;

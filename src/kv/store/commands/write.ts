@@ -51,7 +51,8 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
     applyTo: spec.apply,
-    reads: (_, { key, idempotency }) => idempotency === null ? [recordKey(key)] : [recordKey(key), tokenRowKey(key, idempotency.key)],
+    reads: (_, { key, idempotency }) =>
+      idempotency === null ? [recordKey(key)] : [recordKey(key), tokenRowKey(key, idempotency.key)],
     apply(state, command) {
       const { key, idempotency } = command;
       const slot = slotOfKey(key);

@@ -10,18 +10,26 @@ import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Level } from 'level';
-import { type EngineOp, type EngineRange, type EngineRow, type EngineSnapshot, type ReclaimOutcome, type StateEngine, type ThrottledJob } from '../../../raft/index.js';
+import type {
+  EngineOp,
+  EngineRange,
+  EngineRow,
+  EngineSnapshot,
+  ReclaimOutcome,
+  StateEngine,
+  ThrottledJob,
+} from '../../../raft/index.js';
+import type { TableFile } from './compression-ratio.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
+import { type EncodedBatch, LevelBatches } from './level-batches.js';
 import { writeCheckpoint } from './level-checkpoint.js';
-import { type Db, LevelView, readRange, SENTINEL_KEY, type NativeSnapshot } from './level-range.js';
+import { type Db, LevelView, type NativeSnapshot, readRange, SENTINEL_KEY } from './level-range.js';
+import type { WriteBuffers } from './level-write-buffers.js';
+import { liveTables } from './reclaim/live-tables.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
-import { type SerialQueue } from './serial-queue.js';
-import { type TableFile } from './compression-ratio.js';
-import { type EncodedBatch, LevelBatches } from './level-batches.js';
-import { type WriteBuffers } from './level-write-buffers.js';
-import { liveTables } from './reclaim/live-tables.js';
+import type { SerialQueue } from './serial-queue.js';
 
 /** Sorts below every key in use. Compacting this empty range only flushes the memtable. */
 const UNUSED_KEY = Buffer.alloc(0);

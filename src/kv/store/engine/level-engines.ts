@@ -8,12 +8,12 @@
 import { mkdir, readdir, rename, rm, unlink, writeFile } from 'node:fs/promises';
 import { join, sep } from 'node:path';
 import { isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
+import { compressionRatio } from './compression-ratio.js';
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
 import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
-import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
-import { compressionRatio } from './compression-ratio.js';
-import { openPlaceholder } from './placeholder-db.js';
 import type { NativeSnapshot } from './level-range.js';
+import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
+import { openPlaceholder } from './placeholder-db.js';
 import { syncPath } from './recovery/file-sync.js';
 import { type LogRepair, repairLevelLogs } from './recovery/log-repair.js';
 import { readManifest } from './recovery/manifest.js';

@@ -52,7 +52,10 @@ async function open(pathPrefix: string): Promise<Placeholder> {
     const keys = Array.from({ length: MAPPED_TABLES }, (_, i) => Buffer.of(i >> 8, i));
     writeFiles(directory, keys);
     // The table cache is sharded by hash, so it needs spare capacity to evict nothing.
-    const db = new Level<Uint8Array, Buffer>(directory, { keyEncoding: 'buffer', maxOpenFiles: 16 * MAPPED_TABLES }) as Db;
+    const db = new Level<Uint8Array, Buffer>(directory, {
+      keyEncoding: 'buffer',
+      maxOpenFiles: 16 * MAPPED_TABLES,
+    }) as Db;
     await db.open();
     await db.getMany(keys);
     return { db, latest: db.snapshot() };

@@ -3,8 +3,16 @@ import type { MemoryPlan } from '../../resources/memory-plan.js';
 import { byLabel, counter, gauge, type Metric } from './metric.js';
 import type { MetricSources } from './sources.js';
 
-export const memoryMetrics = (node: MetricSources, memory: MemoryPlan, compression: () => Promise<number>): Metric[] => [
-  gauge('quorate_memory_budget_bytes', 'Memory by which caches and buffers are sized', () => memory.totalBytes(node.host.size)),
-  counter('quorate_cache_reads_total', 'Key reads by whether they were served from memory', () => byLabel('result', node.cacheReads)),
+export const memoryMetrics = (
+  node: MetricSources,
+  memory: MemoryPlan,
+  compression: () => Promise<number>,
+): Metric[] => [
+  gauge('quorate_memory_budget_bytes', 'Memory by which caches and buffers are sized', () =>
+    memory.totalBytes(node.host.size),
+  ),
+  counter('quorate_cache_reads_total', 'Key reads by whether they were served from memory', () =>
+    byLabel('result', node.cacheReads),
+  ),
   gauge('quorate_compression_ratio', 'Size of stored rows divided by their size on disk, from a sample', compression),
 ];

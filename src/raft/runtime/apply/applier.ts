@@ -3,12 +3,12 @@
  * index. Proposals complete at the end of their round, without waiting for the engine.
  */
 import { type Entry, EntryKind, index } from '../../core/index.js';
-import { type Fork, type StateEngine } from '../../ports.js';
+import type { Fork, StateEngine } from '../../ports.js';
 import { asError } from '../context/corruption.js';
-import { type ReplicaContext } from '../context/replica-context.js';
+import type { ReplicaContext } from '../context/replica-context.js';
 import { ApplyQueue } from './apply-queue.js';
-import { type OpenState } from './open-state.js';
-import { type PendingProposals } from './pending-proposals.js';
+import type { OpenState } from './open-state.js';
+import type { PendingProposals } from './pending-proposals.js';
 
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
@@ -47,7 +47,8 @@ export class Applier {
     const { core } = this.#context;
     const next = Math.max(this.#prefetchedIndex, core.appliedIndex) + 1;
     if (next === first.index) this.#prefetch(entries);
-    else if (first.index <= core.appliedIndex + ROUND_ENTRIES) this.#prefetch(core.entriesFrom(index(next), ROUND_BYTES));
+    else if (first.index <= core.appliedIndex + ROUND_ENTRIES)
+      this.#prefetch(core.entriesFrom(index(next), ROUND_BYTES));
   }
 
   /** Stays within a round of the applied index. Rows loaded earlier might be evicted before they are used. */

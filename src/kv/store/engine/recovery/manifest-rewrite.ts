@@ -27,7 +27,13 @@ const nextNumber = ({ nextFile }: LevelManifest): string => String(nextFile).pad
 export const nextManifestName = (manifest: LevelManifest): string => `MANIFEST-${nextNumber(manifest)}`;
 
 /** Encodes the state as a single edit, for the file `nextManifestName`. */
-export function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tables }: Omit<LevelManifest, 'file' | 'sizeBytes' | 'tornAt'>): Buffer {
+export function encodeManifest({
+  logNumber,
+  prevLogNumber,
+  nextFile,
+  lastSequence,
+  tables,
+}: Omit<LevelManifest, 'file' | 'sizeBytes' | 'tornAt'>): Buffer {
   const edit = [
     field(1, COMPARATOR.length),
     Buffer.from(COMPARATOR),
