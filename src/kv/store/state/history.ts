@@ -8,7 +8,7 @@
  *   head := floor:f64 first_row:f64
  *   row  := after:f64 last:f64 clock_ms:f64 offset:f64 event+    -- see event-codec.ts
  */
-import { type StateRows } from '../../../raft/index.js';
+import type { StateRows } from '../../../raft/index.js';
 import { ByteWriter } from '../format/byte-writer.js';
 import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';

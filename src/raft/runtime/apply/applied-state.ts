@@ -7,10 +7,10 @@
  * A view request seals the open batch. The engine snapshot is taken after that batch is written and before the next.
  */
 import { crc32c } from '@node-rs/crc32';
-import { type ConfState, type Index, type SnapshotMeta, type Term } from '../../core/index.js';
-import { type EngineOp, type EngineSnapshot, type StateEngine, type ViewableRows } from '../../ports.js';
+import type { ConfState, Index, SnapshotMeta, Term } from '../../core/index.js';
+import type { EngineOp, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
-import { type RowCache } from './row-cache.js';
+import type { RowCache } from './row-cache.js';
 import { nameOf, RowReader } from './row-reader.js';
 
 /** Key of the row that holds `AppliedMeta`. The prefix 0x00 is reserved for the runtime. */
