@@ -28,7 +28,7 @@ const SATURATED = 0.9;
 /** The relative growth of the rate in a tick without slow requests. */
 const GAIN = 0.03;
 /** Limits the decrease, as a multiple of `GAIN`, because a stall of the machine may have nothing to do with the work. */
-const MAX_DECREASE = 3;
+const MAX_DECREASE = 2.5;
 /** Until an excess of slow requests has been made up for, the rate grows this many times more slowly. */
 const CAUTION = 3;
 const MAX_OVERDRAFT_TICKS = 120;
