@@ -60,17 +60,15 @@ export async function prepareReshard(
   return ok({ map, nextShard, spec: { ...spec, splitSources }, warnings });
 }
 
-export async function dryRunReshard(
-  context: AdminContext,
-  { map, nextShard, spec }: PreparedReshard,
-  limits: PlanLimits,
-  deadline: Deadline,
-): Promise<Result<PlanView>> {
-  const draft = draftReshard(map, nextShard, spec);
-  const shortage = draft.ok
-    ? context.capacity.checkChange(map, mapDuringReshard(map, draft.draft, spec.replicas))
-    : null;
-  if (shortage !== null) return fail('plan_impossible', shortage);
+export function draftWithinCapacity({ capacity }: AdminContext, { map, nextShard, spec }: PreparedReshard): DraftResult {
+  const result = draftReshard(map, nextShard, spec);
+  const missing = result.ok ? capacity.checkChange(map, mapDuringReshard(map, result.draft, spec.replicas)) : null;
+  return missing === null ? result : { ok: false, missing };
+}
+
+export async function dryRunReshard(context: AdminContext, prepared: PreparedReshard, limits: PlanLimits, deadline: Deadline): Promise<Result<PlanView>> {
+  const { map, spec } = prepared;
+  const draft = draftWithinCapacity(context, prepared);
   return withForecast(context, draft, { map, stats: spec.figures!, limits }, deadline);
 }
 

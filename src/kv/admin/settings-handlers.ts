@@ -14,19 +14,21 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       return ok(settingsView(response.settings));
     },
 
-    async changeSettings({ rebuild_after: rebuildAfter, auto_replace: autoReplace }, timeoutMs) {
+    async changeSettings({ rebuild_after: rebuildAfter, auto_replace: autoReplace, auto_split_bytes: autoSplitBytes }, timeoutMs) {
       const deadline = new Deadline(context.clock, timeoutMs);
       const before = await context.controller.members(timeoutMs);
       if (before === null) return controllerTimeout(context, 'no_leader');
-      // Below level 1 the setting is off, and older nodes do not have the field.
-      const setsAutoReplace = autoReplace !== undefined && (autoReplace || activeLevel(before.map) >= 1);
-      const error = setsAutoReplace ? context.maps.requireLevel(1, 'auto_replace') : null;
+      // Below level 1 these settings are off, and older nodes do not have the fields.
+      const enabled = autoReplace ? 'auto_replace' : autoSplitBytes ? 'auto_split_bytes' : null;
+      const error = enabled === null ? null : context.maps.requireLevel(1, enabled);
       if (error !== null) return { ok: false, error };
+      const hasLevel = enabled !== null || activeLevel(before.map) >= 1;
       const change = {
         ...(rebuildAfter !== undefined && {
           rebuildAfter_ms: rebuildAfter === null ? null : parseDuration(rebuildAfter),
         }),
-        ...(setsAutoReplace && { autoReplace }),
+        ...(hasLevel && autoReplace !== undefined && { autoReplace }),
+...(hasLevel && autoSplitBytes !== undefined && { autoSplitBytes }),
       };
       const after = ok(settingsView({ ...before.settings, ...change }));
       if (Object.keys(change).length === 0) return after;
@@ -39,7 +41,8 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
   };
 }
 
-const settingsView = ({ rebuildAfter_ms: rebuildAfterMs, autoReplace = false }: ClusterSettings): SettingsView => ({
+const settingsView = ({ rebuildAfter_ms: rebuildAfterMs, autoReplace = false, autoSplitBytes = null }: ClusterSettings): SettingsView => ({
   rebuild_after: rebuildAfterMs === null ? null : formatDuration(rebuildAfterMs),
   auto_replace: autoReplace,
+  auto_split_bytes: autoSplitBytes,
 });

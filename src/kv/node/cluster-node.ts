@@ -5,6 +5,8 @@
 
 import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
+import type { AdminContext } from '../admin/admin-context.js';
+import { prepareAutoSplit } from '../admin/auto-split.js';
 import { createAdminService } from '../admin/admin-service.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
 import { SplitSpace } from '../admin/split-space.js';
@@ -170,6 +172,7 @@ export class ClusterNode {
       bootstrap: setup.bootstrap,
       supportedLevel: context.pledge.supported,
       initialVoters,
+      prepareSplit: (spec) => prepareAutoSplit(adminContext, spec),
       startRestoreDriver: serveRestores(context),
       clock,
       random,
@@ -210,7 +213,7 @@ export class ClusterNode {
       event,
       failed,
     });
-    const admin = createAdminService({
+    const adminContext: AdminContext = {
       self,
       clock,
       host,
@@ -242,7 +245,8 @@ export class ClusterNode {
       verifier: this.#verifier,
       recover: (request, timeoutMs) =>
         recover({ clock, rpc, event, nowMs: () => clusterClock.nowMs() }, request, timeoutMs),
-    });
+    };
+    const admin = createAdminService(adminContext);
     ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved({ kv: this.#keys.kv, admin }, self, decommission));
   }
 

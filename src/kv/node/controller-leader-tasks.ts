@@ -28,6 +28,7 @@ import {
   MemberDriver,
   type NodeEntry,
   PlanDriver,
+  type ReshardSpec,
   type ShardPort,
   startUpgradeDriver,
 } from '../../shardctrl/index.js';
@@ -58,6 +59,7 @@ interface ControllerLeaderTasksOptions {
   readonly proposalClock: ProposalClock;
   readonly shards: ShardPort;
   readonly loads: LoadPort;
+  readonly prepareSplit: (spec: ReshardSpec) => Promise<ReshardSpec | string>;
   readonly liveness: NodeLiveness;
   readonly capacity: ClusterCapacity;
   readonly bootstrap: BootstrapSpec | null;
@@ -269,6 +271,7 @@ export class ControllerLeaderTasks {
       event,
       healthy,
       confirm,
+      prepareSplit: this.#options.prepareSplit,
       explain: (status) => `automatic: ${describeBalance(status)}`,
       nowMs: () => proposalClock.next(controllerMachineOf(replica).clockMs),
     });

@@ -1,20 +1,22 @@
 /**
  * Measures shard load periodically on the controller leader and, if `auto` is set, proposes a balance plan once an
  * overload has lasted for `hold_s`. That duration is kept in memory, so it restarts with each new leader.
+ * It splits oversized shards under the same conditions.
  *
  * Balancing is never urgent, so it waits until no plan or membership change is running, every node is healthy, every
  * shard has reported its load, and the shards involved can commit.
  */
 
-import type { Clock, GroupId, NodeId, Timer } from '../../raft/index.js';
+import type { GroupId, NodeId, Timer } from '../../raft/index.js';
 import type { MemberChange } from '../model/member-change.js';
 import type { PlanState, SlotMove } from '../model/plan.js';
 import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings, type ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
 import type { ControllerCommand } from '../state/commands/registry.js';
-import type { ControllerProposalOutcome, DriverEvents } from '../state/driver-ports.js';
+import type { ControllerProposalOutcome } from '../state/driver-ports.js';
 import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage } from './assessment.js';
+import { AutoSplitter, type AutoSplitterOptions } from './auto-splitter.js';
 
 export interface LoadMeasurement extends SlotUsage {
   /** Shards that did not report. */
@@ -30,20 +32,20 @@ export interface LoadPort {
 interface BalanceControllerView {
   map(): ShardMap | null;
   runningPlan(): PlanState | null;
+  latestPlan(): PlanState | null;
+  retired(): readonly GroupId[];
   changes(): readonly MemberChange[];
   settings(): ClusterSettings;
   /** Unix time of the last balance plan, or null if there was none. */
   lastBalanceMs(): number | null;
 }
 
-interface BalanceDriverOptions {
-  readonly clock: Clock;
+interface BalanceDriverOptions extends AutoSplitterOptions {
   readonly loads: LoadPort;
   readonly shards: Pick<ShardPort, 'probeCommit' | 'probeWritable'>;
   /** The state of the local controller replica. */
   readonly state: () => BalanceControllerView;
   readonly propose: (command: ControllerCommand) => Promise<ControllerProposalOutcome>;
-  readonly event: DriverEvents;
   readonly healthy: (node: NodeId) => boolean;
   /** Confirms with a quorum that this node is still the controller leader. */
   readonly confirm: () => Promise<boolean>;
@@ -90,6 +92,7 @@ interface OverloadPeriod {
 
 export class BalanceDriver {
   readonly #options: BalanceDriverOptions;
+  #splitter: AutoSplitter;
   #timer: Timer | null = null;
   #generation = 0;
   #running = false;
@@ -102,6 +105,7 @@ export class BalanceDriver {
 
   constructor(options: BalanceDriverOptions) {
     this.#options = options;
+    this.#splitter = new AutoSplitter(options);
   }
 
   start(): void {
@@ -118,6 +122,7 @@ export class BalanceDriver {
     this.#lastStatus = null;
     this.#recentUsage = null;
     this.#samples = [];
+    this.#splitter = new AutoSplitter(this.#options);
   }
 
   /** Null before the first check. */
@@ -149,19 +154,38 @@ export class BalanceDriver {
     if (this.#skipDuringPlan()) return;
     const status = await this.check(CALL_TIMEOUT_MS);
     if (!this.#isCurrent(generation) || status === null) return;
+    // A split comes first: it is cheaper than a move, and may end the overload.
+    const command = (await this.#dueSplit(status)) ?? (await this.#dueBalance(status));
+    if (command !== null && (await this.#options.confirm()) && this.#isCurrent(generation)) {
+      await this.#options.propose(command);
+    }
+  }
+
+  async #dueSplit({ settings, silent }: BalanceStatus): Promise<ControllerCommand | null> {
+    if (silent.length > 0 || !this.#isQuiescent()) return null;
+    const view = this.#options.state();
+    // A plan that failed would probably fail again, and an operator who cancelled one needs time to react.
+    const last = view.latestPlan();
+    if (last !== null && last.status !== 'done' && !this.#hasCooledDown(last.ended_ms)) return null;
+    const splits = this.#splitter.dueSplits(view.map()!, view.retired(), settings.hold_s * 1_000);
+    for await (const { shard, spec, cause } of splits) {
+      if (!(await this.#canMove([{ from: shard, to: shard }]))) continue;
+      return { kind: 'reshard', ...spec, max_pause_ms: AUTO_MAX_PAUSE_MS, autoSplit: { shard, cause } };
+    }
+    return null;
+  }
+
+  async #dueBalance(status: BalanceStatus): Promise<ControllerCommand | null> {
     const moves = this.#dueMoves(status);
-    if (moves === null || !(await this.#canMove(moves)) || !(await this.#options.confirm())) return;
-    if (!this.#isCurrent(generation)) return;
-    const cause = this.#options.explain(status);
-    const limits = { max_pause_ms: AUTO_MAX_PAUSE_MS, auto: true };
-    await this.#options.propose({ kind: 'balance', moves: [...moves], cause, ...limits });
+    if (moves === null || !(await this.#canMove(moves))) return null;
+    return { kind: 'balance', moves, cause: this.#options.explain(status), max_pause_ms: AUTO_MAX_PAUSE_MS, auto: true };
   }
 
   /**
    * Checks that sources can commit and destinations accept data. A shard with full disks rejects writes and so looks
    * underloaded; a plan that moved slots to it would stall and block all other plans.
    */
-  async #canMove(moves: readonly SlotMove[]): Promise<boolean> {
+  async #canMove(moves: readonly Pick<SlotMove, 'from' | 'to'>[]): Promise<boolean> {
     const { shards } = this.#options;
     const sources = [...new Set(moves.map(({ from }) => from))];
     const destinations = [...new Set(moves.map(({ to }) => to))];
@@ -202,6 +226,7 @@ export class BalanceDriver {
     const limit = settings.limit_percent / 100;
     this.#recentUsage = this.#recordSample(measured);
     const assessment = silent.length > 0 ? null : assessBalance(map.shards, measured, limit);
+    if (silent.length === 0) this.#splitter.observe(map.shards, measured.bytes, state().settings().autoSplitBytes ?? null);
     const nowMs = clock.monotonicMs();
     // An overload seen during a migration may be gone when it ends.
     if (state().runningPlan() !== null || assessment?.worst === null) this.#overloaded = null;
@@ -251,13 +276,15 @@ export class BalanceDriver {
   }
 
   #isQuiescent(): boolean {
-    const { state, healthy, nowMs } = this.#options;
+    const { state, healthy } = this.#options;
     const view = state();
     const map = view.map();
     if (map === null || view.runningPlan() !== null || view.changes().length > 0 || map.draining.length > 0)
       return false;
-    if (!map.nodes.every((node) => healthy(node.id))) return false;
-    const lastMs = view.lastBalanceMs();
-    return lastMs === null || nowMs() - lastMs >= AUTO_BALANCE_COOLDOWN_MS;
+    return map.nodes.every((node) => healthy(node.id)) && this.#hasCooledDown(view.lastBalanceMs());
+  }
+
+  #hasCooledDown(sinceMs: number | null): boolean {
+    return sinceMs === null || this.#options.nowMs() - sinceMs >= AUTO_BALANCE_COOLDOWN_MS;
   }
 }

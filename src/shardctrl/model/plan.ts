@@ -99,7 +99,7 @@ export interface PlanState {
   readonly ending: PlanEnding | null;
   /** Why the plan failed or was cancelled. */
   readonly reason: string | null;
-  /** The overload that a balance plan addresses. */
+  /** The overload that a balance plan or an automatic split addresses. */
   readonly cause?: string;
   readonly created_ms: number;
   readonly ended_ms: number | null;

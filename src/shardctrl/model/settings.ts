@@ -26,6 +26,8 @@ export interface ClusterSettings {
   readonly balance: BalanceSettings;
   /** Replace a down node when a new incarnation claims its id. Absent, meaning off, until it is first set. */
   readonly autoReplace?: boolean;
+  /** Split a shard whose keys and values exceed this size. Null or absent means never. */
+  readonly autoSplitBytes?: number | null;
 }
 
 /** Rebuilding is off by default, because a down node usually returns with its data. */

@@ -36,7 +36,7 @@ describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink
     const { cluster, entry } = await broken(0);
     const { admin } = cluster.node(entry);
     const changed = await cluster.settle(admin.changeSettings({ rebuild_after: '600s' }, 5_000));
-    expect(unwrap(changed)).toEqual({ rebuild_after: '10m', auto_replace: false });
+    expect(unwrap(changed)).toEqual({ rebuild_after: '10m', auto_replace: false, auto_split_bytes: null });
   }, 60_000);
 
   it('reads and lists without delay', async () => {

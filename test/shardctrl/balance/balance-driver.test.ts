@@ -1,6 +1,6 @@
 /** The balance driver in simulated time, with an in-memory controller and scripted loads. */
 
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import {
   AUTO_BALANCE_COOLDOWN_MS,
   BalanceDriver,
@@ -32,6 +32,8 @@ class World {
   load: Readonly<Record<number, number>> = EVEN;
   silent: readonly number[] = [];
   readonly full = new Set<number>();
+  readonly bytes = new Float64Array(SLOT_COUNT);
+  obstacle: string | null = null;
   leads = true;
   measurements = 0;
 
@@ -50,6 +52,7 @@ class World {
       event: (_level, text) => this.events.push(text),
       healthy: (node) => !this.unreachable.has(node),
       confirm: async () => this.leads,
+      prepareSplit: async (spec) => this.obstacle ?? spec,
       explain: () => 's1 was too hot',
       nowMs: () => this.clock.wallMs(),
     });
@@ -69,7 +72,7 @@ class World {
     this.measurements++;
     const load = new Float64Array(SLOT_COUNT);
     for (const [slot, rate] of Object.entries(this.load)) load[Number(slot)] = rate;
-    return { load, bytes: new Float64Array(SLOT_COUNT), silent: this.silent };
+    return { load, bytes: this.bytes, silent: this.silent };
   }
 
   auto(on: boolean): void {
@@ -256,5 +259,58 @@ describe('BalanceDriver', () => {
     world.silent = [3];
     await world.run(20);
     expect(world.driver.lastStatus!.silent).toEqual([]);
+  });
+});
+
+describe('automatic splits', () => {
+  async function startOversized(): Promise<void> {
+    world = await World.make();
+    const { machine } = world.controller;
+    vi.spyOn(machine, 'settings').mockReturnValue({ ...machine.settings(), autoSplitBytes: 1_000 });
+    world.bytes.set([600, 600]);
+  }
+
+  it('start once the size has been exceeded for hold_s', async () => {
+    await startOversized();
+    await world.run(125);
+    expect(world.proposals).toEqual([]);
+    await world.run(10);
+    expect(world.proposals).toEqual(['reshard']);
+  });
+
+  it.each<[string, () => unknown]>([
+    ['a node is unreachable', () => world.unreachable.add('n2')],
+    ['a shard does not report', () => Object.assign(world, { silent: [2] })],
+    ['the shard cannot commit', () => world.full.add(1)],
+    ['leadership is lost', () => Object.assign(world, { leads: false })],
+    ['a plan runs', () => world.controller.apply({ kind: 'move', slots: [[5, 5]], to: 2 })],
+  ])('wait while %s', async (_, block) => {
+    await startOversized();
+    await world.run(20);
+    block();
+    await world.run(200);
+    expect(world.proposals).toEqual([]);
+  });
+
+  it('wait for the cooldown after a cancelled plan', async () => {
+    await startOversized();
+    const { controller, clock } = world;
+    controller.apply({ kind: 'move', slots: [[5, 5]], to: 2 }, clock.wallMs());
+    controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' }, clock.wallMs());
+    controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] }, clock.wallMs());
+    await world.run(590);
+    expect(world.proposals).toEqual([]);
+    await world.run(25);
+    expect(world.proposals).toEqual(['reshard']);
+  });
+
+  it('report an obstacle once, and start when it is gone', async () => {
+    await startOversized();
+    world.obstacle = 'the shard limit is reached';
+    await world.run(400);
+    expect([world.proposals, world.events]).toEqual([[], ['an oversized shard cannot be split']]);
+    world.obstacle = null;
+    await world.run(120);
+    expect(world.proposals).toEqual(['reshard']);
   });
 });

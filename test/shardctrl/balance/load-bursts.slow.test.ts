@@ -33,6 +33,7 @@ async function world() {
     event: () => {},
     healthy: () => true,
     confirm: async () => true,
+    prepareSplit: async (spec) => spec,
     explain: () => '',
     nowMs: () => scheduler.nowMs + 1e12,
   });

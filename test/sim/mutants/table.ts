@@ -560,6 +560,14 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
+    name: 'auto-split-reshards-everything',
+    property: 'an automatic split involves only the oversized shard',
+    file: 'src/shardctrl/balance/auto-splitter.ts',
+    find: 'id !== source.id',
+    replace: 'false',
+    seed: 62,
+  },
+  {
     name: 'decision-never-forgotten',
     property: 'no transaction record remains at the end',
     file: 'src/kv/txn/recovery-task.ts',

@@ -135,7 +135,7 @@ export const plan = component('Plan', {
   id: z.string(),
   state: z.enum(['planned', 'running', 'paused', 'done', 'failed', 'cancelled']),
   reason: z.string().optional(),
-  cause: z.string().optional().describe('Why a rebalancing plan was started'),
+  cause: z.string().optional().describe('Why a rebalancing plan or an automatic split was started'),
   created: timestamp,
   max_pause_ms: z.int().optional(),
   adaptive_pause: z.boolean().optional().describe('The pause target rises above max_pause_ms if commits are slow'),

@@ -18,6 +18,7 @@ const settings = component('Settings', {
     .nullable()
     .describe('How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds'),
   auto_replace: z.boolean().describe('Replace a down node when it restarts with an empty data directory'),
+  auto_split_bytes: z.int().min(1_024).nullable().describe('Split a shard whose data exceeds this size; null never does'),
 });
 
 export const settingsRoutes = {
@@ -37,7 +38,7 @@ export const settingsRoutes = {
     body: z
       .strictObject(settings.shape)
       .partial()
-      .refine((body) => Object.keys(body).length > 0, 'rebuild_after, auto_replace: set at least one')
+      .refine((body) => Object.keys(body).length > 0, 'rebuild_after, auto_replace, auto_split_bytes: set at least one')
       .meta({ minProperties: 1 }),
     response: settings,
   },

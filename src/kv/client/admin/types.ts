@@ -73,6 +73,8 @@ export interface SettingsOptions extends CallOptions {
   readonly rebuildAfter?: string | null | undefined;
   /** Replace a down node when it restarts with an empty data directory. */
   readonly autoReplace?: boolean | undefined;
+  /** Split a shard whose data exceeds this size, at least 1,024. Null disables automatic splits. */
+  readonly autoSplitBytes?: number | null | undefined;
 }
 
 export interface VerifyOptions extends CallOptions {

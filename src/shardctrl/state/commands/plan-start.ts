@@ -8,9 +8,10 @@ import { isRestoring } from '../../model/restore.js';
 import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
 import type { ShardMap } from '../../model/shard-map.js';
 import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.js';
-import { SHARE_BY, type SlotStatsSnapshot } from '../../model/slot-stats.js';
+import { SHARE_BY, SlotSizes, type SlotStatsSnapshot } from '../../model/slot-stats.js';
 import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../../planner/plan-draft.js';
 import { initialShard } from '../../planner/split-planner.js';
+import { checkSize } from '../../planner/oversized.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
@@ -54,14 +55,19 @@ export const reshard = defineCommand(
     excludeNodes: nodeIds,
     splitSources: z.array(field.shard).max(1_024).readonly().default([]),
     figures: statsSchema.nullable().default(null),
+    /** Marks a proposal from the balance driver rather than an operator. */
+    autoSplit: z.object({ shard: field.shard, cause: field.text }).optional(),
   },
   (state, command, { stampMs }) => {
     const outdated = state.runningPlan() === null ? checkStatsCurrent(state, command.figures) : null;
     if (outdated !== null) return outdated;
+    const { autoSplit } = command;
+    const blocked = autoSplit === undefined ? null : checkAutoSplit(state, autoSplit.shard, command.figures, stampMs);
+    if (blocked !== null) return { kind: 'nothing', detail: blocked };
     const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
-    return startPlan(state, 'reshard', draft, command, stampMs, command.figures);
+    return startPlan(state, 'reshard', draft, { ...command, cause: autoSplit?.cause }, stampMs, command.figures);
   },
-  { level: ({ splitSources }) => (splitSources.length > 0 ? 1 : 0) },
+  { level: ({ splitSources, autoSplit }) => (splitSources.length > 0 || autoSplit !== undefined ? 1 : 0) },
 );
 
 /** If ownership changed after the statistics were collected, slots may have been counted twice or missed. */
@@ -101,19 +107,27 @@ export const balance = defineCommand(
     ...planFields,
   },
   (state, command, { stampMs }) => {
-    const { moves, auto, cause, downNodes } = command;
+    const { moves, auto, downNodes } = command;
     const blocked = auto ? checkAutoBalance(state, stampMs) : null;
     if (blocked !== null) return { kind: 'nothing', detail: blocked };
-    const result = startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, stampMs);
-    const plan = result.kind === 'plan_started' ? state.plan(result.plan) : null;
-    if (plan !== null) state.putPlan({ ...plan, cause });
-    return result;
+    return startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, stampMs);
   },
 );
 
-/** Rechecks the conditions for automatic balancing, which may have changed since the proposal. */
 function checkAutoBalance(state: ControllerState, stampMs: number): string | null {
-  if (!state.settings.balance.auto) return 'automatic balancing is disabled';
+  return state.settings.balance.auto ? checkQuiescent(state, stampMs) : 'automatic balancing is disabled';
+}
+
+function checkAutoSplit(state: ControllerState, shard: number, stats: SlotStatsSnapshot | null, stampMs: number): string | null {
+  const { autoSplitBytes = null } = state.settings;
+  if (autoSplitBytes === null) return 'automatic splitting is disabled';
+  const slots = state.requireMap().shards.find(({ id }) => id === shard)?.slots ?? [];
+  const size = stats && checkSize(slots, new SlotSizes(stats).by('bytes'), autoSplitBytes);
+  return size?.isSplittable ? checkQuiescent(state, stampMs) : 'the shard no longer needs a split';
+}
+
+/** Rechecks the conditions for an automatic plan, which may have changed since the proposal. */
+function checkQuiescent(state: ControllerState, stampMs: number): string | null {
   if (state.changes.size > 0) return 'a membership change is in progress';
   if (state.requireMap().draining.length > 0) return 'a node is being drained';
   const lastMs = state.lastPlanMs('balance');
@@ -125,7 +139,7 @@ function startPlan(
   state: ControllerState,
   kind: PlanState['kind'],
   draftFrom: (map: ShardMap) => DraftResult,
-  limits: PlanLimits,
+  { cause, ...limits }: PlanLimits & { readonly cause?: string | undefined },
   stampMs: number,
   stats: SlotStatsSnapshot | null = null,
 ): ControllerResult {
@@ -151,6 +165,7 @@ function startPlan(
   const last = state.latestPlan();
   const replaceLast = state.rules > 1 && noop && last !== null && last.kind === kind && isNoop(last);
   const plan = state.addPlan(newPlan(kind, draft, noop, limits, stampMs), stats, replaceLast);
+  if (cause !== undefined) state.putPlan({ ...plan, cause });
   return { kind: 'plan_started', plan: plan.id, done: noop };
 }
 

@@ -1,5 +1,5 @@
 /**
- * The `auto_balance` fault: toggles automatic balancing and replica rebuilding with very low thresholds, and requests
+ * The `auto_balance` fault: toggles automatic balancing, splits and rebuilds with very low thresholds, and requests
  * manual balances and dry runs. Cheap stale reads of one shard's keys provide the imbalance.
  */
 
@@ -26,6 +26,7 @@ const TIMEOUT_MS = 4_000;
 const LIMITS_PERCENT = [10, 10, 20, 50] as const;
 const HOLDS_S = [1, 2, 5] as const;
 const REBUILD_AFTER_MS: readonly (number | null)[] = [1_000, 1_000, 4_000, null];
+const SPLIT_BYTES: readonly (number | null)[] = [1_024, 1_024, 4_096, null];
 
 /** At one burst a second, six times the minimum load for balancing. Bursts to a node without a replica are lost. */
 const READS_PER_BURST = 300;
@@ -43,6 +44,8 @@ export class AutoBalance {
   readonly #random: SimRandom;
   /** A manual balance suppresses automatic balancing for a while, so only some runs use it. */
   readonly #manual: boolean;
+  /** Splits take precedence over balancing, so only some runs use them. */
+  readonly #splits: boolean;
   #isSet = false;
   #hot: readonly Buffer[] = [];
   #hotUntilMs = 0;
@@ -51,6 +54,7 @@ export class AutoBalance {
     this.#options = options;
     this.#random = options.random;
     this.#manual = options.random.chance(0.4);
+    this.#splits = options.random.fork('splits').chance(0.5);
   }
 
   begin(): void {
@@ -65,6 +69,7 @@ export class AutoBalance {
 
   #set(): void {
     const random = this.#random;
+    if (this.#splits) this.#allowSplits();
     const settings = {
       auto: random.chance(0.9),
       limit_percent: random.pick(LIMITS_PERCENT),
@@ -84,6 +89,11 @@ export class AutoBalance {
     this.#request(`rebuild after ${rebuildAfterMs} ms`, (admin) =>
       admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, TIMEOUT_MS),
     );
+  }
+
+  #allowSplits(): void {
+    const bytes = this.#random.pick(SPLIT_BYTES);
+    this.#request(`split above ${bytes} bytes`, (admin) => admin.changeSettings({ auto_split_bytes: bytes }, TIMEOUT_MS), IGNORE, new Set([...EXPECTED_PLAN_ERRORS, 'upgrade_required']));
   }
 
   #dryRun(): void {

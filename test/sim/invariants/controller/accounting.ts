@@ -40,6 +40,7 @@ import {
 } from '../../../../src/shardctrl/index.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import { spyOn, withSpies } from '../../common/spy.js';
+import { checkAutoSplit } from './auto-split.js';
 import type { SlotStatus } from '../migration/guards-table.js';
 import { checkArrived, checkOwners, checkReshardOutcome, checkReshardStart, checkSources } from './plan-outcome.js';
 
@@ -290,6 +291,7 @@ export class ControllerAccounting {
       return `plan ${plan.id} started while automatic balancing is disabled`;
     const violation =
       checkSources(before, plan.moves) ??
+      checkAutoSplit(plan, machine.settings()) ??
       (request.kind === 'reshard'
         ? checkReshardStart({ before, after: asPlanned(machine.map()!, plan), request })
         : null);

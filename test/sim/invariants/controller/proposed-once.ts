@@ -12,7 +12,7 @@ import {
 } from '../../../../src/shardctrl/index.js';
 import { spyOn, withSpies } from '../../common/spy.js';
 
-/** Commands that only callers propose. The exception is a member's address update. */
+/** Commands that only callers propose. The exceptions are a member's address update and an automatic split. */
 const TRACKED_KINDS: ReadonlySet<string> = new Set([
   'register_node',
   'reshard',
@@ -88,5 +88,6 @@ export class ProposedOnce {
 /** Serializes a tracked command. Returns null for other kinds. */
 function textOf(data: Uint8Array): string | null {
   const decoded = decodeControllerCommand(data);
-  return decoded.ok && TRACKED_KINDS.has(decoded.command.kind) ? JSON.stringify(decoded.command) : null;
+  if (!decoded.ok || 'autoSplit' in decoded.command) return null;
+  return TRACKED_KINDS.has(decoded.command.kind) ? JSON.stringify(decoded.command) : null;
 }

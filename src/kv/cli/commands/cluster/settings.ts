@@ -2,20 +2,23 @@
 import type { Argv } from 'yargs';
 import type { SettingsOptions, SettingsView } from '../../../client/index.js';
 import type { GlobalOptions } from '../../args/options.js';
-import { parseDuration } from '../../args/values.js';
+import { parseByteSize, parseDuration } from '../../args/values.js';
 import { UsageError } from '../../common/errors.js';
 import { type Colors, print } from '../../common/output.js';
+import { byteText } from '../../render/format.js';
 import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
 const REBUILD_AFTER = 'rebuild-after';
 const AUTO_REPLACE = 'auto-replace';
+const AUTO_SPLIT = 'auto-split';
 const OFF = 'off';
-const USAGE = `${REBUILD_AFTER}=DURATION|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
+const USAGE = `${REBUILD_AFTER}=DURATION|${OFF}, ${AUTO_SPLIT}=SIZE|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
 
 function parseChange(text: string): SettingsOptions {
   const [, name, value] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
   if (name === AUTO_REPLACE && (value === 'on' || value === OFF)) return { autoReplace: value === 'on' };
+  if (name === AUTO_SPLIT) return { autoSplitBytes: value === OFF ? null : parseByteSize(AUTO_SPLIT, value!) };
   if (name !== REBUILD_AFTER || value === undefined) {
     throw new UsageError(`settings: must be ${USAGE}, not ${JSON.stringify(text)}`);
   }
@@ -24,7 +27,7 @@ function parseChange(text: string): SettingsOptions {
   return { rebuildAfter: value };
 }
 
-function render(colors: Colors, { rebuild_after, auto_replace }: SettingsView): Promise<string> {
+function render(colors: Colors, { rebuild_after, auto_replace, auto_split_bytes: splitBytes }: SettingsView): Promise<string> {
   const columns = ['SETTING', 'VALUE', 'DESCRIPTION'].map((title) => ({ title }));
   const meaning =
     rebuild_after === null
@@ -34,6 +37,7 @@ function render(colors: Colors, { rebuild_after, auto_replace }: SettingsView): 
   return renderTable(colors, columns, [
     [REBUILD_AFTER, rebuild_after ?? OFF, meaning],
     [AUTO_REPLACE, auto_replace ? 'on' : OFF, `a node that has lost its data ${replacement}`],
+    splitBytes ? [AUTO_SPLIT, byteText(splitBytes), 'a larger shard is split in two'] : [AUTO_SPLIT, OFF, 'shards are not split automatically'],
   ]);
 }
 
@@ -44,7 +48,8 @@ export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
     (command) =>
       command
         .positional('change', { type: 'string', describe: USAGE })
-        .example('$0 settings rebuild-after=10m', 'Rebuild replicas after 10 minutes of downtime'),
+        .example('$0 settings rebuild-after=10m', 'Rebuild replicas after 10 minutes of downtime')
+.example('$0 settings auto-split=8GiB', 'Split shards that grow beyond 8 GiB'),
     async (args) => {
       const change = args.change === undefined ? null : parseChange(args.change);
       const view = await withClient(args, (client) =>
