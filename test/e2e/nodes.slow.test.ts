@@ -109,7 +109,10 @@ describe('node membership', () => {
       method: 'PUT',
       body: '{"rebuild_after":"1s"}',
     });
-    expect([set.status, jsonOf(set)]).toEqual([200, { rebuild_after: '1s', auto_replace: false, auto_split_bytes: null }]);
+    expect([set.status, jsonOf(set)]).toEqual([
+      200,
+      { rebuild_after: '1s', auto_replace: false, auto_split_bytes: null },
+    ]);
     await until('all to be replaced', TIMEOUT_MS, async () => {
       const { shards, missing_replicas } = await viewFrom(survivor);
       const whole = shards.every(({ state, members }) => state === 'ok' && members.length === 3);

@@ -60,13 +60,21 @@ export async function prepareReshard(
   return ok({ map, nextShard, spec: { ...spec, splitSources }, warnings });
 }
 
-export function draftWithinCapacity({ capacity }: AdminContext, { map, nextShard, spec }: PreparedReshard): DraftResult {
+export function draftWithinCapacity(
+  { capacity }: AdminContext,
+  { map, nextShard, spec }: PreparedReshard,
+): DraftResult {
   const result = draftReshard(map, nextShard, spec);
   const missing = result.ok ? capacity.checkChange(map, mapDuringReshard(map, result.draft, spec.replicas)) : null;
   return missing === null ? result : { ok: false, missing };
 }
 
-export async function dryRunReshard(context: AdminContext, prepared: PreparedReshard, limits: PlanLimits, deadline: Deadline): Promise<Result<PlanView>> {
+export async function dryRunReshard(
+  context: AdminContext,
+  prepared: PreparedReshard,
+  limits: PlanLimits,
+  deadline: Deadline,
+): Promise<Result<PlanView>> {
   const { map, spec } = prepared;
   const draft = draftWithinCapacity(context, prepared);
   return withForecast(context, draft, { map, stats: spec.figures!, limits }, deadline);

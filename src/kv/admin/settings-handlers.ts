@@ -14,7 +14,10 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       return ok(settingsView(response.settings));
     },
 
-    async changeSettings({ rebuild_after: rebuildAfter, auto_replace: autoReplace, auto_split_bytes: autoSplitBytes }, timeoutMs) {
+    async changeSettings(
+      { rebuild_after: rebuildAfter, auto_replace: autoReplace, auto_split_bytes: autoSplitBytes },
+      timeoutMs,
+    ) {
       const deadline = new Deadline(context.clock, timeoutMs);
       const before = await context.controller.members(timeoutMs);
       if (before === null) return controllerTimeout(context, 'no_leader');
@@ -28,7 +31,7 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
           rebuildAfter_ms: rebuildAfter === null ? null : parseDuration(rebuildAfter),
         }),
         ...(hasLevel && autoReplace !== undefined && { autoReplace }),
-...(hasLevel && autoSplitBytes !== undefined && { autoSplitBytes }),
+        ...(hasLevel && autoSplitBytes !== undefined && { autoSplitBytes }),
       };
       const after = ok(settingsView({ ...before.settings, ...change }));
       if (Object.keys(change).length === 0) return after;
@@ -41,7 +44,11 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
   };
 }
 
-const settingsView = ({ rebuildAfter_ms: rebuildAfterMs, autoReplace = false, autoSplitBytes = null }: ClusterSettings): SettingsView => ({
+const settingsView = ({
+  rebuildAfter_ms: rebuildAfterMs,
+  autoReplace = false,
+  autoSplitBytes = null,
+}: ClusterSettings): SettingsView => ({
   rebuild_after: rebuildAfterMs === null ? null : formatDuration(rebuildAfterMs),
   auto_replace: autoReplace,
   auto_split_bytes: autoSplitBytes,

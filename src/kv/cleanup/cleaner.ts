@@ -11,6 +11,7 @@ import { kvMachineOf, readState, shardReplicas } from '../replica/state-access.j
 import type { Rpc } from '../rpc/rpc.js';
 import { delay } from '../rpc/waiting.js';
 import type { KvStateMachine } from '../store/index.js';
+import { reclaimPace } from '../throttle/reclaim-pace.js';
 import type { Throttle } from '../throttle/throttle.js';
 import { cleanupMethods } from './cleanup-methods.js';
 
@@ -129,7 +130,7 @@ export class Cleaner {
 
   async #compact(replica: Replica): Promise<void> {
     const { engine } = replica;
-    const compact = async (): Promise<boolean> => (await engine.reclaim(0)) === 'done';
+    const compact = async (): Promise<boolean> => (await engine.reclaim(0, reclaimPace(this.#options))) === 'done';
     if (!(await kvMachineOf(replica).sweeper.compactWith(compact))) await delay(this.#options.clock, RETRY_MS);
   }
 }

@@ -13,13 +13,13 @@ import type {
   Replica,
   ReplicaHost,
   Timer,
-  Work,
 } from '../../raft/index.js';
 import { groupLabel } from '../../shardctrl/index.js';
 import { type NodeCompactionView, nodeCompaction } from '../api/admin/compaction.js';
 import { readState } from '../replica/state-access.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { reclaimPace } from '../throttle/reclaim-pace.js';
 import type { Throttle } from '../throttle/throttle.js';
 
 /** Reports a node's progress. `start` first requests the compaction of one replica or all. */
@@ -141,8 +141,9 @@ export class Compactor {
     const { log, onPinned } = this.#options;
     for (const group of groups) await this.#visit(group, (replica) => this.#compactLog(replica, policy));
     log.shrink();
+    const pace = reclaimPace(this.#options);
     for (const group of groups) {
-      const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare, this.#pace));
+      const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare, pace));
       if (outcome === 'pinned') onPinned(group);
       if (policy !== REQUESTED) continue;
       this.#requested.delete(group);
@@ -150,13 +151,6 @@ export class Compactor {
       else this.#skipped.set(group, REASONS[outcome]);
     }
   }
-
-  /** A full disk would harm clients more than the work does. */
-  readonly #pace = async (work: Work): Promise<void> => {
-    const { throttle, shortOfSpace } = this.#options;
-    if (shortOfSpace()) throttle.charge('reclaim', work);
-    else await throttle.start('reclaim').pace(work);
-  };
 
   async #visit<T>(group: GroupId, work: (replica: Replica) => Promise<T>): Promise<T | 'stopped' | 'failed'> {
     const { host, failed } = this.#options;

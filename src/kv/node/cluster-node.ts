@@ -6,8 +6,8 @@
 import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
 import type { AdminContext } from '../admin/admin-context.js';
-import { prepareAutoSplit } from '../admin/auto-split.js';
 import { createAdminService } from '../admin/admin-service.js';
+import { prepareAutoSplit } from '../admin/auto-split.js';
 import { rejectWhenRemoved } from '../admin/removed-node.js';
 import { SplitSpace } from '../admin/split-space.js';
 import type { AdminService, KvService } from '../api/index.js';

@@ -178,7 +178,13 @@ export class BalanceDriver {
   async #dueBalance(status: BalanceStatus): Promise<ControllerCommand | null> {
     const moves = this.#dueMoves(status);
     if (moves === null || !(await this.#canMove(moves))) return null;
-    return { kind: 'balance', moves, cause: this.#options.explain(status), max_pause_ms: AUTO_MAX_PAUSE_MS, auto: true };
+    return {
+      kind: 'balance',
+      moves,
+      cause: this.#options.explain(status),
+      max_pause_ms: AUTO_MAX_PAUSE_MS,
+      auto: true,
+    };
   }
 
   /**
@@ -226,7 +232,8 @@ export class BalanceDriver {
     const limit = settings.limit_percent / 100;
     this.#recentUsage = this.#recordSample(measured);
     const assessment = silent.length > 0 ? null : assessBalance(map.shards, measured, limit);
-    if (silent.length === 0) this.#splitter.observe(map.shards, measured.bytes, state().settings().autoSplitBytes ?? null);
+    if (silent.length === 0)
+      this.#splitter.observe(map.shards, measured.bytes, state().settings().autoSplitBytes ?? null);
     const nowMs = clock.monotonicMs();
     // An overload seen during a migration may be gone when it ends.
     if (state().runningPlan() !== null || assessment?.worst === null) this.#overloaded = null;

@@ -231,7 +231,8 @@ describe('cluster settings', () => {
     cluster.kill(leader);
     await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
     for (const id of ['n1', 'n2', 'n3', 'n4'])
-      if (id !== leader) expect(await shown(id)).toEqual({ rebuild_after: '90s', auto_replace: false, auto_split_bytes: null });
+      if (id !== leader)
+        expect(await shown(id)).toEqual({ rebuild_after: '90s', auto_replace: false, auto_split_bytes: null });
     for (const id of ['n1', 'n2', 'n3', 'n4']) if (id !== leader) cluster.kill(id, 'power-cut');
     for (const id of ['n1', 'n2', 'n3', 'n4']) await cluster.start(id);
     await cluster.untilHealthy();

@@ -18,7 +18,11 @@ const settings = component('Settings', {
     .nullable()
     .describe('How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds'),
   auto_replace: z.boolean().describe('Replace a down node when it restarts with an empty data directory'),
-  auto_split_bytes: z.int().min(1_024).nullable().describe('Split a shard whose data exceeds this size; null never does'),
+  auto_split_bytes: z
+    .int()
+    .min(1_024)
+    .nullable()
+    .describe('Split a shard whose data exceeds this size; null never does'),
 });
 
 export const settingsRoutes = {

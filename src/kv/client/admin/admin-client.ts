@@ -349,7 +349,12 @@ export class AdminClient {
    * @throws QuorateError `invalid_body` for an invalid duration
    * @example await client.changeSettings({ rebuildAfter: '10m' });
    */
-  async changeSettings({ rebuildAfter, autoReplace, autoSplitBytes, ...options }: SettingsOptions): Promise<SettingsView> {
+  async changeSettings({
+    rebuildAfter,
+    autoReplace,
+    autoSplitBytes,
+    ...options
+  }: SettingsOptions): Promise<SettingsView> {
     const body = { rebuild_after: rebuildAfter, auto_replace: autoReplace, auto_split_bytes: autoSplitBytes };
     return this.#admin('PUT /v1/admin/settings', body, options, 'rebuild_after');
   }

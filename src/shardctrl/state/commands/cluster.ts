@@ -126,7 +126,11 @@ export const registerNode = defineCommand(
 /** Omitted fields keep their value. Rebuilds and replacements already in flight continue. */
 export const changeSettings = defineCommand(
   'change_settings',
-  { rebuildAfter_ms: z.int().min(REBUILD_AFTER_MIN_MS).nullable().optional(), autoReplace: z.boolean().optional(), autoSplitBytes: z.int().min(1).nullable().optional() },
+  {
+    rebuildAfter_ms: z.int().min(REBUILD_AFTER_MIN_MS).nullable().optional(),
+    autoReplace: z.boolean().optional(),
+    autoSplitBytes: z.int().min(1).nullable().optional(),
+  },
   (state, { rebuildAfter_ms: rebuildAfterMs, autoReplace, autoSplitBytes }) => {
     if (rebuildAfterMs !== undefined && state.settings.rebuildAfter_ms !== rebuildAfterMs)
       state.putSettings({ ...state.settings, rebuildAfter_ms: rebuildAfterMs });
@@ -134,7 +138,12 @@ export const changeSettings = defineCommand(
     if (autoSplitBytes !== undefined) state.putSettings({ ...state.settings, autoSplitBytes });
     return { kind: 'ok' };
   },
-  { level: (command) => (command.autoReplace === undefined && command.autoSplitBytes === undefined && command.rebuildAfter_ms !== undefined ? 0 : 1) },
+  {
+    level: (command) =>
+      command.autoReplace === undefined && command.autoSplitBytes === undefined && command.rebuildAfter_ms !== undefined
+        ? 0
+        : 1,
+  },
 );
 
 /** Updates the balance settings. Null fields keep their value. */

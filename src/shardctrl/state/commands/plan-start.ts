@@ -9,9 +9,9 @@ import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
 import type { ShardMap } from '../../model/shard-map.js';
 import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.js';
 import { SHARE_BY, SlotSizes, type SlotStatsSnapshot } from '../../model/slot-stats.js';
+import { checkSize } from '../../planner/oversized.js';
 import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../../planner/plan-draft.js';
 import { initialShard } from '../../planner/split-planner.js';
-import { checkSize } from '../../planner/oversized.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
@@ -118,7 +118,12 @@ function checkAutoBalance(state: ControllerState, stampMs: number): string | nul
   return state.settings.balance.auto ? checkQuiescent(state, stampMs) : 'automatic balancing is disabled';
 }
 
-function checkAutoSplit(state: ControllerState, shard: number, stats: SlotStatsSnapshot | null, stampMs: number): string | null {
+function checkAutoSplit(
+  state: ControllerState,
+  shard: number,
+  stats: SlotStatsSnapshot | null,
+  stampMs: number,
+): string | null {
   const { autoSplitBytes = null } = state.settings;
   if (autoSplitBytes === null) return 'automatic splitting is disabled';
   const slots = state.requireMap().shards.find(({ id }) => id === shard)?.slots ?? [];

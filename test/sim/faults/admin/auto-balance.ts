@@ -93,7 +93,12 @@ export class AutoBalance {
 
   #allowSplits(): void {
     const bytes = this.#random.pick(SPLIT_BYTES);
-    this.#request(`split above ${bytes} bytes`, (admin) => admin.changeSettings({ auto_split_bytes: bytes }, TIMEOUT_MS), IGNORE, new Set([...EXPECTED_PLAN_ERRORS, 'upgrade_required']));
+    this.#request(
+      `split above ${bytes} bytes`,
+      (admin) => admin.changeSettings({ auto_split_bytes: bytes }, TIMEOUT_MS),
+      IGNORE,
+      new Set([...EXPECTED_PLAN_ERRORS, 'upgrade_required']),
+    );
   }
 
   #dryRun(): void {

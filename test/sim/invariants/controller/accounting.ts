@@ -40,8 +40,8 @@ import {
 } from '../../../../src/shardctrl/index.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import { spyOn, withSpies } from '../../common/spy.js';
-import { checkAutoSplit } from './auto-split.js';
 import type { SlotStatus } from '../migration/guards-table.js';
+import { checkAutoSplit } from './auto-split.js';
 import { checkArrived, checkOwners, checkReshardOutcome, checkReshardStart, checkSources } from './plan-outcome.js';
 
 export interface ControllerAccountingOptions {

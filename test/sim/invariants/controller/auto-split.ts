@@ -2,7 +2,10 @@
 import type { ClusterSettings, PlanState } from '../../../../src/shardctrl/index.js';
 
 /** Returns the violation in a plan that has just started, or null. */
-export function checkAutoSplit({ id, kind, cause, moves, balance }: PlanState, settings: ClusterSettings): string | null {
+export function checkAutoSplit(
+  { id, kind, cause, moves, balance }: PlanState,
+  settings: ClusterSettings,
+): string | null {
   if (kind !== 'reshard' || cause === undefined) return null;
   if (moves.length !== 1 || !moves[0]!.split) return `automatic plan ${id} is not a single split`;
   const [before, after] = balance.find(({ shard }) => shard === moves[0]!.from)!.bytes!;

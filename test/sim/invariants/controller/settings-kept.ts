@@ -48,7 +48,12 @@ function checkChange(before: Settings, after: Settings, entry: Entry): string | 
 function changed(before: Settings, command: CheckedCommand): Settings {
   if (command.kind === 'change_settings') {
     const { rebuildAfter_ms = before.rebuildAfter_ms, autoReplace, autoSplitBytes } = command;
-    return { ...before, rebuildAfter_ms, ...(autoReplace !== undefined && { autoReplace }), ...(autoSplitBytes !== undefined && { autoSplitBytes }) };
+    return {
+      ...before,
+      rebuildAfter_ms,
+      ...(autoReplace !== undefined && { autoReplace }),
+      ...(autoSplitBytes !== undefined && { autoSplitBytes }),
+    };
   }
   if (command.kind !== 'balance_settings') return before;
   const { auto, limit_percent, hold_s: holdSeconds } = before.balance;

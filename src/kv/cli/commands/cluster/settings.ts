@@ -27,7 +27,10 @@ function parseChange(text: string): SettingsOptions {
   return { rebuildAfter: value };
 }
 
-function render(colors: Colors, { rebuild_after, auto_replace, auto_split_bytes: splitBytes }: SettingsView): Promise<string> {
+function render(
+  colors: Colors,
+  { rebuild_after, auto_replace, auto_split_bytes: splitBytes }: SettingsView,
+): Promise<string> {
   const columns = ['SETTING', 'VALUE', 'DESCRIPTION'].map((title) => ({ title }));
   const meaning =
     rebuild_after === null
@@ -37,7 +40,9 @@ function render(colors: Colors, { rebuild_after, auto_replace, auto_split_bytes:
   return renderTable(colors, columns, [
     [REBUILD_AFTER, rebuild_after ?? OFF, meaning],
     [AUTO_REPLACE, auto_replace ? 'on' : OFF, `a node that has lost its data ${replacement}`],
-    splitBytes ? [AUTO_SPLIT, byteText(splitBytes), 'a larger shard is split in two'] : [AUTO_SPLIT, OFF, 'shards are not split automatically'],
+    splitBytes
+      ? [AUTO_SPLIT, byteText(splitBytes), 'a larger shard is split in two']
+      : [AUTO_SPLIT, OFF, 'shards are not split automatically'],
   ]);
 }
 
@@ -49,7 +54,7 @@ export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('change', { type: 'string', describe: USAGE })
         .example('$0 settings rebuild-after=10m', 'Rebuild replicas after 10 minutes of downtime')
-.example('$0 settings auto-split=8GiB', 'Split shards that grow beyond 8 GiB'),
+        .example('$0 settings auto-split=8GiB', 'Split shards that grow beyond 8 GiB'),
     async (args) => {
       const change = args.change === undefined ? null : parseChange(args.change);
       const view = await withClient(args, (client) =>
