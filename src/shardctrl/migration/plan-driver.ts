@@ -215,12 +215,17 @@ class PlanReconciler {
     if (result.kind !== 'batch_started') await this.#scope.sleep(settings.backoffMinMs);
   }
 
-  async #proposeSplit(plan: PlanState, { id, slots, lastFailure }: PlanMove, pending: PendingBatch): Promise<void> {
+  async #proposeSplit(plan: PlanState, move: PlanMove, pending: PendingBatch): Promise<void> {
+    const { id, from, slots, lastFailure } = move;
     if (lastFailure !== null) {
       // The last attempt held the source's members. Give the member driver time to start a repair.
       pending.setStalled(true);
       await this.#scope.sleep(2 * this.#scope.settings.repairIntervalMs);
     }
+    // In a new cluster, the source may not have logged its feature level yet.
+    const level = activeLevel(this.#scope.controller.state().map());
+    const ready = (timeoutMs: number) => this.#scope.shards.ready(from, timeoutMs, level);
+    if ((await this.#scope.retry(pending, ready, this.#scope.untilPlanEnds(plan.id))) === null) return;
     await this.#scope.propose({ kind: 'start_batch', plan: plan.id, planMove: id, slots });
   }
 

@@ -23,13 +23,13 @@ interface ForecastInputs {
   readonly throttle: { forecastMs(kind: 'copy' | 'snapshot', work: Work): number };
 }
 
-/** Returns null if the size of a slot that is copied is unknown. */
+/** Returns null if the size of a moving slot is unknown, which means that its shard does not respond. */
 export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): PlanForecast | null {
   const { sizes, throughput, limits } = inputs;
   const splits = draft.moves.filter(({ split }) => split);
   const copies = draft.moves.filter(({ split }) => !split);
   const copying = forecastOf(copies, sizes, throughput, DRIVER_DEFAULTS, limits);
-  if (copying === null) return null;
+  if (copying === null || splits.some(({ slots }) => sizes.sum(slots) === null)) return null;
   const { duration_ms: splitMs, pause_ms: splitPauseMs } = throughput.split ?? SPLIT_COST_DEFAULT;
   const restMs = Math.max(copying.durationMs, throttledCopyMs(copies, inputs), replicaChangesMs(draft, inputs));
   return {

@@ -43,7 +43,7 @@ describe('appends', () => {
       await reshard(cluster, shards);
       expect(appenders.acknowledged).toBeGreaterThan(before);
     }
-    expectBalancedShards(cluster, 1);
+    await expectBalancedShards(cluster, 1);
     const [last] = mapOf(cluster).shards;
     const members = last!.members.map(({ node }) => node);
     for (const id of nodeIds(cluster)) if (!members.includes(id)) cluster.kill(id);
@@ -57,7 +57,7 @@ describe('appends', () => {
   it('keep their per-client order across reshards and shard restarts', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 302 });
     const appenders = Appenders.start(cluster, LISTS, 4);
-    const plan = await startReshard(cluster, 4);
+    const plan = await startReshard(cluster, 5);
     await cluster.until(() => mapOf(cluster).epoch > 4, 'the plan to be midway');
     await restartShard(cluster, 1);
     await waitForPlan(cluster, plan);
@@ -65,7 +65,7 @@ describe('appends', () => {
     const back = await startReshard(cluster, 2);
     await restartShard(cluster, 2);
     await waitForPlan(cluster, back);
-    expectBalancedShards(cluster, 2);
+    await expectBalancedShards(cluster, 2);
     const { acknowledged, ...rest } = await appenders.stop();
     expect(acknowledged).toBeGreaterThan(100);
     expect(rest).toEqual({ refused: 0, unknown: 0, violations: [] });
@@ -101,6 +101,6 @@ describe('appends', () => {
     const { acknowledged, violations } = await appenders.stop();
     expect(violations).toEqual([]);
     expect(acknowledged).toBeGreaterThan(100);
-    expectBalancedShards(cluster, 2);
+    await expectBalancedShards(cluster, 2);
   });
 });

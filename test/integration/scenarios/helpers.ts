@@ -49,16 +49,17 @@ export function slotCounts(owners: readonly number[]): ReadonlyMap<number, numbe
 }
 
 /** Asserts the shard count, even slot counts, and that each shard is hosted by exactly its members. */
-export function expectBalancedShards(cluster: SimCluster, shards: number): void {
+export async function expectBalancedShards(cluster: SimCluster, shards: number): Promise<void> {
   const map = mapOf(cluster);
   expect(map.shards).toHaveLength(shards);
   const shares = [...slotCounts(ownersOf(map)).values()];
   expect(shares).toHaveLength(shards);
   expect(Math.max(...shares) - Math.min(...shares)).toBeLessThanOrEqual(1);
   for (const { id, members } of map.shards) {
-    const hosts = nodeIds(cluster).filter((node) => cluster.node(node).host.has(id));
-    expect(hosts).toEqual(members.map(({ node }) => node).sort());
-    expect(hosts).toHaveLength(cluster.bootstrap.replicas!);
+    const hosts = () => nodeIds(cluster).filter((node) => cluster.node(node).host.has(id));
+    await cluster.until(() => hosts().length <= members.length, 'a relocated replica to be deleted', 500);
+    expect(hosts()).toEqual(members.map(({ node }) => node).sort());
+    expect(hosts()).toHaveLength(cluster.bootstrap.replicas!);
   }
 }
 

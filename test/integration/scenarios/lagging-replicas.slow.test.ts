@@ -39,7 +39,7 @@ describe('lagging replicas', () => {
     for (const id of nodeIds(cluster)) await cluster.start(id);
     await cluster.untilHealthy();
     for (const id of nodeIds(cluster)) expect(await wrongKeys(cluster, KEYS, value(3), id)).toEqual([]);
-    expectBalancedShards(cluster, 2);
+    await expectBalancedShards(cluster, 2);
     expect(cluster.errors).toEqual([]);
   });
 
@@ -74,7 +74,7 @@ describe('lagging replicas', () => {
           .host.groups()
           .every((group) => group === 0 || known.includes(group));
       await cluster.until(() => nodeIds(cluster).every(gone), 'retired shards to be gone everywhere');
-      expectBalancedShards(cluster, 2);
+      await expectBalancedShards(cluster, 2);
     }
     expect(cluster.errors).toEqual([]);
   });

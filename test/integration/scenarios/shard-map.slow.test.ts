@@ -46,7 +46,7 @@ describe('growing and shrinking', () => {
     for (const shards of [3, 5, 2, 1]) {
       const from = mapOf(cluster).epoch;
       await reshard(cluster, shards, 'n4');
-      expectBalancedShards(cluster, shards);
+      await expectBalancedShards(cluster, shards);
       const transfer = transferOf(allMaps(cluster).slice(from - 1));
       expect(transfer).toEqual({ moved: transfer.moved, beyondLeast: 0, betweenStaying: 0, movedTwice: 0 });
       expect(transfer.moved).toBeGreaterThan(0);
@@ -76,7 +76,7 @@ describe('growing and shrinking', () => {
     expect(conflicts).toBeGreaterThanOrEqual(9);
     await cluster.untilPlanEnds();
     expect([...done].sort()).toEqual([...wanted].sort());
-    expectBalancedShards(cluster, done.at(-1)!);
+    await expectBalancedShards(cluster, done.at(-1)!);
     for (const map of allMaps(cluster)) ownersOf(map);
     expect(cluster.errors).toEqual([]);
   });
@@ -94,7 +94,7 @@ describe('an explicit move', () => {
     await cluster.scheduler.runFor(30_000);
     expect(mapOf(cluster)).toEqual(moved);
     await reshard(cluster, 2);
-    expectBalancedShards(cluster, 2);
+    await expectBalancedShards(cluster, 2);
     expect(mapOf(cluster).epoch).toBeGreaterThan(moved.epoch);
   });
 });
@@ -164,7 +164,7 @@ describe('map history', () => {
     expect(allMaps(cluster).slice(0, midway.length)).toEqual(midway);
     await cluster.start(amid);
     await waitForPlan(cluster, plan);
-    expectBalancedShards(cluster, 4);
+    await expectBalancedShards(cluster, 4);
     const { epoch } = mapOf(cluster);
     await cluster.until(() => cluster.nodes.every(({ maps }) => maps.epoch === epoch), 'every node to know the map');
     for (const { maps } of cluster.nodes) expect(maps.map).toEqual(mapOf(cluster));
