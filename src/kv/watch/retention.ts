@@ -34,8 +34,10 @@ export class Retention {
     isDue: (shard) => shard.machine.history.bytes > 0 && shard.machine.history.exceeds(this.#limits(shard, SLACK)),
     run: async (shard) => {
       const { history } = shard.machine;
+      // Fixed, so that writes cannot keep moving the target of the search.
+      const { endOffset } = history;
       const limits = this.#limits(shard, 1);
-      const end = await shard.machine.query(() => history.floorFor(limits));
+      const end = await shard.machine.query(() => history.floorFor(limits, endOffset));
       while (shard.isCurrent() && history.hasRowsUpTo(end)) {
         if (!(await shard.propose({ kind: 'trim', floor: history.stepTowards(end) }))) return;
       }

@@ -78,8 +78,13 @@ export class History {
     return this.#floor;
   }
 
+  /** The end of the newest row in a running count of bytes. */
+  get endOffset(): number {
+    return this.#newest?.endOffset ?? 0;
+  }
+
   get bytes(): number {
-    return (this.#newest?.endOffset ?? 0) - (this.#oldest?.offset ?? 0) + (this.#pending?.length ?? 0);
+    return this.endOffset - (this.#oldest?.offset ?? 0) + (this.#pending?.length ?? 0);
   }
 
   beginEntry(index: number, clockMs: number): void {
@@ -110,7 +115,7 @@ export class History {
     const events = this.#pending.done();
     const after = this.#newest?.last ?? this.#floor;
     const last = this.#lastEventIndex;
-    const offset = this.#newest?.endOffset ?? 0;
+    const offset = this.endOffset;
     const key = historyKey(this.#nextRow++);
     const row = writeCheckedRow(key, (writer) => writer.f64(after).f64(last).f64(clockMs).f64(offset).raw(events));
     this.#rows.put(key, row);
@@ -142,9 +147,9 @@ export class History {
     return this.#oldest !== null && !this.#isWithin(this.#oldest, limits);
   }
 
-  /** Returns the lowest floor that brings the history within the limits. */
-  floorFor(limits: HistoryLimits): number {
-    const kept = firstWhere(this.#firstRow, this.#nextRow, (number) => this.#isWithin(this.#row(number), limits));
+  /** Returns the lowest floor that brings the history up to `endOffset` within the limits. */
+  floorFor(limits: HistoryLimits, endOffset = this.endOffset): number {
+    const kept = firstWhere(this.#firstRow, this.#nextRow, (number) => this.#isWithin(this.#row(number), limits, endOffset));
     return kept === this.#firstRow ? this.#floor : this.#row(kept - 1).last;
   }
 
@@ -158,8 +163,8 @@ export class History {
     return Math.min(floor, (this.#oldest?.last ?? floor) + ENTRIES_PER_TRIM);
   }
 
-  #isWithin({ clockMs, offset }: Row, { sinceMs, maxBytes }: HistoryLimits): boolean {
-    return clockMs >= sinceMs && this.#newest!.endOffset - offset <= maxBytes;
+  #isWithin({ clockMs, offset }: Row, { sinceMs, maxBytes }: HistoryLimits, endOffset = this.endOffset): boolean {
+    return clockMs >= sinceMs && endOffset - offset <= maxBytes;
   }
 
   /** Returns the number of the first row that a trim keeps, after reading all rows that the trim will read. */
@@ -229,12 +234,16 @@ export class History {
 /** Throws `CorruptStateError`. */
 export const readHistoryRow = (key: Buffer, row: Buffer) => readCheckedRow(key, row, 'a history row');
 
-/** Binary search for the first number in `[start, end)` that satisfies `test`. Returns `end` if there is none. */
+/**
+ * Binary search for the first number in `[start, end)` that satisfies `test`. Returns `end` if there is none. It probes
+ * multiples of powers of two, so a search that starts over with other bounds needs the rows that it has already loaded.
+ */
 function firstWhere(start: number, end: number, test: (number: number) => boolean): number {
   let low = start;
-  for (let high = end; low < high; ) {
-    const middle = Math.floor((low + high) / 2);
-    if (test(middle)) high = middle;
+  for (let high = end, step = 2 ** Math.ceil(Math.log2(end - start)); low < high; ) {
+    const middle = Math.ceil(low / step) * step;
+    if (middle >= high) step /= 2;
+    else    if (test(middle)) high = middle;
     else low = middle + 1;
   }
   return low;
