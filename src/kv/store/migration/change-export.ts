@@ -1,12 +1,16 @@
 /** Reads the dirty keys and idempotency records of a set of slots on the source of a move, oldest change first. */
 import type { Work } from '../../../raft/index.js';
 import { type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
-import { idempotencyId, idempotencyRowKey, recordKey } from '../format/key-layout.js';
+import { idempotencyId, recordKey } from '../format/key-layout.js';
 import { encodeIdempotencyRecord, encodeKeyRecord, encodeRemoval } from '../format/page-codec.js';
 import type { PageRecord } from '../format/types.js';
 import { SubjectKind, type TrackedChange } from '../state/change-table.js';
+import { tokenRowKey } from '../commands/idempotency.js';
+import { queryRows } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
 import type { Export } from './record-export.js';
+
+const READ_AHEAD_ROWS = 32;
 
 /** Returns the current record, or a removal, of each subject that changed between `since` and the export's creation. */
 export class ChangeExport implements Export {
@@ -36,18 +40,25 @@ export class ChangeExport implements Export {
 
   async next(size: Work): Promise<PageRecord[]> {
     const records: PageRecord[] = [];
-    for (let bytes = 0; !this.isDone && records.length < size.rows && bytes < size.bytes; ) {
-      const record = currentRecord(this.#state, this.#changes[this.#next++]!);
-      records.push(record);
-      bytes += record.length;
-    }
+    const { rows } = this.#state;
+    let bytes = 0;
+    const readAhead = (): Buffer[] => this.#changes.slice(this.#next, this.#next + READ_AHEAD_ROWS).map(rowKeyOf);
+    await queryRows(rows, () => {
+      for (; !this.isDone && records.length < size.rows && bytes < size.bytes; this.#next++) {
+        const change = this.#changes[this.#next]!;
+        const record = recordOf(change, rows.peek(rowKeyOf(change), readAhead));
+        records.push(record);
+        bytes += record.length;
+      }
+    });
     return records;
   }
 }
 
-function currentRecord(state: StoreState, { kind, key, token, revision }: TrackedChange): PageRecord {
+const rowKeyOf = ({ kind, key, token }: TrackedChange): Buffer => kind === SubjectKind.Key ? recordKey(key) : tokenRowKey(key, token);
+
+function recordOf({ kind, key, token, revision }: TrackedChange, row: Buffer | undefined): PageRecord {
   const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, token);
-  const row = state.rows.peek(id === null ? recordKey(key) : idempotencyRowKey(id));
   if (row === undefined) return encodeRemoval(key, token, revision);
   return id === null ? encodeKeyRecord(key, row) : encodeIdempotencyRecord(id, row);
 }

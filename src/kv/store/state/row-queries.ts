@@ -11,7 +11,7 @@ export function loadRow({ loader }: StateRows, key: Uint8Array, loaded: (error?:
   return load !== null;
 }
 
-/** Returns the result of a query that has no side effects. It starts over after each load, on the state of that time. */
+/** Returns a query's result. The query is aborted at a missing row and called again after the load, on a later state. */
 export async function queryRows<T>({ loader }: StateRows, query: () => T): Promise<T> {
   if (loader === undefined) return query();
   const hold = loader.hold();
