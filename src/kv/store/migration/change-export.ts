@@ -1,11 +1,11 @@
 /** Reads the dirty keys and idempotency records of a set of slots on the source of a move, oldest change first. */
 import type { Work } from '../../../raft/index.js';
 import { type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
+import { tokenRowKey } from '../commands/idempotency.js';
 import { idempotencyId, recordKey } from '../format/key-layout.js';
 import { encodeIdempotencyRecord, encodeKeyRecord, encodeRemoval } from '../format/page-codec.js';
 import type { PageRecord } from '../format/types.js';
 import { SubjectKind, type TrackedChange } from '../state/change-table.js';
-import { tokenRowKey } from '../commands/idempotency.js';
 import { queryRows } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
 import type { Export } from './record-export.js';
@@ -55,7 +55,8 @@ export class ChangeExport implements Export {
   }
 }
 
-const rowKeyOf = ({ kind, key, token }: TrackedChange): Buffer => kind === SubjectKind.Key ? recordKey(key) : tokenRowKey(key, token);
+const rowKeyOf = ({ kind, key, token }: TrackedChange): Buffer =>
+  kind === SubjectKind.Key ? recordKey(key) : tokenRowKey(key, token);
 
 function recordOf({ kind, key, token, revision }: TrackedChange, row: Buffer | undefined): PageRecord {
   const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, token);

@@ -149,7 +149,9 @@ export class History {
 
   /** Returns the lowest floor that brings the history up to `endOffset` within the limits. */
   floorFor(limits: HistoryLimits, endOffset = this.endOffset): number {
-    const kept = firstWhere(this.#firstRow, this.#nextRow, (number) => this.#isWithin(this.#row(number), limits, endOffset));
+    const kept = firstWhere(this.#firstRow, this.#nextRow, (number) =>
+      this.#isWithin(this.#row(number), limits, endOffset),
+    );
     return kept === this.#firstRow ? this.#floor : this.#row(kept - 1).last;
   }
 
@@ -243,7 +245,7 @@ function firstWhere(start: number, end: number, test: (number: number) => boolea
   for (let high = end, step = 2 ** Math.ceil(Math.log2(end - start)); low < high; ) {
     const middle = Math.ceil(low / step) * step;
     if (middle >= high) step /= 2;
-    else    if (test(middle)) high = middle;
+    else if (test(middle)) high = middle;
     else low = middle + 1;
   }
   return low;
