@@ -141,6 +141,32 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 2,
   },
 
+  // Forks
+  {
+    name: 'fork-not-synced',
+    property: 'a checkpoint is durable before the log names it',
+    file: 'src/raft/runtime/fork/fork-state.ts',
+    find: 'await checkpoint.sync();',
+    replace: '',
+    seed: 15,
+  },
+  {
+    name: 'fork-resets-replica',
+    property: 'a repeated fork leaves a replica with state alone',
+    file: 'src/raft/runtime/forker.ts',
+    find: 'replica.conf.voters.length === 0 &&',
+    replace: '',
+    seed: 15,
+  },
+  {
+    name: 'child-founded-empty',
+    property: 'a shard that is split off starts only from a checkpoint or a snapshot',
+    file: 'src/kv/replica/replica-reconciler.ts',
+    find: '|| !asFounded',
+    replace: '',
+    seed: 15,
+  },
+
   // Membership
   {
     name: 'joint-commit-by-new-voters',
