@@ -8,7 +8,7 @@ import type { GroupId } from '../core/index.js';
 import type { Fork, RecoveredGroup, StateEngine } from '../ports.js';
 import { asError, isCorruption } from './context/corruption.js';
 import type { ReplicaEnvironment } from './context/environment.js';
-import { forkedLog, writeForkState } from './fork/fork-state.js';
+import { FORK_SUFFIX, forkedLog, writeForkState } from './fork/fork-state.js';
 import { HeldMessages } from './fork/held-messages.js';
 import type { Replica } from './replica.js';
 
@@ -56,7 +56,7 @@ export class Forker {
     const { clock, engines, event, newEngineName } = this.#environment;
     const { group } = fork;
     const startMs = clock.monotonicMs();
-    const name = newEngineName(group);
+    const name = newEngineName(group) + FORK_SUFFIX;
     const engine = await this.#stage(source, fork, name);
     // Besides the blank engine, there may be a received snapshot that is not installed yet.
     const obsolete = (await this.#host.engineNames(group)).filter((other) => other !== name);

@@ -2,8 +2,8 @@
 import type { GroupId } from '../core/index.js';
 import type { RecoveredGroup, StateEngines } from '../ports.js';
 
-/** `g<group>-<serial>`, where the serial is unique on this node. */
-const ENGINE_NAME = /^g(\d+)-(\d+)$/;
+/** `g<group>-<serial>` and an optional suffix. The serial is unique on this node. */
+const ENGINE_NAME = /^g(\d+)-(\d+)/;
 
 const groupOf = (name: string): GroupId => Number(ENGINE_NAME.exec(name)?.[1] ?? Number.NaN);
 const serialOf = (name: string): number => Number(ENGINE_NAME.exec(name)?.[2] ?? 0);

@@ -1,13 +1,17 @@
 /** Rebuilds a replica's core from its recovered log and engine, and checks that the two are consistent. */
+
 import { index, RaftCore, type ReplicaId, term } from '../core/index.js';
 import type { RecoveredGroup, StateEngine } from '../ports.js';
 import { type AppliedMeta, AppliedState } from './apply/applied-state.js';
 import { ReplicaCorruptError } from './context/corruption.js';
 import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
 import { isForcedFrom } from './forced-log.js';
+import { holdsSourceState } from './fork/fork-state.js';
 
 /** Returns the engine's applied position. Throws `ReplicaCorruptError` if the log does not cover it. */
 export function recoverMeta(engine: StateEngine, recovered: RecoveredGroup): AppliedMeta {
+  if (holdsSourceState(recovered.group, recovered.snapshot.engine, engine))
+    throw new ReplicaCorruptError('the state has reverted to that of the group it was forked from');
   const meta = AppliedState.readMeta(engine) ?? { index: index(0), term: term(0), conf: recovered.snapshot.conf };
   if (isForcedFrom(recovered, meta.index)) return { ...recovered.compacted, conf: recovered.snapshot.conf };
   const last = recovered.entries.at(-1)?.index ?? recovered.compacted.index;

@@ -1,8 +1,21 @@
 /** Turns a checkpoint into the first state and log of a forked group. */
-import { type HardState, index, type SnapshotMeta, term } from '../../core/index.js';
+import { type GroupId, type HardState, index, type SnapshotMeta, term } from '../../core/index.js';
 import type { EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../../ports.js';
 import { encodeMeta, META_KEY } from '../apply/applied-state.js';
 import { asBuffer } from '../apply/row-reader.js';
+
+/** Ends the name of an engine that began as a checkpoint. */
+export const FORK_SUFFIX = '-fork';
+
+/** An empty runtime row, written together with the fork's changes. */
+const markerKey = (group: GroupId): Buffer => Buffer.from(`\0f${group}`);
+
+/**
+ * True if the engine is a checkpoint without the fork's changes. Corruption can revert an engine to a prefix of its
+ * writes, and the source's state has an index that would pass for the new group's.
+ */
+export const holdsSourceState = (group: GroupId, engineName: string, engine: Pick<StateEngine, 'get'>): boolean =>
+  engineName.endsWith(FORK_SUFFIX) && engine.get(markerKey(group)) === undefined;
 
 /** Depends only on the fork, so it is equal on all members whatever the index and members of their checkpoints. */
 const startOf = (fork: Fork): SnapshotMeta => ({
@@ -22,6 +35,7 @@ export async function writeForkState(fork: Fork, checkpoint: StateEngine): Promi
     return op.value === null ? undefined : asBuffer(op.value);
   };
   if (!(await fork.prepare(checkpoint, { get, peek: get, put, delete: (key) => put(key, null) }))) return false;
+  put(markerKey(fork.group), Buffer.alloc(0));
   put(META_KEY, encodeMeta(startOf(fork)));
   await checkpoint.write([...ops.values()]);
   await checkpoint.sync();

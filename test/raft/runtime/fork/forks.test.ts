@@ -147,3 +147,16 @@ it('retries with a delay and leaves nothing behind while checkpoints run out of 
   await world.end();
   for (const node of world.nodes) expect(childEngines(node)).toHaveLength(1);
 });
+
+it("reports a child as corrupt if its engine has reverted to the source's state", async () => {
+  const [world, , , n3] = await ForkWorld.prepared('reverted');
+  await world.fork();
+  await world.writeChild('1');
+  const [sourceName, childName] = [n3.replica.engineName, child(n3).engineName];
+  await world.run(n3.stop());
+  const engines = new Map(n3.engines.copy());
+  n3.engines.restore(engines.set(childName, engines.get(sourceName)!));
+  await world.run(n3.start());
+  expect(n3.host.corrupt()).toMatchObject([{ group: CHILD }]);
+  await world.end();
+});

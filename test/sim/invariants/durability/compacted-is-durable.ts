@@ -2,9 +2,11 @@
  * Checks that the log is compacted only up to the engine's flushed index. A power cut loses unflushed rows, and only
  * the log can restore them.
  */
+
 import type { Replica } from '../../../../src/raft/index.js';
 import { decodeMeta, META_KEY } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { isCorruption } from '../../../../src/raft/runtime/context/corruption.js';
+import { holdsSourceState } from '../../../../src/raft/runtime/fork/fork-state.js';
 import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
 /** Returns a row's value as of the last flush of the replica's engine. */
@@ -25,6 +27,8 @@ export class CompactedIsDurable implements Invariant {
       const compacted = replica.status().firstIndex - 1;
       if (compacted <= (this.#checked.get(replica) ?? 0)) continue;
       this.#checked.set(replica, compacted);
+      if (holdsSourceState(group, replica.engineName, { get: (key) => this.#durable(replica, Buffer.from(key)) }))
+        return `${node} started ${groupName(group)} from a fork that is not durable`;
       const index = indexOf(this.#durable(replica, META_KEY));
       if (index !== null && index < compacted)
         return `${node} compacted ${groupName(group)} up to ${compacted}, but flushed only up to ${index}`;
