@@ -6,7 +6,7 @@ import { LoadMeter } from '../load/load-meter.js';
 import { LocalExecutor } from '../replica/local-executor.js';
 import { runBatch } from '../routing/batch.js';
 import { deleteRange } from '../routing/delete-range.js';
-import { ForwardService } from '../routing/forward-service.js';
+import { serveForwarded } from '../routing/forward-service.js';
 import { ListService } from '../routing/list-service.js';
 import { Router } from '../routing/router.js';
 import { openSession } from '../routing/session.js';
@@ -24,7 +24,6 @@ export class KeyServices {
   readonly cacheReads: LocalExecutor['cacheReads'];
   readonly transactions: Transactions;
   readonly kv: KvService;
-  readonly #forwards: ForwardService;
 
   constructor(context: NodeContext, { raft, maxOperations, inflightBytes }: NodeSetup, watches: WatchService) {
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
@@ -41,7 +40,7 @@ export class KeyServices {
     });
     this.cacheReads = executor.cacheReads;
     this.transactions = new Transactions(context, executor);
-    this.#forwards = new ForwardService({ host, rpc, maps, executor });
+    serveForwarded({ host, rpc, maps, executor });
     this.router = new Router({
       self,
       clock,
@@ -72,11 +71,6 @@ export class KeyServices {
         return lists.list(request, context).finally(() => recordLatency(clock.monotonicMs() - startedMs));
       },
     };
-  }
-
-  /** Total number of key requests received, including forwarded ones. */
-  get requestCount(): number {
-    return this.router.admitted + this.#forwards.received;
   }
 
   start(): void {

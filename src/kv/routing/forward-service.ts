@@ -30,27 +30,20 @@ export interface ForwardServiceOptions {
   readonly executor: LocalExecutor;
 }
 
-export class ForwardService {
-  readonly #options: ForwardServiceOptions;
-  /** Total number of forwarded requests received. */
-  received = 0;
-
-  constructor(options: ForwardServiceOptions) {
-    this.#options = options;
-    options.rpc.handle(Method.Write, (_from, body, reply, span) => this.#write(body, reply, span));
-    options.rpc.handle(Method.Get, (_from, body, reply) => this.#get(body, reply));
-    options.rpc.handle(Method.WriteBundle, bundleHandler(this.#write.bind(this)));
+export function serveForwarded(options: ForwardServiceOptions): void {
+    options.rpc.handle(Method.Write, (_from, body, reply, span) => write(options, body, reply, span));
+    options.rpc.handle(Method.Get, (_from, body, reply) => get(options, body, reply));
+    options.rpc.handle(Method.WriteBundle, bundleHandler((body, reply, span) => write(options, body, reply, span)));
     options.rpc.handle(
       Method.GetBundle,
-      bundleHandler((body, reply, _span, isFull) => this.#get(body, reply, isFull)),
+      bundleHandler((body, reply, _span, isFull) => get(options, body, reply, isFull)),
     );
   }
 
-  #write(body: Buffer, reply: Reply, span: Span | undefined): void {
+function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span: Span | undefined): void {
     const request = decodeWriteRequest(body);
     if (request === null) return reply(new Error('invalid request'));
-    this.received++;
-    const { host, maps, executor } = this.#options;
+    const { host, maps, executor } = options;
     // If all nodes were paused, this one is still the leader, but its next timestamp expires the idempotency records.
     if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRejection('not_leader', null));
     const { shard, slot } = request;
@@ -70,11 +63,10 @@ export class ForwardService {
     });
   }
 
-  #get(body: Buffer, reply: Reply, isFull?: () => boolean): void {
+function get(options: ForwardServiceOptions, body: Buffer, reply: Reply, isFull?: () => boolean): void {
     const request = decodeGetRequest(body);
     if (request === null) return reply(new Error('invalid request'));
-    this.received++;
-    const { host, maps, executor } = this.#options;
+    const { host, maps, executor } = options;
     const { shard, maxStalenessMs, sessionIndex, key } = request;
     const replica = host.get(shard);
     if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
@@ -88,4 +80,3 @@ export class ForwardService {
         reply(encodeRejection(reason, reason === 'too_stale' ? replica.leaderNode : null)),
     });
   }
-}

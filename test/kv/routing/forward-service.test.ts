@@ -14,7 +14,7 @@ import {
   encodeWriteRequest,
   REJECTIONS,
 } from '../../../src/kv/routing/forward-codec.js';
-import { ForwardService } from '../../../src/kv/routing/forward-service.js';
+import { serveForwarded } from '../../../src/kv/routing/forward-service.js';
 import type { Handler, Rpc } from '../../../src/kv/rpc/rpc.js';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, decodeLookup, encodeCommand, hasTtl } from '../../../src/kv/store/index.js';
@@ -82,7 +82,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     read: (waiter: ReadWaiter) => reads.push(waiter),
     ...replica,
   };
-  new ForwardService({
+  serveForwarded({
     host: {
       get: (group: number) => (group === 1 ? fake : undefined),
       maxMessageAgeMs: () => 0,
@@ -110,7 +110,7 @@ const NOT_SERVED = { kind: 'not_serving', slot: 5, state: 0, move: 0 };
 
 const command = (): Buffer => encodeCommand(put('k', 'v') as never, 0);
 
-describe('ForwardService', () => {
+describe('serveForwarded', () => {
   it('does not throw on arbitrary bytes', () => {
     const { send } = setup();
     fc.assert(
