@@ -4,19 +4,22 @@ import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderResponse } from '../cluster/leader-call.js';
 import type { shardMethods } from '../replica/shard-methods.js';
 import type { RequestOf } from '../rpc/typed-rpc.js';
-import { addsData } from '../store/index.js';
+import { addsData, decodeCommand } from '../store/index.js';
+import type { Throttle } from '../throttle/throttle.js';
 import type { LocalShards } from './local-shards.js';
+import { workOf } from './page-stream.js';
 
 interface DestinationOptions {
   readonly shards: LocalShards;
   readonly diskGuard: Pick<DiskSpaceGuard, 'acceptsWrites'>;
+  readonly throttle: Throttle;
   /** Wakes requests that are waiting for a slot. */
   readonly onSlotsChanged: () => void;
 }
 
 /** Proposes the commands together, so that they share a commit. Returns the first rejection, or the last result. */
 export async function importPage(
-  { shards, diskGuard, onSlotsChanged }: DestinationOptions,
+  { shards, diskGuard, throttle, onSlotsChanged }: DestinationOptions,
   { shard, commands }: RequestOf<typeof shardMethods.page>,
 ): Promise<LeaderResponse<SlotResponse>> {
   // A page that comes with its install is accepted even on a nearly full disk, because the slots are frozen.
@@ -27,6 +30,10 @@ export async function importPage(
   if (last.ok && last.value.kind === 'installed') {
     onSlotsChanged();
     return last;
+  }
+  for (const decoded of commands.map((command) => decodeCommand(command))) {
+    if ('command' in decoded && decoded.command.kind === 'page')
+      throttle.charge('import', workOf(decoded.command.records));
   }
   return responses.find((response) => !response.ok || response.value.kind !== 'ok') ?? last;
 }

@@ -73,7 +73,7 @@ export class ShardServices {
     rpc.serve(shardMethods.copy, (request) => source.copy(request));
     rpc.serve(shardMethods.cutOver, (request) => source.cutOver(request));
     rpc.serve(shardMethods.split, (request) => splits.split(request));
-    rpc.serve(shardMethods.page, (request) => importPage({ shards, diskGuard, onSlotsChanged }, request));
+    rpc.serve(shardMethods.page, (request) => importPage({ ...context, shards, onSlotsChanged }, request));
     serveShardQueries(rpc, shards);
     serveMembers({ host, clock, rpc });
   }

@@ -16,6 +16,8 @@ export const WORK_KINDS = {
   snapshot: { weight: 1 / 16, share: 4 },
   copy: { weight: 1, share: 4 },
   restore: { weight: 1, share: 4 },
+  /** The receiving side of a copy or restore. */
+  import: { weight: 1 / 4, share: 4 },
   backup: { weight: 1 / 16, share: 2 },
   verify: { weight: 1 / 16, share: 2 },
   cleanup: { weight: 1 / 16, share: 1 },

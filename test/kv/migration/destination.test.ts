@@ -5,6 +5,7 @@ import { decodeCommand, encodeCommand } from '../../../src/kv/store/index.js';
 import type { ReplicaHost } from '../../../src/raft/index.js';
 import type { SlotResponse } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { idleThrottle } from '../../support/throttle.js';
 
 describe('importPage with a page and an install', () => {
   const encoded = [
@@ -34,7 +35,8 @@ describe('importPage with a page and an install', () => {
       onSlotsChanged,
     });
     const diskGuard = { acceptsWrites: () => true };
-    const response = importPage({ shards, diskGuard, onSlotsChanged }, { shard: 2, commands: encoded });
+    const throttle = idleThrottle(new SimClock(new SimScheduler()));
+    const response = importPage({ shards, diskGuard, throttle, onSlotsChanged }, { shard: 2, commands: encoded });
     // Both are proposed synchronously, so that they share a commit.
     expect(proposed.map((data) => (decodeCommand(data) as { command: { kind: string } }).command.kind)).toEqual([
       'page',
