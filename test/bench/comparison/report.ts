@@ -5,7 +5,7 @@ import { figure, times } from '../support/output.js';
 const SECTIONS = {
   throughput: { title: 'Throughput', against: 'etcd', better: 'higher' },
   cost: { title: 'Latency and memory', against: 'etcd', better: 'lower' },
-  shards: { title: 'Throughput with many shards', against: 'one shard', better: 'higher' },
+  shards: { title: 'Many shards', against: 'one shard', better: 'higher' },
 } as const;
 
 const GENERATED = /(?<=<!-- npm run bench: begin -->\n).*(?=<!-- npm run bench: end -->)/s;
