@@ -2,7 +2,7 @@
  * Fingerprints a write, so that a shard can tell a retry from another request with the same idempotency key. The
  * fingerprint is the same whether the write arrives alone or in a batch. It is stored, so its input must not change.
  */
-import { createHash, type Hash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { KvWrite } from '../../api/index.js';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
 
@@ -21,14 +21,14 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
     condition.kind === 'revision' ? condition.revision : '',
     kind === 'put' ? write.contentType : headerType,
   ]);
-  const hash = createHash('sha256').update(fields);
-  if (kind === 'put') hash.update(write.value);
-  if (kind === 'incr') hash.update(String(write.by));
-  return { ...write, idempotency: { key, fingerprint: truncate(hash) } };
+  const input =
+    kind === 'put' ? Buffer.concat([Buffer.from(fields), write.value]) : fields + (kind === 'incr' ? write.by : '');
+  return { ...write, idempotency: { key, fingerprint: digest(input) } };
 }
 
 /** @param body the validated body, whose fields are in the order of its schema */
-export const txnFingerprint = (body: object): Uint8Array =>
-  truncate(createHash('sha256').update(JSON.stringify(['TXN', body])));
+export const txnFingerprint = (body: object): Uint8Array => digest(JSON.stringify(['TXN', body]));
 
-const truncate = (hash: Hash): Uint8Array => new Uint8Array(hash.digest().subarray(0, 16));
+/** The first 16 bytes of the SHA-256. A hash object or a binary result would each cost a native allocation. */
+const digest = (input: string | Buffer): Uint8Array =>
+  new Uint8Array(Buffer.from(hash('sha256', input).slice(0, 32), 'hex'));
