@@ -140,3 +140,27 @@ test('hanging requests hold up neither another shard nor later calls', () =>
     };
     expect(await Promise.race([run(), sleep(500)])).toHaveLength(stuck!.length - 1);
   }));
+
+test('keeps batches large when responses are slow and calls begin at different times', () =>
+  simulate(async ({ client, tap, sleep }) => {
+    tap.intercept = (_, forward) => sleep(60).then(forward);
+    const rounds = 20;
+    const caller = async (key: string, delayMs: number) => {
+      await sleep(delayMs);
+      for (let round = 0; round < rounds; round++) await client.get(key);
+    };
+    await Promise.all(keysNamed('{t}', 60).map(caller));
+    expect(tap.sent.length).toBeLessThan(3 * rounds);
+  }));
+
+test('sends the repeated keys of a large batch with the next one, even if the first hangs', () =>
+  simulate(async ({ client, tap, sleep }) => {
+    const keys = keysNamed('{t}', 20);
+    tap.interceptOnce(() => new Promise(() => {}));
+    void putAll(client, keys);
+    const repeated = client.put(keys[0]!, 'again');
+    await sleep(1);
+    const both = Promise.all([repeated, client.put('{t}later', 'v')]);
+    expect(await Promise.race([both, sleep(500)])).toHaveLength(2);
+    expect(pathsOf(tap)).toEqual(['/v1/batch', '/v1/batch']);
+  }));

@@ -5,6 +5,7 @@
  * algorithm, a call waits only while earlier requests are in flight. A batch returns with its slowest operation, so
  * each shard has its own queues.
  */
+import { sleep } from '../abort.js';
 import type { ClientClock, ClientTimer } from '../system-ports.js';
 import { NotSent } from '../transport/http-send.js';
 import { classifyAttempt } from './attempt-outcome.js';
@@ -15,8 +16,13 @@ import type { LeaderDirectory } from './leader-directory.js';
 
 /** Requests in flight from one queue before further calls wait. */
 const IN_FLIGHT_MAX = 2;
-/** The longest wait, so that a slow request does not hold up later calls. */
-const LINGER_MS = 10;
+/**
+ * A call waits for at most two round trips, within these bounds, so that a stalled request does not hold it up. A fixed
+ * limit would break batches into small ones just when the cluster is busiest.
+ */
+const LINGER_MS = { min: 10, max: 100 } as const;
+/** After a batch of this size, more calls are likely to follow. */
+const BUSY_CALLS = 16;
 /** Together these keep a batch under the limit of 4 MiB, also in base64. */
 const BATCH_CALLS_MAX = 250;
 const VALUE_BYTES_MAX = 8 * 1024;
@@ -39,7 +45,8 @@ interface Queue {
   readonly name: string;
   waiting: Waiting[];
   inFlight: number;
-  linger: ClientTimer | null;
+  roundTripMs: number;
+  timer: ClientTimer | null;
 }
 
 /** The calls that each operation of a request serves, by key. */
@@ -103,11 +110,11 @@ export class Coalescer {
     // Reads do not wait for the disk. One request has one timeout, one sampling decision and one parent span.
     const parent = trace?.isSampled ? trace.headers.traceparent : trace?.isSampled;
     const name = `${shard} ${waiting.call.safety} ${nominalMs} ${parent}`;
-    const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, linger: null };
+    const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, roundTripMs: 0, timer: null };
     this.#queues.set(name, queue);
     const length = queue.waiting.push(waiting);
     if (length === BATCH_CALLS_MAX) void this.#flush(queue);
-    else if (queue.inFlight >= IN_FLIGHT_MAX) queue.linger ??= this.#clock.after(LINGER_MS, () => this.#flush(queue));
+    else if (queue.inFlight >= IN_FLIGHT_MAX) this.#linger(queue);
     else if (length === 1) void Promise.resolve().then(() => this.#flush(queue));
   }
 
@@ -134,14 +141,27 @@ export class Coalescer {
     });
   }
 
+  #linger(queue: Queue): void {
+    const lingerMs = Math.min(LINGER_MS.max, Math.max(LINGER_MS.min, 2 * queue.roundTripMs));
+    queue.timer ??= this.#clock.after(lingerMs, () => this.#flush(queue));
+  }
+
   async #flush(queue: Queue): Promise<void> {
-    queue.linger?.cancel();
-    queue.linger = null;
-    const batch = queue.waiting.filter((waiting) => this.#isWanted(waiting));
-    queue.waiting = [];
-    if (batch.length > 0) {
+    queue.timer?.cancel();
+    queue.timer = null;
+    const requests = requestsFor(queue.waiting.filter((waiting) => this.#isWanted(waiting)));
+    const isBusy = (requests[0]?.size ?? 0) >= BUSY_CALLS;
+    // A few repeated keys are not worth a request. They lead the next batch, so none is deferred twice.
+    const defers = isBusy && requests.at(-1)!.size < BUSY_CALLS;
+    queue.waiting = defers ? [...requests.pop()!.values()].flat() : [];
+    if (defers) this.#linger(queue);
+    if (requests.length > 0) {
+      const sentMs = this.#clock.monotonicMs();
       queue.inFlight++;
-      await Promise.all(requestsFor(batch).map((request) => this.#send(request)));
+      await Promise.all(requests.map((request) => this.#send(request)));
+      queue.roundTripMs = this.#clock.monotonicMs() - sentMs;
+      // Let the callers that have just received results add their next calls to those that wait.
+      if (isBusy && queue.waiting.length > 0) await sleep(this.#clock, 0);
       queue.inFlight--;
     }
     if (queue.inFlight >= IN_FLIGHT_MAX) return;
