@@ -44,8 +44,7 @@ async function whenServing(subject: Subject, { id, shares }: PlanView): Promise<
 }
 
 /** Builds that report no cleanup finish it before the plan is done. */
-const isReclaimed = ({ cleanup }: PlanView): boolean =>
-  cleanup?.state !== 'running';
+const isReclaimed = ({ cleanup }: PlanView): boolean => cleanup?.state !== 'running';
 
 /** Changes the number of shards. Returns the milliseconds until all slots were served by their new owners. */
 export async function reshard(subject: Subject, shards: number): Promise<number> {
