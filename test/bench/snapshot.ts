@@ -1,6 +1,6 @@
 /**
  * `npm run bench:snapshot`: adds a fourth member to a large shard under client load. Reports transfer speed, client
- * latency and peak memory. `resident` includes LevelDB's memory-mapped table files; `own` excludes them.
+ * latency and peak memory. `resident` includes mapped files; `own` excludes them.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readFlags, share, whole } from '../command-line.js';

@@ -34,6 +34,8 @@ class Run {
   readonly #engine: StateEngine;
   readonly model: Model = new Map();
   readonly #views: { readonly snapshot: EngineSnapshot; readonly model: Model }[] = [];
+  /** For each running lookup, the versions that its keys have had since it began. */
+  readonly #allowed = new Set<Map<string, (number | undefined)[]>>();
   readonly #lookups: Promise<void>[] = [];
   #reclaiming: Promise<unknown> | null = null;
   #version = 0;
@@ -55,15 +57,20 @@ class Run {
       ops.push({ key: Buffer.from(key), value });
       if (value === null) this.model.delete(key);
       else this.model.set(key, this.#version);
+      for (const allowed of this.#allowed) allowed.get(key)?.push(this.model.get(key));
     }
     await this.#engine.write(ops);
   }
 
   #lookUp(): void {
     const keys = Array.from({ length: 20 }, () => this.#key());
-    const expected = keys.map((key) => this.model.get(key));
+    const allowed = new Map(keys.map((key) => [key, [this.model.get(key)]]));
+    this.#allowed.add(allowed);
     const found = this.#engine.getMany(keys.map((key) => Buffer.from(key)));
-    this.#lookups.push(found.then((values) => expect(values.map(versionOf)).toEqual(expected)));
+    this.#lookups.push(found.then((values) => {
+this.#allowed.delete(allowed);
+for (const [i, key] of keys.entries()) expect(allowed.get(key)).toContain(versionOf(values[i]));
+}));
   }
 
   async #look(): Promise<void> {
