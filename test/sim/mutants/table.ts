@@ -324,7 +324,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/apply/row-reader.ts',
     find: 'if (row !== undefined) row.value = value;',
     replace: '',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'apply-blocks-on-disk',

@@ -67,10 +67,12 @@ class Run {
     const allowed = new Map(keys.map((key) => [key, [this.model.get(key)]]));
     this.#allowed.add(allowed);
     const found = this.#engine.getMany(keys.map((key) => Buffer.from(key)));
-    this.#lookups.push(found.then((values) => {
-this.#allowed.delete(allowed);
-for (const [i, key] of keys.entries()) expect(allowed.get(key)).toContain(versionOf(values[i]));
-}));
+    this.#lookups.push(
+      found.then((values) => {
+        this.#allowed.delete(allowed);
+        for (const [i, key] of keys.entries()) expect(allowed.get(key)).toContain(versionOf(values[i]));
+      }),
+    );
   }
 
   async #look(): Promise<void> {
