@@ -45,6 +45,18 @@ it('doubles the shards without waiting for any timer, whatever the copy rate', a
   for (const move of moves) expect(move.published_ms! - createdMs).toBeLessThan(300);
 });
 
+it('spreads the leaders of the new shards within seconds', async () => {
+  const { cluster, reshard, finish } = await start(3, 1);
+  await cluster.scheduler.runFor(15_000);
+  await reshard({ shards: 6 });
+  await finish();
+  const leaders = () =>
+    mapOf(cluster)
+      .shards.map(({ id }) => cluster.leaderOf(id))
+      .toSorted();
+  await cluster.until(() => leaders().join() === 'n1,n1,n2,n2,n3,n3', 'even leaders', 10_000);
+});
+
 it('shows the method in the dry run, the plan and the receipts', async () => {
   const { cluster, admin, reshard, finish } = await start(3, 2);
   expect(methodsOf((await reshard({ shards: 3, method: 'copy', dry_run: true })).moves)).toEqual(['copy', 'copy']);
