@@ -141,7 +141,7 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
   };
 }
 
-/** Includes the batches that are being copied. Their `share` goes by bytes, since one slot may hold most of the data. */
+/** Includes batches that are being copied. Their `share` goes by bytes, since one slot may hold most of the data. */
 function progressOf(move: PlanMove, batches: readonly Batch[]): { keys: number; bytes: number; share: number } {
   const copying = batches.flatMap(({ phase, progress }) => (phase === 'running' && progress ? [progress] : []));
   const keys = copying.reduce((sum, progress) => sum + progress.keys, move.keys);

@@ -1,5 +1,5 @@
 /**
- * Runs rounds of copy and cutover (Freeze, last changes, Install) until the destination has installed a batch. A cutover
+ * Runs rounds of copy and cutover (Freeze, last changes, Install) until a batch is installed. A cutover
  * that exceeds the pause budget is fenced (Bar), resumed (Thaw) and retried in the next round.
  */
 

@@ -87,7 +87,7 @@ function checkSplitOrder(state: ControllerState, move: PlanMove, slots: SlotRang
   return state.changes.has(move.from) ? 'the members of the source are changing' : null;
 }
 
-/** Records how far the bulk copy has come. A null cursor is final, so a late command cannot make the batch resumable. */
+/** Records the progress of a copy. A null cursor is final, so a late command cannot make the batch resumable. */
 export const batchProgress = defineCommand(
   'batch_progress',
   {
