@@ -44,6 +44,11 @@ function stateBytes(node: LocalNode, group: number): number {
   return engines.reduce((sum, name) => sum + bytesBelow(join(state, name)), 0);
 }
 
+async function quorate(...command: readonly string[]): Promise<string> {
+  const args = [PROGRAM, ...command, '--endpoints', cluster.endpoints.join()];
+  return (await promisify(execFile)(process.execPath, args)).stdout;
+}
+
 const valueFor = (i: number): Buffer => noise(i, VALUE_BYTES);
 
 async function inParallel(work: (i: number) => Promise<unknown>): Promise<void> {
@@ -55,7 +60,7 @@ async function inParallel(work: (i: number) => Promise<unknown>): Promise<void> 
 }
 
 describe('space reclamation', () => {
-  it('frees the space of migrated slots on every source replica', async () => {
+  it('has freed both sides of a split when `reshard cleanup --watch` returns', async () => {
     await inParallel((i) => client.put(KEYS[i]!, valueFor(i)));
     const holds = (node: LocalNode): number => stateBytes(node, 1);
     await until('all replicas to have it on disk', 15_000, async () =>
@@ -66,13 +71,12 @@ describe('space reclamation', () => {
     expect(plan.state).toBe('done');
     const moved = plan.moves.reduce((sum, { bytes }) => sum + (bytes ?? 0), 0);
     expect(moved).toBeGreaterThan(0.4 * WRITTEN);
-    // The remaining data, plus an allowance for fixed overhead.
-    const maxBytes = WRITTEN - moved + 0.1 * WRITTEN;
-    await until(`less than ${maxBytes} bytes of s1 on every node`, 20_000, async () => {
-      const after = cluster.nodes.map(holds);
-      if (after.some((bytes) => bytes >= maxBytes)) throw new Error(`current sizes: ${after}`);
-      return true;
-    });
+    expect(await quorate('reshard', 'cleanup', '--watch')).toBe('space reclaimed\n');
+    // Each shard's data, plus an allowance for fixed overhead.
+    for (const node of cluster.nodes) {
+      expect(stateBytes(node, 1)).toBeLessThan(WRITTEN - moved + 0.1 * WRITTEN);
+      expect(stateBytes(node, 2)).toBeLessThan(moved + 0.1 * WRITTEN);
+    }
     logMeasurement('bytes of s1 on disk', { before, after: cluster.nodes.map(holds), moved });
     await inParallel(async (i) => {
       const found = await client.get(KEYS[i]!);
@@ -93,9 +97,7 @@ describe('space reclamation', () => {
   it('has freed deleted values when `quorate compact` returns', async () => {
     await inParallel((i) => client.put(KEYS[i]!, valueFor(i)));
     await inParallel((i) => client.delete(KEYS[i]!));
-    const args = [PROGRAM, 'compact', '--endpoints', cluster.endpoints.join()];
-    const { stdout } = await promisify(execFile)(process.execPath, args);
-    expect(stdout.match(/^n\d +done /gm)).toHaveLength(3);
+    expect((await quorate('compact')).match(/^n\d +done /gm)).toHaveLength(3);
     expect(largestNodeBytes()).toBeLessThan(WRITTEN / 8);
   }, 60_000);
 });

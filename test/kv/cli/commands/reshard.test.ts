@@ -44,7 +44,7 @@ describe('reshard', () => {
 
   test('status tells serving from reclaimed space', async () => {
     const { rows } = await runAgainst(() => json(200, withCleanup('running', 'deleting')), ['reshard', 'status']);
-    expect(rows.slice(-2)).toEqual([['serving from the new owners'], ['reclaiming space on 1 replica']]);
+    expect(rows.slice(-3, -1)).toEqual([['serving from the new owners'], ['reclaiming space on 1 replica']]);
   });
 
   test('cleanup --watch waits for the plan and the cleanup, but not for retired shards', async () => {
