@@ -408,7 +408,7 @@ export const MUTANTS: readonly Mutant[] = [
     property: 'cleanup never deletes a row of an owned slot',
     file: 'src/kv/store/migration/row-sweeper.ts',
     find: 'unowned.hasRow(key)',
-    replace: 'unowned.hasRow(key) || key[0] === Table.Record',
+    replace: 'true',
     seed: 1,
   },
   {

@@ -17,8 +17,6 @@ import {
 import type { StoreState } from '../state/store-state.js';
 import type { RowSet } from '../state/unowned-rows.js';
 
-/** Below this ratio of unowned to owned bytes, records are found through the slot index instead of by a full scan. */
-const FULL_SCAN_RATIO = 1 / 8;
 const UNTHROTTLED_STEP: Work = { rows: 2_048, bytes: 1024 * 1024 };
 
 interface KeyRange {
@@ -28,7 +26,6 @@ interface KeyRange {
 
 interface Pass {
   readonly unowned: RowSet;
-  readonly scansRecords: boolean;
   /** What is left to read: for each table, its ranges in ascending order. */
   readonly tables: KeyRange[][];
 }
@@ -77,7 +74,7 @@ export class RowSweeper {
     this.#pass ??= await this.#beginPass();
     const pass = this.#pass;
     const page = await this.#readPage(pass, limit);
-    const keys = unownedKeys(pass, page);
+    const keys = unownedKeys(pass.unowned, page);
     for (const key of keys) this.#rows.delete(key);
     if (pass.tables.length === 0) {
       this.#state.unowned.unmark(pass.unowned);
@@ -89,24 +86,22 @@ export class RowSweeper {
   }
 
   async #beginPass(): Promise<Pass> {
-    const { marked: unowned, bytes } = this.#state.unowned;
+    const unowned = this.#state.unowned.marked;
     // The scan sees only rows that have reached the engine.
     await this.#rows.writeNow();
     const slots = slotsOf([...eachSlot(ALL_SLOTS)].filter((slot) => unowned.hasSlot(slot)));
-    const scansRecords = bytes >= FULL_SCAN_RATIO * this.#state.slots.rangeTotals(ALL_SLOTS).bytes;
     const whole = (table: Table): KeyRange[] => [{ gte: tableStart(table), lt: tableStart(table + 1) }];
     const bySlot = (startOf: (slot: number) => Buffer): KeyRange[] =>
       slots.map(([first, last]) => ({ gte: startOf(first), lt: startOf(last + 1) }));
     const tables = [
-      // Records go before their index rows, so that a repeated pass finds them by either method.
-      scansRecords ? whole(Table.Record) : [],
+      // Each record is deleted with its index row, without being read.
       bySlot(slotIndexKey),
       bySlot(idempotencyStart),
       whole(Table.KeyExpiry),
       whole(Table.IdempotencyExpiry),
       unowned.historyEnd > 0 ? [{ gte: historyKey(0), lt: historyKey(unowned.historyEnd) }] : [],
     ];
-    return { unowned, scansRecords, tables: tables.filter((ranges) => ranges.length > 0) };
+    return { unowned, tables: tables.filter((ranges) => ranges.length > 0) };
   }
 
   /** A page may span several ranges, since there can be thousands of short ones. */
@@ -123,9 +118,8 @@ export class RowSweeper {
 }
 
 /** Tests every key itself, so that not even a corrupt index row can cause the deletion of a live record. */
-function unownedKeys({ unowned, scansRecords }: Pass, page: readonly EngineRow[]): Buffer[] {
+function unownedKeys(unowned: RowSet, page: readonly EngineRow[]): Buffer[] {
   const keys = page.map(({ key }) => key);
-  const viaIndex = !scansRecords && keys[0]?.[0] === Table.SlotIndex;
-  const records = viaIndex ? keys.map((key) => recordKey(keyOfSlotIndex(key))) : [];
+  const records = keys.filter((key) => key[0] === Table.SlotIndex).map((key) => recordKey(keyOfSlotIndex(key)));
   return [...records, ...keys].filter((key) => unowned.hasRow(key));
 }

@@ -86,16 +86,13 @@ describe('unowned rows', () => {
 });
 
 describe('RowSweeper', () => {
-  it.each([
-    ['in key order', 3, true],
-    ['through the slot index', 25, false],
-  ])('deletes exactly the unowned rows %s, despite restarts', async (_, kept, scansRecords) => {
-    const shard = await released(kept);
+  it('deletes exactly the unowned rows without reading records, despite restarts', async () => {
+    const shard = await released();
     const before = await shard.dump();
     for (let steps = 1; shard.machine.unowned.phase === 'deleting'; steps++) {
       const range = vi.spyOn(shard.engine, 'range');
       await shard.sweep(steps);
-      expect(range.mock.calls.some(([{ gte }]) => gte[0] === Table.Record)).toBe(scansRecords);
+      expect(range.mock.calls.some(([{ gte }]) => gte[0] === Table.Record)).toBe(false);
       await shard.reopen();
     }
     expect(await storedRows(shard, A)).toBe(0);
@@ -111,10 +108,10 @@ describe('RowSweeper', () => {
   });
 
   it('keeps a live record that a corrupt index row names', async () => {
-    const shard = await released(25);
+    const shard = await released();
     await shard.engine.write([{ key: slotIndexKey(A[0]![0], Buffer.from('{b}0')), value: Buffer.alloc(0) }]);
     await shard.sweep();
-    expect(await storedRows(shard, B)).toBe(25 * ROWS_PER_PUT);
+    expect(await storedRows(shard, B)).toBe(3 * ROWS_PER_PUT);
   });
 
   it('remembers a compaction until it has covered all deletions', async () => {
