@@ -94,7 +94,14 @@ export class Cleaner {
   }
 
   #mayClean({ group }: Replica): boolean {
-    return !this.#closed && (this.#deferred?.has(group) === false || this.#options.shortOfSpace());
+    const { maps, shortOfSpace } = this.#options;
+    if (this.#closed || maps.retired.includes(group)) return false;
+    return this.#deferred?.has(group) === false || shortOfSpace();
+  }
+
+  /** Deletions take space at first, and a write to a full disk stops the node. */
+  async #canWrite({ engine }: Replica): Promise<boolean> {
+    return !this.#options.shortOfSpace() || engine.canFlush();
   }
 
   /** Works on the replica's current phase, unless that is already in progress. Never rejects. */
@@ -119,7 +126,7 @@ export class Cleaner {
     const machine = kvMachineOf(replica);
     const { unowned, sweeper } = machine;
     const [routine, expedited] = [throttle.start('cleanup'), throttle.start('expedited_cleanup')];
-    while (unowned.phase === 'deleting') {
+    while ((await this.#canWrite(replica)) && unowned.phase === 'deleting') {
       const isExpedited = unowned.marked.hasAnySlot(this.#expedited.get(machine) ?? NO_SLOTS);
       if (!isExpedited && !this.#mayClean(replica)) break;
       const job = isExpedited ? expedited : routine;
@@ -130,8 +137,10 @@ export class Cleaner {
 
   async #compact(replica: Replica): Promise<void> {
     const { engine } = replica;
+    const { sweeper } = kvMachineOf(replica);
+    if (!(await this.#canWrite(replica))) return;
     const compact = async (): Promise<boolean> => (await engine.reclaim(0, reclaimPace(this.#options))) === 'done';
-    if (!(await kvMachineOf(replica).sweeper.compactWith(compact))) await delay(this.#options.clock, RETRY_MS);
+    if (!(await sweeper.compactWith(compact))) await delay(this.#options.clock, RETRY_MS);
   }
 }
 

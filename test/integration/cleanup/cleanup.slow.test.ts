@@ -101,6 +101,17 @@ it('retries a compaction that a long read prevented', async () => {
   await expectClean([1]);
 });
 
+it('writes no deletions to a full disk', async () => {
+  await start();
+  vi.spyOn(cluster.machine('n3').disk, 'nearlyFull', 'get').mockReturnValue(true);
+  const canFlush = vi.spyOn(cluster.replica('n3', 1).engine, 'canFlush').mockResolvedValue(false);
+  await move('s2');
+  await expectClean([1], ['n1', 'n2']);
+  expect(await surplus('n3', 1)).toBe((await status()).moves[0]!.keys);
+  canFlush.mockRestore();
+  await expectClean([1]);
+});
+
 it('drops a retired shard whole', async () => {
   await start();
   const step = vi.spyOn(RowSweeper.prototype, 'step');
