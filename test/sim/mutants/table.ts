@@ -425,7 +425,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/store/migration/page-command.ts',
     find: '? command.slots : NO_SLOTS',
     replace: '? NO_SLOTS : NO_SLOTS',
-    seed: 1,
+    seed: 2,
   },
 
   // Controller
