@@ -1,5 +1,5 @@
 /**
- * `npm run bench`: compares Quorate with etcd 3.7 and writes the results to docs/benchmarks.md, which also describes the
+ * `npm run bench`: compares Quorate with etcd 3.7 and writes the results to docs/benchmarks.md, which describes the
  * method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -38,7 +38,7 @@ const keys = { large: flags.keys, ycsb: Math.round(flags.keys / 10), small: Math
 const machine = `${availableParallelism()} shared cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`;
 const conditions = [
   `Measured ${etcd ? `beside etcd ${etcd.version} ` : ''}on ${machine},`,
-  `in ${ROUNDS} rounds of ${flags.seconds} s, with ${figure(keys.small)} keys (YCSB: ${figure(keys.ycsb)}) unless stated.`,
+  `in ${ROUNDS} rounds of ${flags.seconds} s, with ${figure(keys.small)} keys (YCSB: ${figure(keys.ycsb)}).`,
 ].join('\n');
 
 function earlierResults(): Record<string, Row[]> {

@@ -1,4 +1,4 @@
-/** The measurements of the comparison. Each part runs on new clusters, so that its result does not depend on the others. */
+/** The measurements of the comparison. Each part runs on new clusters, so the parts are independent. */
 import { CALLERS } from '../support/client-load.js';
 import { alternate, medianBy } from '../support/compare.js';
 import type { LoadResult } from '../support/http-load.js';

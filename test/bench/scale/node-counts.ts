@@ -1,5 +1,5 @@
 /**
- * Measures CPU time per request by cluster size. Nodes on one host compete for its cores, so their throughput says little.
+ * Measures CPU time per request by cluster size. Nodes on one host share its cores, so throughput says little.
  * On separate hosts the busiest node is the limit, which its CPU time per request of the whole cluster estimates.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
