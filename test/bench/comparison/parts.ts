@@ -57,7 +57,7 @@ const warmed = new WeakSet<System>();
  */
 async function measure(systems: readonly System[], job: Job, stretch = 1): Promise<Series[]> {
   const warmups = await alternate(systems, 1, (system) => {
-    const durationMs = job.durationMs * (warmed.has(system) ? 0.6 : 3);
+    const durationMs = job.durationMs * (warmed.has(system) ? 1 : 4);
     warmed.add(system);
     return sample(system, { ...job, durationMs }, `${job.workload}, ${system.name}, warm-up`);
   });
