@@ -576,6 +576,34 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 2,
   },
 
+  // Splits
+  {
+    name: 'split-resets-revision',
+    property: 'a new shard begins with the counters of its source',
+    file: 'src/kv/store/migration/split-fork.ts',
+    find: 'child.revision = frozen.revision;',
+    replace: '',
+    caughtBy: 'split inheritance',
+    seed: 15,
+  },
+  {
+    name: 'split-takes-later-clock',
+    property: 'the first state of a new shard does not depend on the index of the checkpoint',
+    file: 'src/kv/store/migration/split-fork.ts',
+    find: 'child.clockMs = frozen.clockMs;',
+    replace: 'child.clockMs = source.clockMs;',
+    caughtBy: 'split inheritance',
+    seed: 15,
+  },
+  {
+    name: 'split-not-confirmed',
+    property: 'the source keeps the slots until a majority of the new shard has them',
+    file: 'src/kv/migration/split-source.ts',
+    find: 'await shardClient.page(to, [probe], CONFIRM_TIMEOUT_MS)',
+    replace: "{ kind: 'installed', index: frozen.index, sums: frozen }",
+    seed: 15,
+  },
+
   // Two-phase commit
   {
     name: 'decision-forgotten-early',
