@@ -593,7 +593,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'child.clockMs = frozen.clockMs;',
     replace: 'child.clockMs = source.clockMs;',
     caughtBy: 'split inheritance',
-    seed: 15,
+    seed: 1,
   },
   {
     name: 'split-not-confirmed',

@@ -24,6 +24,7 @@ import { drawFaults, type Fault } from '../faults/catalog.js';
 import { lostFinishes } from '../faults/client/lost-finishes.js';
 import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
+import { lateForks } from '../faults/migration/late-forks.js';
 import { SmallBatches } from '../faults/migration/small-batches.js';
 import { Nemesis } from '../faults/nemesis.js';
 import { runFinalAdminOperation } from '../final-checks/final-admin-operation.js';
@@ -167,8 +168,9 @@ export class Simulation {
     const batches = new SmallBatches(this.#random.fork('small batches'));
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
     const finishes = lostFinishes(this.#random.fork('lost finishes'));
+    const forks = lateForks(this.#random.fork('late forks'));
     const holds = lateHolds(nodes, this.#random.fork('late holds'));
-    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [finishes, holds]))));
+    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [finishes, forks, holds]))));
     workload.close();
     if (this.#violation === null) {
       const verdict = checkLinearizable(registerModel, history.operations());
