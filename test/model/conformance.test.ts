@@ -224,6 +224,7 @@ describe('simulator guards table and code', () => {
   it('agree on every command in every slot state', () => {
     const done: Readonly<Record<string, string>> = {
       freeze: 'frozen',
+      split: 'frozen',
       install: 'installed',
       thaw: 'thawed',
       abort_import: 'aborted',

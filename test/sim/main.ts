@@ -132,7 +132,8 @@ async function runMany(next: () => SeedRun | undefined): Promise<number> {
   const wallSeconds = (performance.now() - started) / 1000;
   console.log(
     `${done} seeds, ${(simulatedMs / 1000).toFixed(0)} simulated seconds in ${wallSeconds.toFixed(0)} ` +
-      `s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations, ${describeCoverage(coverage)}`,
+      `s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations, ` +
+      describeCoverage(coverage),
   );
   console.log(`sim: ${done - failed.length} passed, ${failed.length} failed`);
   return failed.length === 0 ? 0 : 1;

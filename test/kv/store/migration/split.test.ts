@@ -63,8 +63,9 @@ it.each<[string, KvCommand[], string]>([
 it('keeps its encoding', () => {
   const bytes = encodeCommand(SPLIT, 0);
   expect(decodeCommand(bytes)).toMatchObject({ command: SPLIT });
-  expect(bytes.toString('hex')).toMatchInlineSnapshot(
-    `"013600000000000000000000000000001440000000000000f03f00000000000000400100873c873c01000000000000000000f03f02006e31"`,
+  expect(bytes.toString('hex')).toBe(
+    '013600000000000000000000000000001440000000000000f03f0000000000000040' +
+      '0100873c873c01000000000000000000f03f02006e31',
   );
 });
 
