@@ -383,7 +383,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/migration/progress-recorder.ts',
     find: 'if (this.#isResumable) await this.#record();',
     replace: '',
-    seed: 6,
+    seed: 60,
   },
   {
     name: 'resumed-copy-skips-keys',
@@ -391,7 +391,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/store/migration/record-export.ts',
     find: 'this.#rows[0]?.key ?? this.#unread[0]?.gte ?? null',
     replace: 'this.#unread[0]?.gte ?? null',
-    seed: 6,
+    seed: 60,
   },
   {
     name: 'unfreeze-before-abort',
