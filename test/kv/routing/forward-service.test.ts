@@ -77,7 +77,14 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     isReadyLeader: true,
     leaderNode: 'n1',
     stalenessMs: () => 0,
-    machine: { txns: new TxnTable(), level: 0, clockMs: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
+    machine: {
+      txns: new TxnTable(),
+      level: 0,
+      clockMs: 77,
+      serves: () => true,
+      load: () => false,
+      lookup: () => ({ kind: 'missing' }),
+    },
     propose: (data: Buffer, waiter: ProposalWaiter) => proposed.push({ data, waiter }),
     read: (waiter: ReadWaiter) => reads.push(waiter),
     ...replica,
@@ -222,6 +229,7 @@ describe('serveForwarded', () => {
       serves: () => false,
       stateOf: () => 0,
       moveOf: () => 0,
+      load: () => false,
       lookup: () => NOT_SERVED,
     };
     const gone = setup({ machine: none });

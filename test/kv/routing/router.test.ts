@@ -47,6 +47,7 @@ class FakeReplica {
   readonly machine = {
     clockMs: 0,
     txns: new TxnTable(),
+    load: () => false,
     lookup: () => this.found,
     serves: () => this.notServing === null,
     stateOf: () => this.notServing!.state,

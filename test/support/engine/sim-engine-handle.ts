@@ -102,7 +102,12 @@ export class SimEngine implements StateEngine {
   async getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
     this.#assertOpen();
     const values = keys.map((key) => this.#read(key));
-    return this.#after('read', () => values);
+    // As in LevelDB, a stall does not delay lookups.
+    return new Promise((resolve) => {
+      this.#later('read', () => {
+        if (this.#state !== 'crashed') resolve(values);
+      });
+    });
   }
 
   async write(ops: readonly EngineOp[]): Promise<void> {

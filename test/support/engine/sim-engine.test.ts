@@ -224,6 +224,7 @@ describe('SimEngines', () => {
     await new Promise((resolve) => setImmediate(resolve));
     expect(written).toBe(false);
     expect(engine.get(Buffer.from('n'))?.toString()).toBe('1');
+    expect(String(await engine.getMany([Buffer.from('n')]))).toBe('1');
     engines.resume('e');
     await writing;
     const full = new Error('no space left');

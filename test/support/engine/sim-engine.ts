@@ -173,7 +173,7 @@ export class SimEngines implements StateEngines {
     this.#open(name).fail(error);
   }
 
-  /** Nothing but `get` completes until `resume`. */
+  /** Only `get` and `getMany` complete until `resume`. */
   stall(name: string): void {
     this.#open(name).stall();
   }
