@@ -126,7 +126,7 @@ export class ClusterClock {
     return Math.floor(Math.min(Math.max(this.#clock.wallMs(), median - MAX_SKEW_MS), median + MAX_SKEW_MS));
   }
 
-  /** The median of all nodes' clocks. Nodes agree on it more closely than on `nowMs`, but it varies with each sample. */
+  /** The median of all nodes' clocks. Nodes agree on it more closely than on `nowMs`, but it jitters. */
   medianMs(): number {
     const now = this.#clock.monotonicMs();
     if (now >= this.#nextExpiryMs) this.#rebuildOffsets(now);

@@ -89,8 +89,9 @@ export async function openNodeContext(
   const maps = new ShardMapCache(pledge);
   const clusterClock = new ClusterClock(clock, () => (maps.map?.nodes.length ?? setup.bootstrap?.nodes.size ?? 1) - 1);
   const clusterMs = () => clusterClock.medianMs();
-  const rateController = new RateController({ clock, settings: setup.throttle, clusterMs, busyMs });
-  const throttle = new Throttle({ clock, controller: rateController, isCuttingOver: () => hasFrozenSlots(host) });
+  const isCuttingOver = () => hasFrozenSlots(host);
+  const rateController = new RateController({ clock, settings: setup.throttle, clusterMs, busyMs, isCuttingOver });
+  const throttle = new Throttle({ clock, controller: rateController, isCuttingOver });
   const host: ReplicaHost = await ReplicaHost.open({
     clock,
     random,

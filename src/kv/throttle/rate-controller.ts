@@ -27,11 +27,13 @@ const MIN_TARGET_MS = 2;
 const SATURATED = 0.9;
 /** The relative growth of the rate in a tick without slow requests. */
 const GAIN = 0.03;
-/** Limits the decrease, as a multiple of `GAIN`, because a stall of the machine may have nothing to do with the work. */
+/** Limits the decrease, as a multiple of `GAIN`, because a stall may have nothing to do with the work. */
 const MAX_DECREASE = 2.5;
-/** Until an excess of slow requests has been made up for, the rate grows this many times more slowly. */
-const CAUTION = 3;
+/** Until an excess of slow requests has been made up for, the rate grows more slowly. */
+const OVERDRAWN_SPEED = 1 / 3;
 const MAX_OVERDRAFT_TICKS = 120;
+/** With fewer elevated requests than this, the target is far away and that caution is not needed. */
+const CALM_SHARE = 0.01;
 /** The rate does not grow beyond this multiple of the work done, since nothing shows that it would be harmless. */
 const MAX_HEADROOM = 1.5;
 const INITIAL_RATE = 4 * 1024 * 1024;
@@ -48,6 +50,8 @@ export const throttleReportSchema = z.object({
   /** The sender's client requests in the last second, and how many of them missed its target. */
   requests: z.number().min(0),
   slow: z.number().min(0),
+  /** Those that took more than half of the target. */
+  elevated: z.number().min(0),
   /** The recent ticks in which the sender did background work. */
   worked: z.array(z.int()).max(64),
 });
@@ -60,6 +64,8 @@ interface RateControllerOptions {
   readonly clusterMs: () => number;
   /** Total time that the event loop has been busy. */
   readonly busyMs: () => number;
+  /** A cutover or split is not charged, but the node is not at rest either. */
+  readonly isCuttingOver: () => boolean;
 }
 
 interface Tick {
@@ -68,6 +74,7 @@ interface Tick {
   readonly busyAtStartMs: number;
   readonly latencies: LatencyHistogram;
   slow: number;
+  elevated: number;
   cost: number;
   /** No node is known to have done background work. */
   isQuiet: boolean;
@@ -129,6 +136,7 @@ export class RateController {
     // Without a target, a request neither raises nor lowers the rate.
     if (this.targetMs === null) tick.slow += SLOW_BUDGET;
     else if (latencyMs > this.targetMs) tick.slow++;
+    if (latencyMs > (this.targetMs ?? 0) / 2) tick.elevated++;
   }
 
   recordWork(cost: number): void {
@@ -142,6 +150,7 @@ export class RateController {
     return {
       requests: sum(window, ({ latencies }) => latencies.total),
       slow: sum(window, ({ slow }) => slow),
+      elevated: sum(window, ({ elevated }) => elevated),
       worked: this.#ticks.filter(({ cost }) => cost > 0).map(({ number }) => number),
     };
   }
@@ -163,36 +172,40 @@ export class RateController {
       busyAtStartMs: busyMs(),
       latencies: new LatencyHistogram(),
       slow: 0,
+      elevated: 0,
       cost: 0,
       isQuiet: true,
     };
   }
 
   #tick(): void {
+    if (this.#options.isCuttingOver()) this.recordWork(1);
     const now = this.#newTick();
     this.#ticks = [now, ...this.#ticks.slice(0, HISTORY_TICKS)];
     for (const [node, { receivedMs }] of this.#reports) {
       if (now.startedMs - receivedMs > HISTORY_TICKS * TICK_MS) this.#reports.delete(node);
     }
     const reports = [this.report(), ...this.#reports.values()];
-    const requests = sum(reports, (report) => report.requests);
-    this.#hasClients = requests > 0;
-    if (this.#hasClients && !this.isProbing) this.#adjustRate(sum(reports, ({ slow }) => slow) / requests, now);
+    this.#hasClients = reports.some(({ requests }) => requests > 0);
+    if (this.#hasClients && !this.isProbing) this.#adjustRate(reports, now);
     this.#updateTarget(now.startedMs);
     const isStale = this.#ticksSinceRest > PROBE_PERIOD_TICKS / 2;
     this.isProbing = this.#hasClients && isStale && now.number % PROBE_PERIOD_TICKS < PROBE_TICKS;
   }
 
-  #adjustRate(slowShare: number, now: Tick): void {
+  #adjustRate(reports: readonly ThrottleReport[], now: Tick): void {
+    const shareOf = (count: 'slow' | 'elevated'): number =>
+      sum(reports, (report) => report[count]) / sum(reports, ({ requests }) => requests);
     const window = this.#window();
     const { startedMs, busyAtStartMs } = window.at(-1)!;
     const isSaturated = now.busyAtStartMs - busyAtStartMs > SATURATED * (now.startedMs - startedMs);
-    const error = isSaturated ? -MAX_DECREASE : 1 - slowShare / SLOW_BUDGET;
+    const error = isSaturated ? -MAX_DECREASE : 1 - shareOf('slow') / SLOW_BUDGET;
     this.#overdraftTicks = Math.min(MAX_OVERDRAFT_TICKS, Math.max(0, this.#overdraftTicks - error));
     const peakRate = (1_000 * Math.max(...window.map(({ cost }) => cost))) / TICK_MS;
     // A trickle of work does not explain slow requests, and must not lower the rate for the next job.
     if (error > 0 ? this.#rate > MAX_HEADROOM * peakRate : peakRate < this.minRate / 2) return;
-    const change = error > 0 && this.#overdraftTicks > 0 ? error / CAUTION : Math.max(-MAX_DECREASE, error);
+    const speed = this.#overdraftTicks > 0 && shareOf('elevated') >= CALM_SHARE ? OVERDRAWN_SPEED : 1;
+    const change = error > 0 ? error * speed : Math.max(-MAX_DECREASE, error);
     this.#rate = Math.max(this.minRate, this.#rate * Math.exp(GAIN * change));
   }
 

@@ -14,7 +14,7 @@ const MAX_ATTEMPTS = 2;
 export interface AutoSplitterOptions {
   readonly clock: Clock;
   readonly event: DriverEvents;
-  /** Adds statistics and `splitSources` to a request. Returns the reason instead if a split by checkpoint is impossible. */
+  /** Adds statistics and `splitSources` to a request. Returns the reason instead if a split is impossible. */
   readonly prepareSplit: (spec: ReshardSpec) => Promise<ReshardSpec | string>;
 }
 

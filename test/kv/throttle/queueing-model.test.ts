@@ -13,6 +13,7 @@ class Model {
   readonly #clock = new SimClock(this.#scheduler);
   readonly #random = new SimRandom(1);
   utilization = 0;
+  isCuttingOver = false;
   /** Only this node has clients. */
   readonly gateway = this.#controller();
   readonly worker = this.#controller();
@@ -65,6 +66,7 @@ class Model {
     const controller = new RateController({
       clock,
       settings: { minRateBytes: MIN_ROWS_PER_S * 1_024, latencyPercent: 200 },
+      isCuttingOver: () => this.isCuttingOver,
       clusterMs: () => clock.wallMs(),
       busyMs: () => this.utilization * clock.monotonicMs(),
     });
@@ -152,4 +154,18 @@ it('does the minimum on a saturated node, despite the probes', async () => {
   const { model } = await working(Object.assign(new Model(), { utilization: 1 }));
   await model.run(10);
   expect((await model.run(60)).rowsPerS / MIN_ROWS_PER_S).toBeCloseTo(1, 1);
+});
+
+it('does not take the latency during a cutover for the latency at rest', async () => {
+  const model = new Model();
+  await model.run(30);
+  await Object.assign(model, { isCuttingOver: true, networkMs: 100 }).run(8);
+  expect(model.gateway.targetMs).toBeLessThan(20);
+});
+
+it('leaves the minimum quickly once latency is far below the target', async () => {
+  const { model } = await working(Object.assign(new Model(), { networkMs: 30 }));
+  await Object.assign(model, { networkMs: 100 }).run(6);
+  await Object.assign(model, { networkMs: 10 }).run(15);
+  expect((await model.run(3)).rowsPerS).toBeGreaterThan(4 * MIN_ROWS_PER_S);
 });
