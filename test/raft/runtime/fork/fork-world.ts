@@ -7,7 +7,7 @@ import { World, type WorldNode } from '../world.js';
 export const CHILD = 8;
 
 /** The ids differ from the source's, so that an inherited configuration is noticed. */
-export const MEMBERS = [1, 2, 3].map((i) => ({ id: 10 + i, node: `n${i}` }));
+const MEMBERS = [1, 2, 3].map((i) => ({ id: 10 + i, node: `n${i}` }));
 
 const prepare: Fork['prepare'] = async (engine, rows) => {
   if (!engine.get(registerKey('fork'))?.length) return false;
