@@ -8,7 +8,7 @@ import type { SlotSizes } from '../model/slot-stats.js';
 import type { PlanDraft } from './plan-draft.js';
 import { forecastOf, type PlanForecast, type PlanThroughput, SPLIT_COST_DEFAULT } from './plan-forecast.js';
 
-/** Unthrottled snapshot transfer, on the same machine as `THROUGHPUT_DEFAULT`. */
+/** Rough estimates for an unthrottled snapshot transfer. */
 const SNAPSHOT_KEYS_PER_S = 50_000;
 const SNAPSHOT_BYTES_PER_S = 32 * 1024 * 1024;
 /** A key has a record and an entry in the slot index. */
