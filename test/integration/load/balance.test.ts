@@ -119,6 +119,7 @@ it('omits slots from a balance preview that a running plan has already moved', a
     shards: { slotStats: async () => [] },
     controller: { pace: async () => null, map: async () => ({ map: moved, retired: [] }) },
     maps: { map: null },
+    throttle: { forecastMs: () => 0 },
   } as unknown as AdminContext;
   const limits = { max_pause_ms: null, maxRate: null };
   const shown = async (slots: readonly [number, number]) =>

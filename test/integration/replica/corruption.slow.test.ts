@@ -130,7 +130,9 @@ describe('running out of file handles', () => {
     const members = cluster.node(outsider).maps.membersOf(1);
     // A node without a replica tries this member first while the leader is unknown.
     const node = where.onLeader ? cluster.leaderOf(1)! : members[1]!;
-    cluster.replica(node, 1).engine.get = () => {
+    const replica = cluster.replica(node, 1);
+    await cluster.settle(replica.settled());
+    replica.engine.getMany = async () => {
       throw new Error('IO error: 000005.ldb: Too many open files');
     };
     for (const key of KEYS) {

@@ -39,7 +39,10 @@ describe.each([
     await cluster.until(() => cluster.nodes.every(({ host }) => host.get(group)!.applied === lastIndex), 'followers');
     vi.spyOn(leader.machine, 'screen').mockReturnValueOnce(null);
     for (const id of cluster.machines.keys()) {
-      if (id !== older) vi.spyOn(cluster.replica(id, group).machine, 'apply').mockReturnValueOnce({ kind: 'ok' });
+      if (id === older) continue;
+      const { machine } = cluster.replica(id, group);
+      if (machine.prepare !== undefined) vi.spyOn(machine, 'prepare').mockReturnValueOnce(null);
+      vi.spyOn(machine, 'apply').mockReturnValueOnce({ kind: 'ok' });
     }
     await cluster.settle(propose(leader, data));
     await expectUnsupported(cluster, older, group, `log entry ${lastIndex + 1}`);

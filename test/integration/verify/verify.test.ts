@@ -1,5 +1,6 @@
 /** Replica and plan verification on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
+import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
 import { recordKey, slotIndexKey } from '../../../src/kv/store/format/key-layout.js';
 import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
@@ -139,6 +140,7 @@ describe('plan receipts', () => {
   it('reveal a record left on the source', async () => {
     const { cluster, plan, keys } = await moved();
     const victim = followerOf(cluster, 1);
+    await cluster.until(() => kvMachineOf(cluster.replica(victim, 1)).unowned.phase === null, 'the cleanup');
     const key = Buffer.from(keys[0]!);
     const fields = { slot: slotOfKey(key), contentType: 'text/plain', revision: 3, version: 1, expiresMs: 0 };
     await tamper(

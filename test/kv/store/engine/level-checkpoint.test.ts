@@ -3,9 +3,13 @@ import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/store/engine/index.js';
 import type { EngineSnapshot, StateEngine, StateEngines } from '../../../../src/raft/index.js';
+
+// Test files share modules, so the engine may already be loaded without the mock.
+vi.hoisted(() => vi.resetModules());
+afterAll(() => vi.resetModules());
 
 vi.mock('node:fs/promises', async (original) => {
   const actual = await original<typeof fs>();
