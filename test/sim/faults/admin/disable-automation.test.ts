@@ -33,7 +33,9 @@ describe('DisableAutomation', () => {
     off.begin();
     await scheduler.runFor(5_000);
     expect(off.finished).toBe(false);
-    expect(new Set(requests)).toEqual(new Set(['balance {"auto":false}', 'settings {"rebuild_after":null}']));
+    expect(new Set(requests)).toEqual(
+      new Set(['balance {"auto":false}', 'settings {"rebuild_after":null,"auto_split_bytes":null}']),
+    );
     await scheduler.runFor(2_000);
     expect(off.finished).toBe(true);
     expect(scheduler.idle).toBe(true);
