@@ -1,6 +1,6 @@
 /**
  * Copies an open LevelDB database. Tables are hard-linked, because LevelDB never modifies them or reuses their numbers.
- * The logs are copied and the MANIFEST is written anew. Neither is synced: opening the copy replaces both durably.
+ * The logs are copied and the MANIFEST is rewritten. Neither is synced: opening the copy replaces both durably.
  *
  * Writes pause only while the logs are copied. Reads and compactions continue throughout.
  */
