@@ -12,6 +12,7 @@ const LAYERS = {
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
     'api client console config tls resources store rpc throttle cluster peers auth replica compaction cleanup load routing txn watch transfer migration verify recovery backup monitor admin telemetry http node embedded cli',
+  'src/kv/admin': 'status members plans',
   'src/kv/console': 'styles lib ui cluster overview reshard keys shell',
   'src/kv/store': 'engine format state commands txn migration verify recovery backup',
 };

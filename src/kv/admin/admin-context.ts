@@ -31,7 +31,7 @@ import type { ClusterCapacity } from '../resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { Throttle } from '../throttle/throttle.js';
 import type { VerifyService } from '../verify/verify-service.js';
-import type { SplitSpace } from './split-space.js';
+import type { SplitSpace } from './plans/split-space.js';
 
 export interface AdminContext {
   readonly self: NodeId;

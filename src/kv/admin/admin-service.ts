@@ -5,14 +5,14 @@ import { ok } from '../api/result.js';
 import { accessHandlers } from './access-handlers.js';
 import type { AdminContext } from './admin-context.js';
 import { backupHandlers } from './backup-handlers.js';
-import { balanceHandlers } from './balance-handlers.js';
-import { clusterHandlers } from './cluster-handlers.js';
 import { compactionHandlers } from './compaction-handlers.js';
-import { memberHandlers } from './member-handlers.js';
-import { planHandlers } from './plan-handlers.js';
-import { readiness } from './readiness.js';
+import { memberHandlers } from './members/member-handlers.js';
+import { balanceHandlers } from './plans/balance-handlers.js';
+import { planHandlers } from './plans/plan-handlers.js';
 import { restoreHandlers } from './restore-handlers.js';
 import { settingsHandlers } from './settings-handlers.js';
+import { clusterHandlers } from './status/cluster-handlers.js';
+import { readiness } from './status/readiness.js';
 import { upgradeHandlers } from './upgrade-handlers.js';
 
 export function createAdminService(context: AdminContext): AdminService {

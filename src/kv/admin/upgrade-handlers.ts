@@ -7,7 +7,7 @@ import { pledgeMethod } from '../cluster/level-pledge.js';
 import { Deadline } from '../rpc/deadline.js';
 import { delay } from '../rpc/waiting.js';
 import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from './admin-context.js';
-import { upgradeView } from './upgrade-view.js';
+import { upgradeView } from './status/upgrade-view.js';
 
 const POLL_MS = 50;
 /** Reserved for sending the response. */

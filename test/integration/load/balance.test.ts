@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest';
 import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
-import { dryRunBalance } from '../../../src/kv/admin/dry-run.js';
+import { dryRunBalance } from '../../../src/kv/admin/plans/dry-run.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { mapOf } from '../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';

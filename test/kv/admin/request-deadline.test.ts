@@ -1,7 +1,7 @@
 /** All steps of a membership request share one deadline. */
 import { describe, expect, it } from 'vitest';
 import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
-import { memberHandlers } from '../../../src/kv/admin/member-handlers.js';
+import { memberHandlers } from '../../../src/kv/admin/members/member-handlers.js';
 import type { ControllerClient, ControllerOutcome } from '../../../src/kv/cluster/controller-client.js';
 import type { MembersResponse } from '../../../src/kv/cluster/controller-methods.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';

@@ -1,9 +1,9 @@
 /** Converts a node of the shard map to its API form, with its health as seen from this node. */
-import type { NodeId } from '../../raft/index.js';
-import { isReplacing, type NodeEntry, type ShardMap } from '../../shardctrl/index.js';
-import { CERTIFICATE_DAYS, DAY_MS } from '../api/certificate-days.js';
-import type { NodeView } from '../api/index.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { NodeId } from '../../../raft/index.js';
+import { isReplacing, type NodeEntry, type ShardMap } from '../../../shardctrl/index.js';
+import { CERTIFICATE_DAYS, DAY_MS } from '../../api/certificate-days.js';
+import type { NodeView } from '../../api/index.js';
+import type { NodeLiveness } from '../../peers/node-liveness.js';
 
 export function nodeView(node: NodeEntry, map: ShardMap, liveness: NodeLiveness, self: NodeId): NodeView {
   const { id, http, peer, labels } = node;

@@ -5,7 +5,7 @@
  */
 
 import * as z from 'zod';
-import type { DiskSpace, GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
+import type { DiskSpace, GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
 import {
   activeLevel,
   draftReshard,
@@ -17,12 +17,12 @@ import {
   type ReshardSpec,
   type ShardMap,
   shardName,
-} from '../../shardctrl/index.js';
-import { stateBytesOf } from '../compaction/compactor.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
-import type { ClusterCapacity } from '../resources/cluster-capacity.js';
-import type { Rpc } from '../rpc/rpc.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
+} from '../../../shardctrl/index.js';
+import { stateBytesOf } from '../../compaction/compactor.js';
+import type { NodeLiveness } from '../../peers/node-liveness.js';
+import type { ClusterCapacity } from '../../resources/cluster-capacity.js';
+import type { Rpc } from '../../rpc/rpc.js';
+import { defineMethod, Method } from '../../rpc/typed-rpc.js';
 
 /** A node that takes longer is assumed to have enough space. */
 const TIMEOUT_MS = 1_000;

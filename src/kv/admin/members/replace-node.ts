@@ -1,12 +1,12 @@
 /** Handles the request to replace a node. It checks the preconditions; the controller's leader does the rest. */
-import type { NodeId } from '../../raft/index.js';
-import { checkReplaceable, isReplacing, type ShardMap } from '../../shardctrl/index.js';
-import type { ReplacementView } from '../api/index.js';
-import { type Failure, fail, ok, type Result } from '../api/result.js';
-import { Deadline } from '../rpc/deadline.js';
-import { delay } from '../rpc/waiting.js';
-import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from './admin-context.js';
-import { nodeView } from './node-view.js';
+import type { NodeId } from '../../../raft/index.js';
+import { checkReplaceable, isReplacing, type ShardMap } from '../../../shardctrl/index.js';
+import type { ReplacementView } from '../../api/index.js';
+import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import { Deadline } from '../../rpc/deadline.js';
+import { delay } from '../../rpc/waiting.js';
+import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from '../admin-context.js';
+import { nodeView } from '../status/node-view.js';
 
 const POLL_MS = 100;
 /** Long enough for a heartbeat that was sent before the node stopped to arrive. */

@@ -1,15 +1,15 @@
 /** Tests the controller traffic caused by `GET /v1/cluster`, which clients call every few seconds. */
 
 import { expect, it } from 'vitest';
-import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
-import { ClusterReporter } from '../../../src/kv/admin/cluster-reporter.js';
-import { ControllerClient, type ControllerClientOptions } from '../../../src/kv/cluster/controller-client.js';
-import { serveController } from '../../../src/kv/cluster/controller-service.js';
-import type { Handler } from '../../../src/kv/rpc/rpc.js';
-import { Method } from '../../../src/kv/rpc/typed-rpc.js';
-import { MemoryController } from '../../shardctrl/support/memory-controller.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { stubRpc } from '../rpc/stub-rpc.js';
+import type { AdminContext } from '../../../../src/kv/admin/admin-context.js';
+import { ClusterReporter } from '../../../../src/kv/admin/status/cluster-reporter.js';
+import { ControllerClient, type ControllerClientOptions } from '../../../../src/kv/cluster/controller-client.js';
+import { serveController } from '../../../../src/kv/cluster/controller-service.js';
+import type { Handler } from '../../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
+import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { stubRpc } from '../../rpc/stub-rpc.js';
 
 /** Returns the bytes that the controller's leader n1 sends to n2 for one report. */
 async function bytesFor(controller: MemoryController): Promise<number> {

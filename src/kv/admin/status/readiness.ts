@@ -3,10 +3,10 @@
  * is being rebuilt. The last condition makes a rolling restart wait until full redundancy is restored.
  */
 
-import type { GroupId } from '../../raft/index.js';
-import { groupLabel, rebuildsOf } from '../../shardctrl/index.js';
-import type { ReadinessView } from '../api/index.js';
-import type { AdminContext } from './admin-context.js';
+import type { GroupId } from '../../../raft/index.js';
+import { groupLabel, rebuildsOf } from '../../../shardctrl/index.js';
+import type { ReadinessView } from '../../api/index.js';
+import type { AdminContext } from '../admin-context.js';
 
 export function readiness(context: AdminContext): ReadinessView {
   const { maps, readmission } = context;

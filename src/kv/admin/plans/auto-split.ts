@@ -1,7 +1,7 @@
 /** Prepares an automatic split with the same checks as an operator's reshard. */
-import type { ReshardSpec } from '../../shardctrl/index.js';
-import { Deadline } from '../rpc/deadline.js';
-import type { AdminContext } from './admin-context.js';
+import type { ReshardSpec } from '../../../shardctrl/index.js';
+import { Deadline } from '../../rpc/deadline.js';
+import type { AdminContext } from '../admin-context.js';
 import { draftWithinCapacity, prepareReshard } from './dry-run.js';
 
 const TIMEOUT_MS = 5_000;

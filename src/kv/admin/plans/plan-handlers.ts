@@ -8,14 +8,14 @@ import {
   parseShardName,
   parseSlots,
   type ReshardSpec,
-} from '../../shardctrl/index.js';
-import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../api/index.js';
-import { fail, ok, type Result } from '../api/result.js';
-import { cleanupStatus } from '../cleanup/cleanup-methods.js';
-import type { PlanReport } from '../cluster/controller-methods.js';
-import { noShard } from '../cluster/no-shard.js';
-import { Deadline } from '../rpc/deadline.js';
-import { type AdminContext, controllerTimeout, downNodes, noPlan, propose, rejectedCommand } from './admin-context.js';
+} from '../../../shardctrl/index.js';
+import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { cleanupStatus } from '../../cleanup/cleanup-methods.js';
+import type { PlanReport } from '../../cluster/controller-methods.js';
+import { noShard } from '../../cluster/no-shard.js';
+import { Deadline } from '../../rpc/deadline.js';
+import { type AdminContext, controllerTimeout, downNodes, noPlan, propose, rejectedCommand } from '../admin-context.js';
 import { dryRunMove, dryRunReshard, prepareReshard } from './dry-run.js';
 import { planView, receiptsView } from './plan-view.js';
 

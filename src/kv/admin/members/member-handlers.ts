@@ -3,7 +3,7 @@
  * that the change is feasible and records it in the controller's log; the controller's leader carries it out.
  */
 
-import type { NodeId } from '../../raft/index.js';
+import type { NodeId } from '../../../raft/index.js';
 import {
   type ControllerCommand,
   hasMajority,
@@ -14,15 +14,22 @@ import {
   type ShardMap,
   ShardUnavailable,
   shardName,
-} from '../../shardctrl/index.js';
-import type { Handlers, LeaderView, MembersRequest, MembersView, memberRoutes, NodeView } from '../api/index.js';
-import { type Failure, fail, ok, type Result } from '../api/result.js';
-import { noShard } from '../cluster/no-shard.js';
-import { replaceHint } from '../peers/readmission.js';
-import { Deadline } from '../rpc/deadline.js';
-import { delay, withTimeout } from '../rpc/waiting.js';
-import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand, unconfirmed } from './admin-context.js';
-import { nodeView } from './node-view.js';
+} from '../../../shardctrl/index.js';
+import type { Handlers, LeaderView, MembersRequest, MembersView, memberRoutes, NodeView } from '../../api/index.js';
+import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import { noShard } from '../../cluster/no-shard.js';
+import { replaceHint } from '../../peers/readmission.js';
+import { Deadline } from '../../rpc/deadline.js';
+import { delay, withTimeout } from '../../rpc/waiting.js';
+import {
+  type AdminContext,
+  controllerTimeout,
+  noMap,
+  propose,
+  rejectedCommand,
+  unconfirmed,
+} from '../admin-context.js';
+import { nodeView } from '../status/node-view.js';
 import { replaceNode } from './replace-node.js';
 
 /** How long to search for a shard's leader before reporting `no_leader`. */

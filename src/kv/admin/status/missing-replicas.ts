@@ -1,5 +1,5 @@
 /** Lists the replicas on nodes that are down, and explains whether and when each will be rebuilt. */
-import type { NodeId } from '../../raft/index.js';
+import type { NodeId } from '../../../raft/index.js';
 import {
   DRIVER_DEFAULTS,
   groupLabel,
@@ -10,12 +10,12 @@ import {
   rebuildView,
   SETTINGS_DEFAULT,
   type ShardMap,
-} from '../../shardctrl/index.js';
-import { formatDuration } from '../api/duration.js';
-import type { MissingReplicaView } from '../api/index.js';
-import type { MembersResponse, PlanShards } from '../cluster/controller-methods.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
-import type { AdminContext } from './admin-context.js';
+} from '../../../shardctrl/index.js';
+import { formatDuration } from '../../api/duration.js';
+import type { MissingReplicaView } from '../../api/index.js';
+import type { MembersResponse, PlanShards } from '../../cluster/controller-methods.js';
+import type { NodeLiveness } from '../../peers/node-liveness.js';
+import type { AdminContext } from '../admin-context.js';
 
 /** True if any replica is on a node that this node considers down. */
 export function anyDown(map: ShardMap, liveness: Pick<NodeLiveness, 'state'>, self: NodeId): boolean {

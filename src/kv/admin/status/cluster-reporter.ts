@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import type { GroupId, NodeId, Replica } from '../../raft/index.js';
+import type { GroupId, NodeId, Replica } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
   countSlots,
@@ -18,20 +18,20 @@ import {
   type ShardEntry,
   type ShardMap,
   shardName,
-} from '../../shardctrl/index.js';
-import { lastBackup } from '../api/admin/backup.js';
-import { balanceSummary } from '../api/admin/balance.js';
-import type { ClusterView, NodeView } from '../api/index.js';
-import { lastBackupOf } from '../backup/cut/last-backup.js';
-import type { PlanShards } from '../cluster/controller-methods.js';
-import { balanceLine, roundedRate } from '../load/balance-view.js';
-import { kvMachineOf } from '../replica/state-access.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import { delay } from '../rpc/waiting.js';
-import type { AdminContext } from './admin-context.js';
+} from '../../../shardctrl/index.js';
+import { lastBackup } from '../../api/admin/backup.js';
+import { balanceSummary } from '../../api/admin/balance.js';
+import type { ClusterView, NodeView } from '../../api/index.js';
+import { lastBackupOf } from '../../backup/cut/last-backup.js';
+import type { PlanShards } from '../../cluster/controller-methods.js';
+import { balanceLine, roundedRate } from '../../load/balance-view.js';
+import { kvMachineOf } from '../../replica/state-access.js';
+import { defineMethod, Method } from '../../rpc/typed-rpc.js';
+import { delay } from '../../rpc/waiting.js';
+import type { AdminContext } from '../admin-context.js';
+import { restoreView } from '../restore-handlers.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { certificateWarnings, nodeView } from './node-view.js';
-import { restoreView } from './restore-handlers.js';
 import { upgradeView } from './upgrade-view.js';
 
 const replicaSchema = z.object({

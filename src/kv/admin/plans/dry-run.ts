@@ -19,13 +19,13 @@ import {
   type SlotStatsSnapshot,
   shardName,
   THROUGHPUT_DEFAULT,
-} from '../../shardctrl/index.js';
-import type { PlanView, ReshardRequest } from '../api/index.js';
-import { fail, ok, type Result } from '../api/result.js';
-import type { MapResponse } from '../cluster/controller-methods.js';
-import { noShard } from '../cluster/no-shard.js';
-import { Deadline } from '../rpc/deadline.js';
-import { type AdminContext, controllerTimeout, downNodes, noMap } from './admin-context.js';
+} from '../../../shardctrl/index.js';
+import type { PlanView, ReshardRequest } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import type { MapResponse } from '../../cluster/controller-methods.js';
+import { noShard } from '../../cluster/no-shard.js';
+import { Deadline } from '../../rpc/deadline.js';
+import { type AdminContext, controllerTimeout, downNodes, noMap } from '../admin-context.js';
 import { draftView } from './plan-view.js';
 import { collectSlotStats } from './slot-stats-collector.js';
 import { NO_SPLIT_SOURCES } from './split-space.js';

@@ -7,12 +7,12 @@ import {
   type ShardMap,
   shardName,
   slotOfKey,
-} from '../../shardctrl/index.js';
-import type { clusterRoutes, Handlers, MapView } from '../api/index.js';
-import { encodedKey } from '../api/key-json.js';
-import { fail, ok, type Result } from '../api/result.js';
-import { controllerMachineOf } from '../cluster/controller-service.js';
-import { type AdminContext, controllerTimeout, noMap } from './admin-context.js';
+} from '../../../shardctrl/index.js';
+import type { clusterRoutes, Handlers, MapView } from '../../api/index.js';
+import { encodedKey } from '../../api/key-json.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { controllerMachineOf } from '../../cluster/controller-service.js';
+import { type AdminContext, controllerTimeout, noMap } from '../admin-context.js';
 import { ClusterReporter } from './cluster-reporter.js';
 
 export function clusterHandlers(context: AdminContext): Handlers<typeof clusterRoutes> {

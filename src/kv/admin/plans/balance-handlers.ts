@@ -1,10 +1,10 @@
 /** Handles the routes that report load and rebalance overloaded shards. */
-import { type BalanceStatus, type PlanLimits, shardName } from '../../shardctrl/index.js';
-import type { balanceRoutes, Handlers, PlanView } from '../api/index.js';
-import { fail, ok, type Result } from '../api/result.js';
-import { balanceView, describeBalance } from '../load/balance-view.js';
-import { hotReport } from '../load/hot-view.js';
-import { type AdminContext, controllerTimeout, downNodes, noMap, propose, rejectedCommand } from './admin-context.js';
+import { type BalanceStatus, type PlanLimits, shardName } from '../../../shardctrl/index.js';
+import type { balanceRoutes, Handlers, PlanView } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { balanceView, describeBalance } from '../../load/balance-view.js';
+import { hotReport } from '../../load/hot-view.js';
+import { type AdminContext, controllerTimeout, downNodes, noMap, propose, rejectedCommand } from '../admin-context.js';
 import { dryRunBalance } from './dry-run.js';
 import { planLimits, proposePlanCommand } from './plan-handlers.js';
 

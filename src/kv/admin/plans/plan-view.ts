@@ -15,8 +15,8 @@ import {
   type SlotSizes,
   type StoredReceipt,
   shardName,
-} from '../../shardctrl/index.js';
-import type { PlanMoveView, PlanView, ReceiptsView } from '../api/index.js';
+} from '../../../shardctrl/index.js';
+import type { PlanMoveView, PlanView, ReceiptsView } from '../../api/index.js';
 import { endingOf } from './plan-ending.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
 
