@@ -182,7 +182,7 @@ export class SimDisk implements LogFiles {
   /** The directory as of its last sync. */
   #names = new Map<string, SimFile>();
   #capacityBytes = Number.POSITIVE_INFINITY;
-  #isShort = (): boolean => false;
+  #isShort: (reserveShare: number) => boolean = () => false;
   /** What a free-space check reports. */
   nearlyFull = false;
   readonly #syncedAgain: () => void;
@@ -250,7 +250,7 @@ export class SimDisk implements LogFiles {
       open: (name) => alive().open(name),
       remove: (name) => alive().remove(name),
       syncDirectory: () => alive().syncDirectory(),
-      isLowOnSpace: () => alive().isLowOnSpace(),
+      isLowOnSpace: (reserveShare) => alive().isLowOnSpace(reserveShare),
     };
   }
 
@@ -378,12 +378,12 @@ export class SimDisk implements LogFiles {
   }
 
   /** Reports low free space for as long as the predicate holds. */
-  lowOnSpaceWhile(isShort: () => boolean): void {
+  lowOnSpaceWhile(isShort: (reserveShare: number) => boolean): void {
     this.#isShort = isShort;
   }
 
-  isLowOnSpace(): boolean {
-    return this.#isShort();
+  isLowOnSpace(reserveShare: number): boolean {
+    return this.#isShort(reserveShare);
   }
 
   usedBytes(): number {

@@ -157,8 +157,8 @@ export class NodeLogFiles implements LogFiles {
     }
   }
 
-  isLowOnSpace(): boolean {
-    return freeSpaceRatio(this.directory) < 1;
+  isLowOnSpace(reserveShare: number): boolean {
+    return freeSpaceRatio(this.directory) < reserveShare;
   }
 
   #path(name: string): string {

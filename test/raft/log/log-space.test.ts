@@ -241,6 +241,40 @@ describe('a full disk', () => {
     expectAllIsThere(disk, driven);
   });
 
+  describe.each([
+    ['the last segment', 100],
+    ['an earlier segment', 135],
+  ])("at the engines' reserve, with garbage in %s", (_, last) => {
+    const options = { segmentBytes: 16 * SEGMENT_BYTES, zeroAheadBytes: 4096 };
+    const RESERVE_BYTES = 4 * SEGMENT_BYTES;
+
+    function blocked(freeBytes: number): { disk: SimDisk; driven: DrivenLog } {
+      const disk = new SimDisk({ random: new SimRandom('reserve') });
+      const driven = newLog(disk, options);
+      driven.durably(append(2, 2, 5000));
+      for (let at = 2; at <= last; at++) driven.durably(append(1, at, 1000));
+      const capacityBytes = disk.usedBytes() + freeBytes;
+      disk.lowOnSpaceWhile((share) => capacityBytes - disk.usedBytes() < share * RESERVE_BYTES);
+      expect(driven.write([append(1, last + 1, 10)])).toBe('full');
+      return { disk, driven };
+    }
+
+    it('resumes after a compaction', () => {
+      const { disk, driven } = blocked(0.8 * RESERVE_BYTES);
+      expect(driven.write([compact(1, last)])).toBe('ok');
+      expect(disk.list()).not.toContain(segmentName(1));
+      expectAllIsThere(disk, driven);
+    });
+
+    it('leaves half of the reserve alone', () => {
+      const { disk, driven } = blocked(0.2 * RESERVE_BYTES);
+      expect(driven.write([compact(1, last)])).toBe('full');
+      const segments = disk.list();
+      expect(driven.log.retry()).toBe('full');
+      expect(disk.list()).toEqual(segments);
+    });
+  });
+
   it('creates no segments for a write that cannot fit', () => {
     const disk = new SimDisk({ random: new SimRandom('rolls') });
     const driven = newLog(disk, { segmentBytes: 8 * SEGMENT_BYTES, zeroAheadBytes: 4096 });

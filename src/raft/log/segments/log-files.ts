@@ -22,12 +22,21 @@ export interface LogFiles {
   open(name: string): LogFile;
   remove(name: string): void;
   syncDirectory(): void;
-  /** True if the remaining space must be left to the state engines, which cannot wait for space as the log can. */
-  isLowOnSpace?(): boolean;
+  /** True if less than this share of the state engines' reserve is free. They cannot wait for space as the log can. */
+  isLowOnSpace?(reserveShare: number): boolean;
 }
 
 /** True for the only I/O errors that the log recovers from. */
 export function isDiskFull(error: unknown): boolean {
   const code = (error as { code?: unknown } | null)?.code;
   return code === 'ENOSPC' || code === 'EDQUOT';
+}
+
+const ZEROS = Buffer.alloc(256 * 1024);
+
+/** Fills the bytes `[from, to)` with zeros. */
+export function writeZeros(file: LogFile, from: number, to: number): void {
+  for (let at = from; at < to; at += ZEROS.length) {
+    file.write([ZEROS.subarray(0, Math.min(ZEROS.length, to - at))], at);
+  }
 }

@@ -9,7 +9,7 @@ import { BatchEncoder } from './batch-encoder.js';
 import { BlockedWrites } from './blocked-writes.js';
 import type { GroupTable, RecordPlace } from './group-table.js';
 import { LogFullError } from './log-error.js';
-import { isDiskFull, type LogFile, type LogFiles } from './log-files.js';
+import { isDiskFull, type LogFile, type LogFiles, writeZeros } from './log-files.js';
 import {
   BATCH_HEADER_BYTES,
   finishRecord,
@@ -37,7 +37,8 @@ export const DEFAULT_SEGMENT_BYTES = 64 * 1024 * 1024;
 export const DEFAULT_ZERO_AHEAD_BYTES = 256 * 1024;
 /** Bytes copied out of an old segment per step while the disk is full. */
 const FULL_COPY_BYTES = 1024 * 1024;
-const ZEROS = Buffer.alloc(256 * 1024);
+/** Copies free more space than they take, so they leave the engines only this share of their reserve. */
+const COPY_RESERVE_SHARE = 1 / 2;
 
 export interface OpenedLog {
   readonly log: SegmentedLog;
@@ -59,7 +60,7 @@ export class SegmentedLog {
   #synced = 0;
   #preambleEnd = SEGMENT_HEADER_BYTES;
   #endsWithMarker = false;
-  /** `maintain` empties the segments before this one. */
+  /** The segments before this one are being emptied. */
   #shrinkBefore = 0;
   readonly #blocked = new BlockedWrites();
   #syncs = 0;
@@ -123,6 +124,8 @@ export class SegmentedLog {
     for (let progressed = true; progressed && !this.#blocked.empty; ) {
       this.#writeCompactions();
       this.#reclaimAll();
+      // The garbage may be in the last segment, which no write will fill up now.
+      if (this.shrink()) this.#reclaimAll();
       progressed = this.#blocked.writeTo(
         (batch, frees) => (frees && this.#writeToReserve(batch)) || this.#tryToWrite([batch]),
       );
@@ -154,13 +157,14 @@ export class SegmentedLog {
 
   #isWorthCopying(before: number): boolean {
     const { segment, lengthBytes } = this.#segments[0]!;
-    return segment < before && (2 * this.#oldestLive() < lengthBytes || this.#isWasteful());
+    return segment < before && (2 * this.#oldestLive() < lengthBytes || this.#isCleaningDue());
   }
 
   /** Returns false if there is no space for the copies. */
   #copyOldest(): boolean {
     const copies = this.#copiesOfOldest(FULL_COPY_BYTES);
-    return this.#tryToWrite([copies]) || (2 * this.#oldestLive() <= this.#reserve && this.#writeToReserve(copies));
+    if (this.#tryToWrite([copies], COPY_RESERVE_SHARE)) return true;
+    return 2 * this.#oldestLive() <= this.#reserve && this.#writeToReserve(copies);
   }
 
   #oldestLive(): number {
@@ -168,9 +172,9 @@ export class SegmentedLog {
   }
 
   /** Returns false if there is no space. */
-  #tryToWrite(batches: readonly Buffer[]): boolean {
+  #tryToWrite(batches: readonly Buffer[], reserveShare = 1): boolean {
     // The space left to the engines may be used for a write that allows an engine to be deleted.
-    if (!this.#blocked.freesEngine && this.#files.isLowOnSpace?.() === true) return false;
+    if (!this.#blocked.freesEngine && this.#files.isLowOnSpace?.(reserveShare) === true) return false;
     let bytes = 0;
     for (const batch of batches) bytes += batch.length;
     if (this.#mustRoll(bytes) && this.#roll(bytes) === 'full') return false;
@@ -220,17 +224,17 @@ export class SegmentedLog {
       this.#removeOldest();
       return true;
     }
-    const isDue = this.#segments[0]!.segment < this.#shrinkBefore || this.#isWasteful();
-    return isDue && this.#tryToWrite([this.#copiesOfOldest(budgetBytes)]);
+    return this.#isCleaningDue() && this.#tryToWrite([this.#copiesOfOldest(budgetBytes)], COPY_RESERVE_SHARE);
   }
 
-  /** If three quarters of the log are garbage, starts a new segment and lets `maintain` remove all earlier ones. */
-  shrink(): void {
-    if (!this.#blocked.empty || this.#segments[0]!.segment < this.#shrinkBefore) return;
+  /** If three quarters of the log are garbage, starts a segment, marks the others for cleaning and returns true. */
+  shrink(): boolean {
+    if (this.#segments[0]!.segment < this.#shrinkBefore) return false;
     const allowanceBytes = this.#preambleEnd + this.#options.segmentBytes / 16;
-    if (this.stats().bytes <= 4 * this.#table.liveBytesTotal + allowanceBytes || this.#roll(0) === 'full') return;
+    if (this.stats().bytes <= 4 * this.#table.liveBytesTotal + allowanceBytes || this.#roll(0) === 'full') return false;
     this.sync();
     this.#shrinkBefore = this.#head.segment;
+    return true;
   }
 
   #copiesOfOldest(budgetBytes: number): Buffer {
@@ -276,8 +280,9 @@ export class SegmentedLog {
     for (const segment of this.#segments) segment.file.close();
   }
 
-  /** True if more than half of the log is garbage, beyond an allowance of three segments. */
-  #isWasteful(): boolean {
+  /** True while shrinking, or if more than half of the log is garbage, beyond an allowance of three segments. */
+  #isCleaningDue(): boolean {
+    if (this.#segments[0]!.segment < this.#shrinkBefore) return true;
     return this.stats().bytes > 2 * this.#table.liveBytesTotal + 3 * this.#options.segmentBytes;
   }
 
@@ -397,11 +402,5 @@ export class SegmentedLog {
       this.#files.syncDirectory();
       return null;
     }
-  }
-}
-
-function writeZeros(file: LogFile, from: number, to: number): void {
-  for (let at = from; at < to; at += ZEROS.length) {
-    file.write([ZEROS.subarray(0, Math.min(ZEROS.length, to - at))], at);
   }
 }
