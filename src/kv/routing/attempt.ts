@@ -8,7 +8,7 @@ import type { KeyReadWaiter, KeyWriteWaiter, Rejection } from '../replica/local-
 import type { KvResult } from '../store/index.js';
 import type { Operation } from './operation.js';
 
-/** Receives the outcome of an attempt. Implemented by the router. */
+/** Receives the outcome of an attempt. */
 export interface AttemptOwner {
   onApplied(attempt: Attempt, result: KvResult): void;
   onRejected(attempt: Attempt, reason: Rejection): void;

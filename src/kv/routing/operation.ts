@@ -97,6 +97,8 @@ export class Operation {
   admittedShard: GroupId = 0;
   batch: SharedBatch | undefined;
   finished = false;
+  /** Called before the outcome is delivered. */
+  onFinish: ((operation: Operation) => void) | null = null;
   /** Index in `InflightRequests`, or -1. */
   position = -1;
 
@@ -156,6 +158,7 @@ export class Operation {
   finish(outcome: Outcome): void {
     if (this.finished) return;
     this.finished = true;
+    this.onFinish?.(this);
     this.#done(outcome);
   }
 
