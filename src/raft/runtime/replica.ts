@@ -23,7 +23,6 @@ import {
   type TransferResult,
 } from '../core/index.js';
 import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.js';
-import { isRuntimeRow } from './apply/applied-state.js';
 import { Applier } from './apply/applier.js';
 import { createState, type OpenState } from './apply/open-state.js';
 import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
@@ -43,11 +42,11 @@ import { PendingReads, type ReadWaiter } from './read/pending-reads.js';
 import type { ReadBudget } from './read/read-budget.js';
 import { ReadyLoop } from './ready-loop.js';
 import { recoverCore, recoverMeta } from './resume.js';
+import { hasAppliedInTerm, RoleTracker } from './role-tracker.js';
 import { LogCompaction } from './snapshot/log-compaction.js';
 import type { LogReserve } from './snapshot/log-reserve.js';
 import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
 import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
-import { startSnapshotJob } from './snapshot/snapshot-job.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
 
 /** Budgets and clocks that exist once per node. */
@@ -69,16 +68,6 @@ interface ReplicaOptions {
   readonly schedule: (replica: Replica) => void;
 }
 
-/** The host is notified when any of these fields changes. */
-interface RoleStatus {
-  readonly role: Role;
-  readonly term: Term;
-  readonly leader: ReplicaId;
-  /** The leader has committed an entry of its term. */
-  readonly committed: boolean;
-  readonly readyLeader: boolean;
-}
-
 export class Replica {
   readonly group: GroupId;
   readonly id: ReplicaId;
@@ -98,9 +87,9 @@ export class Replica {
   readonly #installer: SnapshotInstaller;
   readonly #readyLoop: ReadyLoop;
   readonly #firstCampaign: FirstCampaign;
+  readonly #roles = new RoleTracker();
   #sealed = false;
   #stopping: Promise<void> | null = null;
-  #reported: RoleStatus | null = null;
 
   private constructor(options: ReplicaOptions, state: OpenState) {
     // Closures must not capture `options`: that would retain the recovered entries.
@@ -143,22 +132,7 @@ export class Replica {
       rowCache: shared.rowCache,
       step: (message) => this.#step(message),
     });
-    this.#senders = new SnapshotSenders({
-      group: this.group,
-      from: this.id,
-      clock: environment.clock,
-      send: environment.sendSnapshot,
-      startJob: (to) => startSnapshotJob(context, to),
-      leaderTerm: () => (this.isLeader ? this.#core.term : null),
-      checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : this.#applier.state.machine.checkRow(key, value)),
-      newFilter: () => this.#applier.state.machine.snapshotFilter?.(),
-      started: (to, node, meta) => {
-        this.#compaction.catchUps.setSnapshotIndex(to, meta.index);
-        this.#event('info', `sending a snapshot at index ${meta.index} to ${node}`);
-      },
-      done: (to, node, at, ok, reason) => this.#snapshotDone(to, node, at, ok, reason),
-      failed: (engine, error) => this.#applier.engineFailed(engine, error),
-    });
+    this.#senders = new SnapshotSenders(context, this.#applier, this.#compaction.catchUps);
     this.#readyLoop = new ReadyLoop(context, {
       inbox: this.#inbox,
       proposals: this.#proposals,
@@ -222,7 +196,7 @@ export class Replica {
 
   /** True for a leader that has applied an entry of its own term, and thus everything committed earlier. */
   get isReadyLeader(): boolean {
-    return this.isLeader && this.#core.termAt(this.#core.appliedIndex) === this.#core.term;
+    return this.isLeader && hasAppliedInTerm(this.#core);
   }
 
   /** The leader's node. Null if it is unknown, or if this replica is stopped or damaged. */
@@ -490,29 +464,14 @@ export class Replica {
     if (this.#lifecycle.active) this.#core.reportUnreachable(to);
   }
 
-  #snapshotDone(to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string): void {
-    if (!this.#lifecycle.active) return;
-    this.#env.stats.snapshots[ok ? 'sent' : 'failed']++;
-    this.#event(ok ? 'info' : 'warn', `snapshot to ${node}: ${reason}`);
-    this.#core.reportSnapshot(to, ok, at);
-    this.#schedule();
-  }
-
   // ---- Role changes and shutdown
 
   #reportRoleChange(): void {
-    const core = this.#core;
-    const { role, term, leader } = core;
-    const reported = this.#reported;
-    const sameRole =
-      reported !== null && reported.role === role && reported.term === term && reported.leader === leader;
-    const committed = role === 'leader' && core.hasCommittedInTerm();
-    const readyLeader = committed && this.isReadyLeader;
-    if (sameRole && reported.committed === committed && reported.readyLeader === readyLeader) return;
+    const change = this.#roles.update(this.#core);
+    if (change === null) return;
     // The election counts as quorum contact. The first heartbeat can precede the first tick.
-    if (role === 'leader' && !sameRole) this.#leaderContact.noteConfirmed();
-    this.#reported = { role, term, leader, committed, readyLeader };
-    if (core.role !== 'leader') {
+    if (this.role === 'leader' && change === 'role') this.#leaderContact.noteConfirmed();
+    if (this.role !== 'leader') {
       this.#senders.abortAll();
       this.#compaction.forgetFollowers();
       this.#inbox.rejectAll('not_leader');

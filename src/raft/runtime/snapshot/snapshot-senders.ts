@@ -1,29 +1,14 @@
 /** Manages a leader's outgoing snapshots: at most one per follower, with backoff between attempts. */
-import { type GroupId, type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.js';
-import type { Clock, EngineRow, EngineSnapshot, StateEngine, ThrottledJob } from '../../ports.js';
-import { type AppliedMeta, AppliedState } from '../apply/applied-state.js';
+import { type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.js';
+import type { EngineSnapshot, StateEngine } from '../../ports.js';
+import { type AppliedMeta, AppliedState, isRuntimeRow } from '../apply/applied-state.js';
+import type { Applier } from '../apply/applier.js';
 import { asError } from '../context/corruption.js';
+import type { ReplicaContext } from '../context/replica-context.js';
+import type { CatchUpTracker } from './catch-up-tracker.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
+import { startSnapshotJob } from './snapshot-job.js';
 import { SnapshotSender } from './snapshot-sender.js';
-
-interface SnapshotSendersOptions {
-  readonly group: GroupId;
-  readonly from: ReplicaId;
-  readonly clock: Clock;
-  readonly send: (to: NodeId, frame: Buffer) => boolean;
-  readonly startJob: (to: ReplicaId) => ThrottledJob | null;
-  /** Returns null if leadership was lost. */
-  readonly leaderTerm: () => Term | null;
-  /** See `StateMachine.checkRow`. */
-  readonly checkRow: (row: EngineRow) => string | null;
-  /** See `StateMachine.snapshotFilter`. */
-  readonly newFilter?: () => ((row: EngineRow) => boolean) | undefined;
-  readonly started: (to: ReplicaId, node: NodeId, meta: AppliedMeta) => void;
-  /** `at` is the snapshot's index. */
-  readonly done: (to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string) => void;
-  /** Called if the engine is corrupt or unreadable. */
-  readonly failed: (engine: StateEngine, error: Error) => void;
-}
 
 interface OutgoingSnapshot {
   readonly snapshot: EngineSnapshot;
@@ -45,14 +30,18 @@ const BACKOFF_RESET_MS = 30_000;
 const STREAMS_PER_TERM = 2 ** 20;
 
 export class SnapshotSenders {
-  readonly #options: SnapshotSendersOptions;
+  readonly #context: ReplicaContext;
+  readonly #applier: Applier;
+  readonly #catchUps: CatchUpTracker;
   readonly #senders = new Map<ReplicaId, SnapshotSender>();
   readonly #starting = new Set<ReplicaId>();
   readonly #attempts = new Map<ReplicaId, RecentAttempts>();
   #lastStream = 0;
 
-  constructor(options: SnapshotSendersOptions) {
-    this.#options = options;
+  constructor(context: ReplicaContext, applier: Applier, catchUps: CatchUpTracker) {
+    this.#context = context;
+    this.#applier = applier;
+    this.#catchUps = catchUps;
   }
 
   /**
@@ -66,26 +55,26 @@ export class SnapshotSenders {
     AppliedState.readMetaOf(snapshot)
       .then((meta) => {
         this.#starting.delete(to);
-        const leaderTerm = this.#options.leaderTerm();
-        if (meta === null || leaderTerm === null) return snapshot.close();
+        const { core, lifecycle } = this.#context;
+        if (meta === null || core.role !== 'leader' || !lifecycle.active) return snapshot.close();
         // The engine may lag the change that added `to`, which ignores a snapshot that does not list it.
         if (!isMember(meta.conf, to)) {
-          this.#options.done(to, node, meta.index, false, "snapshot predates the replica's membership; will retry");
+          this.#report(to, node, meta.index, false, "snapshot predates the replica's membership; will retry");
           return snapshot.close();
         }
-        this.#send(to, node, engine, { snapshot, meta, leaderTerm });
+        this.#send(to, node, engine, { snapshot, meta, leaderTerm: core.term });
         return undefined;
       })
       .catch((error: unknown) => {
         this.#starting.delete(to);
         snapshot.close().catch(() => undefined);
-        this.#options.failed(engine, asError(error));
+        this.#applier.engineFailed(engine, asError(error));
       });
     return true;
   }
 
   #mayStart(to: ReplicaId): boolean {
-    const nowMs = this.#options.clock.monotonicMs();
+    const nowMs = this.#context.environment.clock.monotonicMs();
     const { streams, lastMs } = this.#attempts.get(to) ?? { streams: 0, lastMs: 0 };
     const elapsedMs = nowMs - lastMs;
     const backoffMs =
@@ -98,26 +87,38 @@ export class SnapshotSenders {
   }
 
   #send(to: ReplicaId, node: NodeId, engine: StateEngine, outgoing: OutgoingSnapshot): void {
-    const { group, from, clock, send, checkRow, failed } = this.#options;
-    this.#options.started(to, node, outgoing.meta);
+    const { group, id: from, environment, event } = this.#context;
+    const { machine } = this.#applier.state;
+    this.#catchUps.setSnapshotIndex(to, outgoing.meta.index);
+    event('info', `sending a snapshot at index ${outgoing.meta.index} to ${node}`);
     const sender = new SnapshotSender({
       group,
       from,
       to: { node, replica: to },
       stream: this.#nextStream(outgoing.leaderTerm),
       ...outgoing,
-      job: this.#options.startJob(to),
-      clock,
-      send,
-      checkRow,
-      includes: this.#options.newFilter?.(),
-      failed: (error) => failed(engine, error),
+      job: startSnapshotJob(this.#context, to),
+      clock: environment.clock,
+      send: environment.sendSnapshot,
+      checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : machine.checkRow(key, value)),
+      includes: machine.snapshotFilter?.(),
+      failed: (error) => this.#applier.engineFailed(engine, error),
       done: (ok, reason) => {
         this.#senders.delete(to);
-        this.#options.done(to, node, outgoing.meta.index, ok, reason);
+        this.#report(to, node, outgoing.meta.index, ok, reason);
       },
     });
     this.#senders.set(to, sender);
+  }
+
+  /** `at` is the snapshot's index. */
+  #report(to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string): void {
+    const { core, environment, lifecycle, event, schedule } = this.#context;
+    if (!lifecycle.active) return;
+    environment.stats.snapshots[ok ? 'sent' : 'failed']++;
+    event(ok ? 'info' : 'warn', `snapshot to ${node}: ${reason}`);
+    core.reportSnapshot(to, ok, at);
+    schedule();
   }
 
   #nextStream(leaderTerm: Term): number {
