@@ -1,9 +1,8 @@
 /** Checks that the load generator hides neither stalls nor failures. */
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { httpRequest, type LoadOptions, withLoad } from './http-load.js';
 
 async function loadOn(listener: RequestListener): Promise<LoadOptions> {
@@ -15,15 +14,19 @@ async function loadOn(listener: RequestListener): Promise<LoadOptions> {
 }
 
 it('charges a stall to every scheduled request, even if it outlasts the measured period', async () => {
-  let stall: Promise<void>;
-  const options = await loadOn((_, response) => void stall.then(() => response.end('ok')));
-  const result = await withLoad({ ...options, rate: 100 }, (load) => {
-    const period = sleep(200);
-    stall = period.then(() => sleep(20));
-    return load.measure(period);
+  const now = vi.spyOn(performance, 'now').mockReturnValue(0);
+  onTestFinished(() => now.mockRestore());
+  const server = new EventEmitter();
+  const options = await loadOn((_, response) => {
+    server.emit('request');
+    setImmediate(() => {
+      now.mockReturnValue(220);
+      response.end('ok');
+    });
   });
-  expect(result.requests).toBeGreaterThan(10);
-  expect(result.p50Ms).toBeGreaterThan(50);
+  const period = once(server, 'request').then(() => now.mockReturnValue(200));
+  const result = await withLoad({ ...options, rate: 100 }, (load) => load.measure(period));
+  expect(result).toMatchObject({ requests: 20, p50Ms: expect.closeTo(120, 0), maxMs: expect.closeTo(220, 0) });
 });
 
 it('counts error responses and closed connections', async () => {

@@ -8,6 +8,18 @@ import { loseResponse, simulate, TappedClient } from './tapped-client.js';
 const KEYS = keysNamed('k', 100);
 const pathsOf = (tap: TappedClient) => tap.sent.splice(0).map(({ url }) => new URL(url).pathname);
 const putAll = (client: QuorateClient, keys = KEYS) => Promise.all(keys.map((key) => client.put(key, key)));
+const never = () => new Promise<never>(() => {});
+
+/** Leaves requests without a response if their body has the key. Resolves once `count` of them hang. */
+const hangRequests = (tap: TappedClient, key: string, count: number) =>
+  new Promise<void>((resolve) => {
+    let hanging = 0;
+    tap.intercept = ({ body }, forward) => {
+      if (!`${body}`.includes(`"${Buffer.from(key).toString('base64')}"`)) return forward();
+      if (++hanging === count) resolve();
+      return never();
+    };
+  });
 
 test('sends a lone call at once, and a burst as one batch per shard', () =>
   simulate(async ({ client, tap }) => {
@@ -30,11 +42,11 @@ test.each([true, false])('coalesces the first burst of a new client with direct:
   }),
 );
 
-test('coalesces a burst while the shard map is slow to arrive', () =>
-  simulate(async ({ cluster, sleep }) => {
+test('coalesces a burst while the shard map has not arrived', () =>
+  simulate(async ({ cluster }) => {
     let requests = 0;
     const send: HttpSend = async (request) => {
-      if (request.method === 'GET') await sleep(1_000);
+      if (request.method === 'GET') return never();
       requests++;
       return cluster.http.send(request);
     };
@@ -126,19 +138,17 @@ test('keeps the deadline of each call', () =>
   }));
 
 test('hanging requests hold up neither another shard nor later calls', () =>
-  simulate(async ({ cluster, client, tap, sleep }) => {
+  simulate(async ({ cluster, client, tap }) => {
     const [stuck, healthy] = [1, 2].map((shard) => KEYS.filter((key) => ownerOf(mapOf(cluster), key) === shard));
-    const marker = `"${Buffer.from(stuck![0]!).toString('base64')}"`;
-    tap.intercept = ({ body }, forward) => (`${body}`.includes(marker) ? new Promise(() => {}) : forward());
-    const run = async () => {
-      for (let round = 0; round < 3; round++) {
-        void putAll(client, stuck);
-        await putAll(client, healthy);
-      }
-      await sleep(10);
-      return putAll(client, stuck!.slice(1));
-    };
-    expect(await Promise.race([run(), sleep(500)])).toHaveLength(stuck!.length - 1);
+    const startMs = tap.clock.monotonicMs();
+    const allHang = hangRequests(tap, stuck![0]!, 3);
+    for (let round = 0; round < 3; round++) {
+      void putAll(client, stuck);
+      await putAll(client, healthy);
+    }
+    await allHang;
+    await putAll(client, stuck!.slice(1));
+    expect(tap.clock.monotonicMs() - startMs).toBeLessThan(500);
   }));
 
 test('keeps batches large when responses are slow and calls begin at different times', () =>
@@ -154,13 +164,14 @@ test('keeps batches large when responses are slow and calls begin at different t
   }));
 
 test('sends the repeated keys of a large batch with the next one, even if the first hangs', () =>
-  simulate(async ({ client, tap, sleep }) => {
+  simulate(async ({ client, tap }) => {
     const keys = keysNamed('{t}', 20);
-    tap.interceptOnce(() => new Promise(() => {}));
+    const startMs = tap.clock.monotonicMs();
+    const firstHangs = hangRequests(tap, keys[1]!, 1);
     void putAll(client, keys);
     const repeated = client.put(keys[0]!, 'again');
-    await sleep(1);
-    const both = Promise.all([repeated, client.put('{t}later', 'v')]);
-    expect(await Promise.race([both, sleep(500)])).toHaveLength(2);
+    await firstHangs;
+    await Promise.all([repeated, client.put('{t}later', 'v')]);
+    expect(tap.clock.monotonicMs() - startMs).toBeLessThan(500);
     expect(pathsOf(tap)).toEqual(['/v1/batch', '/v1/batch']);
   }));
