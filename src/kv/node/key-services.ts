@@ -66,9 +66,11 @@ export class KeyServices {
       transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
-      list: (request, context) => {
+      list: async (request, context) => {
         const startedMs = clock.monotonicMs();
-        return lists.list(request, context).finally(() => recordLatency(clock.monotonicMs() - startedMs));
+        const outcome = await lists.list(request, context);
+        if (outcome.kind === 'page') recordLatency(clock.monotonicMs() - startedMs);
+        return outcome;
       },
     };
   }

@@ -259,6 +259,7 @@ export class ListService {
     return readState(this.#options.host, replica, async (machine) => {
       const locked = staleMs === null ? await awaitRangeUnlock(this.#options.clock, machine.txns, list.request) : null;
       await replica.settled();
+      if (replica.damage !== null) return null;
       // Queue for at most half of the timeout, leaving the rest for the read.
       return this.#reads.run(list.timeout_ms / 2, async (waited) => {
         const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;

@@ -311,7 +311,10 @@ export class Replica {
     this.#lifecycle.fail(error);
   }
 
-  /** Resolves when everything applied so far can be read through `engine`. */
+  /**
+   * Resolves when everything applied so far can be read through `engine`. Also resolves, without that guarantee, if the
+   * engine is closed or the replica is damaged. A damaged replica's engine stays readable.
+   */
   settled(): Promise<void> {
     return this.#applier.state.rows.settled(this.#core.appliedIndex);
   }
