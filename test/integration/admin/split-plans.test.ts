@@ -82,6 +82,14 @@ it('copies from a shard whose node lacks the disk space to split it', async () =
   });
 });
 
+it('reserves disk space for each new shard of a source', async () => {
+  const { cluster, reshard } = await start(3, 1);
+  const { freeBytes } = cluster.machine('n2').disk.space();
+  vi.spyOn(cluster.replica('n2', 1).engine, 'sizeBytes').mockResolvedValue(freeBytes / 2);
+  expect(methodsOf((await reshard({ shards: 2, dry_run: true })).moves)).toEqual(['split']);
+  expect(methodsOf((await reshard({ shards: 3, dry_run: true })).moves)).toEqual(['copy', 'copy']);
+});
+
 it('copies from a shard whose node cannot host the new shards even briefly', async () => {
   const { cluster, reshard } = await start(6, 1);
   cluster.kill('n3');

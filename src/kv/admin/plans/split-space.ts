@@ -1,7 +1,7 @@
 /**
- * Finds the shards that their nodes have the resources to split. The two sides of a split share their files at first,
- * but each rewrites them as it compacts, so the source's disk use can double. The new shard also needs a replica on
- * each node of the source, even if it then moves elsewhere. Copying needs neither.
+ * Finds the shards that their nodes have the resources to split. A new shard shares the source's files at first, but
+ * may rewrite all of them before it has deleted the other shards' keys. It also needs a replica on each node of the
+ * source, even if it then moves elsewhere. Copying needs neither.
  */
 
 import * as z from 'zod';
@@ -95,7 +95,8 @@ export class SplitSpace {
       const needs = nodesOf(groupOf(map, source)!).map((node) => {
         const [before, disk] = [used.get(node)!, disks.get(node)];
         const replicas = before.replicas + children.filter((child) => !nodesOf(child).includes(node)).length;
-        const bytes = before.bytes + (disk?.bytesByShard.find(([shard]) => shard === source)?.[1] ?? 0);
+        const sourceBytes = disk?.bytesByShard.find(([shard]) => shard === source)?.[1] ?? 0;
+        const bytes = before.bytes + children.length * sourceBytes;
         if (disk !== undefined && bytes > disk.freeBytes * FREE_SHARE_MAX) {
           shortages.set(source, `${node} has too little free disk space`);
         } else if (replicas > Math.max(before.replicas, this.#options.capacity.capacityOf(node))) {
