@@ -1,8 +1,9 @@
 /** `quorate tokens`: creates, lists and revokes tokens, and describes the one in use. */
+import { existsSync } from 'node:fs';
 import type { Argv } from 'yargs';
 import type { NewTokenView, QuorateClient } from '../../../client/index.js';
 import { writeSecretFile } from '../../../config/secret-file.js';
-import { type GlobalOptions, valueOption } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseNameLists } from '../../args/values.js';
 import { CliError, withHints } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
@@ -32,10 +33,14 @@ const createCommand = (yargs: Argv<GlobalOptions>) =>
         .option('roles', { ...valueOption('Comma-separated roles'), demandOption: true })
         .option('ttl', valueOption('Lifetime, e.g. 90d (default: no expiry)'))
         .option('file', valueOption('Write the secret to this file, with mode 0600, instead of printing it'))
+        .option('overwrite', booleanOption('With --file, replace a file that exists'))
         .example('$0 tokens create web --roles app --ttl 90d --file web.token', 'A token for one application'),
     async ({ name, file, ...args }) => {
       const { roles = [] } = parseNameLists({ roles: args.roles });
       const ttl = args.ttl === undefined ? undefined : parseDuration('--ttl', args.ttl);
+      if (file !== undefined && !args.overwrite && existsSync(file)) {
+        throw new CliError(`${file} already exists; use --overwrite to replace it`);
+      }
       const { token, ...view } = await withClient(args, async (client) => {
         const created = await withHints(HINTS, () => client.createToken({ name, roles, ttl }));
         if (file !== undefined) await saveOrRevoke(client, created, file);

@@ -1,0 +1,21 @@
+/** `quorate tokens`. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { json, runAgainst } from '../fake-node.js';
+
+test('replaces an existing token file only with --overwrite', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-tokens-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'web.token');
+  writeFileSync(file, 'old\n');
+  const args = ['tokens', 'create', 'web', '--roles', 'app', '--file', file];
+  const respond = () => json(201, { id: 't1', token: 'new' });
+
+  expect(await runAgainst(respond, args)).toMatchObject({ exit: 1, requests: [] });
+  expect(readFileSync(file, 'utf8')).toBe('old\n');
+
+  expect(await runAgainst(respond, [...args, '--overwrite'])).toMatchObject({ exit: 0 });
+  expect(readFileSync(file, 'utf8')).toBe('new\n');
+});
