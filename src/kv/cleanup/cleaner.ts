@@ -20,6 +20,8 @@ const CONTROLLER_TIMEOUT_MS = 1_000;
 /** The delay after an error, or after a long read or a full disk has prevented a compaction. */
 const RETRY_MS = 5_000;
 
+type ReplicaCleanup = CleanupView['replicas'][number];
+
 interface CleanerOptions {
   readonly self: NodeId;
   readonly clock: Clock;
@@ -63,11 +65,11 @@ export class Cleaner {
     this.#timer?.cancel();
   }
 
-  #phaseOf(replica: Replica): CleanupView['replicas'][number]['phase'] | null {
+  #phaseOf(replica: Replica): ReplicaCleanup['phase'] | null {
     return this.#options.maps.retired.includes(replica.group) ? 'retained' : kvMachineOf(replica).unowned.phase;
   }
 
-  #status(): CleanupView['replicas'][number][] {
+  #status(): ReplicaCleanup[] {
     return shardReplicas(this.#options.host).flatMap((replica) => {
       const phase = this.#phaseOf(replica);
       const { bytes } = kvMachineOf(replica).unowned;

@@ -30,7 +30,7 @@ import { findControllerNodes } from '../peers/controller-nodes.js';
 import { NodeLiveness } from '../peers/node-liveness.js';
 import { LockQueues } from '../replica/lock-queue.js';
 import { ShardClient } from '../replica/shard-client.js';
-import { kvMachineOf } from '../replica/state-access.js';
+import { kvMachineOf, shardReplicas } from '../replica/state-access.js';
 import { ClusterCapacity } from '../resources/cluster-capacity.js';
 import { Rpc } from '../rpc/rpc.js';
 import { KvStateMachine } from '../store/index.js';
@@ -178,12 +178,8 @@ export async function openNodeContext(
 export const bootstrapVoters = ({ bootstrap }: NodeSetup) =>
   controllerMembers(bootstrap?.nodes.keys() ?? []).map(({ node, replica }) => ({ id: replica, node }));
 
-function hasFrozenSlots(host: ReplicaHost): boolean {
-  return host.groups().some((group) => {
-    const replica = host.get(group);
-    return group !== CONTROLLER_GROUP && replica?.damage === null && kvMachineOf(replica).countIn(SlotState.Frozen) > 0;
-  });
-}
+const hasFrozenSlots = (host: ReplicaHost): boolean =>
+  shardReplicas(host).some((replica) => kvMachineOf(replica).countIn(SlotState.Frozen) > 0);
 
 function createAddressBook(setup: NodeSetup, maps: ShardMapCache): AddressBook {
   const known = new Map<NodeId, PeerAddress>();

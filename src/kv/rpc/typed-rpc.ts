@@ -25,8 +25,6 @@ export const Method = {
   Relay: 19,
   Pledge: 20,
   Compaction: 22,
-  CleanupStatus: 58,
-  ExpediteCleanup: 59,
   WriteBundle: 26,
   GetBundle: 27,
   Txn: 28,
@@ -34,13 +32,15 @@ export const Method = {
   AccessChanged: 33,
   Backup: 36,
   Restore: 40,
+  Recovery: 43,
   Stats: 47,
   Events: 48,
-  DiskUse: 56,
   Traced: 50,
-  Recovery: 43,
   Split: 53,
   SplitStep: 54,
+  DiskUse: 56,
+  CleanupStatus: 58,
+  ExpediteCleanup: 59,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

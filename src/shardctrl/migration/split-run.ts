@@ -8,47 +8,40 @@
  * A split has no rounds, so a new leader simply repeats the step.
  */
 
-import { FOREVER, type LeaderScope, type RetryLimit, type StallListener } from '../leader-scope.js';
+import { FOREVER, type LeaderScope, type RetryLimit } from '../leader-scope.js';
 import { type Batch, receiptOf, SPLIT_DEFERRED } from '../model/plan.js';
 import { groupOf, shardName } from '../model/shard-map.js';
 import type { SplitRequest, SplitResponse } from '../model/shard-port.js';
-import { BatchTrace } from './batch-trace.js';
+import { BatchContext, PLAN_ENDING } from './batch-context.js';
 
-export class SplitRun implements StallListener {
-  /** True while waiting for a shard. A stalled split does not count towards the concurrency limits. */
-  isStalled = false;
+export class SplitRun {
   readonly #scope: LeaderScope;
   readonly #batch: Batch;
   readonly #request: SplitRequest;
-  readonly #trace: BatchTrace;
-  readonly #onStalled: () => void;
+  readonly #context: BatchContext;
 
   constructor(scope: LeaderScope, batch: Batch, onStalled: () => void) {
     const { from, to, move, slots } = batch;
     this.#scope = scope;
     this.#batch = batch;
     this.#request = { from, to, move, slots, members: groupOf(scope.controller.state().map()!, to)!.members };
-    this.#trace = new BatchTrace(scope, batch);
-    this.#onStalled = onStalled;
+    this.#context = new BatchContext(scope, batch, onStalled);
   }
 
-  setStalled(stalled: boolean): void {
-    if (stalled === this.isStalled) return;
-    this.isStalled = stalled;
-    this.#onStalled();
+  /** True while waiting for a shard. A stalled split does not count towards the concurrency limits. */
+  get isStalled(): boolean {
+    return this.#context.isStalled;
   }
 
   /** Resolves when the batch is published or no longer in flight. */
   run(): Promise<void> {
-    return this.#trace.endWith(this.#run());
+    return this.#context.trace.endWith(this.#run());
   }
 
   async #run(): Promise<void> {
-    const { clock, settings } = this.#scope;
-    const deadlineMs = clock.monotonicMs() + settings.splitTimeoutMs;
-    const limit = { ...this.#scope.untilPlanEnds(this.#batch.plan), deadlineMs };
+    const limit = this.#context.within(this.#scope.settings.splitTimeoutMs);
     const reason = this.#batch.reason ?? (await this.#splitAndPublish(limit));
-    if (reason === null || (await this.#trace.step('rollback', this.#rollBack(reason)))) return;
+    if (reason === null || (await this.#context.trace.step('rollback', this.#rollBack(reason)))) return;
     const failure = await this.#splitAndPublish(FOREVER);
     if (failure !== null) throw new Error(`cannot complete a committed split: ${failure}`);
   }
@@ -56,15 +49,15 @@ export class SplitRun implements StallListener {
   /** Returns null on success, or else the reason to roll back. */
   async #splitAndPublish(limit: RetryLimit): Promise<string | null> {
     const { from, to, move } = this.#batch;
-    const response = await this.#trace.step('split', this.#split(limit));
-    if (response === null) return limit.cancelled() ? 'the plan is ending' : SPLIT_DEFERRED;
+    const response = await this.#context.trace.step('split', this.#split(limit));
+    if (response === null) return limit.cancelled() ? PLAN_ENDING.reason : SPLIT_DEFERRED;
     if (response.kind === 'refused') return `${shardName(response.shard)} rejected Split: ${response.answer.kind}`;
     const { frozen, installed, pause_ms: pauseMs } = response;
     if (pauseMs !== null) this.#scope.pauses?.record(pauseMs);
     const receipt = receiptOf(frozen, installed, pauseMs);
-    await this.#trace.step('publish', this.#scope.propose({ kind: 'publish', move, receipt }));
+    await this.#context.trace.step('publish', this.#scope.propose({ kind: 'publish', move, receipt }));
     const fields = { event: 'shard_split', keys: frozen.keys, pause_ms: pauseMs };
-    this.#trace.event('info', `${shardName(to)} was split off ${shardName(from)}`, fields);
+    this.#context.trace.event('info', `${shardName(to)} was split off ${shardName(from)}`, fields);
     return null;
   }
 
@@ -73,9 +66,9 @@ export class SplitRun implements StallListener {
     const scope = this.#scope;
     const call = (timeoutMs: number) => scope.shards.split(this.#request, timeoutMs);
     for (let attempt = 1; ; attempt++) {
-      const response = await scope.retry(this, call, limit, scope.settings.splitTimeoutMs);
+      const response = await scope.retry(this.#context, call, limit, scope.settings.splitTimeoutMs);
       if (response?.kind !== 'refused' || response.answer.kind !== 'busy') return response;
-      this.setStalled(true);
+      this.#context.setStalled(true);
       await scope.sleep(scope.backoffMs(attempt));
     }
   }
@@ -86,11 +79,11 @@ export class SplitRun implements StallListener {
     const { from, move, slots } = this.#batch;
     if ((await scope.propose({ kind: 'cancel_batch', move, reason })).kind !== 'ok') return true;
     const fence = (timeoutMs: number) => scope.shards.slotCommand(from, { kind: 'unfreeze', move, slots }, timeoutMs);
-    const { kind } = (await scope.retry(this, fence))!;
+    const { kind } = (await scope.retry(this.#context, fence))!;
     if (kind === 'frozen') return false;
     if (kind !== 'ok' && kind !== 'ended') throw new Error(`${shardName(from)} rejected Unfreeze: ${kind}`);
     await scope.propose({ kind: 'batch_aborted', move, pause_ms: null });
-    this.#trace.event('warn', 'rolled back a split', { reason });
+    this.#context.trace.event('warn', 'rolled back a split', { reason });
     return true;
   }
 }

@@ -2,7 +2,7 @@
 import { type GroupId, type HardState, index, type SnapshotMeta, term } from '../../core/index.js';
 import type { EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../../ports.js';
 import { encodeMeta, META_KEY } from '../apply/applied-state.js';
-import { asBuffer } from '../apply/row-reader.js';
+import { asBuffer, nameOf } from '../apply/row-reader.js';
 
 /** Ends the name of an engine that began as a checkpoint. */
 export const FORK_SUFFIX = '-fork';
@@ -27,7 +27,6 @@ const startOf = (fork: Fork): SnapshotMeta => ({
 /** Durably writes the fork's changes to `checkpoint`. Returns false if the fork cannot be derived from it. */
 export async function writeForkState(fork: Fork, checkpoint: StateEngine): Promise<boolean> {
   const ops = new Map<string, EngineOp>();
-  const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');
   const put = (key: Uint8Array, value: Uint8Array | null): void => void ops.set(nameOf(key), { key, value });
   const get: StateRows['get'] = (key) => {
     const op = ops.get(nameOf(key));
