@@ -1,9 +1,11 @@
 /** The text form of sizes in flags and settings. */
-const SIZE = /^([1-9][0-9]{0,11})(B|KiB|MiB|GiB)$/;
-const UNIT_BYTES: Readonly<Record<string, number>> = { B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3 };
+const SIZE = /^(\d+(?:\.\d+)?)(B|KiB|MiB|GiB|TiB)$/;
+const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
-/** Parses `4096B`, `500KiB`, `10MiB` or `1GiB` into bytes. Returns null for any other text. */
+/** Parses a positive size such as `4096B`, `10MiB` or `1.5GiB` into whole bytes. Returns null for any other text. */
 export function bytesOfSize(text: string): number | null {
   const match = SIZE.exec(text);
-  return match === null ? null : Number(match[1]) * UNIT_BYTES[match[2]!]!;
+  if (match === null) return null;
+  const bytes = Math.floor(Number(match[1]) * 1024 ** UNITS.indexOf(match[2]!));
+  return bytes > 0 && Number.isSafeInteger(bytes) ? bytes : null;
 }

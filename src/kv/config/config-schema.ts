@@ -11,8 +11,6 @@ import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX, NODE_ID } f
 const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-const MAX_VALUE_BYTES = 16 * 1024 * 1024;
-const MIN_MEMORY_BYTES = 256 * 1024 * 1024;
 const DEFAULT_REPLICAS = 3;
 const MAX_JOIN_ADDRESSES = 32;
 
@@ -29,13 +27,16 @@ const integer = (min: number, max: number) =>
     .min(min, { error: `must be at least ${min}` })
     .max(max, { error: `must be at most ${max}` });
 
-const memoryBytesOf = (size: unknown): number => bytesOfSize(`${size}`) ?? bytesOfSize(`${size}B`) ?? 0;
-const memory = z
-  .unknown()
-  .refine((size) => typeof size !== 'object' && memoryBytesOf(size) >= MIN_MEMORY_BYTES, {
-    error: 'must be a size of at least 256MiB, such as 512MiB or 4GiB',
-  })
-  .transform(memoryBytesOf);
+/** The final `B` is optional, which allows plain numbers and the `512Mi` of Kubernetes. */
+const bytesOf = (value: unknown): number | null =>
+  typeof value === 'object' ? null : (bytesOfSize(`${value}`) ?? bytesOfSize(`${value}B`));
+const size = (min: string, max?: string) =>
+  z
+    .unknown()
+    .refine((value) => bytesOf(value) !== null, { error: 'must be a positive size in B, KiB, MiB, GiB or TiB', abort: true })
+    .refine((value) => bytesOf(value)! >= bytesOf(min)!, { error: `must be at least ${min}` })
+    .refine((value) => max === undefined || bytesOf(value)! <= bytesOf(max)!, { error: `must be at most ${max}` })
+    .transform((value) => bytesOf(value)!);
 
 const origin = z
   .string()
@@ -84,18 +85,18 @@ export const configSchema = z.strictObject({
     })
     .optional(),
   insecure: z.boolean().default(false),
-  memory: memory.optional(),
+  memory: size('256MiB').optional(),
   raft: z
     .strictObject({
       heartbeat_ms: integer(5, 60_000).default(100),
       election_timeout_ms: integer(20, 600_000).default(1000),
-      snapshot_log_bytes: integer(65_536, 2 ** 40).default(67_108_864),
+      snapshot_log_bytes: size('64KiB', '1TiB').default(67_108_864),
     })
     .prefault({}),
   limits: z
     .strictObject({
-      value_bytes: integer(1, MAX_VALUE_BYTES).default(1_048_576),
-      inflight_bytes: integer(65_536, 2 ** 36).default(67_108_864),
+      value_bytes: size('1B', '16MiB').default(1_048_576),
+      inflight_bytes: size('64KiB', '64GiB').default(67_108_864),
       watchers: integer(0, 1_000_000).default(4_096),
     })
     .prefault({}),
@@ -110,12 +111,12 @@ export const configSchema = z.strictObject({
   watch: z
     .strictObject({
       retention_ms: integer(1_000, 604_800_000).default(600_000),
-      history_bytes: integer(65_536, 2 ** 40).default(268_435_456),
+      history_bytes: size('64KiB', '1TiB').default(268_435_456),
     })
     .prefault({}),
   throttle: z
     .strictObject({
-      min_rate_bytes: integer(262_144, 2 ** 40).default(1_048_576),
+      min_rate_bytes: size('256KiB', '1TiB').default(1_048_576),
       latency_percent: integer(110, 10_000).default(200),
     })
     .prefault({}),

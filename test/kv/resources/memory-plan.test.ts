@@ -5,19 +5,29 @@ import { MemoryPlan } from '../../../src/kv/resources/memory-plan.js';
 import { readResources } from '../../../src/kv/resources/process-limits.js';
 
 const MIB = 1024 * 1024;
-const load = (memory: string) =>
+const load = (memory: string, flags: Record<string, string> = {}) =>
   loadNodeConfig({
     file: undefined,
     env: { QUORATE_MEMORY: memory },
-    flags: { id: 'n1', data_dir: 'data', join: 'h:1' },
+    flags: { id: 'n1', data_dir: 'data', join: 'h:1', ...flags },
   });
 
-it.each(['512MiB', '536870912'])('accepts %s', (memory) => {
+it.each(['512MiB', '512Mi', '0.5GiB', '536870912'])('accepts %s', (memory) => {
   expect(load(memory)).toMatchObject({ config: { memoryBytes: 512 * MIB } });
 });
 
-it.each(['512', '255MiB', '1GB', '-1GiB'])('rejects %s', (memory) => {
-  expect(load(memory)).toMatchObject({ error: expect.stringContaining('memory: must be a size of at least 256MiB') });
+it.each(['512', '255MiB'])('rejects %s as too small', (memory) => {
+  expect(load(memory)).toMatchObject({ error: expect.stringContaining('memory: must be at least 256MiB') });
+});
+
+it.each(['1GB', '2G', '-1GiB', '0', '', '99999999TiB'])('rejects "%s" and names the units', (memory) => {
+  expect(load(memory)).toMatchObject({ error: expect.stringContaining('memory: must be a positive size in B, KiB') });
+});
+
+it('accepts the same units for the other sizes, within their ranges', () => {
+  const flag = 'limits.inflight_bytes';
+  expect(load('1TiB', { [flag]: '16MiB' })).toMatchObject({ config: { limits: { inflightBytes: 16 * MIB } } });
+  expect(load('1TiB', { [flag]: '1TiB' })).toMatchObject({ error: `${flag}: must be at most 64GiB, not "1TiB"` });
 });
 
 it("defaults to the container's limit and never exceeds it", () => {
