@@ -108,6 +108,8 @@ describe('valid configuration', () => {
         QUORATE_DATA_DIR: '/d',
         QUORATE_BOOTSTRAP_NODES: 'a=h1:1,b=[::1]:2',
         QUORATE_CORS_ORIGINS: 'https://x.example',
+        QUORATE_TO_CA: 'ca.crt',
+        QUORATE_TO_TOKEN: 'secret',
         QUORATE_ENDPOINTS: 'http://127.0.0.1:7001',
         QUORATE_PORT_7001_TCP_ADDR: '10.0.0.1',
         QUORATE_SERVICE_HOST: '10.0.0.1',
