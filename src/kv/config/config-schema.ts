@@ -33,7 +33,10 @@ const bytesOf = (value: unknown): number | null =>
 const size = (min: string, max?: string) =>
   z
     .unknown()
-    .refine((value) => bytesOf(value) !== null, { error: 'must be a positive size in B, KiB, MiB, GiB or TiB', abort: true })
+    .refine((value) => bytesOf(value) !== null, {
+      error: 'must be a positive size in B, KiB, MiB, GiB or TiB',
+      abort: true,
+    })
     .refine((value) => bytesOf(value)! >= bytesOf(min)!, { error: `must be at least ${min}` })
     .refine((value) => max === undefined || bytesOf(value)! <= bytesOf(max)!, { error: `must be at most ${max}` })
     .transform((value) => bytesOf(value)!);
