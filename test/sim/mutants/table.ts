@@ -339,8 +339,8 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'shard-clock-goes-back',
     property: 'the time of a shard never decreases',
     file: 'src/kv/store/kv-state-machine.ts',
-    find: 'Math.max(state.clockMs, stampOf(bytes))',
-    replace: 'stampOf(bytes)',
+    find: 'Math.max(state.clockMs, stampOf(asBuffer(entry.data)))',
+    replace: 'stampOf(asBuffer(entry.data))',
     seed: 4,
   },
 
