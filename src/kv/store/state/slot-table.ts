@@ -1,6 +1,6 @@
 /**
  * Combines each slot's migration state (`SlotControl`) with its record totals (`TotalsTable`). Both are flat arrays in
- * memory, and changes are written once per apply round.
+ * memory, and changes are written once per engine batch.
  */
 import type { StateEngine, StateRows } from '../../../raft/index.js';
 import {
