@@ -221,6 +221,8 @@ export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
  * corrupt. No other error implies corruption.
  */
 export interface StateEngine {
+  /** The writes completed since the engine was opened. Snapshots taken at the same count have the same rows. */
+  readonly writeCount: number;
   /** Sees every write whose promise has resolved. Blocks on the disk. */
   get(key: Uint8Array): Buffer | undefined;
   /** Sees every write that resolved before the call. Each row may also reflect later ones. */

@@ -49,6 +49,7 @@ const ownOps = (ops: readonly EngineOp[]): OwnOp[] =>
   ops.map(({ key, value }) => ({ key: Buffer.from(key), value: value === null ? null : Buffer.from(value) }));
 
 export class SimEngine implements StateEngine {
+  writeCount = 0;
   readonly #name: string;
   readonly #disk: SimEngineDisk;
   readonly #later: (operation: SimEngineOperation, run: () => void) => void;
@@ -229,6 +230,7 @@ export class SimEngine implements StateEngine {
         write.reject(this.#failure);
       } else {
         this.#disk.apply(write.ops);
+        this.writeCount++;
         write.resolve();
       }
       if (this.#inFlight.length === 0) this.#drained?.();

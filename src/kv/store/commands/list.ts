@@ -3,7 +3,7 @@
  * covers exactly the slots it reports even if they migrate during the read.
  */
 
-import { appliedIndexOf, type EngineSnapshot } from '../../../raft/index.js';
+import { appliedIndexOf, type EngineRow, type EngineSnapshot, type StateEngine } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 import type { ListItem } from '../../api/keys.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
@@ -32,14 +32,22 @@ interface View {
   readonly clockMs: number;
 }
 
+/** Reading a view costs more than a short page, so pages share one until the next write. */
+const lastViews = new WeakMap<StateEngine, View & { readonly writeCount: number }>();
+
 /**
  * Reads a page. It ends early, with `next` set, after `maxBytes` of keys and values or too much skipped data. Rejects
  * with `CorruptStateError`.
  */
-export async function listPage(state: StoreState, request: ListRequest): Promise<ListPage> {
-  const snapshot = state.engine.snapshot();
+export async function listPage({ engine }: StoreState, request: ListRequest): Promise<ListPage> {
+  const { writeCount } = engine;
+  const snapshot = engine.snapshot();
   try {
-    const view = await readView(snapshot);
+    let view = lastViews.get(engine);
+    if (view?.writeCount !== writeCount) {
+      view = { ...(await readView(snapshot)), writeCount };
+      lastViews.set(engine, view);
+    }
     const { items, next } = await collect(snapshot, view, request);
     return { items, served: view.served, next };
   } finally {
@@ -126,11 +134,14 @@ async function collect(
       bytes += key.length + item.value.length;
       if (request.keysOnly) skippedBytes += row.value.length;
     }
-    if (rows.length === 0) break;
+    if (rows.length < limit && bytesOf(rows) < BYTES_PER_READ) break;
     gte = keyAfter(rows[rows.length - 1]!.key);
   }
   return { items, next: null };
 }
+
+const bytesOf = (rows: readonly EngineRow[]): number =>
+  rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
 
 function isServed(view: View, key: Buffer, row: Buffer): boolean {
   const fault = headFault(key, row);
@@ -139,6 +150,7 @@ function isServed(view: View, key: Buffer, row: Buffer): boolean {
 }
 
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {
-  if (keysOnly) return { key, ...decodeRecord(row), value: NO_VALUE };
-  return { key, ...decodeCheckedRecord(key, row) };
+  const record = keysOnly ? decodeRecord(row) : decodeCheckedRecord(key, row);
+  const { value, contentType, revision, version, expires_ms } = record;
+  return { key, value: keysOnly ? NO_VALUE : value, contentType, revision, version, expires_ms };
 }

@@ -124,6 +124,10 @@ export class LevelEngine implements StateEngine {
     return new LevelEngine(name, directory, db, shared, onClosed);
   }
 
+  get writeCount(): number {
+    return this.#writesDone;
+  }
+
   get(key: Uint8Array): Buffer | undefined {
     try {
       return this.#db.getSync(key);

@@ -1,5 +1,5 @@
 /** Tests one shard's list pages. */
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { Table } from '../../../../src/kv/store/format/key-layout.js';
 import { CorruptStateError, type ListPage, type ListRequest } from '../../../../src/kv/store/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
@@ -131,6 +131,16 @@ describe('list page', () => {
     for (const key of ['a', 'b', 'c', 'd']) await shard.run(put(key, 'four'));
     expect(names(await list({ maxBytes: 10 }))).toEqual(['a', 'b']);
     expect(names(await list({ maxBytes: 11 }))).toEqual(['a', 'b', 'c']);
+  });
+
+  it('takes one range read if nothing was written since the last page', async () => {
+    await shard.run(put('a', 'value'));
+    await list();
+    const snapshot = shard.engine.snapshot();
+    const range = vi.spyOn(snapshot, 'range');
+    vi.spyOn(shard.engine, 'snapshot').mockReturnValueOnce(snapshot);
+    expect(names(await list())).toEqual(['a']);
+    expect(range).toHaveBeenCalledTimes(1);
   });
 
   it('is empty and covers no slots on a new shard', async () => {
