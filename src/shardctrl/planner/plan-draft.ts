@@ -24,7 +24,7 @@ import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults
 import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
 import { planResizes } from './resize-planner.js';
 import { planBySize } from './size-planner.js';
-import { markSplits, relocationsOf, type SplitCandidates, splitSourcesOf } from './split-planner.js';
+import { markSplits, relocationsOf, type SplitCandidates, splitSourcesOf, withEmptySlots } from './split-planner.js';
 
 export interface PlanDraft {
   /** With the members that they have at the end of the plan. */
@@ -83,7 +83,7 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
       ...quorumWarnings(map, moves, [...participants.retiring, ...resizes.map(({ shard }) => shard)], spec.downNodes),
       ...(sizes === null || spec.by === 'slots'
         ? []
-        : sizeWarnings({ participants, shares, created, by: spec.by, equalized, sizes })),
+        : sizeWarnings({ participants, moves, shares, created, by: spec.by, equalized, sizes })),
     ],
     by: spec.by,
     weights: spec.weights.filter(([id, weight]) => map.shards.find((shard) => shard.id === id)?.weight !== weight),
@@ -158,7 +158,8 @@ function movesFor(
   if (by === 'slots' || sizes === null) return { moves: byCount(), equalized: 'slots' };
   const sizeOf = (slots: SlotRanges): number => sizes.sum(slots)?.[by] ?? 0;
   if (included.some(({ slots }) => sizeOf(slots) > 0)) {
-    return { moves: markSplits(planBySize(included, targets, sizes.by(by), splits), splits, sizeOf), equalized: by };
+    const moves = markSplits(planBySize(included, targets, sizes.by(by), splits), splits, sizeOf);
+    return { moves: moves.map((move) => withEmptySlots(move, included, sizes.by(by))), equalized: by };
   }
   // There is no data to go by, but new shards must still gain slots and retiring shards lose theirs.
   const changes = splits.created.length > 0 || retiring.length > 0;

@@ -56,6 +56,7 @@ export function quorumWarnings(
 
 interface SizedPlan {
   readonly participants: Participants;
+  readonly moves: readonly SlotMove[];
   /** Number of slots per shard after the plan. */
   readonly shares: readonly (readonly [shard: GroupId, slots: number])[];
   readonly created: readonly GroupId[];
@@ -65,17 +66,18 @@ interface SizedPlan {
   readonly sizes: SlotSizes;
 }
 
-export function sizeWarnings({ participants, shares, created, by, equalized, sizes }: SizedPlan): string[] {
+export function sizeWarnings({ participants, moves, shares, created, by, equalized, sizes }: SizedPlan): string[] {
   if (equalized !== by) return [`there are no ${by} to share out yet: shares are of slots`];
   const warnings: string[] = [];
   const sizeOf = sizes.by(by);
   let [empty, total] = [0, 0];
   let largest = { slot: 0, size: 0 };
-  for (const { slots } of participants.included) {
+  for (const { id, slots } of participants.included) {
+    const isSplit = moves.some(({ from, split }) => split && from === id);
     for (const slot of eachSlot(slots)) {
       const size = sizeOf(slot);
       total += size;
-      if (size === 0) empty++;
+      if (size === 0 && !isSplit) empty++;
       if (size > largest.size) largest = { slot, size };
     }
   }

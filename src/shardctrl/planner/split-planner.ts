@@ -6,7 +6,8 @@
 import type { GroupId } from '../../raft/index.js';
 import type { ShardResize, SlotMove } from '../model/plan.js';
 import { groupOf, hasMajority, ledBy, nodesOf, type PlacedShard, type ShardMap } from '../model/shard-map.js';
-import type { SlotRanges } from '../model/slot-ranges.js';
+import { containsSlot, eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
+import type { Holding } from './count-planner.js';
 import type { ReshardSpec } from './reshard-spec.js';
 
 export interface SplitCandidates {
@@ -56,6 +57,26 @@ export function markSplits(
     if (best === undefined || sizeOf(move.slots) > sizeOf(best.slots)) largest.set(move.to, move);
   }
   return moves.map((move) => (largest.get(move.to) === move ? { ...move, split: true } : move));
+}
+
+/**
+ * Extends a split that was planned by size: each empty slot of the source goes with the non-empty slot before it, or
+ * else with the first one. This costs nothing, keeps ranges contiguous and gives the new shard its share of new keys.
+ */
+export function withEmptySlots(
+  move: SlotMove,
+  holdings: readonly Holding[],
+  sizeOf: (slot: number) => number,
+): SlotMove {
+  if (!move.split) return move;
+  const owned = [...eachSlot(holdings.find(({ id }) => id === move.from)!.slots)];
+  const moving: number[] = [];
+  let neighbour = owned.find((slot) => sizeOf(slot) > 0)!;
+  for (const slot of owned) {
+    if (sizeOf(slot) > 0) neighbour = slot;
+    if (containsSlot(move.slots, neighbour)) moving.push(slot);
+  }
+  return { ...move, slots: slotsOf(moving) };
 }
 
 /** A new shard as it enters the map. */

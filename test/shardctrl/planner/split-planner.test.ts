@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import {
   countSlots,
   draftReshard,
+  formatSlots,
   nodesOf,
   type ReshardSpec,
   SLOT_COUNT,
@@ -59,6 +60,25 @@ describe('choice of splits', () => {
 
   it('never splits into an existing shard', async () => {
     expect((await draft(2, 1)).methods).toEqual(['copy 2→1']);
+  });
+});
+
+describe('a split by bytes of a sparse shard', () => {
+  function halve(bytesOf: (slot: number) => number) {
+    const slots = Array.from({ length: SLOT_COUNT / 4 }, (_, i) => 4 * i + 1);
+    const stats = slots.map((slot) => ({ slot, keys: 1, bytes: bytesOf(slot) }));
+    return draft(1, 2, { by: 'bytes', figures: snapshotSlotStats(1, stats, []) });
+  }
+
+  it('cuts once, at the median', async () => {
+    const { moves, warnings } = await halve((slot) => (slot < 4_096 ? 3_000 : 1_000));
+    expect(moves.map(({ slots }) => formatSlots(slots))).toEqual(['4097-16383']);
+    expect(warnings.join()).not.toContain('hold no bytes');
+  });
+
+  it('cuts around a huge slot', async () => {
+    const { moves } = await halve((slot) => (slot === 9_001 ? 1e9 : 1_000));
+    expect(moves.map(({ slots }) => formatSlots(slots))).toEqual(['0-9000,9005-16383']);
   });
 });
 

@@ -8,6 +8,7 @@
  *   by slots       Each share is within one slot of its ideal, and no more slots move than necessary.
  *   by bytes/keys  Each share is within the largest slot of its ideal. Shards above it only give, shards below only
  *                  take. Empty slots stay, as do slots whose move worsens the balance, unless their shard is retired.
+ *                  A split may take empty slots along.
  *                  An empty store is balanced by slots, and only if shards are added or removed.
  *
  * Dry runs are held to the same rules, as far as their response shows.
@@ -247,11 +248,12 @@ function checkSizeBalance(
   if (violation !== null) return violation;
   const ideals = idealsOf(all);
   const over = new Map([...shares.keys()].map((id, i) => [id, all[i]!.after - ideals[i]!]));
-  for (const { from, to, slots } of moves) {
+  for (const { from, to, slots, split } of moves) {
     if (shares.get(from)?.stays !== true) continue;
     const more = over.get(to)! - over.get(from)!;
     for (const slot of eachSlot(slots)) {
       const size = sizeOf(slot);
+      if (size === 0 && split) continue;
       if (size === 0) return `slot ${slot} of ${shardName(from)} holds no ${reshard.request.by}, and has moved`;
       if (size < more - EPSILON)
         return (
