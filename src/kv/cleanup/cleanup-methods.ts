@@ -1,7 +1,7 @@
 /** The RPCs by which nodes report on their unowned rows, and the queries built on them. They need feature level 1. */
 import * as z from 'zod';
 import type { GroupId, NodeId } from '../../raft/index.js';
-import type { SlotRanges, UnownedRowHolders } from '../../shardctrl/index.js';
+import { parseShardName, type SlotRanges, type UnownedRowHolders } from '../../shardctrl/index.js';
 import { type CleanupView, replicaCleanup } from '../api/admin/plans.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { slots } from '../replica/shard-methods.js';
@@ -41,7 +41,7 @@ export async function expediteCleanup(peers: Peers, shard: GroupId, slots: SlotR
 export async function cleanupStatus(peers: Peers): Promise<CleanupView> {
   const nodes = peers.maps.map?.nodes.map(({ id }) => id) ?? [];
   const { replies, silent, down } = await gather(peers, nodes, cleanupMethods.status, null);
-  const replicas = replies.flat();
+  const replicas = replies.flat().sort((a, b) => parseShardName(a.shard)! - parseShardName(b.shard)!);
   const isRunning = silent.length > 0 || replicas.some(({ phase }) => phase !== 'retained');
   const state = isRunning ? 'running' : replicas.length > 0 ? 'retained' : 'done';
   return { state, replicas, unreachable: [...down, ...silent].sort() };

@@ -134,14 +134,14 @@ describe('cancelling a plan', () => {
     expect(fixture.states()[1]).toBe(SlotState.Importing);
     expect(counts(response.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undoing', undoing: 100 });
     expect(response.moves[0]!.ending!.why).toBe(
-      '100 slots in flight will roll back to s1, unless s2 has already installed them',
+      '100 slots in flight will roll back to s1, unless s2 has already taken them over',
     );
     expect(await awaitOutcome(fixture)).toEqual({
       ...CANCELLED,
       ...NOTHING,
       outcome: 'undone',
       undone: 100,
-      why: '100 slots not installed yet were rolled back to s1',
+      why: '100 slots in flight were rolled back to s1',
     });
   });
 
@@ -157,7 +157,7 @@ describe('cancelling a plan', () => {
       ...NOTHING,
       outcome: 'forward',
       forward: 100,
-      why: '100 slots had been installed and stay at s2, 100 of them while the plan was stopping',
+      why: '100 slots had moved and stay at s2, 100 of them while the plan was stopping',
     });
   });
 
@@ -166,7 +166,7 @@ describe('cancelling a plan', () => {
     await fixture.cluster.until(() => fixture.batch()?.phase === 'published', 'the publication');
     const response = await cancel(fixture);
     expect(counts(response.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'forward', forward: 100 });
-    expect(response.moves[0]!.ending!.why).toBe('100 slots had been installed and stay at s2; s1 is deleting its copy');
+    expect(response.moves[0]!.ending!.why).toBe('100 slots had moved and stay at s2; s1 is deleting its copy');
     expect(await awaitOutcome(fixture)).toMatchObject({ state: 'done', outcome: 'forward', forward: 100 });
   });
 

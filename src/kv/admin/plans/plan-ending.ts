@@ -56,14 +56,14 @@ function explain(move: PlanMove, { undoing, untouched, purging }: Parts): string
   const [from, to] = [shardName(move.from), shardName(move.to)];
   const parts: string[] = [];
   if (undoing.length > 0) {
-    parts.push(`${plural(undoing)} in flight will roll back to ${from}, unless ${to} has already installed them`);
+    parts.push(`${plural(undoing)} in flight will roll back to ${from}, unless ${to} has already taken them over`);
   }
   if (move.moved.length > 0) {
     const late = move.forward.length > 0 ? `, ${countSlots(move.forward)} of them while the plan was stopping` : '';
     const rest = purging ? `; ${from} is deleting its copy` : '';
-    parts.push(`${plural(move.moved)} had been installed and stay at ${to}${late}${rest}`);
+    parts.push(`${plural(move.moved)} had moved and stay at ${to}${late}${rest}`);
   }
-  if (move.undone.length > 0) parts.push(`${plural(move.undone)} not installed yet were rolled back to ${from}`);
+  if (move.undone.length > 0) parts.push(`${plural(move.undone)} in flight were rolled back to ${from}`);
   if (untouched.length > 0) parts.push(`${plural(untouched)} had not begun and stay at ${from}`);
   return parts.join('; ');
 }

@@ -78,7 +78,7 @@ export function predictedView(
 }
 
 const splitSourceOf = ({ plan, duration_ms: durationMs }: SplitCost): string =>
-  `${Math.round(durationMs)} ms per split, ${plan === null ? 'by default' : `as in plan ${plan}`}`;
+  `a whole split takes ${Math.round(durationMs)} ms (${plan === null ? 'default' : `as in plan ${plan}`})`;
 
 function sourceOf({
   plan,
@@ -96,7 +96,7 @@ function sourceOf({
   ];
   const origin =
     plan === null
-      ? 'defaults, because no plan has moved enough yet to measure'
+      ? 'defaults: no plan has moved enough yet to measure'
       : `measured from the ${batches} receipts of plan ${plan}`;
-  return `${origin}: ${rates.join(', ')}`;
+  return `copies run at ${rates.join(', ')} (${origin})`;
 }

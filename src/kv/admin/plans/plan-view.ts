@@ -4,6 +4,7 @@ import {
   type Batch,
   countSlots,
   formatSlots,
+  isFinished,
   isMoved,
   type PlanDraft,
   type PlanForecast,
@@ -117,7 +118,7 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
   const phase = phaseOf(plan, move, moveBatches);
   const slotCount = countSlots(move.slots);
   const movedCount = countSlots(move.moved);
-  const running = phase !== 'done' && move.started_ms !== null && plan.status === 'running';
+  const running = !isMoved(move) && move.started_ms !== null && plan.status === 'running';
   const elapsedMs = move.started_ms === null ? 0 : (running ? nowMs : (move.published_ms ?? nowMs)) - move.started_ms;
   const { keys, bytes, share } = progressOf(move, moveBatches);
   const timed = running && elapsedMs > 0 && share > 0;
@@ -189,6 +190,6 @@ function phaseOf(plan: PlanState, move: PlanMove, batches: readonly Batch[]): st
   if (batches.some((batch) => batch.phase === 'running')) return 'moving';
   if (batches.some((batch) => batch.phase === 'published')) return isMoved(move) ? 'purging' : 'moving';
   if (isMoved(move)) return 'done';
-  if (plan.status === 'running' || plan.status === 'paused') return move.started_ms === null ? 'waiting' : 'moving';
-  return plan.status;
+  if (!isFinished(plan) && move.started_ms === null) return 'waiting';
+  return plan.status === 'running' ? 'moving' : plan.status;
 }
