@@ -77,7 +77,7 @@ export const ENC_OPTION = {
 };
 
 export const PLAN_LIMIT_OPTIONS = {
-  'max-pause': valueOption('Target pause per batch, e.g. 50ms (best effort)'),
+  'max-pause': valueOption('Target pause per copied batch, e.g. 50ms (best effort)'),
   'max-rate': valueOption('Maximum copy rate per second, e.g. 10MiB'),
 } as const;
 

@@ -20,7 +20,8 @@ export function parseDuration(flag: string, text: string): number {
 export function parseByteSize(flag: string, text: string): number {
   const bytes = bytesOfSize(text);
   if (bytes === null) {
-    throw new UsageError(`${flag}: invalid size ${JSON.stringify(text)} (examples: 4096B, 500KiB, 10MiB, 1GiB)`);
+    const problem = bytesOfSize(`${text}B`) === null ? 'invalid size' : 'missing unit in size';
+    throw new UsageError(`${flag}: ${problem} ${JSON.stringify(text)} (examples: 4096B, 500KiB, 10MiB, 1GiB)`);
   }
   return bytes;
 }

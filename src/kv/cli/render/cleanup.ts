@@ -15,13 +15,19 @@ const COLUMNS: readonly Column[] = [
 
 /** Example: `reclaiming space on 6 replicas; n3 did not respond`. */
 export function cleanupSummary({ state, replicas, unreachable }: Cleanup): string {
-  const active = replicas.filter(({ phase }) => phase !== 'retained');
-  const retained = new Set(replicas.filter(({ phase }) => phase === 'retained').map(({ shard }) => shard));
+  const retained = replicas.filter(({ phase }) => phase === 'retained');
   return [
-    state === 'running' ? `reclaiming space on ${plural(active.length, 'replica')}` : 'space reclaimed',
-    ...(retained.size === 0 ? [] : [`${[...retained].join(', ')} kept until the watch history expires`]),
+    ...(state === 'running' ? [`reclaiming space on ${plural(replicas.length - retained.length, 'replica')}`] : []),
+    ...(state === 'done' ? ['space reclaimed'] : []),
+    ...(retained.length === 0 ? [] : [retainedText(retained)]),
     ...(unreachable.length === 0 ? [] : [`${unreachable.join(', ')} did not respond`]),
   ].join('; ');
+}
+
+function retainedText(replicas: Cleanup['replicas']): string {
+  const shards = [...new Set(replicas.map(({ shard }) => shard))].join(', ');
+  const size = byteText(replicas.reduce((sum, { bytes }) => sum + bytes, 0));
+  return `retired shards (${shards}) keep ${size} until their watch history expires (watch.retention_ms, default 10m)`;
 }
 
 export async function renderCleanup(colors: Colors, cleanup: Cleanup): Promise<string> {

@@ -61,7 +61,7 @@ function predictedText({ predicted }: PlanView): string {
   if (batches === null) return `estimate: ${from}`;
   if (batches === 0) return `estimate: ${durationText(timeMs)}`;
   const pauses = `typical pause ${durationText(pauseMs)}, longest ${durationText(pause_ms_max)}`;
-  return `estimate: ${durationText(timeMs)} in ${plural(batches, 'batch', 'batches')}; ${pauses} (${from})`;
+  return `estimate: ${durationText(timeMs)} in ${plural(batches, 'batch', 'batches')}; ${pauses}\nassumptions: ${from}`;
 }
 
 const SLOTS_WIDTH = 48;

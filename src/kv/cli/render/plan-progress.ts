@@ -2,7 +2,7 @@
 import type { PlanMoveView, PlanView } from '../../client/index.js';
 import { info } from '../common/output.js';
 import { replicaChangeLines } from './plan-preview.js';
-import { amountText, rateAndEta } from './plan-status.js';
+import { amountText, isFinished, planStateText, rateAndEta } from './plan-status.js';
 
 export interface PlanProgress {
   show(plan: PlanView): void;
@@ -13,6 +13,7 @@ export interface PlanProgress {
 export type BarStream = NodeJS.WritableStream & { readonly rows?: number };
 
 const ROWS_DEFAULT = 24;
+const LOG_INTERVAL_MS = 5_000;
 
 const hasStarted = ({ phase }: PlanMoveView): boolean => phase !== 'waiting' && phase !== 'planned';
 
@@ -94,25 +95,34 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
   };
 }
 
-/** Prints one line per state or phase change. For output that is not a terminal. */
+/** Prints a line per state or phase change, and at intervals while a move advances. For pipes and files. */
 export function planLog(): PlanProgress {
-  const phases = new Map<string, string>();
+  const logged = new Map<string, PlanMoveView & { atMs: number }>();
   let state = '';
   let replicaLines: readonly string[] = [];
+
+  function logState(plan: PlanView): void {
+    const previous = state;
+    state = planStateText(plan);
+    if (state !== previous) info(state);
+  }
+
+  function logMove(move: PlanMoveView): void {
+    const last = logged.get(move.id);
+    const atMs = performance.now();
+    if (last?.phase === move.phase && (last.bytes === move.bytes || atMs - last.atMs < LOG_INTERVAL_MS)) return;
+    logged.set(move.id, { ...move, atMs });
+    info(`${move.id} ${move.from}→${move.to} ${move.phase}: ${[amountText(move), ...rateAndEta(move)].join(', ')}`);
+  }
+
   return {
     show(plan) {
-      if (plan.state !== state) {
-        state = plan.state;
-        info(`plan ${plan.id} ${state}${plan.reason === undefined ? '' : `: ${plan.reason}`}`);
-      }
+      if (!isFinished(plan)) logState(plan);
       const previous = replicaLines;
       replicaLines = replicaChangeLines(plan);
       for (const [i, line] of replicaLines.entries()) if (line !== previous[i]) info(line);
-      for (const move of plan.moves) {
-        if (phases.get(move.id) === move.phase) continue;
-        phases.set(move.id, move.phase);
-        info(`${move.id} ${move.from}→${move.to} ${move.phase}: ${[amountText(move), ...rateAndEta(move)].join(', ')}`);
-      }
+      for (const move of plan.moves) logMove(move);
+      if (isFinished(plan)) logState(plan);
     },
     end() {},
   };

@@ -49,25 +49,23 @@ function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
   return renderTable(colors, MOVE_COLUMNS, rows);
 }
 
-type Outcome = NonNullable<PlanMoveView['ending']>['outcome'];
-
 const OUTCOME_COLUMNS: readonly Column[] = [
   { title: 'MOVE' },
   { title: 'FROM' },
   { title: 'TO' },
   { title: 'OUTCOME' },
-  { title: 'FORWARD', right: true },
-  { title: 'UNDOING', right: true },
-  { title: 'UNDONE', right: true },
+  { title: 'MOVED', right: true },
+  { title: 'ROLLING BACK', right: true },
+  { title: 'ROLLED BACK', right: true },
   { title: 'NOT STARTED', right: true },
   { title: 'REASON' },
 ];
 
-const OUTCOME_COLOR: Readonly<Record<Outcome, 'green' | 'yellow' | 'red'>> = {
-  forward: 'green',
-  undoing: 'yellow',
-  undone: 'red',
-};
+function outcomeText(colors: Colors, { outcome, undone, not_begun }: NonNullable<PlanMoveView['ending']>): string {
+  if (outcome === 'undoing') return colors.yellow('rolling back');
+  if (outcome === 'undone') return colors.red('not moved');
+  return colors.green(undone.slot_count + not_begun.slot_count > 0 ? 'partly moved' : 'moved');
+}
 
 const hasOutcomes = (plan: PlanView): boolean => plan.moves.some(({ ending }) => ending !== undefined);
 
@@ -75,9 +73,9 @@ const hasOutcomes = (plan: PlanView): boolean => plan.moves.some(({ ending }) =>
 function renderOutcomes(colors: Colors, plan: PlanView): Promise<string> {
   const rows = plan.moves.flatMap(({ id, from, to, ending }) => {
     if (ending === undefined) return [];
-    const { outcome, forward, undoing, undone, not_begun, why } = ending;
+    const { forward, undoing, undone, not_begun, why } = ending;
     const counts = [forward, undoing, undone, not_begun].map(({ slot_count }) => String(slot_count));
-    return [[id, from, to, colors[OUTCOME_COLOR[outcome]](outcome), ...counts, why]];
+    return [[id, from, to, outcomeText(colors, ending), ...counts, why]];
   });
   return renderTable(colors, OUTCOME_COLUMNS, rows);
 }
@@ -91,11 +89,34 @@ const STATE_COLOR: Readonly<Record<PlanView['state'], 'green' | 'yellow' | 'red'
   cancelled: 'red',
 };
 
-/** Example: `plan p5 failed: <reason>`. */
-export function planHeadline(colors: Colors, plan: PlanView): string {
-  const reason = plan.reason === undefined ? '' : `: ${plan.reason}`;
-  return `plan ${plan.id} ${colors[STATE_COLOR[plan.state]](plan.state)}${reason}`;
+const IN_FLIGHT_PHASES = ['moving', 'purging', 'undoing', 'changing'];
+
+function pauseDetail({ moves, replica_changes: changes = [], serving }: PlanView): string {
+  if ([...moves, ...changes].some(({ phase }) => IN_FLIGHT_PHASES.includes(phase))) {
+    return 'still finishing the work in flight';
+  }
+  return serving && moves.length > 0
+    ? "all slots have moved; run 'quorate reshard resume' to finish"
+    : "run 'quorate reshard resume' to continue";
 }
+
+function stateDetail(plan: PlanView): string | undefined {
+  if (plan.state === 'paused') return pauseDetail(plan);
+  // Its reason only repeats the state.
+  if (plan.state === 'cancelled') return undefined;
+  // Reasons are replicated state, which the controller cannot reword without diverging from older versions.
+  return plan.reason?.replace('when all of it had been installed', 'but too late to stop it');
+}
+
+/** Example: `plan p5 failed: <reason>`. `paint` styles the state. */
+export function planStateText(plan: PlanView, paint = (state: string) => state): string {
+  const state = plan.state === 'running' && plan.reason !== undefined ? 'stopping' : plan.state;
+  const detail = stateDetail(plan);
+  return `plan ${plan.id} ${paint(state)}${detail === undefined ? '' : `: ${detail}`}`;
+}
+
+export const planHeadline = (colors: Colors, plan: PlanView): string =>
+  planStateText(plan, colors[STATE_COLOR[plan.state]]);
 
 export async function renderStatus(colors: Colors, plan: PlanView): Promise<string> {
   const lines = [`${planHeadline(colors, plan)}  (${planSummary(plan)}, created ${plan.created})`];
@@ -131,7 +152,7 @@ const BATCH_SLOTS_WIDTH = 20;
 
 /** Renders pause percentiles, followed by one row per batch. */
 export async function renderReceipts(colors: Colors, id: string, receipts: readonly ReceiptView[]): Promise<string> {
-  if (receipts.length === 0) return `plan ${id} has no receipts yet`;
+  if (receipts.length === 0) return `plan ${id} has no receipts: it has not moved any slots`;
   const rows = receipts.map((receipt) => [
     String(receipt.number),
     receipt.move,

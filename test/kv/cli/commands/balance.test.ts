@@ -154,7 +154,7 @@ resulting slots: s1 8188, s2 8196
       ({ method }) => json(200, method === 'GET' ? VIEW : { ...VIEW.plan, predicted }),
       ['balance', '--dry-run', '--max-rate', '1KiB'],
     );
-    expect(out).toMatch(/estimate: 2h26m in 1 batch;.*rate limited/);
+    expect(out).toMatch(/estimate: 2h26m in 1 batch;.*\nassumptions: rate limited/);
   });
 
   test('starts the plan', async () => {

@@ -89,7 +89,8 @@ describe('reshard --dry-run', () => {
         's1          2  8192 → 8091  1300 → 100        2.0 KiB',
         's2          1          100           -              -  excluded',
         's3          1      0 → 101          10  0 B → 3.0 MiB  new',
-        'estimate: 4.2s in 3 batches; typical pause 45ms, longest 130ms (based on plan p4)',
+        'estimate: 4.2s in 3 batches; typical pause 45ms, longest 130ms',
+        'assumptions: based on plan p4',
         '',
       ].join('\n'),
     );
@@ -100,6 +101,13 @@ describe('reshard --dry-run', () => {
     expect(JSON.parse(inJson.out)).toEqual(DRAFT);
     const inYaml = await runAgainst(() => json(200, DRAFT), [...args, '-o', 'yaml']);
     expect(parse(inYaml.out)).toEqual(DRAFT);
+  });
+
+  test.each(['--max-rate=1KiB', '--max-pause=5ms'])('warns that splits ignore %s', async (limit) => {
+    const { err } = await runAgainst(() => json(200, DRAFT), [...args, limit]);
+    expect(err).toMatch(/^warning: .* do not apply to splits; use --method copy/);
+    const copying = plan('planned', [move('m1', 'planned', { method: 'copy' })]);
+    expect((await runAgainst(() => json(200, copying), [...args, limit])).err).toBe('');
   });
 
   test('omits unknown sizes', async () => {
@@ -160,6 +168,7 @@ describe('reshard options', () => {
 
   test.each([
     [['--by', 'size'], /by/],
+    [['--max-rate', '5'], /--max-rate: missing unit in size "5"/],
     [['--weight', 's1'], /--weight: must be SHARD=WEIGHT with a positive weight/],
     [['--weight', 's1=0'], /--weight/],
     [['--weight', 's1=2', '--weight', 's1=3'], /--weight: s1 is listed twice/],
@@ -196,13 +205,13 @@ describe('reshard cancel', () => {
   const CANCELLED = plan(
     'cancelled',
     [
-      move('m1', 'cancelled', { ending: ending('forward', [50, 0, 20, 31], '50 slots had been installed') }),
+      move('m1', 'cancelled', { ending: ending('forward', [50, 0, 20, 31], '50 slots had moved') }),
       move('m2', 'cancelled', { ending: ending('undone', [0, 0, 0, 101], '101 slots had not started and stay at s1') }),
     ],
     REASON,
   );
-  const HEAD = ['MOVE', 'FROM', 'TO', 'OUTCOME', 'FORWARD', 'UNDOING', 'UNDONE', 'NOT STARTED', 'REASON'];
-  const M2 = ['m2', 's1', 's3', 'undone', '0', '0', '0', '101', '101 slots had not started and stay at s1'];
+  const HEAD = ['MOVE', 'FROM', 'TO', 'OUTCOME', 'MOVED', 'ROLLING BACK', 'ROLLED BACK', 'NOT STARTED', 'REASON'];
+  const M2 = ['m2', 's1', 's3', 'not moved', '0', '0', '0', '101', '101 slots had not started and stay at s1'];
 
   test('shows the outcome of each move', async () => {
     const { exit, rows, requests } = await runAgainst(
@@ -211,9 +220,9 @@ describe('reshard cancel', () => {
     );
     expect(exit).toBe(0);
     expect(rows.slice(0, 4)).toEqual([
-      ['plan p5 running: cancelled by request'],
+      ['plan p5 stopping: cancelled by request'],
       HEAD,
-      ['m1', 's1', 's3', 'undoing', '50', '20', '0', '31', '20 slots on the way go back to s1'],
+      ['m1', 's1', 's3', 'rolling back', '50', '20', '0', '31', '20 slots on the way go back to s1'],
       M2,
     ]);
     expect(requests.map(({ method, target }) => `${method} ${target}`)).toEqual([
@@ -230,18 +239,18 @@ describe('reshard cancel', () => {
     );
     expect(exit).toBe(0);
     expect(rows.map(([first]) => first)).toEqual([
-      'plan p5 running: cancelled by request',
+      'plan p5 stopping: cancelled by request',
       'MOVE',
       'm1',
       'm2',
-      'plan p5 cancelled: cancelled by request',
+      'plan p5 cancelled',
       'MOVE',
       'm1',
       'm2',
       '',
     ]);
-    expect(rows[6]).toEqual(['m1', 's1', 's3', 'forward', '50', '0', '20', '31', '50 slots had been installed']);
-    expect(err).toContain('plan p5 cancelled: cancelled by request\n');
+    expect(rows[6]).toEqual(['m1', 's1', 's3', 'partly moved', '50', '0', '20', '31', '50 slots had moved']);
+    expect(err).toContain('plan p5 cancelled\n');
     expect(responses).toEqual([]);
   });
 
@@ -250,10 +259,16 @@ describe('reshard cancel', () => {
     const args = ['reshard', 'status', '--watch'];
     const { exit, rows, err } = await runAgainst(() => responses.shift() ?? json(200, CANCELLED), args);
     expect(exit).toBe(1);
-    expect(rows[0]?.[0]).toBe('plan p5 cancelled: cancelled by request');
-    expect(err).toContain('quorate: plan p5 cancelled: cancelled by request');
+    expect(rows[0]?.[0]).toBe('plan p5 cancelled');
+    expect(err).toContain('quorate: plan p5 cancelled; see');
     expect((await runAgainst(() => json(200, CANCELLED), ['reshard', 'status'])).exit).toBe(0);
     expect((await runAgainst(() => json(200, plan('done', [])), args)).exit).toBe(0);
+  });
+
+  test('says when it came too late', async () => {
+    const done = plan('done', [], { reason: 'cancelled by request, when all of it had been installed' });
+    const { out } = await runAgainst(() => json(200, done), ['reshard', 'cancel']);
+    expect(out).toBe('plan p5 done: cancelled by request, but too late to stop it\n');
   });
 
   test('prints one JSON document', async () => {

@@ -50,7 +50,10 @@ describe('reshard', () => {
   test('cleanup --watch waits for the plan and the cleanup, but not for retired shards', async () => {
     const states = [plan('running', []), withCleanup('running', 'compacting'), withCleanup('retained', 'retained')];
     const { exit, rows } = await runAgainst(() => json(200, states.shift()), ['reshard', 'cleanup', '--watch']);
-    expect([exit, rows[0]]).toEqual([0, ['space reclaimed; s1 kept until the watch history expires']]);
+    expect([exit, rows[0]]).toEqual([
+      0,
+      ['retired shards (s1) keep 9 B until their watch history expires (watch.retention_ms, default 10m)'],
+    ]);
   });
 
   test('--dry-run shows the plan and starts nothing', async () => {
@@ -119,7 +122,7 @@ describe('reshard', () => {
         request.target.includes('/receipts') ? json(200, { id: '5', receipts: [] }) : json(200, plan('running', [])),
       ['reshard', 'receipts', '5'],
     );
-    expect(none.rows[0]).toEqual(['plan 5 has no receipts yet']);
+    expect(none.rows[0]).toEqual(['plan 5 has no receipts: it has not moved any slots']);
   });
 
   test('--watch survives a controller election', async () => {
@@ -147,7 +150,7 @@ describe('reshard', () => {
     expect(exit).toBe(0);
     expect(err).toContain('m1 s1→s3 moving: 5 keys, 512 B, 40 keys/s, ETA 2.0s\n');
     expect(err).toContain('m1 s1→s3 done: 10 keys, 1.0 KiB\n');
-    expect(err).toContain('plan 5 done\n');
+    expect(err).toMatch(/m2 s1→s3 done.*\nplan 5 done\n$/);
     const rows = out.split('\n').map((line) => line.split(/ {2,}/));
     expect(rows).toContainEqual(['m1', 's1', 's3', 'copy', '4096', 'done', '10', '1.0 KiB', '-', '-', '12ms', 'ab12']);
   });
@@ -200,11 +203,21 @@ describe('reshard', () => {
       (request) => json(200, request.method === 'GET' ? DONE : { ...DONE, state: 'paused' }),
       ['reshard', 'pause'],
     );
-    expect([exit, rows[0]?.[0]]).toEqual([0, 'plan 5 paused']);
+    expect([exit, rows[0]?.[0]]).toEqual([0, "plan 5 paused: run 'quorate reshard resume' to continue"]);
     expect(requests.map(({ method, target }) => [method, target.split('?')[0]])).toEqual([
       ['GET', '/v1/admin/reshard'],
       ['POST', '/v1/admin/reshard/5/pause'],
     ]);
+  });
+
+  test.each([
+    ['moving', 'still finishing the work in flight'],
+    ['paused', "run 'quorate reshard resume' to continue"],
+    ['done', "all slots have moved; run 'quorate reshard resume' to finish"],
+  ])('explains a paused plan whose move is %s', async (phase, detail) => {
+    const reply = () => json(200, plan('paused', [move('m1', phase)], { serving: phase === 'done' }));
+    expect((await runAgainst(reply, ['reshard', 'status'])).rows[0]?.[0]).toBe(`plan 5 paused: ${detail}`);
+    expect((await runAgainst(reply, ['reshard', 'cleanup'])).err).toContain(detail);
   });
 
   test.each(['pause', 'resume', 'cancel'])('%s prints a server error', async (action) => {

@@ -1,7 +1,7 @@
-/** Progress bars of a running plan. */
+/** Progress bars and log lines of a running plan. */
 import { Writable } from 'node:stream';
-import { expect, test, vi } from 'vitest';
-import { planBars } from '../../../../src/kv/cli/render/plan-progress.js';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { planBars, planLog } from '../../../../src/kv/cli/render/plan-progress.js';
 import type { PlanMoveView, PlanView } from '../../../../src/kv/client/index.js';
 
 /** An 80x24 terminal that records its output. */
@@ -69,4 +69,17 @@ test('shows active moves without scrolling when not all fit', async () => {
   const terminal = await drawn((step) => Array.from({ length: 60 }, (_, i) => move(i + 1, phase(i + 1, step))));
   expect(terminal.scrolled).toBe(0);
   expect(terminal.text).toMatch(/m34 .* moving/);
+});
+
+test('logs a move every five seconds while it advances', () => {
+  onTestFinished(() => void vi.restoreAllMocks());
+  const write = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+  const now = vi.spyOn(performance, 'now');
+  const log = planLog();
+  for (let second = 0; second < 30; second++) {
+    now.mockReturnValue(1_000 * second);
+    const moves = [{ ...move(1, 'moving'), bytes: Math.min(second, 12) }];
+    log.show({ id: 'p1', state: 'running', created: '2026-12-23T00:00:00Z', moves });
+  }
+  expect(write.mock.calls.join().match(/\d+ B/g)).toEqual(['0 B', '5 B', '10 B', '12 B']);
 });

@@ -6,7 +6,7 @@ import { CliError } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { cleanupSummary, renderCleanup } from '../../render/cleanup.js';
-import { isFinished } from '../../render/plan-status.js';
+import { isFinished, planStateText } from '../../render/plan-status.js';
 import { withClient } from '../with-client.js';
 import { latestPlan } from './run-plan.js';
 
@@ -40,5 +40,5 @@ function watchCleanup(client: QuorateClient): Promise<PlanView> {
 function progressOf(plan: PlanView): string {
   if (plan.cleanup !== undefined) return cleanupSummary(plan.cleanup);
   if (isFinished(plan)) return "cleanup is reported from feature level 1; see 'quorate upgrade status'";
-  return `plan ${plan.id} is ${plan.state}; cleanup is reported when it has ended`;
+  return `cleanup is reported when the plan has ended; ${planStateText(plan)}`;
 }

@@ -13,6 +13,7 @@ import {
 } from '../../args/options.js';
 import { parseInteger, parseNameLists, parseWeights } from '../../args/values.js';
 import { UsageError } from '../../common/errors.js';
+import { warn } from '../../common/output.js';
 import { withClient } from '../with-client.js';
 import { PLAN_COMMANDS } from './plan-commands.js';
 import { runPlan } from './run-plan.js';
@@ -35,10 +36,16 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
   };
 }
 
+const LIMITS_IGNORED = '--max-rate and --max-pause do not apply to splits; use --method copy to limit every move';
+
 const OPTIONS = localOptions({
   shards: valueOption('Target number of shards'),
   replicas: valueOption('Target number of replicas per shard'),
-  method: { choices: RESHARD_METHODS, requiresArg: true, describe: 'Split where possible (auto, the default) or copy' },
+  method: {
+    choices: RESHARD_METHODS,
+    requiresArg: true,
+    describe: 'Split where possible (auto, the default) or copy; splits ignore --max-pause and --max-rate',
+  },
   by: { choices: SHARE_BY, requiresArg: true, describe: 'Quantity to distribute evenly (default: slots)' },
   weight: valueOption('Persistent shard weight, e.g. s1=2 (repeatable)'),
   'exclude-shard': valueOption('Shard to leave unchanged (repeatable)'),
@@ -71,6 +78,7 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       const replicas =
         args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, CLUSTER_REPLICAS_MAX);
       const limits = parsePlanLimits(args);
+      const hasLimits = Object.keys(limits).length > 0;
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {
         const shards = requested ?? (await client.map()).shards.length;
@@ -78,8 +86,18 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
           output: args.output,
           dryRun: args.dryRun,
           watch: args.watch,
-          submit: (dryRun) =>
-            client.reshard({ shards, dryRun, replicas, method: args.method, ...limits, ...distribution }),
+          async submit(dryRun) {
+            const plan = await client.reshard({
+              shards,
+              dryRun,
+              replicas,
+              method: args.method,
+              ...limits,
+              ...distribution,
+            });
+            if (dryRun && hasLimits && plan.moves.some(({ method }) => method === 'split')) warn(LIMITS_IGNORED);
+            return plan;
+          },
         });
       });
     },

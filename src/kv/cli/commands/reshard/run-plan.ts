@@ -5,7 +5,7 @@ import { colorsFor, info, type OutputFormat, print, printAndFail, warn, write } 
 import { poll } from '../../common/poll.js';
 import { renderPlan } from '../../render/plan-preview.js';
 import { planBars, planLog } from '../../render/plan-progress.js';
-import { isFinished, planHeadline, renderStatus } from '../../render/plan-status.js';
+import { isFinished, planHeadline, planStateText, renderStatus } from '../../render/plan-status.js';
 
 export const NO_PLAN = 'no plan found: this cluster has not been resharded yet';
 
@@ -62,8 +62,7 @@ export async function latestPlan(client: QuorateClient): Promise<PlanView> {
 /** Returns an error if the plan failed or was cancelled, otherwise null. */
 export function planFailure(plan: PlanView): CliError | null {
   if (plan.state !== 'failed' && plan.state !== 'cancelled') return null;
-  const reason = plan.reason === undefined ? '' : `: ${plan.reason}`;
-  return new CliError(`plan ${plan.id} ${plan.state}${reason}; see 'quorate status'`);
+  return new CliError(`${planStateText(plan)}; see 'quorate status'`);
 }
 
 /** Shows progress on stderr until the plan is done, failed or cancelled. */
