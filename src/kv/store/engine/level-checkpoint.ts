@@ -3,8 +3,12 @@
  * The logs are copied and the MANIFEST is rewritten. Neither is synced: opening the copy replaces both durably.
  *
  * Writes pause only while the logs are copied. Reads and compactions continue throughout.
+ *
+ * Requests wait for a checkpoint, and on a busy node every asynchronous call takes a turn of the event loop, which can
+ * last milliseconds. The few calls that neither sync nor copy data are therefore synchronous.
  */
-import { constants, copyFile, link, mkdir, readdir, writeFile } from 'node:fs/promises';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { constants, copyFile, link } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Db, LevelView } from './level-range.js';
@@ -17,7 +21,7 @@ import { tableNames } from './recovery/table-format.js';
 
 const ATTEMPTS = 100;
 const RETRY_MS = 2;
-const CONCURRENT_TABLES = 4;
+const CONCURRENT_TABLES = 16;
 /** Overwriting an existing link would destroy the source's table. */
 const COPY_TABLE = constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE;
 
@@ -37,7 +41,7 @@ interface PinnedVersion {
 /** Creates the directory `target` with exactly the writes submitted before the call. A failure leaves it incomplete. */
 export async function writeCheckpoint(source: CheckpointSource, target: string): Promise<void> {
   const { manifest, pin } = await source.betweenWrites(async () => {
-    await mkdir(target);
+    mkdirSync(target);
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const version = await pinAndCopyLogs(source, target);
       if (version !== null) return version;
@@ -47,10 +51,10 @@ export async function writeCheckpoint(source: CheckpointSource, target: string):
   });
   await linkTables(tablesOf(manifest), source.directory, target).finally(() => pin.close());
   const file = nextManifestName(manifest);
-  await writeFile(join(target, file), encodeManifest(manifest));
-  await writeFile(join(target, 'CURRENT'), `${file}\n`);
+  writeFileSync(join(target, file), encodeManifest(manifest));
+  writeFileSync(join(target, 'CURRENT'), `${file}\n`);
   // LevelDB would skip a corrupt record silently, and the source would not notice: it has the rows in memory.
-  const { cut, removed } = await repairLevelLogs(target, await readdir(target), { ...manifest, tornAt: null });
+  const { cut, removed } = await repairLevelLogs(target, readdirSync(target), { ...manifest, tornAt: null });
   if (cut !== null || removed.length > 0) throw new Error(`a log of ${source.directory} is incomplete`);
 }
 
@@ -59,7 +63,7 @@ const tablesOf = ({ tables }: LevelManifest): string[] => Array.from(tables.keys
 /** Returns null if a compaction or a flush ended meanwhile. */
 async function pinAndCopyLogs({ db, directory }: CheckpointSource, target: string): Promise<PinnedVersion | null> {
   // Listed first, so that a log cannot disappear unnoticed. Any log created later is empty.
-  const names = await readdir(directory);
+  const names = readdirSync(directory);
   const before = new Set(liveTables(db).map(({ name }) => name));
   const pin = new LevelView(db);
   pin.releaseSnapshot();

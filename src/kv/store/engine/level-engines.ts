@@ -5,9 +5,10 @@
  * A database is renamed before it is deleted, so a crash cannot leave a partial one. The trash directory is created in
  * advance, because a full disk may have no block for another directory entry.
  */
-import { mkdir, readdir, rename, rm, unlink, writeFile } from 'node:fs/promises';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join, sep } from 'node:path';
-import { isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
+import { freeBuffer, isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
 import { compressionRatio } from './compression-ratio.js';
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
 import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
@@ -82,7 +83,7 @@ class LevelEngines implements StateEngines {
     try {
       await mkdir(directory, { recursive: true });
       await recover?.(directory);
-      await disableInfoLog(directory);
+      disableInfoLog(directory);
       const number = this.#opened++;
       const shared = {
         flushes: this.#flushes[number % CONCURRENT_FLUSHES]!,
@@ -183,14 +184,17 @@ class LevelEngines implements StateEngines {
 
 /**
  * Disables LevelDB's LOG file, which grows by gigabytes a month under load. LevelDB runs without it if LOG is a
- * directory and cannot be renamed because LOG.old is a file.
+ * directory and cannot be renamed because LOG.old is a file. Synchronous for the reason in level-checkpoint.ts.
  */
-async function disableInfoLog(directory: string): Promise<void> {
+function disableInfoLog(directory: string): void {
   const infoLog = join(directory, 'LOG');
-  // Best effort: on failure, LevelDB just writes its LOG.
-  await writeFile(`${infoLog}.old`, '').catch(() => undefined);
-  await unlink(infoLog).catch(() => undefined);
-  await mkdir(infoLog).catch(() => undefined);
+  try {
+    writeFileSync(`${infoLog}.old`, '');
+    rmSync(infoLog, { force: true });
+    mkdirSync(infoLog);
+  } catch {
+    // LOG is a directory already, or else LevelDB just writes it.
+  }
 }
 
 /** Unwraps LevelDB's error from the binding's generic "not open" error. */
@@ -205,6 +209,9 @@ function asOpenError(name: string, error: unknown): unknown {
 
 /** Opens the directory, not the engines in it. */
 export async function openLevelEngines(options: LevelEnginesOptions): Promise<LevelEngines> {
+  // When a thread first frees a buffer, V8 discards all optimised code that uses typed arrays. On a new node, that
+  // would otherwise happen under load, in the first checkpoint.
+  freeBuffer(Buffer.alloc(1));
   await mkdir(options.directory, { recursive: true });
   const { latest } = await openPlaceholder(join(options.directory, `${TRASH}-`));
   const engines = new LevelEngines(options, latest);

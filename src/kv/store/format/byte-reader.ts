@@ -40,7 +40,8 @@ export class ByteReader {
 
   /** Reads a double that must be an integer from 0 to 2^53 - 1. */
   count(field: string): number {
-    return wholeNumber(this.#buffer.readDoubleLE(this.#take(8, field)), field);
+    // `trunc` unboxes a small integer. A boxed id or index would deoptimise all code that it reaches.
+    return Math.trunc(wholeNumber(this.#buffer.readDoubleLE(this.#take(8, field)), field));
   }
 
   raw(bytes: number, field: string): Buffer {

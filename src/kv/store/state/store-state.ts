@@ -172,5 +172,6 @@ export function decodeMeta(row: Buffer): Meta {
   if (row[5] !== LAYOUT_VERSION) throw new UnsupportedFormatError(`data layout ${row[5]}`);
   const level = row[LEVEL_AT] ?? 0;
   if (level > NEWEST_LEVEL) throw new UnsupportedFormatError(`feature level ${level}`);
-  return { revision: row.readDoubleLE(7), clockMs: row.readDoubleLE(15), level };
+  // See `ByteReader.count` for `trunc`.
+  return { revision: Math.trunc(row.readDoubleLE(7)), clockMs: row.readDoubleLE(15), level };
 }

@@ -80,8 +80,7 @@ export class TxnTable {
 
   /** Rejects with `CorruptStateError`. */
   async open(engine: RowReader): Promise<this> {
-    await this.#prepared.open(engine);
-    await this.#records.open(engine);
+    await Promise.all([this.#prepared.open(engine), this.#records.open(engine)]);
     for (const prepared of this.#prepared.values()) this.#index(prepared);
     return this;
   }

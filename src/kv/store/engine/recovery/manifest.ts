@@ -18,7 +18,8 @@
  * LevelDB syncs each edit before writing the next, so invalid bytes with no record after them are a torn write and are
  * dropped. Anything else is corruption. Dropping a corrupt last edit also yields a prefix of the writes.
  */
-import { type FileHandle, open, readFile } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
+import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { LevelFileError } from '../errors.js';
 import { BLOCK_BYTES, hasRecordAfter, RecordWalker } from './record-format.js';
@@ -157,7 +158,7 @@ export async function readManifest(directory: string, names: readonly string[]):
     if (rows !== undefined) throw new LevelFileError('CURRENT', `file is missing from a database that has ${rows}`);
     return null;
   }
-  const current = await readFile(join(directory, 'CURRENT'), 'latin1');
+  const current = readFileSync(join(directory, 'CURRENT'), 'utf8');
   const name = /^(MANIFEST-\d+)\n$/.exec(current)?.[1];
   if (name === undefined) throw new LevelFileError('CURRENT', 'does not name a MANIFEST');
   if (!names.includes(name)) throw new LevelFileError('CURRENT', `it names ${name}, which is missing`);
