@@ -19,8 +19,6 @@ export interface RecordTotals {
   readonly digest: Uint32Array;
 }
 
-export const NO_RECORDS: RecordTotals = { keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) };
-
 /** Adds up the totals of `slots`. */
 export function totalsOf(totals: SlotArrays, slots: SlotRanges): SlotTotals {
   const digest = new Uint32Array(4);

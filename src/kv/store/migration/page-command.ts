@@ -35,7 +35,7 @@ import {
 } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { checkPage } from './move-guards.js';
-import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlot, type Verdict } from './slot-transitions.js';
+import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlots, type Verdict } from './slot-transitions.js';
 
 export interface PageCommand extends RecordList {
   readonly kind: 'page';
@@ -108,13 +108,13 @@ function rowsToMerge({ importMarks, slots }: StoreState, command: PageCommand): 
 }
 
 function openImport(state: StoreState, move: MoveId, slots: SlotRanges): void {
-  const step = startMove(SlotState.Importing, move);
+  const { control } = state.slots;
   for (const [first, last] of slots) {
-    for (let slot = first; slot <= last; slot++) {
-      if (state.slots.control.state[slot] !== SlotState.None) continue;
-      stepSlot(state, slot, step);
-      state.importMarks.open(slot);
-    }
+    control.eachRun(first, last + 1, (start, end) => {
+      if (control.state[start] !== SlotState.None) return;
+      stepSlots(state, [[start, end - 1]], startMove(SlotState.Importing, move));
+      for (let slot = start; slot < end; slot++) state.importMarks.open(slot);
+    });
   }
 }
 

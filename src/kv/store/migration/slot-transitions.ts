@@ -7,8 +7,8 @@ import {
   type SlotRanges,
   type SlotResponse,
   SlotState,
+  slotsOf,
 } from '../../../shardctrl/index.js';
-import { NO_RECORDS } from '../format/slot-totals.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotStep } from '../state/slot-table.js';
 import type { StoreState } from '../state/store-state.js';
@@ -88,15 +88,16 @@ export function startMove(state: SlotState, move: MoveId): SlotStep {
 }
 
 export function stepSlots(state: StoreState, slots: SlotRanges, step: SlotStep): void {
-  for (const slot of eachSlot(slots)) stepSlot(state, slot, step);
+  const { control } = state.slots;
+  for (const [first, last] of slots) control.eachRun(first, last + 1, (slot, end) => stepRun(state, slot, end, step));
 }
 
-/** Changes a slot's state and updates what depends on it: expiry hints and receipts. */
-export function stepSlot(state: StoreState, slot: number, step: SlotStep): void {
+/** Changes the state of the equal slots `[slot, end)` and updates what depends on it: expiry hints and receipts. */
+function stepRun(state: StoreState, slot: number, end: number, step: SlotStep): void {
   const { control } = state.slots;
   const wasServed = control.serves(slot);
-  const obsoleteMove = state.slots.step(slot, step);
-  if (control.state[slot] !== SlotState.None && state.unowned.marked.hasSlot(slot))
+  const obsoleteMove = state.slots.step(slot, step, end);
+  if (control.state[slot] !== SlotState.None && state.unowned.marked.hasAnySlot([[slot, end - 1]]))
     throw new Error(`invariant: slot ${slot} was claimed before its unowned rows were deleted`);
   if (!wasServed && control.serves(slot)) {
     state.due.keys.slotServed();
@@ -108,10 +109,10 @@ export function stepSlot(state: StoreState, slot: number, step: SlotStep): void 
 /** Sets the slots that `move` released to `None` once they are empty. */
 export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): void {
   const { control } = state.slots;
-  for (const slot of eachSlot(slots)) {
-    const purging = control.state[slot] === SlotState.Purging && control.move[slot] === move;
-    if (purging && state.slots.isEmpty(slot)) stepSlot(state, slot, { state: SlotState.None, move: 0 });
-  }
+  const purged = [...eachSlot(slots)].filter(
+    (slot) => control.state[slot] === SlotState.Purging && control.move[slot] === move && state.slots.isEmpty(slot),
+  );
+  stepSlots(state, slotsOf(purged), { state: SlotState.None, move: 0 });
 }
 
 /**
@@ -119,8 +120,7 @@ export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): vo
  * at once, and each replica deletes the rows later (see docs/design/cleanup.md). Needs feature level 1.
  */
 export function disownSlots(state: StoreState, slots: SlotRanges, move: MoveId, outcome: MoveOutcome): void {
-  const filled = [...eachSlot(slots)].filter((slot) => !state.slots.isEmpty(slot));
-  if (filled.length > 0) state.unowned.markSlots(filled, state.slots.rangeTotals(slots).bytes);
-  for (const slot of filled) state.slots.setTotals(slot, NO_RECORDS);
+  const { filled, bytes } = state.slots.clearTotals(slots);
+  if (filled.length > 0) state.unowned.markSlots(filled, bytes);
   stepSlots(state, slots, { state: SlotState.None, outcome, move: 0, highestMove: move });
 }

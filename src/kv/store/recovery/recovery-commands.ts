@@ -19,7 +19,8 @@ import {
 import { defineCommand } from '../commands/definition.js';
 import { readSlots, writeSlots } from '../format/command-fields.js';
 import { splitKey } from '../format/key-layout.js';
-import { disownSlots, stepSlot } from '../migration/slot-transitions.js';
+import { disownSlots, stepSlots } from '../migration/slot-transitions.js';
+import { slotsWhere } from '../state/slot-sets.js';
 import type { StoreState } from '../state/store-state.js';
 
 const { None, Own, Frozen, Purging, Importing } = SlotState;
@@ -52,14 +53,12 @@ export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly
   read: (reader) => ({ move: reader.count('move') }),
   apply(state, { move }) {
     if (isSuperseded(state, move)) return { kind: 'stale' };
-    for (const [slot, current] of state.slots.control.state.entries()) {
-      // Source and destination get different ids, so that they cannot continue their move under a new one.
-      if (current === Frozen) stepSlot(state, slot, { move, freezeRound: 0 });
-      if (current === Own) stepSlot(state, slot, { move });
-      if (current === Importing) stepSlot(state, slot, { move: 0 });
-      if (current === None || current === Purging)
-        stepSlot(state, slot, { highestMove: move, outcome: MoveOutcome.Open });
-    }
+    const slotsIn = (...states: number[]) => slotsWhere(state.slots.control.state, (each) => states.includes(each));
+    // Source and destination get different ids, so that they cannot continue their move under a new one.
+    stepSlots(state, slotsIn(Frozen), { move, freezeRound: 0 });
+    stepSlots(state, slotsIn(Own), { move });
+    stepSlots(state, slotsIn(Importing), { move: 0 });
+    stepSlots(state, slotsIn(None, Purging), { highestMove: move, outcome: MoveOutcome.Open });
     return { kind: 'ok' };
   },
 });
@@ -94,8 +93,8 @@ export const reassign = defineCommand<ReassignCommand, Outcome>({
       // Watchers cannot follow a slot that arrives or departs without a marker.
       breaksHistory ||= owns !== control.serves(slot) || control.state[slot] === Frozen;
       state.importMarks.close(slot);
-      if (owns) stepSlot(state, slot, { state: Own, outcome: MoveOutcome.Open, move: 0, highestMove: move });
     }
+    stepSlots(state, slots, { state: Own, outcome: MoveOutcome.Open, move: 0, highestMove: move });
     disownSlots(state, subtractSlots(ALL_SLOTS, slots), move, MoveOutcome.Open);
     for (const prepared of state.txns.allPrepared()) {
       if (prepared.keys.some(({ slot }) => !control.serves(slot))) state.txns.unlock(state.rows, prepared);

@@ -3,7 +3,7 @@
  * receipt, such a row determines the first state of the new shard.
  *
  *   split := move:f64 from:f64 to:f64 slots list(replica:f64 length:u16 node)
- *   body  := split list(position)    -- framed by checked-row.ts
+ *   body  := split level:u8 list(position)    -- framed by checked-row.ts
  */
 import type { GroupId } from '../../../raft/index.js';
 import type { LogPosition, MoveId, ShardMember, SlotRanges } from '../../../shardctrl/index.js';
@@ -23,7 +23,8 @@ export interface Split {
 }
 
 export interface PendingSplit extends Split {
-  /** The source's handoff vector at the split. */
+  /** The source's feature level and handoff vector at the split. */
+  readonly level: number;
   readonly inherited: readonly LogPosition[];
 }
 
@@ -46,7 +47,7 @@ export const SPLIT_ROW: RowFormat<PendingSplit> = {
   name: 'a pending split',
   write(writer, split) {
     writeSplit(writer, split);
-    writeList(writer, split.inherited, (position) => writePosition(writer, position));
+    writeList(writer.u8(split.level), split.inherited, (position) => writePosition(writer, position));
   },
-  read: (reader) => ({ ...readSplit(reader), inherited: readList(reader, () => readPosition(reader)) }),
+  read: (reader) => ({ ...readSplit(reader), level: reader.u8('level'), inherited: readList(reader, () => readPosition(reader)) }),
 };

@@ -17,6 +17,9 @@ export const BLOCKS: number = SLOT_COUNT / BLOCK_SLOTS;
 const FORMAT = 1;
 const RUN_BYTES = 36;
 const HEAD_BYTES = 5;
+export const FIELDS = ['state', 'outcome', 'move', 'highestMove', 'freezeRound', 'fencedRound'] as const;
+
+export const blockOf = (slot: number): number => Math.floor(slot / BLOCK_SLOTS);
 
 const isServed = (state: number): boolean => state === SlotState.Own || state === SlotState.Exporting;
 
@@ -40,6 +43,30 @@ export class SlotControl {
     return slotsWhere(this.state, isServed);
   }
 
+  /**
+   * Calls `visit` for each run of equal slots in `[first, end)`. Runs end at block boundaries. `visit` may change the
+   * run that it is given.
+   */
+  eachRun(first: number, end: number, visit: (first: number, end: number) => void): void {
+    for (let slot = first; slot < end; ) {
+      const limit = Math.min(end, (blockOf(slot) + 1) * BLOCK_SLOTS);
+      let next = slot + 1;
+      if (next < limit && this.#isUniform(slot, limit)) next = limit;
+      while (next < limit && this.#same(slot, next)) next++;
+      visit(slot, next);
+      slot = next;
+    }
+  }
+
+  /** Compares each field with itself, shifted by one slot. Moves are too rare for V8 to have compiled a loop. */
+  #isUniform(first: number, end: number): boolean {
+    return FIELDS.every((name) => {
+      const { buffer, BYTES_PER_ELEMENT: size } = this[name];
+      const bytesFrom = (slot: number): Uint8Array => new Uint8Array(buffer, slot * size, (end - first - 1) * size);
+      return Buffer.compare(bytesFrom(first), bytesFrom(first + 1)) === 0;
+    });
+  }
+
   #same(a: number, b: number): boolean {
     return (
       this.state[a] === this.state[b] &&
@@ -53,9 +80,7 @@ export class SlotControl {
 
   copy(): SlotControl {
     const copy = new SlotControl();
-    for (const name of ['state', 'outcome', 'move', 'highestMove', 'freezeRound', 'fencedRound'] as const) {
-      copy[name].set(this[name]);
-    }
+    for (const name of FIELDS) copy[name].set(this[name]);
     return copy;
   }
 
@@ -83,11 +108,8 @@ export class SlotControl {
 
   encodeBlock(block: number): Buffer {
     const row = Buffer.allocUnsafe(HEAD_BYTES + RUN_BYTES * BLOCK_SLOTS);
-    const end = (block + 1) * BLOCK_SLOTS;
     let at = HEAD_BYTES;
-    for (let slot = block * BLOCK_SLOTS; slot < end; ) {
-      let next = slot + 1;
-      while (next < end && this.#same(slot, next)) next++;
+    this.eachRun(block * BLOCK_SLOTS, (block + 1) * BLOCK_SLOTS, (slot, next) => {
       row.writeUInt16LE(next - slot, at);
       row[at + 2] = this.state[slot]!;
       row[at + 3] = this.outcome[slot]!;
@@ -96,8 +118,7 @@ export class SlotControl {
       row.writeDoubleLE(this.freezeRound[slot]!, at + 20);
       row.writeDoubleLE(this.fencedRound[slot]!, at + 28);
       at += RUN_BYTES;
-      slot = next;
-    }
+    });
     row[0] = FORMAT;
     row.writeUInt32LE(checksum(block, row, at), 1);
     return Buffer.from(row.subarray(0, at));

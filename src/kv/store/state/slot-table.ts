@@ -16,7 +16,7 @@ import { addHash, addSum, digestText, subtractHash, subtractSum } from '../forma
 import { controlKey, Table, tableStart } from '../format/key-layout.js';
 import { type RecordTotals, totalsOf } from '../format/slot-totals.js';
 import { DirtySlots } from './dirty-slots.js';
-import { BLOCK_SLOTS, SlotControl } from './slot-control.js';
+import { blockOf, FIELDS, SlotControl } from './slot-control.js';
 import { hashSlot, isBlank } from './slot-hash.js';
 import { type JournalSize, TotalsTable } from './totals-table.js';
 
@@ -40,6 +40,8 @@ export class SlotTable {
   readonly digest: Uint32Array;
   readonly #dirtyBlocks = new Set<number>();
   readonly #dirtyHashes = new DirtySlots();
+  /** Set by `open`, which leaves it to `stateHash` to find the slots to hash. */
+  #isUnhashed = false;
   readonly #hashes = new Uint32Array(SLOT_COUNT * 4);
   readonly #hash = new Uint32Array(4);
   /** Unowned slots that still hold records from an aborted import. Maintained incrementally because it is polled. */
@@ -55,6 +57,7 @@ export class SlotTable {
     this.idempotency = this.#totals.idempotency;
     this.digest = this.#totals.digest;
     this.#slotsInState[SlotState.None] = SLOT_COUNT;
+    this.#moveRefCounts.set(0, SLOT_COUNT);
   }
 
   /** Loads the table. Rejects with `CorruptStateError`. */
@@ -70,13 +73,9 @@ export class SlotTable {
     }
     this.#totals.open(blocks, journal);
     this.#slotsInState.fill(0);
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const highestMove = this.control.highestMove[slot]!;
-      if (highestMove > 0) this.#moveRefCounts.set(highestMove, (this.#moveRefCounts.get(highestMove) ?? 0) + 1);
-      this.#countState(slot, 1);
-      if (this.control.state[slot] === SlotState.None) this.#updateLeftovers(slot);
-      if (!isBlank(this.control, this.#totals, slot)) this.#dirtyHashes.add(slot);
-    }
+    this.#moveRefCounts.clear();
+    this.control.eachRun(0, SLOT_COUNT, (first, end) => this.#countRun(first, end, 1));
+    this.#isUnhashed = true;
   }
 
   /** Adds a record to the totals. Its hash must be in `hash` (see digest.ts). */
@@ -106,9 +105,20 @@ export class SlotTable {
     this.#dirtyHashes.add(slot);
   }
 
-  #countState(slot: number, delta: 1 | -1): void {
-    const state = this.control.state[slot]!;
-    this.#slotsInState[state] = this.#slotsInState[state]! + delta;
+  /** Adds a run of equal slots to what is derived from `control`, or subtracts it. */
+  #countRun(first: number, end: number, sign: 1 | -1): void {
+    const state = this.control.state[first]!;
+    const move = this.control.highestMove[first]!;
+    const delta = sign * (end - first);
+    this.#slotsInState[state]! += delta;
+    const uses = (this.#moveRefCounts.get(move) ?? 0) + delta;
+    if (uses > 0) this.#moveRefCounts.set(move, uses);
+    else this.#moveRefCounts.delete(move);
+    if (state !== SlotState.None) return;
+    for (const slot of this.#totals.filledIn(first, end)) {
+      if (sign > 0) this.leftovers.add(slot);
+      else this.leftovers.delete(slot);
+    }
   }
 
   #updateLeftovers(slot: number): void {
@@ -124,39 +134,20 @@ export class SlotTable {
     return this.#totals.isEmpty(slot);
   }
 
-  /** Applies a step. Returns the move that thereby stopped being any slot's `highestMove`, or 0. */
-  step(slot: number, step: SlotStep): MoveId {
-    const { control } = this;
-    if (step.state !== undefined) {
-      this.#countState(slot, -1);
-      control.state[slot] = step.state;
-      this.#countState(slot, 1);
-      this.#updateLeftovers(slot);
-    }
-    if (step.outcome !== undefined) control.outcome[slot] = step.outcome;
-    if (step.move !== undefined) control.move[slot] = step.move;
-    if (step.freezeRound !== undefined) control.freezeRound[slot] = step.freezeRound;
-    if (step.fencedRound !== undefined) control.fencedRound[slot] = step.fencedRound;
-    this.#dirtyBlocks.add(Math.floor(slot / BLOCK_SLOTS));
-    this.#dirtyHashes.add(slot);
-    return step.highestMove === undefined ? 0 : this.#raiseHighestMove(slot, step.highestMove);
-  }
-
-  #raiseHighestMove(slot: number, highestMove: MoveId): MoveId {
-    const before = this.control.highestMove[slot]!;
-    if (highestMove < before)
-      throw new Error(`invariant: the highest move of slot ${slot} fell from ${before} to ${highestMove}`);
-    if (highestMove === before) return 0;
-    this.control.highestMove[slot] = highestMove;
-    this.#moveRefCounts.set(highestMove, (this.#moveRefCounts.get(highestMove) ?? 0) + 1);
-    if (before === 0) return 0;
-    const uses = this.#moveRefCounts.get(before)! - 1;
-    if (uses > 0) {
-      this.#moveRefCounts.set(before, uses);
-      return 0;
-    }
-    this.#moveRefCounts.delete(before);
-    return before;
+  /**
+   * Applies a step to the slots `[first, end)`, which must be one run of `SlotControl.eachRun`. Returns the move that
+   * thereby stopped being any slot's `highestMove`, or 0.
+   */
+  step(first: number, step: SlotStep, end: number = first + 1): MoveId {
+    const before = this.control.highestMove[first]!;
+    if ((step.highestMove ?? before) < before)
+      throw new Error(`invariant: the highest move of slot ${first} fell from ${before} to ${step.highestMove}`);
+    this.#countRun(first, end, -1);
+    for (const name of FIELDS) if (step[name] !== undefined) this.control[name].fill(step[name], first, end);
+    this.#countRun(first, end, 1);
+    this.#dirtyBlocks.add(blockOf(first));
+    for (let slot = first; slot < end; slot++) this.#dirtyHashes.add(slot);
+    return this.#moveRefCounts.has(before) ? 0 : before;
   }
 
   /** Returns a copy of the slot's totals. */
@@ -183,6 +174,20 @@ export class SlotTable {
     this.#changed(slot);
   }
 
+  /** Zeroes the totals of `slots`. Returns those that had records, and the size of these. */
+  clearTotals(slots: SlotRanges): { readonly filled: number[]; readonly bytes: number } {
+    const filled = slots.flatMap(([first, last]) => this.#totals.filledIn(first, last + 1));
+    const bytes = filled.reduce((sum, slot) => sum + this.bytes[slot]!, 0);
+    for (const [first, last] of slots) this.#totals.zero(first, last + 1);
+    for (const slot of filled) this.#changed(slot);
+    return { filled, bytes };
+  }
+
+  /** Writes the totals without a journal, the form that is fastest to open. */
+  writeMergedTotals(rows: StateRows): void {
+    this.#totals.mergeJournal(rows);
+  }
+
   rangeTotals(slots: SlotRanges): SlotTotals {
     return totalsOf(this, slots);
   }
@@ -197,6 +202,11 @@ export class SlotTable {
 
   /** Returns the hash of all slots, rehashing only those that changed since the last call. */
   stateHash(): string {
+    if (this.#isUnhashed) {
+      for (let slot = 0; slot < SLOT_COUNT; slot++)
+        if (!isBlank(this.control, this.#totals, slot)) this.#dirtyHashes.add(slot);
+      this.#isUnhashed = false;
+    }
     for (const slot of this.#dirtyHashes.list) {
       subtractSum(this.#hash, this.#hashes, slot);
       hashSlot(this.control, this.#totals, slot, this.#hashes);

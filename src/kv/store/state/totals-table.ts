@@ -16,7 +16,7 @@ import { crc32cOf } from '../format/checksum.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { journalKey, numberOfJournal, totalsKey } from '../format/key-layout.js';
 import { DirtySlots } from './dirty-slots.js';
-import { BLOCK_SLOTS, BLOCKS } from './slot-control.js';
+import { BLOCK_SLOTS, BLOCKS, blockOf } from './slot-control.js';
 
 const FORMAT = 2;
 const HEAD_BYTES = 5;
@@ -58,10 +58,13 @@ export class TotalsTable {
 
   /** Loads the rows of both tables, given in key order. Throws `CorruptStateError`. */
   open(blocks: readonly EngineRow[], journal: readonly EngineRow[]): void {
-    for (const { key, value } of blocks) this.#read(key, value);
-    for (const { key, value } of journal) {
-      for (const slot of this.#read(key, value)) this.#staleBlocks[blockOf(slot)] = 1;
+    // Newest first, so that each slot is decoded only once.
+    const loaded = new Uint8Array(SLOT_COUNT);
+    for (const row of journal.toReversed()) this.#read(row, loaded);
+    for (let block = 0; block < BLOCKS; block++) {
+      this.#staleBlocks[block] = Number(loaded.subarray(block * BLOCK_SLOTS, (block + 1) * BLOCK_SLOTS).includes(1));
     }
+    for (const row of blocks) this.#read(row, loaded);
     const [first, last] = [journal.at(0), journal.at(-1)];
     if (first === undefined || last === undefined) return;
     this.#first = numberOfJournal(first.key);
@@ -72,7 +75,22 @@ export class TotalsTable {
     return this.keys[slot] === 0 && this.idempotency[slot] === 0;
   }
 
+  /** Returns the slots in `[first, end)` that have records. */
+  filledIn(first: number, end: number): number[] {
+    const { keys, idempotency } = this;
+    const filled: number[] = [];
+    for (let slot = first; slot < end; slot++) if (keys[slot] !== 0 || idempotency[slot] !== 0) filled.push(slot);
+    return filled;
+  }
+
+  /** Zeroes the slots `[first, end)` in memory. */
+  zero(first: number, end: number): void {
+    for (const counts of [this.keys, this.bytes, this.idempotency]) counts.fill(0, first, end);
+    this.digest.fill(0, first * 4, end * 4);
+  }
+
   changed(slot: number): void {
+    this.#staleBlocks[blockOf(slot)] = 1;
     this.#dirty.add(slot);
   }
 
@@ -80,7 +98,6 @@ export class TotalsTable {
   write(rows: StateRows): void {
     if (this.#dirty.list.length === 0) return;
     for (const slot of this.#dirty.list) {
-      this.#staleBlocks[blockOf(slot)] = 1;
       if (this.#positionInTail[slot] === 0) {
         if (this.#tailSlots.length === this.#journal.entries) this.#endTail(rows);
         this.#positionInTail[slot] = this.#tailSlots.push(slot);
@@ -89,7 +106,7 @@ export class TotalsTable {
     }
     this.#dirty.clear();
     this.#writeTail(rows);
-    if (this.#tailNumber - this.#first >= this.#journal.rows) this.#writeBlocks(rows);
+    if (this.#tailNumber - this.#first >= this.#journal.rows) this.mergeJournal(rows);
   }
 
   #writeTail(rows: StateRows): void {
@@ -109,7 +126,7 @@ export class TotalsTable {
   }
 
   /** Rewrites the stale blocks and clears the journal. */
-  #writeBlocks(rows: StateRows): void {
+  mergeJournal(rows: StateRows): void {
     for (let block = 0; block < BLOCKS; block++) if (this.#staleBlocks[block] === 1) this.#writeBlock(rows, block);
     this.#staleBlocks.fill(0);
     for (let number = this.#first; number <= this.#tailNumber; number++) rows.delete(journalKey(number));
@@ -121,8 +138,7 @@ export class TotalsTable {
     const entries = new Uint8Array(BLOCK_SLOTS * ENTRY_BYTES);
     const view = new DataView(entries.buffer);
     let at = 0;
-    for (let slot = block * BLOCK_SLOTS; slot < (block + 1) * BLOCK_SLOTS; slot++) {
-      if (this.isEmpty(slot)) continue;
+    for (const slot of this.filledIn(block * BLOCK_SLOTS, (block + 1) * BLOCK_SLOTS)) {
       this.#encode(view, at, slot);
       at += ENTRY_BYTES;
     }
@@ -139,25 +155,22 @@ export class TotalsTable {
     for (let i = 0; i < 4; i++) view.setUint32(at + 26 + i * 4, this.digest[slot * 4 + i]!, true);
   }
 
-  /** Loads a row and returns its slots. */
-  #read(key: Buffer, row: Buffer): number[] {
+  /** Loads the slots of a row that are not `loaded` yet. A row has at most one entry for each slot. */
+  #read({ key, value: row }: EngineRow, loaded: Uint8Array): void {
     const fault = totalsFault(key, row);
     if (fault !== null) throw new CorruptStateError(fault);
-    const slots: number[] = [];
     const view = new DataView(row.buffer, row.byteOffset, row.length);
     for (let at = HEAD_BYTES; at < row.length; at += ENTRY_BYTES) {
       const slot = view.getUint16(at, true);
+      if (loaded[slot] === 1) continue;
+      loaded[slot] = 1;
       this.keys[slot] = view.getFloat64(at + 2, true);
       this.bytes[slot] = view.getFloat64(at + 10, true);
       this.idempotency[slot] = view.getFloat64(at + 18, true);
       for (let i = 0; i < 4; i++) this.digest[slot * 4 + i] = view.getUint32(at + 26 + i * 4, true);
-      slots.push(slot);
     }
-    return slots;
   }
 }
-
-const blockOf = (slot: number): number => Math.floor(slot / BLOCK_SLOTS);
 
 const checksum = (key: Buffer, row: Buffer): number =>
   crc32cOf(row, HEAD_BYTES, row.length, crc32cOf(key, 0, key.length));

@@ -1,7 +1,7 @@
 /** Tests the slot table's counters, leftovers and state hash. */
 import { describe, expect, it } from 'vitest';
 import { hashPair } from '../../../../src/kv/store/format/digest.js';
-import { SlotControl } from '../../../../src/kv/store/state/slot-control.js';
+import { FIELDS, SlotControl } from '../../../../src/kv/store/state/slot-control.js';
 import { type SlotStep, SlotTable } from '../../../../src/kv/store/state/slot-table.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import { MoveOutcome, SLOT_COUNT, SlotState, slotsOf } from '../../../../src/shardctrl/index.js';
@@ -35,6 +35,25 @@ const made = (steps: readonly (readonly [number, SlotStep])[]): SlotTable => {
 };
 
 describe('SlotTable', () => {
+  it.each(FIELDS)('steps runs like single slots, wherever %s differs', async (field) => {
+    const start = [10, 300, 767, 768, 999, 1_000].map((slot) => [slot, { [field]: 1 }] as const);
+    const [byRun, bySlot] = [made(start), made(start)];
+    for (const table of [byRun, bySlot]) add(table, 500, 'leftover');
+    const step = { state: SlotState.Frozen, highestMove: 2 };
+    const ends: number[] = [];
+    byRun.control.eachRun(10, 1_000, (first, end) => {
+      ends.push(end);
+      byRun.step(first, step, end);
+    });
+    for (let slot = 10; slot < 1_000; slot++) bySlot.step(slot, step);
+
+    expect(ends).toEqual([11, 256, 300, 301, 512, 767, 768, 769, 999, 1_000]);
+    for (const table of [byRun, await reopened(byRun)]) {
+      expect(table.stateHash()).toBe(bySlot.stateHash());
+      expect([table.countIn(SlotState.Frozen), table.leftovers.size]).toEqual([990, 0]);
+    }
+  });
+
   it('tracks unowned slots with records, also after a restart', async () => {
     const table = made([[3, { state: SlotState.Importing }]]);
     add(table, 3, 'key');
