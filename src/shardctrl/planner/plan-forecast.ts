@@ -31,7 +31,8 @@ export interface SplitCost {
   readonly pause_ms: number;
 }
 
-export const SPLIT_COST_DEFAULT: SplitCost = { plan: null, duration_ms: 600, pause_ms: 200 };
+/** Measured with two splits at a time, on three busy nodes sharing two cores with their clients. */
+export const SPLIT_COST_DEFAULT: SplitCost = { plan: null, duration_ms: 3_000, pause_ms: 900 };
 
 /** The cost of the plan's median split. Null if it has published none. */
 export function splitCostOf({ id, moves }: PlanState): SplitCost | null {

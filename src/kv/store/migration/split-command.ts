@@ -26,7 +26,11 @@ export const split = defineCommand<SplitCommand, SlotResponse>({
     if (verdict !== 'do') return resultOf(state, move, verdict);
     if (state.txns.hasLocksIn(slots)) return { kind: 'busy' };
     stepSlots(state, slots, { ...startMove(SlotState.Frozen, move), outcome: MoveOutcome.Given });
-    state.splits.put(state.rows, splitKey(move), { ...command, level: state.level, inherited: [...state.handoffs.vector] });
+    state.splits.put(state.rows, splitKey(move), {
+      ...command,
+      level: state.level,
+      inherited: [...state.handoffs.vector],
+    });
     state.history.append({ kind: 'departed', slots, install: [to, index] });
     return recordFreeze(state, { move, round: 0, slots }, index);
   },

@@ -49,5 +49,9 @@ export const SPLIT_ROW: RowFormat<PendingSplit> = {
     writeSplit(writer, split);
     writeList(writer.u8(split.level), split.inherited, (position) => writePosition(writer, position));
   },
-  read: (reader) => ({ ...readSplit(reader), level: reader.u8('level'), inherited: readList(reader, () => readPosition(reader)) }),
+  read: (reader) => ({
+    ...readSplit(reader),
+    level: reader.u8('level'),
+    inherited: readList(reader, () => readPosition(reader)),
+  }),
 };
