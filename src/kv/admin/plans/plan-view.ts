@@ -4,7 +4,6 @@ import {
   type Batch,
   countSlots,
   formatSlots,
-  isFinished,
   isMoved,
   type PlanDraft,
   type PlanForecast,
@@ -34,6 +33,7 @@ export function planView(plan: PlanState, batches: readonly Batch[], nowMs: numb
     ...(plan.adaptivePause && { adaptive_pause: true }),
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
     moves: plan.moves.map((move) => moveView(plan, move, batches, nowMs)),
+    batches_in_flight: batches.filter((batch) => batch.plan === plan.id).length,
     serving: plan.forgotten ? plan.status === 'done' : plan.moves.every(isMoved),
     shares: sharesOf(plan.shares),
     new_shards: plan.newShards.map(newShardView),
@@ -190,6 +190,6 @@ function phaseOf(plan: PlanState, move: PlanMove, batches: readonly Batch[]): st
   if (batches.some((batch) => batch.phase === 'running')) return 'moving';
   if (batches.some((batch) => batch.phase === 'published')) return isMoved(move) ? 'purging' : 'moving';
   if (isMoved(move)) return 'done';
-  if (!isFinished(plan) && move.started_ms === null) return 'waiting';
-  return plan.status === 'running' ? 'moving' : plan.status;
+  if (plan.status === 'running' || plan.status === 'paused') return move.started_ms === null ? 'waiting' : 'moving';
+  return plan.status;
 }

@@ -141,6 +141,7 @@ export const plan = component('Plan', {
   adaptive_pause: z.boolean().optional().describe('The pause target rises above max_pause_ms if commits are slow'),
   max_rate_bytes: z.int().optional(),
   moves: z.array(move),
+  batches_in_flight: z.int().optional().describe('These finish even if the plan is paused; absent from dry runs'),
   serving: z.boolean().optional().describe('All slots are served by their new owners; absent from dry runs'),
   cleanup: cleanup.optional().describe('The reclamation of disk space; only for the latest plan, once it has ended'),
   shares: z.record(z.string(), z.number()).optional().describe('The resulting slot count of each shard'),

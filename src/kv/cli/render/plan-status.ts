@@ -89,10 +89,8 @@ const STATE_COLOR: Readonly<Record<PlanView['state'], 'green' | 'yellow' | 'red'
   cancelled: 'red',
 };
 
-const IN_FLIGHT_PHASES = ['moving', 'purging', 'undoing', 'changing'];
-
-function pauseDetail({ moves, replica_changes: changes = [], serving }: PlanView): string {
-  if ([...moves, ...changes].some(({ phase }) => IN_FLIGHT_PHASES.includes(phase))) {
+function pauseDetail({ moves, batches_in_flight = 0, replica_changes = [], serving }: PlanView): string {
+  if (batches_in_flight > 0 || replica_changes.some(({ phase }) => phase === 'changing')) {
     return 'still finishing the work in flight';
   }
   return serving && moves.length > 0

@@ -1,4 +1,4 @@
-/** The phase and progress that the API reports for a move. */
+/** The progress that the API reports for a plan. */
 import { expect, it } from 'vitest';
 import { planView } from '../../../../src/kv/admin/plans/plan-view.js';
 import { MemoryController, receiptOf } from '../../../shardctrl/support/memory-controller.js';
@@ -10,17 +10,17 @@ async function published(lastSlot: number) {
   const started = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[0, lastSlot]] }, 10_000);
   if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
   controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
-  const view = (batches = controller.machine.batches()) => planView(controller.latest, batches, 12_000).moves[0]!;
+  const view = (batches = controller.machine.batches()) => planView(controller.latest, batches, 12_000);
   return { controller, view };
 }
 
 it('gives no rate or estimate once all slots have moved', async () => {
   const { view } = await published(99);
-  expect(view()).toMatchObject({ phase: 'purging', rate: null, eta_ms: null });
+  expect(view().moves[0]).toMatchObject({ phase: 'purging', rate: null, eta_ms: null });
 });
 
-it('shows a move as paused once it has no batch in flight', async () => {
+it('counts the batches that a paused plan is still finishing', async () => {
   const { controller, view } = await published(9);
   controller.apply({ kind: 'plan_control', plan: 'p1', action: 'pause' }, 11_000);
-  expect([view().phase, view([]).phase]).toEqual(['moving', 'paused']);
+  expect([view().batches_in_flight, view([]).batches_in_flight]).toEqual([1, 0]);
 });

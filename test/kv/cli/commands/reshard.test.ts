@@ -211,11 +211,11 @@ describe('reshard', () => {
   });
 
   test.each([
-    ['moving', 'still finishing the work in flight'],
-    ['paused', "run 'quorate reshard resume' to continue"],
-    ['done', "all slots have moved; run 'quorate reshard resume' to finish"],
-  ])('explains a paused plan whose move is %s', async (phase, detail) => {
-    const reply = () => json(200, plan('paused', [move('m1', phase)], { serving: phase === 'done' }));
+    [{ batches_in_flight: 1 }, 'still finishing the work in flight'],
+    [{ batches_in_flight: 0 }, "run 'quorate reshard resume' to continue"],
+    [{ serving: true }, "all slots have moved; run 'quorate reshard resume' to finish"],
+  ])('explains a paused plan with %j', async (progress, detail) => {
+    const reply = () => json(200, plan('paused', [move('m1', 'moving')], progress));
     expect((await runAgainst(reply, ['reshard', 'status'])).rows[0]?.[0]).toBe(`plan 5 paused: ${detail}`);
     expect((await runAgainst(reply, ['reshard', 'cleanup'])).err).toContain(detail);
   });
