@@ -11,6 +11,7 @@ const MAX_DEBT_MS = 1_000;
 /** Bounded, because slots whose driver is gone can stay frozen for a long time. */
 const MAX_CUTOVER_YIELD_MS = 100;
 const POLL_MS = 10;
+const IDLE_MS = 1_000;
 /** A job with its own limit takes at least this many steps per second, so that its progress is steady. */
 const MIN_STEPS_PER_S = 4;
 
@@ -33,6 +34,7 @@ export class Throttle implements SnapshotThrottle {
   /** The same for paced work alone, at the minimum rate. Work received from peers therefore cannot starve it. */
   #guaranteedMs = Number.NEGATIVE_INFINITY;
   #cutoverSinceMs: number | null = null;
+  #checkedMs = 0;
   #timer: Timer | null = null;
   #isScheduled = false;
 
@@ -128,6 +130,9 @@ export class Throttle implements SnapshotThrottle {
   /** The time until the next turn. Infinite if no work is waiting. */
   #delayMs(nowMs: number): number {
     const { controller, isCuttingOver } = this.#options;
+    // A cutover can end unnoticed while no work is waiting.
+    if (nowMs - this.#checkedMs > IDLE_MS) this.#cutoverSinceMs = null;
+    this.#checkedMs = nowMs;
     this.#cutoverSinceMs = isCuttingOver() ? (this.#cutoverSinceMs ?? nowMs) : null;
     const yields = this.#cutoverSinceMs !== null && nowMs < this.#cutoverSinceMs + MAX_CUTOVER_YIELD_MS;
     const turnMs = Math.max(this.#queue.firstDueMs, Math.min(this.#paidMs, this.#guaranteedMs));

@@ -77,6 +77,16 @@ it('yields to a cutover, but not to slots that stay frozen', async () => {
   expect(doneMib('copy')).toBeCloseTo(4, 0);
 });
 
+it('yields to a later cutover although it was idle when the first one ended', async () => {
+  const { scheduler, node, throttle, repeat, doneMib } = setUp();
+  node.isCuttingOver = true;
+  void throttle.start('verify').pace(PAGE);
+  await scheduler.runFor(5_000);
+  void repeat('copy');
+  await scheduler.runFor(95);
+  expect(doneMib('copy')).toBe(0);
+});
+
 it('releases a cancelled job at once', async () => {
   const job = setUp().throttle.start('copy', 1);
   const pending = job.pace(PAGE);
