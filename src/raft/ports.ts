@@ -197,7 +197,7 @@ export interface EngineRow {
   readonly value: Buffer;
 }
 
-/** The keys in `[gte, lt)`, in byte order. Limits shorten the result but never skip rows. */
+/** The keys in `[gte, lt)`, in byte order. Limits never skip rows; with them, only an empty result marks the end. */
 export interface EngineRange {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;

@@ -3,7 +3,7 @@
  * covers exactly the slots it reports even if they migrate during the read.
  */
 
-import { appliedIndexOf, type EngineRow, type EngineSnapshot, type StateEngine } from '../../../raft/index.js';
+import { appliedIndexOf, type EngineSnapshot, type StateEngine } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 import type { ListItem } from '../../api/keys.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
@@ -134,14 +134,11 @@ async function collect(
       bytes += key.length + item.value.length;
       if (request.keysOnly) skippedBytes += row.value.length;
     }
-    if (rows.length < limit && bytesOf(rows) < BYTES_PER_READ) break;
+    if (rows.length === 0) break;
     gte = keyAfter(rows[rows.length - 1]!.key);
   }
   return { items, next: null };
 }
-
-const bytesOf = (rows: readonly EngineRow[]): number =>
-  rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
 
 function isServed(view: View, key: Buffer, row: Buffer): boolean {
   const fault = headFault(key, row);

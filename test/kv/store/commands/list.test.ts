@@ -133,14 +133,14 @@ describe('list page', () => {
     expect(names(await list({ maxBytes: 11 }))).toEqual(['a', 'b', 'c']);
   });
 
-  it('takes one range read if nothing was written since the last page', async () => {
+  it('reads only records if nothing was written since the last page', async () => {
     await shard.run(put('a', 'value'));
     await list();
     const snapshot = shard.engine.snapshot();
     const range = vi.spyOn(snapshot, 'range');
     vi.spyOn(shard.engine, 'snapshot').mockReturnValueOnce(snapshot);
     expect(names(await list())).toEqual(['a']);
-    expect(range).toHaveBeenCalledTimes(1);
+    expect(range.mock.calls.map(([{ gte }]) => gte[0])).toEqual([Table.Record, Table.Record]);
   });
 
   it('is empty and covers no slots on a new shard', async () => {
