@@ -16,7 +16,7 @@ import type {
 } from '../../raft/index.js';
 import { groupLabel } from '../../shardctrl/index.js';
 import { type NodeCompactionView, nodeCompaction } from '../api/admin/compaction.js';
-import { readState } from '../replica/state-access.js';
+import { kvMachineOf, readState, shardReplicas } from '../replica/state-access.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { reclaimPace } from '../throttle/reclaim-pace.js';
@@ -143,6 +143,7 @@ export class Compactor {
     log.shrink();
     const pace = reclaimPace(this.#options);
     for (const group of groups) {
+      if (policy === ROUTINE && this.#isBeingSwept(group)) continue;
       const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare, pace));
       if (outcome === 'pinned') onPinned(group);
       if (policy !== REQUESTED) continue;
@@ -150,6 +151,11 @@ export class Compactor {
       if (outcome === 'done') this.#skipped.delete(group);
       else this.#skipped.set(group, REASONS[outcome]);
     }
+  }
+
+  /** Cleanup ends with a compaction of its own. Earlier ones would rewrite the same tables again and again. */
+  #isBeingSwept(group: GroupId): boolean {
+    return shardReplicas(this.#options.host).some((each) => each.group === group && kvMachineOf(each).sweeper.isInPass);
   }
 
   async #visit<T>(group: GroupId, work: (replica: Replica) => Promise<T>): Promise<T | 'stopped' | 'failed'> {

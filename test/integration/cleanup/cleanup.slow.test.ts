@@ -184,3 +184,13 @@ it('merges right after a split', async () => {
   expect(waits.mock.results.filter(({ value }) => value !== null)).toEqual([]);
   await expectClean([1, 2]);
 });
+
+it('leaves a replica out of routine compaction while its rows are being deleted', async () => {
+  await start();
+  slowDownCleanup();
+  await move('s2');
+  const [source, destination] = [1, 2].map((shard) => vi.spyOn(cluster.replica('n1', shard).engine, 'reclaim'));
+  await cluster.until(() => destination!.mock.calls.length > 0, 'a routine round', 60_000);
+  expect(phaseOf('n1', 1)).toBe('deleting');
+  expect(source).not.toHaveBeenCalled();
+});

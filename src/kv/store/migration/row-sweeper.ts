@@ -41,6 +41,10 @@ export class RowSweeper {
     this.#rows = rows;
   }
 
+  get isInPass(): boolean {
+    return this.#pass !== null;
+  }
+
   /**
    * Reads up to `limit`, or joins the step in progress, and returns the work done. Call it only while rows are marked.
    * Rejects if the engine fails or the state is closed.
