@@ -119,7 +119,7 @@ export const configSchema = z.strictObject({
     .prefault({}),
   throttle: z
     .strictObject({
-      min_rate_bytes: size('256KiB', '1TiB').default(1_048_576),
+      min_rate_bytes: size('256KiB', '1TiB').default(2_097_152),
       latency_percent: integer(110, 10_000).default(200),
     })
     .prefault({}),

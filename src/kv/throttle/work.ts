@@ -20,8 +20,8 @@ export const WORK_KINDS = {
   import: { weight: 1 / 4, share: 4 },
   backup: { weight: 1 / 16, share: 2 },
   verify: { weight: 1 / 16, share: 2 },
-  cleanup: { weight: 1 / 16, share: 1 },
-  /** Cleanup for which an import is waiting. */
+  cleanup: { weight: 1 / 4, share: 1 },
+  /** Cleanup for which an import is waiting. Charged below its cost, so that the plan does not stall. */
   expedited_cleanup: { weight: 1 / 16, share: 4 },
   reclaim: { weight: 1 / 4, share: 1 },
 } as const satisfies Record<string, KindPolicy>;
@@ -33,7 +33,7 @@ export const costOf = (kind: WorkKind, { rows, bytes }: Work): number =>
 
 /** With clients, a step occupies the event loop for a millisecond or two. */
 export function stepOf(kind: WorkKind, hasClients: boolean): Work {
-  const rows = WORK_KINDS[kind].weight === 1 ? 128 : 512;
+  const rows = WORK_KINDS[kind].weight >= 1 / 4 ? 128 : 512;
   const scale = hasClients ? 1 : 8;
   return { rows: scale * rows, bytes: scale * 128 * 1024 };
 }
