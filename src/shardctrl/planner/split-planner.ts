@@ -7,7 +7,6 @@ import type { GroupId } from '../../raft/index.js';
 import type { ShardResize, SlotMove } from '../model/plan.js';
 import { groupOf, hasMajority, ledBy, nodesOf, type PlacedShard, type ShardMap } from '../model/shard-map.js';
 import { containsSlot, eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
-import type { Holding } from './count-planner.js';
 import type { ReshardSpec } from './reshard-spec.js';
 
 export interface SplitCandidates {
@@ -65,16 +64,16 @@ export function markSplits(
  */
 export function withEmptySlots(
   move: SlotMove,
-  holdings: readonly Holding[],
+  holdings: readonly { readonly id: GroupId; readonly slots: SlotRanges }[],
   sizeOf: (slot: number) => number,
 ): SlotMove {
   if (!move.split) return move;
   const owned = [...eachSlot(holdings.find(({ id }) => id === move.from)!.slots)];
   const moving: number[] = [];
-  let neighbour = owned.find((slot) => sizeOf(slot) > 0)!;
+  let neighbor = owned.find((slot) => sizeOf(slot) > 0)!;
   for (const slot of owned) {
-    if (sizeOf(slot) > 0) neighbour = slot;
-    if (containsSlot(move.slots, neighbour)) moving.push(slot);
+    if (sizeOf(slot) > 0) neighbor = slot;
+    if (containsSlot(move.slots, neighbor)) moving.push(slot);
   }
   return { ...move, slots: slotsOf(moving) };
 }
