@@ -95,7 +95,7 @@ export class ClusterNode {
 
     installRpcRelay({ host, rpc, liveness });
     serveController({ clock, host, rpc, proposalClock, capacity });
-    this.auth = createAuthenticator(context, setup, hooks);
+    this.auth = createAuthenticator(context, setup, hooks, () => this.#peers.decommission.reason !== null);
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
     this.#watches = new WatchServices(context, setup);
     this.#keys = new KeyServices(context, setup, this.#watches.service);

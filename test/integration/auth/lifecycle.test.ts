@@ -110,6 +110,13 @@ it('accepts only the root token at feature level 0, and sends older nodes nothin
   reads.mockRestore();
 });
 
+it('calls no token invalid on a node that was removed before the upgrade', async () => {
+  const { cluster, asRoot, statusAt } = await secureCluster({ nodes: 4, level: 0 });
+  await asRoot('DELETE /v1/admin/nodes/n4');
+  await cluster.until(() => !cluster.node('n4').admin.readiness().ready, 'n4 to leave', 120_000);
+  expect(await statusAt('n4', UNKNOWN)).toBe(503);
+});
+
 it("imports another cluster's tokens and keeps its own", async () => {
   const source = await secureCluster();
   const imported = await source.issue();
