@@ -162,12 +162,15 @@ export function reportUnreachable(core: CoreState, id: ReplicaId): void {
   if (member?.state === 'replicate') member.onSendFailed();
 }
 
-/** Returns the follower to `probe`. After a failure it will be listed in `snapshotsTo` again. */
+/**
+ * Returns the follower to `probe`. It is probed after a failure too, because a fork may have given it the state. If it
+ * rejects the probe, it will be listed in `snapshotsTo` again.
+ */
 export function reportSnapshot(core: CoreState, id: ReplicaId, ok: boolean, at: number): void {
   const member = core.leading?.member(id);
   if (member?.state !== 'snapshot') return;
   member.becomeProbe();
-  if (ok) member.next = Math.max(member.next, core.log.first, at + 1);
+  member.next = Math.max(member.next, core.log.first, ok ? at + 1 : 0);
   // Wait for the next heartbeat response before probing or requesting another snapshot.
   member.paused = true;
 }

@@ -145,11 +145,15 @@ describe('an outgoing snapshot', () => {
     expect(messages.filter((m) => m.type === MessageType.Append).map((m) => [m.to, m.index])).toEqual([[3, 5]]);
   });
 
-  it('is retried after a failure on the next heartbeat response', () => {
+  it('is retried after a failure once the follower has rejected another probe', () => {
     const core = streaming();
     core.reportSnapshot(3, false, index(5));
     expect(core.ready().snapshotsTo).toEqual([]);
     heartbeatRound(core);
+    expect(core.ready().messages).toContainEqual(
+      expect.objectContaining({ type: MessageType.Append, to: 3, index: 5 }),
+    );
+    core.step(rejects(3, 5, 2, 2));
     expect(core.ready().snapshotsTo).toEqual([3]);
   });
 

@@ -14,7 +14,7 @@ import type { RowCache } from '../apply/row-cache.js';
 import { asError, UnsupportedFormatError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
-import { SnapshotReceiver, type StagedSnapshot } from './snapshot-receiver.js';
+import { type BeginFrame, SnapshotReceiver, type StagedSnapshot } from './snapshot-receiver.js';
 
 /** Writes the log record that switches a replica to a received snapshot. */
 export interface SwitchWriter {
@@ -61,6 +61,7 @@ export class SnapshotInstaller {
       newEngineName: () => environment.newEngineName(group),
       send: environment.sendSnapshot,
       staged: (snapshot) => this.#stage(snapshot),
+      skipIfObsolete: (begin) => this.#skipIfObsolete(begin),
       charge: (work) => environment.throttle?.charge('snapshot', work),
       event: (text) => event('warn', text),
       failed: (error) => lifecycle.fatal(error),
@@ -78,6 +79,13 @@ export class SnapshotInstaller {
 
   onFrame(from: NodeId, frame: SnapshotFrame): void {
     this.#receiver.onFrame(from, frame);
+  }
+
+  /** The core answers an obsolete snapshot with its commit index, and needs no data for that. */
+  #skipIfObsolete(begin: BeginFrame): boolean {
+    const isObsolete = begin.index <= this.#context.core.commit;
+    if (isObsolete) this.#stepInstall({ ...begin, meta: begin });
+    return isObsolete;
   }
 
   #stage(staged: StagedSnapshot): Promise<void> {
@@ -104,12 +112,14 @@ export class SnapshotInstaller {
   }
 
   #offer(incoming: Incoming): void {
-    const { lifecycle, id } = this.#context;
-    if (!lifecycle.active) return;
-    const { meta, from, leaderTerm } = incoming.staged;
+    if (!this.#context.lifecycle.active) return;
     incoming.offered = true;
+    this.#stepInstall(incoming.staged);
+  }
+
+  #stepInstall({ meta, from, leaderTerm }: Pick<StagedSnapshot, 'meta' | 'from' | 'leaderTerm'>): void {
     this.#parts.step(
-      message(MessageType.InstallSnapshot, from, id, leaderTerm, {
+      message(MessageType.InstallSnapshot, from, this.#context.id, leaderTerm, {
         index: meta.index,
         logTerm: meta.term,
         snapshot: meta,

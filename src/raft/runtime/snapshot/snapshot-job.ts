@@ -12,13 +12,14 @@ export function startSnapshotJob({ core, environment }: ReplicaContext, to: Repl
   if (throttle === undefined) return null;
   const kind = isRepair(core, to) ? 'repair' : 'snapshot';
   const job = throttle.start(kind);
+  // A snapshot that writers outrun would exhaust the log reserve and start over, forever. A leader that has not
+  // committed yet may need this follower to serve at all.
+  const isUrgent = (): boolean => core.logBytes > 2 * settings.snapshotLogBytes || !core.hasCommittedInTerm();
   return {
     get step() {
       return job.step;
     },
-    // A snapshot that writers outrun would exhaust the log reserve and start over, forever.
-    pace: async (work) =>
-      core.logBytes > 2 * settings.snapshotLogBytes ? throttle.charge(kind, work) : job.pace(work),
+    pace: async (work) => (isUrgent() ? throttle.charge(kind, work) : job.pace(work)),
     cancel: () => job.cancel(),
   };
 }

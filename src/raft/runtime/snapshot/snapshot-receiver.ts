@@ -7,6 +7,8 @@ import type { Clock, StateEngine, StateEngines, Timer, Work } from '../../ports.
 import { asError } from '../context/corruption.js';
 import { bytesOfRows, crcOfRows, encodeSnapshotFrame, type SnapshotFrame, WINDOW_FRAMES } from './snapshot-codec.js';
 
+export type BeginFrame = SnapshotFrame & { kind: 'begin' };
+
 export interface StagedSnapshot {
   readonly meta: SnapshotMeta;
   readonly leaderTerm: Term;
@@ -27,6 +29,8 @@ interface SnapshotReceiverOptions {
   readonly send: (to: NodeId, frame: Buffer) => boolean;
   /** Takes ownership of the engine. Resolves once the snapshot has been offered to the core or dropped. */
   readonly staged: (snapshot: StagedSnapshot) => Promise<void>;
+  /** If the replica already has the snapshot's state, tells the leader so and returns true. */
+  readonly skipIfObsolete: (begin: BeginFrame) => boolean;
   readonly charge: (work: Work) => void;
   readonly event: (text: string) => void;
   /** Called if an engine cannot be closed or removed. */
@@ -72,7 +76,11 @@ export class SnapshotReceiver {
   onFrame(fromNode: NodeId, frame: SnapshotFrame): void {
     if (this.#closed || frame.to !== this.#options.replica) return;
     // A delayed duplicate must not replace a newer stream.
-    if (frame.kind === 'begin' && frame.stream > this.#newest) this.#begin(fromNode, frame);
+    if (frame.kind === 'begin' && frame.stream > this.#newest) {
+      if (this.#options.skipIfObsolete(frame))
+        return this.#reject(fromNode, frame, 'the replica already has this state');
+      this.#begin(fromNode, frame);
+    }
     const stream = this.#stream;
     if (stream === null || stream.id !== frame.stream) {
       this.#reject(fromNode, frame, 'unknown stream');
@@ -90,7 +98,7 @@ export class SnapshotReceiver {
     }
   }
 
-  #begin(fromNode: NodeId, frame: SnapshotFrame & { kind: 'begin' }): void {
+  #begin(fromNode: NodeId, frame: BeginFrame): void {
     const { index, term, conf } = frame;
     const old = this.#stream;
     this.#newest = frame.stream;

@@ -1,5 +1,7 @@
 /** Forks a group under crashes, lagging replicas and failing disks. */
 import { expect, it, vi } from 'vitest';
+import { SimClock } from '../../../support/clock.js';
+import { fixedThrottle } from '../../../support/throttle.js';
 import type { WorldNode } from '../world.js';
 import { CHILD, child, childEngines, childValue, ForkWorld, forksOn } from './fork-world.js';
 
@@ -17,6 +19,36 @@ it("elects the source's leader at once and sends no snapshot, although the follo
   expect([n1.chain.register('side'), n1.chain.register('own')]).toEqual(['source', null]);
   await world.end();
   for (const node of world.nodes) expect(childEngines(node)).toHaveLength(1);
+});
+
+it.each([
+  { late: ['n2', 'n3'], isBeginLate: false },
+  { late: ['n2', 'n3'], isBeginLate: true },
+  { late: ['n3'], isBeginLate: false },
+])('abandons a snapshot for followers that fork meanwhile: %o', async ({ late, isBeginLate }) => {
+  const [world, n1, , n3] = await ForkWorld.prepared('late');
+  for (const node of world.nodes) if (late.includes(node.id)) slowCheckpoints(node, 3_000);
+  // Stands in for a large snapshot, which does not end in time.
+  n1.onSnapshotFrame = ({ kind }) => kind !== 'end' && !isBeginLate;
+  await world.fork();
+  await world.until(() => world.nodes.every((node) => forksOn(node) === 1));
+  expect(n1.events.join()).toContain('sending a snapshot');
+  // Resent frames make the forked replica reject a stream that it does not know.
+  n1.onSnapshotFrame = ({ kind, stream }) => kind !== 'end' || (!isBeginLate && stream % 2 ** 20 <= late.length);
+  await world.until(() => child(n3).applied === child(n1).lastIndex, 10_000);
+  await world.writeChild('1');
+  await world.end();
+});
+
+it('does not throttle a snapshot without which the child cannot commit', async () => {
+  const [world, n1, n2, n3] = await ForkWorld.prepared('throttled');
+  world.throttle = fixedThrottle(new SimClock(world.scheduler), 1);
+  await world.run(n1.stop());
+  await world.run(n1.start());
+  await world.put(['restarted=1']);
+  for (const node of [n2, n3]) vi.spyOn(node.engines, 'checkpoint').mockRejectedValue(new Error('too many open files'));
+  await world.fork();
+  await world.until(() => child(n1).isReadyLeader, 10_000);
 });
 
 it('keeps the source writable and the child leaderless during slow checkpoints', async () => {
