@@ -63,7 +63,9 @@ async function measure(changes: readonly Change[], keys: number, checkout?: stri
         printDisk();
       }
       print('failed requests in total', String(load.errors));
-      if (load.errors > 0) process.exitCode = 1;
+      if (load.errors === 0) return;
+      for (const node of cluster.nodes) console.error(cluster.logOf(node));
+      process.exitCode = 1;
     });
   });
   return durations;
