@@ -8,7 +8,7 @@
  * (level-range.ts), so lookups and writes would have to wait for each other. A lookup uses only a snapshot's sequence
  * number. This database's is higher than any other's, so it reads the latest rows and does not affect compaction.
  */
-import { linkSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, fstatSync, linkSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Level } from 'level';
@@ -18,6 +18,8 @@ import { emptyTable, tableNames } from './recovery/table-format.js';
 
 /** `MaxMmaps` in env_posix.cc. */
 const MAPPED_TABLES = 1_000;
+/** All tables are hard links to this file. */
+const TABLE_FILE = 'table';
 /** Tables of the last level are never compacted. */
 const LAST_LEVEL = 6;
 const NEW_TABLE_TAG = 7;
@@ -57,17 +59,34 @@ async function open(pathPrefix: string): Promise<Placeholder> {
       maxOpenFiles: 16 * MAPPED_TABLES,
     }) as Db;
     await db.open();
-    await db.getMany(keys);
+    await db.get(keys[0]!);
+    // Another copy of this module, as under Jest or in a worker thread, may have taken the mappings. Each table would
+    // then keep a descriptor, which child processes inherit.
+    if (!hasDescriptor(join(directory, TABLE_FILE))) await db.getMany(keys);
     return { db, latest: db.snapshot() };
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
 }
 
+/** Whether this process has the file open. False where descriptors cannot be listed. */
+function hasDescriptor(path: string): boolean {
+  const file = statSync(path);
+  return (existsSync('/dev/fd') ? readdirSync('/dev/fd') : []).some((descriptor) => {
+    try {
+      const { dev, ino } = fstatSync(Number(descriptor));
+      return dev === file.dev && ino === file.ino;
+    } catch {
+      // Closed since the listing.
+      return false;
+    }
+  });
+}
+
 /** Writes a database with one table for each key. */
 function writeFiles(directory: string, keys: readonly Buffer[]): void {
   const table = emptyTable();
-  const original = join(directory, 'table');
+  const original = join(directory, TABLE_FILE);
   writeFileSync(original, table);
   const tables = new Map<number, { sizeBytes: number; field: Buffer }>();
   for (const key of keys) {
