@@ -16,6 +16,8 @@ export { until } from './until.js';
 
 const START_ATTEMPTS = 5;
 const PROBE_MS = 2_000;
+/** Enough for an uncaught error with its stack and properties. */
+const LOG_TAIL_LINES = 25;
 
 export interface LocalClusterOptions {
   readonly nodes?: number;
@@ -232,7 +234,7 @@ export class LocalCluster {
 
   #logTails(): string {
     return this.nodes
-      .map((node) => `${node.id}: ${this.logOf(node).trimEnd().split('\n').slice(-3).join('\n    ')}`)
+      .map((node) => `${node.id}: ${this.logOf(node).trimEnd().split('\n').slice(-LOG_TAIL_LINES).join('\n    ')}`)
       .join('\n');
   }
 
