@@ -45,12 +45,14 @@ function takeBelow(ascending: number[], limit: number): number[] {
 function* sampleBlock(block: Buffer, handle: Handle, positions: number[], stride: number): Generator<RowSample> {
   const entries = entriesIn(block, handle);
   const compression = block.length / entries.at(-1)!.end;
-  let key = Buffer.alloc(0);
+  const lastKey: number[] = [];
   let start = 0;
   for (const { shared, keyRest, value, end } of entries) {
-    key = Buffer.concat([key.subarray(0, shared), keyRest]);
+    if (positions.length === 0) return;
+    for (let i = 0; i < keyRest.length; i++) lastKey[shared + i] = keyRest[i]!;
     const bytes = stride * takeBelow(positions, handle.offset + end * compression).length;
     if (bytes > 0) {
+      const key = Buffer.from(lastKey.slice(0, shared + keyRest.length));
       const rows = bytes / ((end - start) * compression);
       yield {
         key: key.subarray(0, -KEY_TRAILER_BYTES),

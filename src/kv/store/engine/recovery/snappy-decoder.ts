@@ -8,7 +8,7 @@ import { VarintReader } from './varint-reader.js';
 
 function literalLength(reader: VarintReader, tag: number): number {
   const short = tag >>> 2;
-  return short < 60 ? short + 1 : reader.bytes(short - 59).readUIntLE(0, short - 59) + 1;
+  return short < 60 ? short + 1 : reader.fixed(short - 59) + 1;
 }
 
 /** Copies byte by byte, because an overlapping copy encodes a run. */
@@ -26,19 +26,21 @@ export function decodeSnappy(packed: Buffer): Buffer {
   const out = Buffer.alloc(length);
   let at = 0;
   while (!reader.done) {
-    const tag = reader.bytes(1)[0]!;
+    const tag = reader.fixed(1);
     const kind = tag & 3;
     if (kind === 0) {
-      const literal = reader.bytes(literalLength(reader, tag));
-      if (at + literal.length > length) throw new RangeError('more data than declared');
-      at += literal.copy(out, at);
+      const count = literalLength(reader, tag);
+      const from = reader.skip(count);
+      if (at + count > length) throw new RangeError('more data than declared');
+      // Most literals are too short to be worth a native copy.
+      for (let i = 0; i < count; i++) out[at++] = packed[from + i]!;
       continue;
     }
     const copied = kind === 1 ? ((tag >>> 2) & 7) + 4 : (tag >>> 2) + 1;
     const offset =
       kind === 1
-        ? ((tag >>> 5) << 8) | reader.bytes(1)[0]!
-        : reader.bytes(kind === 2 ? 2 : 4).readUIntLE(0, kind === 2 ? 2 : 4);
+        ? ((tag >>> 5) << 8) | reader.fixed(1)
+        : reader.fixed(kind === 2 ? 2 : 4);
     copyWithin(out, at, offset, copied);
     at += copied;
   }

@@ -36,10 +36,20 @@ export class VarintReader {
     throw new RangeError('a number is too long');
   }
 
-  bytes(length: number): Buffer {
+  /** Advances by `length` bytes and returns their offset. Much cheaper than a view of them. */
+  skip(length: number): number {
     if (this.#at + length > this.#bytes.length) throw new RangeError('a string runs over the end');
     this.#at += length;
-    return this.#bytes.subarray(this.#at - length, this.#at);
+    return this.#at - length;
+  }
+
+  /** Reads a little-endian integer of `length` bytes. */
+  fixed(length: number): number {
+    return this.#bytes.readUIntLE(this.skip(length), length);
+  }
+
+  bytes(length: number): Buffer {
+    return this.since(this.skip(length));
   }
 
   /** Reads a length-prefixed string. */
