@@ -40,7 +40,12 @@ interface Policy {
   pauseMs(roundMs: number): number;
 }
 
-const ROUTINE: Policy = { garbageShare: 1 / 4, logShare: 1 / 64, pauseMs: () => 10_000 };
+const ROUTINE: Policy = {
+  garbageShare: 1 / 4,
+  logShare: 1 / 64,
+  // A round samples every table, so its cost grows with the data even if there is no garbage.
+  pauseMs: (roundMs) => Math.min(Math.max(10_000, 5 * roundMs), 60_000),
+};
 const URGENT: Policy = { garbageShare: 1 / 32, logShare: 1 / 256, pauseMs: (roundMs) => Math.min(roundMs, 10_000) };
 const REQUESTED: Policy = { garbageShare: 0, logShare: 0, pauseMs: () => 0 };
 

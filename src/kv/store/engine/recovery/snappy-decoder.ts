@@ -37,10 +37,7 @@ export function decodeSnappy(packed: Buffer): Buffer {
       continue;
     }
     const copied = kind === 1 ? ((tag >>> 2) & 7) + 4 : (tag >>> 2) + 1;
-    const offset =
-      kind === 1
-        ? ((tag >>> 5) << 8) | reader.fixed(1)
-        : reader.fixed(kind === 2 ? 2 : 4);
+    const offset = kind === 1 ? ((tag >>> 5) << 8) | reader.fixed(1) : reader.fixed(kind === 2 ? 2 : 4);
     copyWithin(out, at, offset, copied);
     at += copied;
   }
