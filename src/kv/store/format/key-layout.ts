@@ -12,10 +12,10 @@
  *   0x0d move:u64           pending split (pending-splits.ts)
  *   0x0e                    marker of unowned rows; local to the replica (unowned-rows.ts)
  *   0x10 key                record (record-codec.ts)
- *   0x11 slot:u16 key       slot index; empty value, written when the key is created
+ *   0x11 slot:u16 key       slot index; value ignored, written when the key is created
  *   0x12 id                 idempotency record (idempotency-codec.ts)
  *   0x13 time_ms:u64 key    key expiry index; value slot:u16 revision:f64, little-endian
- *   0x14 time_ms:u64 id     idempotency expiry index; empty value
+ *   0x14 time_ms:u64 id     idempotency expiry index; value ignored
  *   0x15 subject            dirty key; value revision:f64 crc:u32 (change-table.ts)
  *   0x16 subject            tombstone; same value
  *   0x17 home:u32 index:u64 prepared part of a transaction (txn-table.ts)

@@ -15,6 +15,7 @@ import { expiresOf, hashRecord, headFault, revisionOf } from '../format/record-c
 import type { StoreState } from './store-state.js';
 
 const EMPTY = Buffer.alloc(0);
+const PADDING = Buffer.alloc(1);
 const READ_BYTES = 1024 * 1024;
 const LARGE_RECORDS_PER_READ = 32;
 
@@ -24,6 +25,12 @@ const LARGE_RECORDS_PER_READ = 32;
  */
 export const recordsPerRead = (bytes: number): number =>
   bytes <= READ_BYTES ? Number.POSITIVE_INFINITY : LARGE_RECORDS_PER_READ;
+
+/**
+ * The value of an index row whose key says everything. The LevelDB binding leaks 32 bytes for each empty value that it
+ * writes (`DisposeSliceBuffer` in classic-level 3.0.0), but version 0.1.0 would report any other as corrupt.
+ */
+const indexValue = ({ level }: StoreState): Buffer => (level === 0 ? EMPTY : PADDING);
 
 /** Reads a record and verifies its header. Throws `CorruptStateError`. */
 export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
@@ -59,7 +66,7 @@ export function putRecord(
   const { rows, slots } = state;
   const expiresMs = expiresOf(row);
   if (old === undefined) {
-    rows.put(slotIndexKey(slot, key), EMPTY);
+    rows.put(slotIndexKey(slot, key), indexValue(state));
   } else {
     const beforeMs = expiresOf(old);
     if (beforeMs !== 0 && beforeMs !== expiresMs) rows.delete(keyExpiryKey(beforeMs, key));
@@ -104,7 +111,7 @@ export function putIdempotency(
   if (old !== undefined) removeIdempotency(state, slot, id, old);
   const expiresMs = idempotencyExpires(row);
   state.rows.put(idempotencyRowKey(id), row);
-  state.rows.put(idempotencyExpiryKey(expiresMs, id), EMPTY);
+  state.rows.put(idempotencyExpiryKey(expiresMs, id), indexValue(state));
   state.due.idempotency.rowAdded(expiresMs);
   hashIdempotency(id, row);
   state.slots.add(slot, id.length + row.length, false);

@@ -21,6 +21,7 @@ const LABELS: Readonly<Record<IndexKind, string>> = {
   idempotencyExpiry: 'of the idempotency expiry index',
 };
 const KINDS = ['index', 'expiry', 'idempotencyExpiry'] as const;
+const IGNORED_VALUE = Buffer.alloc(0);
 
 const rows = (count: number): string => `${count} ${count === 1 ? 'row' : 'rows'}`;
 
@@ -33,14 +34,14 @@ export class IndexCheck {
   };
 
   /** Adds an index row that a record requires. */
-  expected(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array): void {
+  expected(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array = IGNORED_VALUE): void {
     const { seed, counts } = this.#balances[kind];
     hashPair(seed, key, value);
     addHash(this.#difference, slot);
     counts[slot] = counts[slot]! + 1;
   }
 
-  found(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array): void {
+  found(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array = IGNORED_VALUE): void {
     const { seed, counts } = this.#balances[kind];
     hashPair(seed, key, value);
     subtractHash(this.#difference, slot);

@@ -19,7 +19,6 @@ import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
 import { countRecord, newSlotArrays } from './slot-arrays.js';
 
-const EMPTY = Buffer.alloc(0);
 const TIME_BYTES = 9;
 const ID_BYTES_MIN = 5;
 
@@ -40,10 +39,10 @@ export class RecordScan {
   async run(reader: ScanSource, afterPage: AfterPage): Promise<boolean> {
     const tables: readonly (readonly [number, (key: Buffer, value: Buffer) => void])[] = [
       [Table.Record, (key, value) => this.#record(keyOfRecord(key), value)],
-      [Table.SlotIndex, (key, value) => this.#indexed(key, value)],
+      [Table.SlotIndex, (key) => this.#indexed(key)],
       [Table.Idempotency, (key, value) => this.#idempotency(idOfIdempotencyRow(key), value)],
       [Table.KeyExpiry, (key, value) => this.#keyExpiry(key, value)],
-      [Table.IdempotencyExpiry, (key, value) => this.#idempotencyExpiry(key, value)],
+      [Table.IdempotencyExpiry, (key) => this.#idempotencyExpiry(key)],
     ];
     for (const [table, visit] of tables) {
       const all = await eachRow(reader, tableStart(table), tableStart(table + 1), afterPage, (row) => {
@@ -59,7 +58,7 @@ export class RecordScan {
     const slot = slotOfKey(key);
     const bytes = key.length + row.length;
     this.recordBytes += bytes;
-    this.indexes.expected('index', slot, key, EMPTY);
+    this.indexes.expected('index', slot, key);
     const inHead = headFault(key, row);
     const fault = inHead ?? recordFault(key, row);
     if (fault !== null) this.#findings.add('rotten', [[slot, slot]], key, fault);
@@ -78,10 +77,10 @@ export class RecordScan {
     this.indexes.expected('expiry', slot, keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
   }
 
-  #indexed(row: Buffer, value: Buffer): void {
+  #indexed(row: Buffer): void {
     const slot = row.length < 4 ? SLOT_COUNT : row.readUInt16BE(1);
     if (slot >= SLOT_COUNT) return this.#invalidKey('index', row);
-    this.indexes.found('index', slot, keyOfSlotIndex(row), value);
+    this.indexes.found('index', slot, keyOfSlotIndex(row));
   }
 
   #idempotency(id: Buffer, row: Buffer): void {
@@ -99,7 +98,7 @@ export class RecordScan {
     }
     hashIdempotency(id, row);
     countRecord(this.totals, slot, bytes, false, true);
-    this.indexes.expected('idempotencyExpiry', slot, idempotencyExpiryKey(idempotencyExpires(row), id), EMPTY);
+    this.indexes.expected('idempotencyExpiry', slot, idempotencyExpiryKey(idempotencyExpires(row), id));
   }
 
   #keyExpiry(row: Buffer, value: Buffer): void {
@@ -107,11 +106,11 @@ export class RecordScan {
     this.indexes.found('expiry', slotOfKey(subjectOfExpiry(row)), row, value);
   }
 
-  #idempotencyExpiry(row: Buffer, value: Buffer): void {
+  #idempotencyExpiry(row: Buffer): void {
     const id = subjectOfExpiry(row);
     const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
     if (slot >= SLOT_COUNT) return this.#invalidKey('expiry', row);
-    this.indexes.found('idempotencyExpiry', slot, row, value);
+    this.indexes.found('idempotencyExpiry', slot, row);
   }
 
   #invalidKey(what: 'index' | 'expiry', row: Buffer): void {
