@@ -2,7 +2,7 @@
  * `npm run bench`: compares Quorate with etcd 3.7 and writes the results to docs/benchmarks.md, which describes the
  * method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
  */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { dirname, join } from 'node:path';
 import { readFlags, someOf, valued, whole } from '../../command-line.js';
@@ -42,6 +42,7 @@ const conditions = [
 ].join('\n');
 
 function earlierResults(): Record<string, Row[]> {
+  if (!existsSync(RESULTS)) return {};
   const earlier = JSON.parse(readFileSync(RESULTS, 'utf8'));
   if (earlier.conditions !== conditions) throw new Error(`the last run had other options: ${earlier.conditions}`);
   return earlier.results;
