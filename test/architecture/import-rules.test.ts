@@ -10,11 +10,18 @@ const ROOT = join(import.meta.dirname, '../..');
 const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
-  'src/kv':
-    'api client console config tls resources store rpc throttle cluster peers auth replica compaction cleanup load routing txn watch transfer migration verify recovery backup monitor admin telemetry http node embedded cli',
-  'src/kv/admin': 'status members plans',
+  'src/kv': 'api client console tools config storage cluster auth data reshard maintenance telemetry server node cli',
+  'src/kv/tools': 'import mirror backup',
+  'src/kv/storage': 'engine store',
+  'src/kv/cluster': 'rpc throttle map peers replica',
+  'src/kv/data': 'routing txn watch',
+  'src/kv/reshard': 'cleanup load migration',
+  'src/kv/maintenance': 'compaction verify recovery backup restore',
+  'src/kv/telemetry': 'monitor metrics traces',
+  'src/kv/server': 'admin http',
+  'src/kv/server/admin': 'status members plans',
   'src/kv/console': 'styles lib ui cluster overview reshard keys shell',
-  'src/kv/store': 'engine format state commands txn migration verify recovery backup',
+  'src/kv/storage/store': 'format state commands txn migration verify recovery backup',
 };
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */
@@ -22,18 +29,18 @@ const ADAPTERS = [
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|free-buffer|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
-  /^src\/kv\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
-  /^src\/kv\/(store\/engine|console|tls|http|embedded|cli)\//,
+  /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
+  /^src\/kv\/(storage\/engine|console|config\/tls|server\/http|node\/embedded|cli)\//,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
-  /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|resources\/(process-limits|version)|telemetry\/telemetry)\.ts$/,
+  /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|config\/resources\/process-limits|telemetry\/telemetry)\.ts$/,
   /^src\/kv\/node\/(data-dir|identity|listeners|start-node|system-ports)\.ts$/,
 ];
 const IO_MODULE =
   /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios)$|@opentelemetry\/(sdk|exporter))/;
 const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
-/** Slot and address helpers without dependencies, which any module may import directly. */
-const STANDALONE = /^src\/(shardctrl\/model\/slot(s|-ranges)|raft\/transport\/address)\.ts$/;
+/** Helpers without dependencies, which any module may import directly. */
+const STANDALONE = /^src\/(shardctrl\/model\/(slots|slot-ranges|feature-level)|raft\/transport\/address)\.ts$/;
 
 /** Returns what a file imports (repository paths or package names) and the text of its calls. */
 function scan(file: string): { file: string; imports: string[]; calls: string[] } {
@@ -94,19 +101,31 @@ it.each(Object.entries(LAYERS))('imports only lower layers within %s', (folder, 
   expect(importsWhere((from, to) => rank(from) >= 0 && rank(to) > rank(from))).toEqual([]);
 });
 
-it.each(['src/raft/', 'src/shardctrl/', 'src/kv/store/'])('imports %s only through an index', (folder) => {
-  const isPrivate = (to: string): boolean => to.startsWith(folder) && !to.endsWith('/index.ts') && !STANDALONE.test(to);
-  expect(importsWhere((from, to) => !from.startsWith(folder) && isPrivate(to))).toEqual([]);
-});
+it.each(['src/raft/', 'src/shardctrl/', 'src/kv/storage/store/', 'src/kv/storage/engine/'])(
+  'imports %s only through an index',
+  (folder) => {
+    const isPrivate = (to: string): boolean =>
+      to.startsWith(folder) && !to.endsWith('/index.ts') && !STANDALONE.test(to);
+    expect(importsWhere((from, to) => !from.startsWith(folder) && isPrivate(to))).toEqual([]);
+  },
+);
 
 it('keeps the consensus core free of dependencies', () => {
   expect(importsWhere((from, to) => from.startsWith('src/raft/core/') && !to.startsWith('src/raft/core/'))).toEqual([]);
 });
 
-it.each(['src/kv/client/', 'src/kv/http/'])('lets %s depend only on the API and standalone helpers', (folder) => {
+it.each([
+  { folder: 'api', uses: [] },
+  { folder: 'client', uses: ['api'] },
+  { folder: 'console', uses: ['api', 'client'] },
+  { folder: 'tools', uses: ['api', 'client'] },
+  { folder: 'server/http', uses: ['api'] },
+])('lets $folder import only $uses and standalone helpers', ({ folder, uses }) => {
+  const isIn = (path: string, name: string): boolean => path.startsWith(`src/kv/${name}/`);
   const allowed = (path: string): boolean =>
-    path.startsWith(folder) || path.startsWith('src/kv/api/') || STANDALONE.test(path);
-  expect(importsWhere((from, to) => allowed(from) && inSrc(to) && !allowed(to))).toEqual([]);
+    [folder, ...uses].some((name) => isIn(path, name)) || STANDALONE.test(path);
+  expect(sources.some(({ file }) => isIn(file, folder))).toBe(true);
+  expect(importsWhere((from, to) => isIn(from, folder) && inSrc(to) && !allowed(to))).toEqual([]);
 });
 
 it('does not import the console, which runs only in browsers', () => {

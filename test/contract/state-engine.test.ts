@@ -2,9 +2,9 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openLevelEngines } from '../../src/kv/store/engine/index.js';
+import { openLevelEngines } from '../../src/kv/storage/engine/index.js';
 import type { Clock } from '../../src/raft/index.js';
-import { corruptBlock } from '../kv/store/engine/level-image.js';
+import { corruptBlock } from '../kv/storage/engine/level-image.js';
 import { systemClock } from '../raft/transport/system-clock.js';
 import { SimEngines } from '../support/engine/sim-engine.js';
 import { SimRandom } from '../support/random.js';

@@ -74,7 +74,7 @@ async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Prom
 
 beforeAll(async () => {
   for (const [name, text] of Object.entries(FILES)) writeFileSync(join(project, name), text);
-  const tarball = await run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/pack-client.ts'));
+  const tarball = await run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/build/pack-client.ts'));
   // Installs without a registry: unpacks the client and links only the dependencies that it declares.
   for (const folder of [installed, join(project, 'node_modules/@types')]) mkdirSync(folder, { recursive: true });
   await run('tar', '-xzf', tarball, '-C', installed, '--strip-components=1');

@@ -2,10 +2,10 @@
 import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { openTarget } from '../../src/kv/backup/archive/open-target.js';
 import { QuorateClient } from '../../src/kv/client/index.js';
-import { keyRecords, writeBackup } from '../kv/backup/sample-backup.js';
+import { openTarget } from '../../src/kv/tools/backup/archive/open-target.js';
 import { runCli } from '../kv/cli/run-cli.js';
+import { keyRecords, writeBackup } from '../kv/tools/backup/sample-backup.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { hasSeaweed, startSeaweed } from './support/seaweed.js';
 

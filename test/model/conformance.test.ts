@@ -5,8 +5,8 @@
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
-import * as guards from '../../src/kv/store/migration/move-guards.js';
-import { SlotControl } from '../../src/kv/store/state/slot-control.js';
+import * as guards from '../../src/kv/storage/store/migration/move-guards.js';
+import { SlotControl } from '../../src/kv/storage/store/state/slot-control.js';
 import { MoveOutcome, SlotState } from '../../src/shardctrl/index.js';
 import { cell, type GuardedKind, type SlotStatus } from '../sim/invariants/migration/guards-table.js';
 import { MODEL, read, violations } from './spin.js';

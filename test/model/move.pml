@@ -1,7 +1,7 @@
 /*
  * A model of one slot migrating back and forth between two shards, including cancelled moves.
  *
- * A shard is a state machine that applies entries atomically and never loses them (src/kv/store). The controller is its
+ * A shard is a state machine that applies entries atomically and never loses them (src/kv/storage/store). The controller is its
  * log (src/shardctrl/state/commands/batch.ts). The network is a growing set of messages, so each can arrive late, twice,
  * out of order or never. That also covers a deposed driver, because a command depends only on responses that the driver
  * once received (src/shardctrl/migration/batch-run.ts).
@@ -311,7 +311,7 @@ byte dcr = DCR, scr = SCR, lag = LAG;
 
 /*
  * ---- the guards table: `do` macros allow a step; `says` macros give the response when nothing changes ----
- * conformance.test.ts compares this section with src/kv/store/migration/move-guards.ts, so keep each definition on one
+ * conformance.test.ts compares this section with src/kv/storage/store/migration/move-guards.ts, so keep each definition on one
  * line. s: shard; m: move; r: round.
  */
 #define was(s, m, o)        (SAME(fl[s], m) && out[s] == o)

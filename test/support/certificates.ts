@@ -1,6 +1,6 @@
 /** Issues certificates for tests. */
 import { DAY_MS } from '../../src/kv/api/certificate-days.js';
-import { issueAuthority, issueCertificate, type KeyPair } from '../../src/kv/tls/issue.js';
+import { issueAuthority, issueCertificate, type KeyPair } from '../../src/kv/config/tls/issue.js';
 import { NODE_NAME_SUFFIX, type TransportTls } from '../../src/raft/index.js';
 
 export const newAuthority = (parent?: KeyPair): Promise<KeyPair> => issueAuthority(Date.now() + 2 * DAY_MS, parent);

@@ -1,9 +1,10 @@
 /** Takes a backup of a simulated cluster into memory. The real writer compresses on threads, outside simulated time. */
 import { deepStrictEqual, ok } from 'node:assert';
-import type { Manifest } from '../../src/kv/backup/archive/manifest.js';
-import { type CreateOptions, createBackup, type Writer } from '../../src/kv/backup/create/create-backup.js';
-import { decodeRecord } from '../../src/kv/store/format/record-codec.js';
-import { decodeStoredItem, type KvRecord, RecordTally, splitRecords } from '../../src/kv/store/index.js';
+import { decodeStoredItem, RecordTally, splitRecords } from '../../src/kv/api/format/backup-page.js';
+import { decodeRecord } from '../../src/kv/api/format/record-codec.js';
+import type { KvRecord } from '../../src/kv/storage/store/index.js';
+import type { Manifest } from '../../src/kv/tools/backup/archive/manifest.js';
+import { type CreateOptions, createBackup, type Writer } from '../../src/kv/tools/backup/create-backup.js';
 import type { SimScheduler } from './clock.js';
 import { clientClock } from './sim-http.js';
 

@@ -1,12 +1,17 @@
 /** Serves a node's data and admin routes without sockets or Express. */
 import { ok } from '../../src/kv/api/result.js';
-import { createEndpoints, type Endpoint } from '../../src/kv/http/admin/endpoints.js';
-import { resourceOf } from '../../src/kv/http/data/dispatch.js';
-import { type Exchange, type ExchangeResponse, exchangeResponse, handleApi } from '../../src/kv/http/data/exchange.js';
-import { parseJson } from '../../src/kv/http/server/json-input.js';
-import { parseQuery, pathEnd } from '../../src/kv/http/server/query.js';
-import { type HttpResponse, noSuchPath, rejectionResponse } from '../../src/kv/http/server/response.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
+import { createEndpoints, type Endpoint } from '../../src/kv/server/http/admin/endpoints.js';
+import { resourceOf } from '../../src/kv/server/http/data/dispatch.js';
+import {
+  type Exchange,
+  type ExchangeResponse,
+  exchangeResponse,
+  handleApi,
+} from '../../src/kv/server/http/data/exchange.js';
+import { parseJson } from '../../src/kv/server/http/server/json-input.js';
+import { parseQuery, pathEnd } from '../../src/kv/server/http/server/query.js';
+import { type HttpResponse, noSuchPath, rejectionResponse } from '../../src/kv/server/http/server/response.js';
 import { ROOT_TOKEN } from './sim-auth.js';
 
 /** A request without an `Authorization` header has the root token, so that any client runs on a secure cluster. */

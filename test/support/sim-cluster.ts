@@ -5,7 +5,7 @@
 
 import type { Tracer } from '../../src/kv/api/tracing.js';
 import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
-import { EventLog } from '../../src/kv/monitor/event-log.js';
+import type { Budget } from '../../src/kv/config/resources/budget.js';
 import {
   type ApiError,
   ClusterNode,
@@ -14,8 +14,8 @@ import {
   type RequestContext,
   type Result,
 } from '../../src/kv/node/index.js';
-import type { Budget } from '../../src/kv/resources/budget.js';
-import type { KvStateMachine } from '../../src/kv/store/index.js';
+import type { KvStateMachine } from '../../src/kv/storage/store/index.js';
+import { EventLog } from '../../src/kv/telemetry/monitor/event-log.js';
 import type { Clock, Identity, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
 import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';

@@ -10,8 +10,8 @@ import {
   QuorateClient,
 } from '../../src/kv/client/index.js';
 import type { ClientClock } from '../../src/kv/client/system-ports.js';
-import type { ResponseStream } from '../../src/kv/http/server/response.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
+import type { ResponseStream } from '../../src/kv/server/http/server/response.js';
 import type { SimClock, SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';
 import { serveRequest } from './sim-api.js';

@@ -1,5 +1,5 @@
 /** Throttles for tests of the components that do background work. */
-import { Throttle } from '../../src/kv/throttle/throttle.js';
+import { Throttle } from '../../src/kv/cluster/throttle/throttle.js';
 import type { Clock } from '../../src/raft/index.js';
 
 /** A throttle that allows a constant cost per second. */

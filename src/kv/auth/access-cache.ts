@@ -5,7 +5,7 @@
 import type { Clock } from '../../raft/index.js';
 import { type AccessTable, type StoredToken, tokenId } from '../../shardctrl/index.js';
 import type { Principal } from '../api/access.js';
-import { delay } from '../rpc/waiting.js';
+import { delay } from '../cluster/rpc/waiting.js';
 import { createPrincipal, Role } from './principal.js';
 
 /** The pause after each read. Limits the load that unknown tokens can put on the controller. */

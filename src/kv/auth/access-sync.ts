@@ -1,12 +1,12 @@
 /** Reads roles and tokens from the controller, and tells nodes when they have changed. */
 import * as z from 'zod';
 import type { AccessTable } from '../../shardctrl/index.js';
-import type { ControllerClient } from '../cluster/controller-client.js';
-import type { LevelPledge } from '../cluster/level-pledge.js';
-import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
-import type { Rpc } from '../rpc/rpc.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import type { ControllerClient } from '../cluster/map/controller-client.js';
+import type { LevelPledge } from '../cluster/map/level-pledge.js';
+import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
+import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
+import type { Rpc } from '../cluster/rpc/rpc.js';
+import { defineMethod, Method } from '../cluster/rpc/typed-rpc.js';
 
 const ANNOUNCE_TIMEOUT_MS = 500;
 const EMPTY_TABLE: AccessTable = { version: '', roles: [], tokens: [] };

@@ -4,7 +4,7 @@ import type { Clock, Timer } from '../../raft/index.js';
 import { tokenId } from '../../shardctrl/index.js';
 import { ANONYMOUS, type AuthService, type Caller, type Principal, type RequestOrigin } from '../api/access.js';
 import { isGeneratedToken } from '../api/token.js';
-import { withTimeout } from '../rpc/waiting.js';
+import { withTimeout } from '../cluster/rpc/waiting.js';
 import type { AccessCache } from './access-cache.js';
 import type { AuditLog } from './audit-log.js';
 import { RequestCaller, type Unverified, type Verifier } from './request-caller.js';

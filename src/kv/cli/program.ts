@@ -2,7 +2,7 @@
 
 import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
-import { readVersion } from '../resources/version.js';
+import { readVersion } from '../config/resources/version.js';
 import {
   checkBooleanFlags,
   checkRepeatedFlags,

@@ -33,14 +33,14 @@ import {
   startUpgradeDriver,
 } from '../../shardctrl/index.js';
 import type { Tracer } from '../api/tracing.js';
-import { controllerMachineOf, proposeToController } from '../cluster/controller-service.js';
-import type { ProposalClock } from '../cluster/proposal-clock.js';
-import { describeBalance } from '../load/balance-view.js';
-import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js';
-import type { LossReports } from '../peers/loss-reports.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
-import type { ClusterCapacity } from '../resources/cluster-capacity.js';
-import { readBarrier } from '../rpc/waiting.js';
+import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.js';
+import type { ProposalClock } from '../cluster/map/proposal-clock.js';
+import type { DuplicateNodeDetector } from '../cluster/peers/duplicate-node-detector.js';
+import type { LossReports } from '../cluster/peers/loss-reports.js';
+import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
+import { readBarrier } from '../cluster/rpc/waiting.js';
+import type { ClusterCapacity } from '../config/resources/cluster-capacity.js';
+import { describeBalance } from '../reshard/load/balance-view.js';
 import type { BootstrapSpec } from './node-options.js';
 
 const TICK_MS = 100;

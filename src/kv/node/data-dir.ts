@@ -8,7 +8,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
 import { incarnationOf } from '../../shardctrl/index.js';
-import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import type { NodeConfig } from '../config/config.js';
 import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.js';
 

@@ -2,17 +2,17 @@
 
 import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
-import { LoadMeter } from '../load/load-meter.js';
-import { LocalExecutor } from '../replica/local-executor.js';
-import { runBatch } from '../routing/batch.js';
-import { deleteRange } from '../routing/delete-range.js';
-import { serveForwarded } from '../routing/forward-service.js';
-import { ListService } from '../routing/list-service.js';
-import { Router } from '../routing/router.js';
-import { openSession } from '../routing/session.js';
-import { transact } from '../routing/transact.js';
-import { Transactions } from '../txn/transactions.js';
-import type { WatchService } from '../watch/watch-service.js';
+import { LocalExecutor } from '../cluster/replica/local-executor.js';
+import { runBatch } from '../data/routing/batch.js';
+import { deleteRange } from '../data/routing/delete-range.js';
+import { serveForwarded } from '../data/routing/forward-service.js';
+import { ListService } from '../data/routing/list-service.js';
+import { Router } from '../data/routing/router.js';
+import { openSession } from '../data/routing/session.js';
+import { transact } from '../data/routing/transact.js';
+import { Transactions } from '../data/txn/transactions.js';
+import type { WatchService } from '../data/watch/watch-service.js';
+import { LoadMeter } from '../reshard/load/load-meter.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 

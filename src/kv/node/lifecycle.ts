@@ -1,5 +1,5 @@
 /** Releases a node's resources exactly once: on request, after a fatal error, or when startup fails. */
-import { isOutOfDescriptors } from '../resources/process-limits.js';
+import { isOutOfDescriptors } from '../config/resources/process-limits.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 
 /** `graceful` is false after a fatal error. */

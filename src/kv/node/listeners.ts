@@ -6,10 +6,10 @@ import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js'
 import { isLoopback, parseAddress } from '../../raft/transport/address.js';
 import type { Tracer } from '../api/tracing.js';
 import type { NodeConfig } from '../config/config.js';
-import { API_OPERATIONS } from '../http/data/routes.js';
-import { createHttpApi, type HttpApi } from '../http/http-api.js';
-import type { ApiCertificate } from '../http/server/https-server.js';
-import type { Budget } from '../resources/budget.js';
+import type { Budget } from '../config/resources/budget.js';
+import { API_OPERATIONS } from '../server/http/data/routes.js';
+import { createHttpApi, type HttpApi } from '../server/http/http-api.js';
+import type { ApiCertificate } from '../server/http/server/https-server.js';
 import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 import type { Telemetry } from '../telemetry/telemetry.js';

@@ -18,24 +18,24 @@ import {
   NEWEST_LEVEL,
   SlotState,
 } from '../../shardctrl/index.js';
-import { ClusterClock } from '../cluster/cluster-clock.js';
-import { ControllerClient } from '../cluster/controller-client.js';
-import { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
-import { LeaderCache } from '../cluster/leader-cache.js';
-import { LevelPledge, pledgeMethod } from '../cluster/level-pledge.js';
-import { ProposalClock } from '../cluster/proposal-clock.js';
-import { ShardMapCache } from '../cluster/shard-map-cache.js';
-import { AddressBook } from '../peers/address-book.js';
-import { findControllerNodes } from '../peers/controller-nodes.js';
-import { NodeLiveness } from '../peers/node-liveness.js';
-import { LockQueues } from '../replica/lock-queue.js';
-import { ShardClient } from '../replica/shard-client.js';
-import { kvMachineOf, shardReplicas } from '../replica/state-access.js';
-import { ClusterCapacity } from '../resources/cluster-capacity.js';
-import { Rpc } from '../rpc/rpc.js';
-import { KvStateMachine } from '../store/index.js';
-import { RateController } from '../throttle/rate-controller.js';
-import { Throttle } from '../throttle/throttle.js';
+import { ClusterClock } from '../cluster/map/cluster-clock.js';
+import { ControllerClient } from '../cluster/map/controller-client.js';
+import { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
+import { LeaderCache } from '../cluster/map/leader-cache.js';
+import { LevelPledge, pledgeMethod } from '../cluster/map/level-pledge.js';
+import { ProposalClock } from '../cluster/map/proposal-clock.js';
+import { ShardMapCache } from '../cluster/map/shard-map-cache.js';
+import { AddressBook } from '../cluster/peers/address-book.js';
+import { findControllerNodes } from '../cluster/peers/controller-nodes.js';
+import { NodeLiveness } from '../cluster/peers/node-liveness.js';
+import { LockQueues } from '../cluster/replica/lock-queue.js';
+import { ShardClient } from '../cluster/replica/shard-client.js';
+import { kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
+import { Rpc } from '../cluster/rpc/rpc.js';
+import { RateController } from '../cluster/throttle/rate-controller.js';
+import { Throttle } from '../cluster/throttle/throttle.js';
+import { ClusterCapacity } from '../config/resources/cluster-capacity.js';
+import { KvStateMachine } from '../storage/store/index.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 
 /** For the wiring in this folder only. Services receive the members that they need by name. */

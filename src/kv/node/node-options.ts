@@ -17,11 +17,11 @@ import type { EventView } from '../api/index.js';
 import type { Tracer } from '../api/tracing.js';
 import type { AuditSink } from '../auth/audit-log.js';
 import type { AuthSettings } from '../auth/authenticator.js';
-import type { MembershipStore } from '../peers/peer-manager.js';
-import type { Budget } from '../resources/budget.js';
-import type { JournalSize } from '../store/index.js';
-import type { ThrottleSettings } from '../throttle/rate-controller.js';
-import type { RetentionSettings } from '../watch/retention.js';
+import type { MembershipStore } from '../cluster/peers/peer-manager.js';
+import type { ThrottleSettings } from '../cluster/throttle/rate-controller.js';
+import type { Budget } from '../config/resources/budget.js';
+import type { RetentionSettings } from '../data/watch/retention.js';
+import type { JournalSize } from '../storage/store/index.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {

@@ -1,24 +1,24 @@
 /** Wires the shard-level services: migration, membership changes, verification, backups and background maintenance. */
 
 import type { GroupId } from '../../raft/index.js';
-import { BackupSource } from '../backup/cut/backup-source.js';
-import { importPage } from '../migration/destination.js';
-import { LocalShards } from '../migration/local-shards.js';
-import { OrphanedMoves } from '../migration/orphaned-moves.js';
-import { OwnershipHints } from '../migration/ownership-hints.js';
-import { purgeTask } from '../migration/purge-task.js';
-import { ShardPortAdapter } from '../migration/shard-port-adapter.js';
-import { serveShardQueries } from '../migration/shard-queries.js';
-import { MigrationSource } from '../migration/source.js';
-import { SplitMembers } from '../migration/split-members.js';
-import { SplitSource } from '../migration/split-source.js';
-import { expiryTask } from '../replica/expiry-task.js';
-import { initialSlotsTask } from '../replica/initial-slots-task.js';
-import { levelTask } from '../replica/level-task.js';
-import { serveMembers } from '../replica/members-service.js';
-import { type MaintenanceTask, ShardMaintenance } from '../replica/shard-maintenance.js';
-import { shardMethods } from '../replica/shard-methods.js';
-import { ScanService } from '../verify/scan-service.js';
+import { expiryTask } from '../cluster/replica/expiry-task.js';
+import { initialSlotsTask } from '../cluster/replica/initial-slots-task.js';
+import { levelTask } from '../cluster/replica/level-task.js';
+import { serveMembers } from '../cluster/replica/members-service.js';
+import { type MaintenanceTask, ShardMaintenance } from '../cluster/replica/shard-maintenance.js';
+import { shardMethods } from '../cluster/replica/shard-methods.js';
+import { BackupSource } from '../maintenance/backup/backup-source.js';
+import { ScanService } from '../maintenance/verify/scan-service.js';
+import { importPage } from '../reshard/migration/destination.js';
+import { LocalShards } from '../reshard/migration/local-shards.js';
+import { OrphanedMoves } from '../reshard/migration/orphaned-moves.js';
+import { OwnershipHints } from '../reshard/migration/ownership-hints.js';
+import { purgeTask } from '../reshard/migration/purge-task.js';
+import { ShardPortAdapter } from '../reshard/migration/shard-port-adapter.js';
+import { serveShardQueries } from '../reshard/migration/shard-queries.js';
+import { MigrationSource } from '../reshard/migration/source.js';
+import { SplitMembers } from '../reshard/migration/split-members.js';
+import { SplitSource } from '../reshard/migration/split-source.js';
 import type { NodeContext } from './node-context.js';
 import type { WatchServices } from './watch-services.js';
 

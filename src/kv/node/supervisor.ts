@@ -4,8 +4,8 @@
  * have stopped in the middle of an entry, so the node recovers from its disk as it does after a crash.
  */
 import type { Clock } from '../../raft/index.js';
-import { isOutOfDescriptors } from '../resources/process-limits.js';
-import { delay } from '../rpc/waiting.js';
+import { delay } from '../cluster/rpc/waiting.js';
+import { isOutOfDescriptors } from '../config/resources/process-limits.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 
 const RETRY_MS = 1_000;

@@ -1,11 +1,11 @@
 /** Wires the services that keep, serve and stream the change history. */
 
-import { PinnedViews } from '../replica/pinned-views.js';
-import type { PinnedRecords } from '../store/index.js';
-import { HistoryClient } from '../watch/history-client.js';
-import { serveHistory } from '../watch/history-service.js';
-import { Retention } from '../watch/retention.js';
-import { WatchService } from '../watch/watch-service.js';
+import { PinnedViews } from '../cluster/replica/pinned-views.js';
+import { HistoryClient } from '../data/watch/history-client.js';
+import { serveHistory } from '../data/watch/history-service.js';
+import { Retention } from '../data/watch/retention.js';
+import { WatchService } from '../data/watch/watch-service.js';
+import type { PinnedRecords } from '../storage/store/index.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 

@@ -6,7 +6,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openLevelEngines } from '../../../src/kv/store/engine/index.js';
+import { openLevelEngines } from '../../../src/kv/storage/engine/index.js';
 import type { EngineOp, StateEngine } from '../../../src/raft/index.js';
 
 const BATCH_OPS = 64;

@@ -10,9 +10,9 @@ import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { TRUSTED_CALLER } from '../../../src/kv/api/access.js';
 import type { KvOutcome, KvService } from '../../../src/kv/api/index.js';
-import { createHttpApi } from '../../../src/kv/http/http-api.js';
-import { RequestCounters } from '../../../src/kv/monitor/request-counters.js';
-import { FakeAdmin, FakeKv } from '../../kv/http/fake-services.js';
+import { createHttpApi } from '../../../src/kv/server/http/http-api.js';
+import { RequestCounters } from '../../../src/kv/telemetry/monitor/request-counters.js';
+import { FakeAdmin, FakeKv } from '../../kv/server/http/fake-services.js';
 
 const VALUE = Buffer.alloc(64, 'v');
 

@@ -3,8 +3,9 @@
  *
  *   node --import tsx test/bench/micro/load-meter.ts
  */
-import { LoadMeter } from '../../../src/kv/load/load-meter.js';
+
 import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
+import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 
 const KEYS = 100_000;

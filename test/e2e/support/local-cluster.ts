@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
 import type { ClusterView, MapView } from '../../../src/kv/client/index.js';
-import type { LocalSecurity } from '../../../src/kv/tls/cert-directory.js';
+import type { LocalSecurity } from '../../../src/kv/config/tls/cert-directory.js';
 import { freePorts } from './ports.js';
 import { PROGRAM } from './program.js';
 import { type Access, jsonOf, rawRequest, setAccess } from './raw-http.js';

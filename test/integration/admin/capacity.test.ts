@@ -1,8 +1,8 @@
 /** Tests that no way of adding replicas takes a node beyond its budget. */
 import { expect, it } from 'vitest';
+import { delay } from '../../../src/kv/cluster/rpc/waiting.js';
+import { Budget } from '../../../src/kv/config/resources/budget.js';
 import type { Result } from '../../../src/kv/node/index.js';
-import { Budget } from '../../../src/kv/resources/budget.js';
-import { delay } from '../../../src/kv/rpc/waiting.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const files = (openFiles: number) => new Budget({ openFiles, memoryBytes: 2 ** 32, nodes: 1 });

@@ -1,6 +1,6 @@
 /** Tests the time estimates and pause times of running plans. */
 import { expect, it } from 'vitest';
-import { planView } from '../../../src/kv/admin/plans/plan-view.js';
+import { planView } from '../../../src/kv/server/admin/plans/plan-view.js';
 import { MemoryController, receiptOf } from '../../shardctrl/support/memory-controller.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 

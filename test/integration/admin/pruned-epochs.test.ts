@@ -1,6 +1,6 @@
 /** Tests the responses for pruned epochs, also from a node that was down while they were pruned. */
 import { expect, it } from 'vitest';
-import { propose } from '../../../src/kv/rpc/waiting.js';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { EPOCHS_KEPT, encodeControllerCommand } from '../../../src/shardctrl/index.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 

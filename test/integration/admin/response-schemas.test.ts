@@ -1,8 +1,8 @@
 /** Checks the responses of a simulated cluster against the declared response schema of every admin route. */
 import { expect, it } from 'vitest';
-import { withMiddleware } from '../../../src/kv/admin/middleware.js';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminRouteName } from '../../../src/kv/api/admin/routes.js';
 import type { Result } from '../../../src/kv/api/index.js';
+import { withMiddleware } from '../../../src/kv/server/admin/middleware.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const TIMEOUT_MS = 8_000;

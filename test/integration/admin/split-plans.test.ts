@@ -1,8 +1,8 @@
 /** Tests plans that split, through the admin API: methods, placement, resources and repairs meanwhile. */
 import { afterEach, expect, it, vi } from 'vitest';
 import type { ReshardRequest } from '../../../src/kv/api/index.js';
-import { SplitSource } from '../../../src/kv/migration/split-source.js';
-import { Budget } from '../../../src/kv/resources/budget.js';
+import { Budget } from '../../../src/kv/config/resources/budget.js';
+import { SplitSource } from '../../../src/kv/reshard/migration/split-source.js';
 import { groupOf, nodesOf } from '../../../src/shardctrl/index.js';
 import { keysNamed, mapOf, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } from '../scenarios/helpers.js';
 

@@ -1,8 +1,8 @@
 /** A token for `app/` learns and changes nothing outside it, through any encoding, range, cursor or operation. */
 import { afterEach, beforeAll, expect, it } from 'vitest';
 import { rangeOf } from '../../../src/kv/api/key-range.js';
-import { encodeCursor } from '../../../src/kv/http/keys/list-cursor.js';
-import { CursorCodec, endOfEntry } from '../../../src/kv/watch/cursor.js';
+import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch-cursor.js';
+import { encodeCursor } from '../../../src/kv/server/http/keys/list-cursor.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { parseEvents } from '../../support/watch-events.js';
 import { type SecureCluster, secureCluster } from './secure-cluster.js';

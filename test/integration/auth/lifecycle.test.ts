@@ -2,8 +2,8 @@
 import { expect, it, vi } from 'vitest';
 import { formatToken } from '../../../src/kv/api/token.js';
 import { hashToken } from '../../../src/kv/auth/authenticator.js';
-import { ControllerClient } from '../../../src/kv/cluster/controller-client.js';
-import { propose } from '../../../src/kv/rpc/waiting.js';
+import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import type { SimCluster } from '../../support/sim-cluster.js';

@@ -1,10 +1,10 @@
 /** Takes backups of a simulated cluster while messages are delayed, leaders change and slots move. */
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { backupMethods } from '../../../src/kv/backup/cut/backup-methods.js';
-import { shardMethods } from '../../../src/kv/replica/shard-methods.js';
-import { Rpc } from '../../../src/kv/rpc/rpc.js';
-import { recordKey } from '../../../src/kv/store/format/key-layout.js';
-import { decodeCommand, type KvCommand } from '../../../src/kv/store/index.js';
+import { shardMethods } from '../../../src/kv/cluster/replica/shard-methods.js';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
+import { backupMethods } from '../../../src/kv/maintenance/backup/backup-methods.js';
+import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
+import { decodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { spyOn } from '../../sim/common/spy.js';
 import { type CollectedBackup, type CollectOptions, collectBackup } from '../../support/collect-backup.js';

@@ -1,9 +1,9 @@
 /** The background deletion of moved data, and its status. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
-import { Table } from '../../../src/kv/store/format/key-layout.js';
-import { RowSweeper } from '../../../src/kv/store/migration/row-sweeper.js';
-import { tableRows } from '../../../src/kv/store/state/slot-table.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
+import { Table } from '../../../src/kv/storage/store/format/key-layout.js';
+import { RowSweeper } from '../../../src/kv/storage/store/migration/row-sweeper.js';
+import { tableRows } from '../../../src/kv/storage/store/state/slot-table.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const NODES = ['n1', 'n2', 'n3'];

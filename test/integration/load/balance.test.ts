@@ -1,8 +1,8 @@
 /** Load reporting and balancing on a simulated cluster. */
 
 import { describe, expect, it } from 'vitest';
-import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
-import { dryRunBalance } from '../../../src/kv/admin/plans/dry-run.js';
+import type { AdminContext } from '../../../src/kv/server/admin/admin-context.js';
+import { dryRunBalance } from '../../../src/kv/server/admin/plans/dry-run.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { mapOf } from '../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';

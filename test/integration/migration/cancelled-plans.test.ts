@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import type { MoveEndingView, PlanView } from '../../../src/kv/api/index.js';
-import { Method } from '../../../src/kv/rpc/typed-rpc.js';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
 import {
   type Batch,
   containsSlot,

@@ -1,6 +1,6 @@
 /** Recovery from a lost majority, in the situations that test/sim/disaster does not produce or cannot judge. */
 import { describe, expect, it } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { ReplicaCorruptError } from '../../../src/raft/index.js';
 import { isRecovering, rebuildsOf } from '../../../src/shardctrl/index.js';
 import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';

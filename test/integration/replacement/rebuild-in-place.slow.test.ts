@@ -1,6 +1,6 @@
 /** Corrupt and diverged replicas are rebuilt on their own node. */
 import { describe, expect, it } from 'vitest';
-import { recordKey } from '../../../src/kv/store/format/key-layout.js';
+import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
 import { ReplicaCorruptError, UnsupportedFormatError } from '../../../src/raft/index.js';
 import { rebuildsOf } from '../../../src/shardctrl/index.js';
 import type { SimCluster } from '../../support/sim-cluster.js';

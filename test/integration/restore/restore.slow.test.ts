@@ -1,13 +1,13 @@
 /** Restores into a simulated cluster, through the client and the admin routes. */
 import { describe, expect, it, vi } from 'vitest';
-import { restoreCluster } from '../../../src/kv/backup/restore/restore-cluster.js';
-import { restorePrefix } from '../../../src/kv/backup/restore/restore-prefix.js';
-import { encodeIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
-import { idempotencyId } from '../../../src/kv/store/format/key-layout.js';
-import { encodePageRecord, PageKind } from '../../../src/kv/store/format/page-codec.js';
-import { joinRecords, type KvStateMachine } from '../../../src/kv/store/index.js';
+import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
+import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
+import { encodePageRecord, PageKind } from '../../../src/kv/api/format/page-codec.js';
+import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
+import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
+import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { keyRecord, keyRecords } from '../../kv/backup/sample-backup.js';
+import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
 import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import { get, put, type SimCluster } from '../../support/sim-cluster.js';

@@ -1,9 +1,9 @@
 /** Batches, increments, touches and prefix deletes on a simulated cluster. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
-import { Rpc } from '../../../src/kv/rpc/rpc.js';
-import { Method } from '../../../src/kv/rpc/typed-rpc.js';
-import { KvStateMachine } from '../../../src/kv/store/index.js';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { AppliedState } from '../../../src/raft/runtime/apply/applied-state.js';
 import { decodeMessages } from '../../../src/raft/transport/index.js';
 import { SimCluster } from '../../support/sim-cluster.js';

@@ -1,6 +1,6 @@
 /** Requests whose rows are not in memory, on a simulated cluster with slow disks and no cache. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { ReplicaCorruptError } from '../../../src/raft/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { SimEngine } from '../../support/engine/sim-engine-handle.js';

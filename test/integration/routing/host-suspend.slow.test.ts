@@ -4,8 +4,8 @@
  */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import { Method } from '../../../src/kv/rpc/typed-rpc.js';
-import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/store/index.js';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/storage/store/index.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
 import { keyIn } from '../migration/isolated-move.js';
 

@@ -1,6 +1,6 @@
 /** Calls the data routes of a simulated node. */
 import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
-import { handleApi } from '../../../src/kv/http/data/exchange.js';
+import { handleApi } from '../../../src/kv/server/http/data/exchange.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
 

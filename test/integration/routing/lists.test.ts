@@ -1,7 +1,7 @@
 /** Lists across the shards of a simulated cluster. */
 import { describe, expect, it, vi } from 'vitest';
 import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.js';
-import { KvStateMachine, type ListPage } from '../../../src/kv/store/index.js';
+import { KvStateMachine, type ListPage } from '../../../src/kv/storage/store/index.js';
 import { put, SimCluster, slowDown, unwrap } from '../../support/sim-cluster.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
 

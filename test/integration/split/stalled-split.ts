@@ -1,6 +1,6 @@
 /** Stops the split of a one-shard cluster at a chosen stage. The key `a` goes to s2, and `b` stays on s1. */
 import { onTestFinished, vi } from 'vitest';
-import { SplitMembers } from '../../../src/kv/migration/split-members.js';
+import { SplitMembers } from '../../../src/kv/reshard/migration/split-members.js';
 import { Forker } from '../../../src/raft/runtime/forker.js';
 import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';

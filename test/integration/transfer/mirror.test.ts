@@ -1,8 +1,8 @@
 /** The mirror between two simulated clusters. */
 import { expect, it } from 'vitest';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { isCheckpointKey, promote, reset } from '../../../src/kv/transfer/mirror/checkpoint.js';
-import { Mirror, type MirrorOptions } from '../../../src/kv/transfer/mirror/mirror.js';
+import { isCheckpointKey, promote, reset } from '../../../src/kv/tools/mirror/checkpoint.js';
+import { Mirror, type MirrorOptions } from '../../../src/kv/tools/mirror/mirror.js';
 import { loseResponse, TappedClient } from '../client/tapped-client.js';
 import { keysNamed, SimCluster, unwrap } from '../scenarios/helpers.js';
 

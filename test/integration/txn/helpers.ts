@@ -1,9 +1,9 @@
 /** Sends transactions to a simulated cluster over HTTP, and observes the entries that they produce. */
 import { expect, onTestFinished } from 'vitest';
 import type { Op, OpResult } from '../../../src/kv/api/index.js';
-import { decodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/store/index.js';
+import { decodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { keysIn } from '../../kv/store/support/moves.js';
+import { keysIn } from '../../kv/storage/store/support/moves.js';
 import { spyOn } from '../../sim/common/spy.js';
 import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
 

@@ -1,6 +1,6 @@
 /** Transactions whose coordinator, participant or messages are lost at a chosen step. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { RemoteShards } from '../../../src/kv/txn/txn-rpc.js';
+import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
 import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { differences, verify } from '../verify/verify-helpers.js';
 import { afterFirst, expectNoLeftovers, keyOn, onApply, run, send, startMove, transfer } from './helpers.js';

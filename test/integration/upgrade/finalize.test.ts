@@ -1,7 +1,7 @@
 /** Finalizes upgrades of simulated clusters. A node that advertises level 0 stands in for the previous release. */
 import { expect, it, vi } from 'vitest';
 import type { KvRequest } from '../../../src/kv/api/index.js';
-import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const TIMEOUT_MS = 5_000;

@@ -1,8 +1,8 @@
 /** Entries and states that this build cannot interpret stop the replica, and proposals cannot introduce them. */
 import { crc32c } from '@node-rs/crc32';
 import { describe, expect, it, vi } from 'vitest';
-import { propose } from '../../../src/kv/rpc/waiting.js';
-import { encodeCommand } from '../../../src/kv/store/index.js';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
+import { encodeCommand } from '../../../src/kv/storage/store/index.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 

@@ -1,8 +1,8 @@
 /** Replica and plan verification on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
-import { recordKey, slotIndexKey } from '../../../src/kv/store/format/key-layout.js';
-import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
+import { encodeRecord } from '../../../src/kv/api/format/record-codec.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
+import { recordKey, slotIndexKey } from '../../../src/kv/storage/store/format/key-layout.js';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import {

@@ -1,8 +1,8 @@
 /** The events, errors and limits of `GET /v1/watch` on a simulated cluster without faults. */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { History } from '../../../src/kv/store/state/history.js';
-import { ShardFeed } from '../../../src/kv/watch/shard-feed.js';
+import { ShardFeed } from '../../../src/kv/data/watch/shard-feed.js';
+import { History } from '../../../src/kv/storage/store/state/history.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 import { call, ownerOf, rejection, TestWatch } from './test-watch.js';

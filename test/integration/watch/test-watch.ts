@@ -1,5 +1,5 @@
 /** Opens watches on a simulated cluster through the HTTP route. */
-import { type ExchangeResponse, handleApi } from '../../../src/kv/http/data/exchange.js';
+import { type ExchangeResponse, handleApi } from '../../../src/kv/server/http/data/exchange.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { parseEvents, type ReceivedEvent } from '../../support/watch-events.js';

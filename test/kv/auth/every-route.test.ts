@@ -1,7 +1,7 @@
 /** Tries every route of the route tables with every kind of token. A new admin route needs no change here. */
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { createEndpoints } from '../../../src/kv/http/admin/endpoints.js';
-import { DATA_ROUTES } from '../../../src/kv/http/data/routes.js';
+import { createEndpoints } from '../../../src/kv/server/http/admin/endpoints.js';
+import { DATA_ROUTES } from '../../../src/kv/server/http/data/routes.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { SecureFixture } from './secure-fixture.js';
 

@@ -6,7 +6,7 @@ import { Authenticator, hashToken } from '../../../src/kv/auth/authenticator.js'
 import { createNodeClock } from '../../../src/kv/node/system-ports.js';
 import type { StoredToken } from '../../../src/shardctrl/index.js';
 import { authSettings } from '../../support/sim-auth.js';
-import { ApiFixture } from '../http/api-fixture.js';
+import { ApiFixture } from '../server/http/api-fixture.js';
 
 const ROLES = [
   { name: 'app', grants: [{ prefix: 'app/', access: 'readwrite' }] },

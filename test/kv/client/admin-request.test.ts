@@ -1,8 +1,8 @@
 /** Tests `QuorateClient.request` against the real HTTP server. */
 import { expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../../src/kv/client/index.js';
-import { ApiFixture } from '../http/api-fixture.js';
-import { RESPONSE } from '../http/fake-services.js';
+import { ApiFixture } from '../server/http/api-fixture.js';
+import { RESPONSE } from '../server/http/fake-services.js';
 
 it("delivers path, query and body fields to the route's handler", async () => {
   const api = await new ApiFixture().start();

@@ -1,7 +1,7 @@
 /** The balance driver fed by a real load meter, whose rates decay slowly after a burst. */
 
 import { expect, it } from 'vitest';
-import { LoadMeter } from '../../../src/kv/load/load-meter.js';
+import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.js';
 import { BalanceDriver, type ControllerProposalOutcome, SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimRandom } from '../../support/random.js';

@@ -1,5 +1,5 @@
 /** A read-only view into all nodes of the simulated cluster, with predicates for its health. */
-import type { KvStateMachine } from '../../../src/kv/store/index.js';
+import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import {
   activeLevel,
   type ControllerStateMachine,

@@ -4,7 +4,7 @@
  */
 
 import { ClusterNode, type NodeSetup } from '../../../src/kv/node/index.js';
-import type { JournalSize } from '../../../src/kv/store/index.js';
+import type { JournalSize } from '../../../src/kv/storage/store/index.js';
 import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../../src/raft/index.js';
 import { LogFullError } from '../../../src/raft/log/index.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';

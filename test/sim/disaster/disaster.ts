@@ -3,8 +3,8 @@
  * cluster of its own, because the other invariants hold only as long as no committed entry is lost.
  */
 import type { RecoveryView } from '../../../src/kv/api/index.js';
-import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
-import { decodeCommand, KvStateMachine } from '../../../src/kv/store/index.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
+import { decodeCommand, KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import {
   countSlots,
   equalSlots,

@@ -1,7 +1,7 @@
 /** Transfers that each write a new debit key and a new credit key, and their checks after a recovery. */
 import type { RecoveryView } from '../../../src/kv/api/index.js';
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { kvMachineOf } from '../../../src/kv/replica/state-access.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { containsSlot, parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 

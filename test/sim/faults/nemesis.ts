@@ -3,7 +3,7 @@
  * with timers and cluster events. Labels passed to `fork` must stay as they are, or every seed changes.
  */
 
-import type { KvCommand, KvResult } from '../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../src/kv/storage/store/index.js';
 import type { GroupId } from '../../../src/raft/index.js';
 import { SLOT_COUNT, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../support/clock.js';

@@ -1,5 +1,5 @@
 /** Audits slot ownership, membership, logs and rows once the cluster is quiescent. */
-import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../../src/kv/store/index.js';
+import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import type { EngineRow } from '../../../src/raft/index.js';
 import { type ControllerStateMachine, groupsOf } from '../../../src/shardctrl/index.js';
 import { SIM_EPOCH_MS } from '../../support/clock.js';

@@ -1,6 +1,6 @@
 /** Checks that shards apply entries and serve reads without a synchronous read from the engine. */
-import { LocalExecutor } from '../../../src/kv/replica/local-executor.js';
-import { KvStateMachine } from '../../../src/kv/store/index.js';
+import { LocalExecutor } from '../../../src/kv/cluster/replica/local-executor.js';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { beforeCall, type Spy, spyOn, withSpies } from '../common/spy.js';
 

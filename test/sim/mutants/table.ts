@@ -17,7 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'pledge-not-persisted',
     property: 'every node has durably pledged a feature level before it is committed',
-    file: 'src/kv/cluster/level-pledge.ts',
+    file: 'src/kv/cluster/map/level-pledge.ts',
     find: 'this.#save(level);',
     replace: '',
     seed: 8,
@@ -161,7 +161,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'child-founded-empty',
     property: 'a shard that is split off starts only from a checkpoint or a snapshot',
-    file: 'src/kv/replica/replica-reconciler.ts',
+    file: 'src/kv/cluster/replica/replica-reconciler.ts',
     find: '|| !asFounded',
     replace: '',
     seed: 15,
@@ -215,7 +215,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'retry-applied-again',
     property: 'a write with an idempotency key takes effect once',
-    file: 'src/kv/store/commands/idempotency.ts',
+    file: 'src/kv/storage/store/commands/idempotency.ts',
     find: 'idempotencyExpires(row) <= this.#state.clockMs',
     replace: 'true',
     seed: 2,
@@ -223,7 +223,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'fingerprint-ignored',
     property: 'an idempotency key cannot be reused for a different write',
-    file: 'src/kv/store/commands/idempotency.ts',
+    file: 'src/kv/storage/store/commands/idempotency.ts',
     find: 'sameFingerprint(row, fingerprint)',
     replace: 'true',
     seed: 1,
@@ -241,7 +241,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'lost-bundle-resent',
     property: 'a batch resends only operations that were rejected or have an idempotency key',
-    file: 'src/kv/routing/bundle.ts',
+    file: 'src/kv/data/routing/bundle.ts',
     find: 'replies === null ? result :',
     replace: "replies === null ? { kind: 'unsent' } :",
     seed: 4,
@@ -249,7 +249,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'batch-out-of-order',
     property: 'the operations of a batch on one key run in order',
-    file: 'src/kv/routing/batch.ts',
+    file: 'src/kv/data/routing/batch.ts',
     find: "key.toString('latin1')",
     replace: 'String(position)',
     seed: 1,
@@ -257,7 +257,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'increment-clears-expiry',
     property: 'an increment keeps the expiry that a touch has set',
-    file: 'src/kv/store/commands/incr.ts',
+    file: 'src/kv/storage/store/commands/incr.ts',
     find: 'old?.expires_ms ??',
     replace: '',
     seed: 1,
@@ -265,7 +265,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'session-index-ignored',
     property: 'a session read is never older than its token',
-    file: 'src/kv/replica/session-position.ts',
+    file: 'src/kv/cluster/replica/session-position.ts',
     find: 'replica.applied < index',
     replace: 'false',
     seed: 1,
@@ -275,7 +275,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'participant-skips-write',
     property: 'a transfer changes both accounts or neither',
-    file: 'src/kv/store/txn/participant-commands.ts',
+    file: 'src/kv/storage/store/txn/participant-commands.ts',
     find: 'commit?.prepareIndex === prepared.index',
     replace: 'false',
     caughtBy: 'add up to',
@@ -284,7 +284,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'read-ignores-lock',
     property: 'multi-key histories are strictly serializable',
-    file: 'src/kv/replica/local-executor.ts',
+    file: 'src/kv/cluster/replica/local-executor.ts',
     find: 'txns.holderOf(key)',
     replace: 'undefined',
     caughtBy: 'dependency cycle',
@@ -313,7 +313,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'expired-key-readable',
     property: 'an expired key is never read',
-    file: 'src/kv/store/kv-state-machine.ts',
+    file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'isDue(state.clockMs, row) && !state.txns.isLocked(key) ? MISSING :',
     replace: '',
     seed: 1,
@@ -329,7 +329,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'apply-blocks-on-disk',
     property: 'applying an entry never blocks on the disk',
-    file: 'src/kv/store/entry-loader.ts',
+    file: 'src/kv/storage/store/entry-loader.ts',
     find: 'this.#hold.add(keys)',
     replace: 'null',
     caughtBy: 'blocking read',
@@ -338,7 +338,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'shard-clock-goes-back',
     property: 'the time of a shard never decreases',
-    file: 'src/kv/store/kv-state-machine.ts',
+    file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'Math.max(state.clockMs, stampOf(asBuffer(entry.data)))',
     replace: 'stampOf(asBuffer(entry.data))',
     seed: 4,
@@ -348,7 +348,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'write-to-frozen-slot',
     property: 'a shard applies writes only to slots that it serves',
-    file: 'src/kv/store/commands/write.ts',
+    file: 'src/kv/storage/store/commands/write.ts',
     find: '!state.slots.control.serves(slot)',
     replace: 'false',
     seed: 1,
@@ -356,7 +356,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'dirty-keys-not-tracked',
     property: 'writes during a copy reach the destination',
-    file: 'src/kv/store/commands/key-handle.ts',
+    file: 'src/kv/storage/store/commands/key-handle.ts',
     find: 'state.exporting(slot)',
     replace: 'false',
     seed: 1,
@@ -364,7 +364,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'install-ignores-digest',
     property: 'only a complete copy is installed',
-    file: 'src/kv/store/migration/slot-commands.ts',
+    file: 'src/kv/storage/store/migration/slot-commands.ts',
     find: 'sums.digest !== command.digest',
     replace: 'false',
     seed: 2,
@@ -372,7 +372,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'revision-not-carried',
     property: 'revisions keep increasing across a move',
-    file: 'src/kv/store/migration/slot-commands.ts',
+    file: 'src/kv/storage/store/migration/slot-commands.ts',
     find: 'Math.max(state.revision, command.revision)',
     replace: 'state.revision',
     seed: 1,
@@ -388,7 +388,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'resumed-copy-skips-keys',
     property: 'a copy resumes at the first record that it has not sent',
-    file: 'src/kv/store/migration/record-export.ts',
+    file: 'src/kv/storage/store/migration/record-export.ts',
     find: 'this.#rows[0]?.key ?? this.#unread[0]?.gte ?? null',
     replace: 'this.#unread[0]?.gte ?? null',
     seed: 60,
@@ -406,7 +406,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'cleanup-deletes-live-rows',
     property: 'cleanup never deletes a row of an owned slot',
-    file: 'src/kv/store/migration/row-sweeper.ts',
+    file: 'src/kv/storage/store/migration/row-sweeper.ts',
     find: 'unowned.hasRow(key)',
     replace: 'true',
     seed: 1,
@@ -414,7 +414,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'cleanup-skips-a-table',
     property: 'all rows of an unowned slot are eventually deleted',
-    file: 'src/kv/store/migration/row-sweeper.ts',
+    file: 'src/kv/storage/store/migration/row-sweeper.ts',
     find: 'bySlot(slotIndexKey),',
     replace: '',
     seed: 1,
@@ -422,7 +422,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'import-over-unowned-rows',
     property: 'a replica deletes the old rows of a slot before it imports the slot again',
-    file: 'src/kv/store/migration/page-command.ts',
+    file: 'src/kv/storage/store/migration/page-command.ts',
     find: '? command.slots : NO_SLOTS',
     replace: '? NO_SLOTS : NO_SLOTS',
     seed: 2,
@@ -440,7 +440,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'bootstrapped-controller-kept',
     property: 'a wiped node discards the controller replica that it bootstrapped',
-    file: 'src/kv/peers/readmission.ts',
+    file: 'src/kv/cluster/peers/readmission.ts',
     find: 'host.has(CONTROLLER_GROUP)',
     replace: 'false',
     seed: 13,
@@ -482,7 +482,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'watch-ignores-arrival',
     property: "a watcher reads a move's source before its destination",
-    file: 'src/kv/watch/change-merger.ts',
+    file: 'src/kv/data/watch/change-merger.ts',
     find: '!this.#hasRead(freeze)',
     replace: 'false',
     seed: 2,
@@ -490,7 +490,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'watch-ignores-departure',
     property: 'a key watch follows its key to another shard',
-    file: 'src/kv/watch/filter.ts',
+    file: 'src/kv/data/watch/filter.ts',
     find: "kind === 'key' && containsSlot(event.slots, slotOfKey(bytes))",
     replace: 'false',
     seed: 2,
@@ -498,7 +498,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'watch-repeats-events',
     property: 'a resumed watch repeats no event',
-    file: 'src/kv/watch/change-merger.ts',
+    file: 'src/kv/data/watch/change-merger.ts',
     find: 'if (!isAfter(position, reader.position)) continue;',
     replace: '',
     seed: 2,
@@ -506,7 +506,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'watch-below-floor',
     property: 'a cursor below the floor expires instead of skipping events',
-    file: 'src/kv/watch/history-service.ts',
+    file: 'src/kv/data/watch/history-service.ts',
     find: 'after < history.floor',
     replace: 'false',
     seed: 4,
@@ -514,7 +514,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'watch-misses-expiry',
     property: 'a watcher receives every change',
-    file: 'src/kv/store/commands/key-handle.ts',
+    file: 'src/kv/storage/store/commands/key-handle.ts',
     find: 'state.level > 0',
     replace: "state.level > 0 && kind !== 'expire'",
     seed: 2,
@@ -524,7 +524,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'backup-unconfirmed',
     property: 'a backup shows all shards as of one instant',
-    file: 'src/kv/backup/cut/backup-source.ts',
+    file: 'src/kv/maintenance/backup/backup-source.ts',
     find: 'replica.lastIndex === index',
     replace: 'true',
     seed: 1,
@@ -532,7 +532,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'backup-ignores-decisions',
     property: 'a backup contains whole transactions',
-    file: 'src/kv/backup/cut/assign-parts.ts',
+    file: 'src/kv/maintenance/backup/assign-parts.ts',
     find: '({ decisions }) => decisions',
     replace: '() => []',
     seed: 1,
@@ -540,7 +540,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'aborted-restore-kept',
     property: 'a part of a backup is never served',
-    file: 'src/kv/store/migration/restore-commands.ts',
+    file: 'src/kv/storage/store/migration/restore-commands.ts',
     find: 'command.discard && progress',
     replace: 'false && progress',
     caughtBy: 'serves',
@@ -551,7 +551,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'lost-nodes-not-fenced',
     property: 'a node that was declared lost is rejected',
-    file: 'src/kv/recovery/recovered-map.ts',
+    file: 'src/kv/maintenance/recovery/recovered-map.ts',
     find: 'declareLost(opening, lost)',
     replace: '{ ...opening, replacing: lost }',
     caughtBy: 'the lost nodes to be rejected',
@@ -580,7 +580,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'split-resets-revision',
     property: 'a new shard begins with the counters of its source',
-    file: 'src/kv/store/migration/split-fork.ts',
+    file: 'src/kv/storage/store/migration/split-fork.ts',
     find: 'child.revision = frozen.revision;',
     replace: '',
     caughtBy: 'split inheritance',
@@ -589,7 +589,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'split-takes-later-clock',
     property: 'the first state of a new shard does not depend on the index of the checkpoint',
-    file: 'src/kv/store/migration/split-fork.ts',
+    file: 'src/kv/storage/store/migration/split-fork.ts',
     find: 'child.clockMs = frozen.clockMs;',
     replace: 'child.clockMs = source.clockMs;',
     caughtBy: 'split inheritance',
@@ -598,7 +598,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'split-not-confirmed',
     property: 'the source keeps the slots until a majority of the new shard has them',
-    file: 'src/kv/migration/split-source.ts',
+    file: 'src/kv/reshard/migration/split-source.ts',
     find: 'await shardClient.page(to, [probe], CONFIRM_TIMEOUT_MS)',
     replace: "{ kind: 'installed', index: frozen.index, sums: frozen }",
     seed: 15,
@@ -608,7 +608,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'decision-forgotten-early',
     property: 'a decision outlives the locks of its participants',
-    file: 'src/kv/txn/finisher.ts',
+    file: 'src/kv/data/txn/finisher.ts',
     find: 'missing.length === 0',
     replace: 'true',
     seed: 1,
@@ -624,7 +624,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'decision-never-forgotten',
     property: 'no transaction record remains at the end',
-    file: 'src/kv/txn/recovery-task.ts',
+    file: 'src/kv/data/txn/recovery-task.ts',
     find: 'delivered.length > 0',
     replace: 'false',
     seed: 1,
@@ -632,7 +632,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'freeze-ignores-locks',
     property: 'frozen slots have no locks',
-    file: 'src/kv/store/state/txn-table.ts',
+    file: 'src/kv/storage/store/state/txn-table.ts',
     find: 'keys.some(({ slot }) => containsSlot(slots, slot))',
     replace: 'false',
     seed: 4,

@@ -1,11 +1,12 @@
 /** A simulated cluster with a client that restores backups into it. */
-import { BackupReader } from '../../../src/kv/backup/archive/backup-reader.js';
-import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/backup/restore/restore-cluster.js';
+
+import type { PageRecord } from '../../../src/kv/api/format/page-codec.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import type { PageRecord } from '../../../src/kv/store/index.js';
+import { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.js';
+import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
 import { ALL_SLOTS } from '../../../src/shardctrl/index.js';
-import { MemoryTarget } from '../../kv/backup/memory-target.js';
-import { writeBackup } from '../../kv/backup/sample-backup.js';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
+import { writeBackup } from '../../kv/tools/backup/sample-backup.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 
 export const INTERRUPTED = new Error('interrupted');

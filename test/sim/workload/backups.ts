@@ -1,6 +1,7 @@
 /** Takes backups during transfers throughout a run, and several after the faults, which must succeed. */
-import { BackupError } from '../../../src/kv/backup/archive/target.js';
+
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
+import { BackupError } from '../../../src/kv/tools/backup/archive/target.js';
 import type { SimScheduler } from '../../support/clock.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import type { SimRandom } from '../../support/random.js';

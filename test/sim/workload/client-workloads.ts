@@ -2,7 +2,7 @@
 
 import type { QuorateClient } from '../../../src/kv/client/index.js';
 import type { SlotRanges } from '../../../src/shardctrl/index.js';
-import { keysIn } from '../../kv/store/support/moves.js';
+import { keysIn } from '../../kv/storage/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimRandom } from '../../support/random.js';
 import { bank } from '../../workloads/bank.js';

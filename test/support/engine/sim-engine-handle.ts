@@ -1,5 +1,5 @@
 /** An open simulated engine. Orders and delays operations on its `SimEngineDisk`, and dies with its process. */
-import { EngineCorruptError } from '../../../src/kv/store/engine/errors.js';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
 import type {
   EngineOp,
   EngineRange,

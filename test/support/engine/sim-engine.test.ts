@@ -1,7 +1,7 @@
 /** Tests the crash and fault behaviour of the simulated engine. */
 import { describe, expect, it } from 'vitest';
 import type { Clock, Random, StateEngine } from '../../../src/raft/index.js';
-import { batchesIn, batchOf, Lehmer } from '../../kv/store/engine/level-image.js';
+import { batchesIn, batchOf, Lehmer } from '../../kv/storage/engine/level-image.js';
 import { SimEngines } from './sim-engine.js';
 
 const randomOf = (seed: number): Random => {

@@ -5,7 +5,7 @@
  * batches still in flight may survive. As in LevelDB, the oldest writes become durable on their own once
  * `unflushedBytesMax` have accumulated.
  */
-import { EngineCorruptError } from '../../../src/kv/store/engine/errors.js';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
 import type { Clock, Random, StateEngine, StateEngines } from '../../../src/raft/index.js';
 import { never } from '../process-gone.js';
 import { type OwnOp, SimEngineDisk } from './sim-engine-disk.js';

@@ -25,7 +25,7 @@ interface CreateOptions extends CertsOptions {
   readonly renew: boolean;
 }
 
-const load = () => import('../../tls/cert-directory.js');
+const load = () => import('../../config/tls/cert-directory.js');
 
 /** A node named `ca` would overwrite the CA's files. */
 const isNodeId = (text: string): boolean => NODE_ID.test(text) && text.toLowerCase() !== 'ca';

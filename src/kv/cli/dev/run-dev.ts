@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import { createAxiosSend } from '../../client/index.js';
-import type { LocalSecurity } from '../../tls/cert-directory.js';
+import type { LocalSecurity } from '../../config/tls/cert-directory.js';
 import { UsageError } from '../common/errors.js';
 import { info, type OutputFormat, print, warn } from '../common/output.js';
 import { waitForSignal } from '../common/stop-signals.js';
@@ -84,7 +84,7 @@ async function prepare(options: DevOptions, directory: string, lock: DirectoryLo
   if (new Set(ports).size < ports.length) throw new UsageError('--port: HTTP ports and peer ports would overlap');
   await checkPorts(ports, lock.wasStale ? STALE_LOCK_WAIT_MS : 0);
   if (found === null) writeTopology(directory, topology);
-  const tls = secure ? await import('../../tls/cert-directory.js') : undefined;
+  const tls = secure ? await import('../../config/tls/cert-directory.js') : undefined;
   const security = await tls?.secureLocalCluster(
     directory,
     nodes.map(({ id }) => id),

@@ -8,9 +8,9 @@ import {
   type PlanState,
   rebuildsOf,
 } from '../../../shardctrl/index.js';
-import { lastBackupOf } from '../../backup/cut/last-backup.js';
-import { controllerMachineOf } from '../../cluster/controller-service.js';
-import { progressOf } from '../../monitor/plan-observer.js';
+import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+import { lastBackupOf } from '../../maintenance/backup/last-backup.js';
+import { progressOf } from '../monitor/plan-observer.js';
 import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
 import type { MetricSources } from './sources.js';
 

@@ -1,5 +1,5 @@
 /** The metrics of the memory setting, the cache and compression. */
-import type { MemoryPlan } from '../../resources/memory-plan.js';
+import type { MemoryPlan } from '../../config/resources/memory-plan.js';
 import { byLabel, counter, gauge, type Metric } from './metric.js';
 import type { MetricSources } from './sources.js';
 

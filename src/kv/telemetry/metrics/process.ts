@@ -1,10 +1,10 @@
 /** The metrics of the process, its event loop and its build. `process_*` names are those of all Prometheus clients. */
 import { getHeapStatistics } from 'node:v8';
 import { type Clock, DurationHistogram } from '../../../raft/index.js';
-import type { Budget } from '../../resources/budget.js';
-import { countOpenFiles } from '../../resources/process-limits.js';
-import type { Usage } from '../../resources/usage.js';
-import { readVersion } from '../../resources/version.js';
+import type { Budget } from '../../config/resources/budget.js';
+import { countOpenFiles } from '../../config/resources/process-limits.js';
+import type { Usage } from '../../config/resources/usage.js';
+import { readVersion } from '../../config/resources/version.js';
 import { counter, gauge, histogram, type Metric, type Series } from './metric.js';
 
 const PROBE_INTERVAL_MS = 100;

@@ -3,16 +3,16 @@ import type { Replica, ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.js';
 import type { AdminService } from '../../api/index.js';
 import type { Authenticator } from '../../auth/authenticator.js';
-import type { ShardMapCache } from '../../cluster/shard-map-cache.js';
-import type { LoadMeter } from '../../load/load-meter.js';
-import type { Monitor } from '../../monitor/monitor.js';
-import { kvMachineOf } from '../../replica/state-access.js';
-import type { Router } from '../../routing/router.js';
-import type { KvStateMachine } from '../../store/index.js';
-import type { RateController } from '../../throttle/rate-controller.js';
-import type { Throttle } from '../../throttle/throttle.js';
-import type { Transactions } from '../../txn/transactions.js';
-import type { WatchService } from '../../watch/watch-service.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import type { RateController } from '../../cluster/throttle/rate-controller.js';
+import type { Throttle } from '../../cluster/throttle/throttle.js';
+import type { Router } from '../../data/routing/router.js';
+import type { Transactions } from '../../data/txn/transactions.js';
+import type { WatchService } from '../../data/watch/watch-service.js';
+import type { LoadMeter } from '../../reshard/load/load-meter.js';
+import type { KvStateMachine } from '../../storage/store/index.js';
+import type { Monitor } from '../monitor/monitor.js';
 import type { Series } from './metric.js';
 
 export interface MetricSources {

@@ -1,8 +1,8 @@
 /** The metrics of stored data, the write-ahead log and the disk. */
 import type { LogStorage } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
-import { stateBytesOf } from '../../compaction/compactor.js';
-import { kvMachineOf, shardReplicas } from '../../replica/state-access.js';
+import { kvMachineOf, shardReplicas } from '../../cluster/replica/state-access.js';
+import { stateBytesOf } from '../../maintenance/compaction/compactor.js';
 import { counter, gauge, histogram, type Metric } from './metric.js';
 import { type MetricSources, perReplica, perShard } from './sources.js';
 

@@ -1,5 +1,5 @@
 /** Metrics of a node's certificates. */
-import type { CredentialStore } from '../../tls/credential-store.js';
+import type { CredentialStore } from '../../config/tls/credential-store.js';
 import { byLabel, counter, gauge, type Metric } from './metric.js';
 
 export const tlsMetrics = (store: CredentialStore): Metric[] => [

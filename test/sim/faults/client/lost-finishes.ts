@@ -2,7 +2,7 @@
  * Drops some `txn_finish` calls. Otherwise a participant nearly always writes before the client's next request arrives,
  * and no request meets a transaction that is committed but only partly applied.
  */
-import { RemoteShards } from '../../../../src/kv/txn/txn-rpc.js';
+import { RemoteShards } from '../../../../src/kv/data/txn/txn-rpc.js';
 import type { SimRandom } from '../../../support/random.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';

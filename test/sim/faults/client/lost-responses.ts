@@ -2,7 +2,7 @@
  * The `lost_response` fault: breaks connections just after a write without an idempotency key is applied, then deletes
  * the key. This exposes a client or node that retries the write or reports it as rejected.
  */
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';

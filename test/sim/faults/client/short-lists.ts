@@ -2,7 +2,7 @@
  * In some runs, lowers the byte limits of list pages and engine reads, which would otherwise take megabytes to reach. A
  * merged list must not skip past a shard's short page, and a short read must not be taken for the end of the range.
  */
-import { KvStateMachine } from '../../../../src/kv/store/index.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import type { EngineRange } from '../../../../src/raft/index.js';
 import { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import type { SimRandom } from '../../../support/random.js';

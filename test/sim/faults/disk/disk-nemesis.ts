@@ -3,7 +3,7 @@
  * one node at a time, and none if groups have two members, because no store survives the loss of a majority.
  */
 
-import { keyOfRecord, Table } from '../../../../src/kv/store/format/key-layout.js';
+import { keyOfRecord, Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import type { GroupId } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';

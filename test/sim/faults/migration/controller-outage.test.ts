@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import { SlotState } from '../../../../src/shardctrl/index.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';

@@ -5,7 +5,7 @@
  *
  * Sometimes the Bar is delayed too. The slots must then stay frozen, since the Install could still succeed.
  */
-import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { type ControllerStateMachine, SlotState } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';

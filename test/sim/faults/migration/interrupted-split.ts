@@ -2,7 +2,7 @@
  * The `splits` fault: splits and merges shards in turn, and interrupts each split as the first replica applies it.
  * Checkpoints take milliseconds, so randomly timed faults rarely hit one.
  */
-import type { KvCommand, KvResult, SplitCommand } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult, SplitCommand } from '../../../../src/kv/storage/store/index.js';
 import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { leaderOf } from '../../invariants/invariant.js';

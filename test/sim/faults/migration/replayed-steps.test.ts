@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { decodeCommand, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
+import { decodeCommand, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';

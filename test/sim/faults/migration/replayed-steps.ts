@@ -11,7 +11,7 @@ import {
   type KvCommand,
   type KvResult,
   type KvStateMachine,
-} from '../../../../src/kv/store/index.js';
+} from '../../../../src/kv/storage/store/index.js';
 import { containsSlot, type FreezeReceipt, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';

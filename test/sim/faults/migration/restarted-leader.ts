@@ -2,7 +2,7 @@
  * The `restarted_leader` fault: during a move, transfers the source's leadership to a member that has just restarted.
  * It must recover the move's state from disk, and must not resume the copy from its predecessor's change cursor.
  */
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { Trace } from '../../common/trace.js';

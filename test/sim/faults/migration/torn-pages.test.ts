@@ -1,6 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { Method, pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
-import { COMMAND_HEAD_BYTES, decodeCommand, encodeCommand, type PageCommand } from '../../../../src/kv/store/index.js';
+import { Method, pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import {
+  COMMAND_HEAD_BYTES,
+  decodeCommand,
+  encodeCommand,
+  type PageCommand,
+} from '../../../../src/kv/storage/store/index.js';
 import { SimRandom } from '../../../support/random.js';
 import { HEADER_BYTES } from '../../../support/transport/rpc-frames.js';
 import { tornPage } from './torn-pages.js';

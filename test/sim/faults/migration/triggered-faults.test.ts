@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { Method, pack } from '../../../../src/kv/rpc/typed-rpc.js';
-import { encodeCommand, type KvCommand } from '../../../../src/kv/store/index.js';
+import { Method, pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import { encodeCommand, type KvCommand } from '../../../../src/kv/storage/store/index.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { SimNetwork } from '../../../support/network.js';
 import { SimRandom } from '../../../support/random.js';

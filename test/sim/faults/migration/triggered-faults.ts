@@ -8,7 +8,7 @@
  *   late_install         the Install arrives after the pause budget has run out
  */
 
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';

@@ -1,5 +1,5 @@
 /** Checks that a backup shows all keys as of one instant while it was taken, with whole transactions. */
-import type { KvRecord } from '../../../../src/kv/store/index.js';
+import type { KvRecord } from '../../../../src/kv/storage/store/index.js';
 import type { Change, CommittedChanges } from '../watch/committed-changes.js';
 
 export interface TakenBackup {

@@ -13,7 +13,7 @@
  *   plan_finished    totals match the receipts; the outcome is as requested (plan-outcome.ts)
  */
 
-import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
+import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
 import { type Entry, EntryKind, type GroupId } from '../../../../src/raft/index.js';
 import {
   addDigests,

@@ -1,6 +1,6 @@
 /** Shows each controller invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { ControllerClient } from '../../../../src/kv/cluster/controller-client.js';
+import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.js';
 import { type Entry, EntryKind } from '../../../../src/raft/index.js';
 import {
   type ControllerCommand,

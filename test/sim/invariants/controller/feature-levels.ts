@@ -2,7 +2,7 @@
  * Checks the order of an upgrade: the nodes pledge a level, then the shards log it, then it becomes active. Also checks
  * that a new shard reaches the cluster's level before it takes any slot.
  */
-import { kvMachineOf } from '../../../../src/kv/replica/state-access.js';
+import { kvMachineOf } from '../../../../src/kv/cluster/replica/state-access.js';
 import {
   activeLevel,
   type ControllerStateMachine,

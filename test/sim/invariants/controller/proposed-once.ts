@@ -2,7 +2,7 @@
  * Checks that each admin command appears in the controller's log at most once, and not at all if the caller was told
  * that it was not applied.
  */
-import { ControllerClient } from '../../../../src/kv/cluster/controller-client.js';
+import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.js';
 import { type Entry, EntryKind } from '../../../../src/raft/index.js';
 import {
   type ControllerCommand,

@@ -2,7 +2,7 @@
  * Checks that one fast clock cannot expire keys early. A shard's time may be no further ahead than the second fastest
  * clock has ever been, plus the distance that a leader may keep from the median.
  */
-import { KvStateMachine } from '../../../../src/kv/store/index.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 /** 500 ms from the median, plus half of a round trip of up to 500 ms. */

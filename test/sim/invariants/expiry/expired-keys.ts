@@ -7,11 +7,11 @@ import {
   subjectOfExpiry,
   Table,
   tableStart,
-} from '../../../../src/kv/store/format/key-layout.js';
-import { KvStateMachine } from '../../../../src/kv/store/index.js';
-import { decodeRow } from '../../../../src/kv/store/state/memory-table.js';
-import { decodeMeta } from '../../../../src/kv/store/state/store-state.js';
-import { PREPARED_ROW } from '../../../../src/kv/store/state/txn-table.js';
+} from '../../../../src/kv/storage/store/format/key-layout.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
+import { decodeRow } from '../../../../src/kv/storage/store/state/memory-table.js';
+import { decodeMeta } from '../../../../src/kv/storage/store/state/store-state.js';
+import { PREPARED_ROW } from '../../../../src/kv/storage/store/state/txn-table.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import { spyOn, withSpies } from '../../common/spy.js';

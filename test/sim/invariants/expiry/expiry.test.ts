@@ -1,6 +1,6 @@
 /** Shows each expiry invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { KvStateMachine } from '../../../../src/kv/store/index.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { check, view } from '../stubs.js';
 import { ClusterTimeBound } from './cluster-time-bound.js';
 import { TimestampsAdvance } from './timestamps-advance.js';

@@ -4,8 +4,8 @@
  * checks the upper bound.
  */
 
-import { ProposalClock } from '../../../../src/kv/cluster/proposal-clock.js';
-import { decodeCommand, hasTtl } from '../../../../src/kv/store/index.js';
+import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
+import { decodeCommand, hasTtl } from '../../../../src/kv/storage/store/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { MAX_CLOCK_DRIFT } from '../../common/constants.js';
 import { beforeCall, spyOn, withSpies } from '../../common/spy.js';

@@ -2,7 +2,7 @@
  * Checks that a write takes effect at most once. With an idempotency key, a repeat must return the first result, even
  * after the slot has moved. Without one, the write must not be applied twice.
  */
-import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
+import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
 
 type WriteCommand = Extract<KvCommand, { readonly idempotency: unknown; readonly key: unknown }>;
 

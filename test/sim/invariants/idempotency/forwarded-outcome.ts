@@ -2,9 +2,10 @@
  * Checks that a forwarded write is reported as rejected only if it cannot be in the log. After a rejection, the
  * forwarding node retries it or tells the client that it was not applied.
  */
-import { decodeForwardReply } from '../../../../src/kv/routing/forward-codec.js';
-import { type Handler, Rpc } from '../../../../src/kv/rpc/rpc.js';
-import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
+
+import { type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import { decodeForwardReply } from '../../../../src/kv/data/routing/forward-codec.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { spyOn, withSpies } from '../../common/spy.js';
 

@@ -1,6 +1,6 @@
 /** Shows each idempotency invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import type { ProposalWaiter } from '../../../../src/raft/index.js';
 import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { encodeCommand, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
+import { encodeCommand, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
 import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
-import { EVERYTHING, put } from '../../../kv/store/support/commands.js';
-import { Machine } from '../../../kv/store/support/machine.js';
-import { exportAll, keysIn, purge } from '../../../kv/store/support/moves.js';
+import { EVERYTHING, put } from '../../../kv/storage/store/support/commands.js';
+import { Machine } from '../../../kv/storage/store/support/machine.js';
+import { exportAll, keysIn, purge } from '../../../kv/storage/store/support/moves.js';
 import { CommandChecker } from './command-checker.js';
 
 const SLOTS: SlotRanges = [[0, 60]];

@@ -3,7 +3,12 @@
  * guards table (slot-model.ts) and the command invariants. Later replicas must return the same result for migration
  * steps. Reads are checked against the slot's state on the replica that serves them.
  */
-import { type KvCommand, type KvResult, KvStateMachine, type LookupResult } from '../../../../src/kv/store/index.js';
+import {
+  type KvCommand,
+  type KvResult,
+  KvStateMachine,
+  type LookupResult,
+} from '../../../../src/kv/storage/store/index.js';
 import type { Entry, StateEngine, ViewableRows } from '../../../../src/raft/index.js';
 import { SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
 import { spyOn, withSpies } from '../../common/spy.js';

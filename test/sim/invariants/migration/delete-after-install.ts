@@ -1,5 +1,5 @@
 /** Checks that a source deletes slots only after the destination has installed them in the same move. */
-import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
+import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
 
 export class DeleteAfterInstall {
   readonly #installed = new Set<number>();

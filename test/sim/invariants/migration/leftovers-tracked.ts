@@ -1,5 +1,5 @@
 /** Checks that a reopened state machine still tracks the records left by an aborted import, so that they get purged. */
-import { KvStateMachine } from '../../../../src/kv/store/index.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { ALL_SLOTS, containsSlot, SlotState } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 

@@ -1,6 +1,6 @@
 /** Shows each migration invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { ReplicaView } from '../invariant.js';
 import { check, view } from '../stubs.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import { MonotonicCounters } from './monotonic-counters.js';
 
 const begin: KvCommand = { kind: 'begin_export', move: 7, slots: [[0, 60]] };

@@ -1,5 +1,5 @@
 /** Checks that at most one shard serves a slot at any time, judging each shard by its most advanced replica. */
-import type { KvStateMachine } from '../../../../src/kv/store/index.js';
+import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 

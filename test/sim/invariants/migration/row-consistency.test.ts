@@ -6,11 +6,11 @@ import {
   recordKey,
   slotIndexKey,
   Table,
-} from '../../../../src/kv/store/format/key-layout.js';
+} from '../../../../src/kv/storage/store/format/key-layout.js';
 import type { EngineRow } from '../../../../src/raft/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, token } from '../../../kv/store/support/commands.js';
-import { Machine } from '../../../kv/store/support/machine.js';
+import { del, EVERYTHING, put, token } from '../../../kv/storage/store/support/commands.js';
+import { Machine } from '../../../kv/storage/store/support/machine.js';
 import { type SlotStatus, UNOWNED } from './guards-table.js';
 import { checkRows } from './row-consistency.js';
 

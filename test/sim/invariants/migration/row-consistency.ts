@@ -3,24 +3,24 @@
  * expiry rows, with no orphans. No migration rows remain, slot states match the guards table, and each slot's counters
  * and digest match its records.
  */
-import { addHash, digestText } from '../../../../src/kv/store/format/digest.js';
+import { addHash, digestText } from '../../../../src/kv/api/format/digest.js';
 import {
   hashIdempotency,
   idempotencyExpires,
   idempotencyFault,
-} from '../../../../src/kv/store/format/idempotency-codec.js';
+  parseIdempotencyId,
+} from '../../../../src/kv/api/format/idempotency-codec.js';
+import { expiresOf, hashRecord, recordFault, revisionOf } from '../../../../src/kv/api/format/record-codec.js';
 import {
   decodeKeyExpiry,
   idOfIdempotencyRow,
   keyOfRecord,
   keyOfSlotIndex,
-  parseIdempotencyId,
   subjectOfExpiry,
   Table,
   timeOfExpiry,
-} from '../../../../src/kv/store/format/key-layout.js';
-import { expiresOf, hashRecord, recordFault, revisionOf } from '../../../../src/kv/store/format/record-codec.js';
-import { SlotControl } from '../../../../src/kv/store/state/slot-control.js';
+} from '../../../../src/kv/storage/store/format/key-layout.js';
+import { SlotControl } from '../../../../src/kv/storage/store/state/slot-control.js';
 import type { EngineRow } from '../../../../src/raft/index.js';
 import {
   MoveOutcome,

@@ -8,7 +8,7 @@ import {
   type KvCommand,
   type KvResult,
   type SplitCommand,
-} from '../../../../src/kv/store/index.js';
+} from '../../../../src/kv/storage/store/index.js';
 import {
   type FreezeReceipt,
   SLOT_COUNT,

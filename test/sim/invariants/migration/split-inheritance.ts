@@ -2,8 +2,8 @@
  * Checks that every replica of a split's new shard begins with the same state: the slots, records and counters that the
  * source had at the split, and nothing else of it.
  */
-import { kvMachineOf } from '../../../../src/kv/replica/state-access.js';
-import type { KvCommand, KvResult, KvStateMachine, SplitCommand } from '../../../../src/kv/store/index.js';
+import { kvMachineOf } from '../../../../src/kv/cluster/replica/state-access.js';
+import type { KvCommand, KvResult, KvStateMachine, SplitCommand } from '../../../../src/kv/storage/store/index.js';
 import { ALL_SLOTS, type FreezeReceipt } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 import type { CommandInvariant } from './command-checker.js';

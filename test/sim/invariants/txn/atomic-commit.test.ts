@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { KvCommand, KvResult, Vote } from '../../../../src/kv/store/index.js';
-import { EVERYTHING, part, put } from '../../../kv/store/support/commands.js';
+import type { KvCommand, KvResult, Vote } from '../../../../src/kv/storage/store/index.js';
+import { EVERYTHING, part, put } from '../../../kv/storage/store/support/commands.js';
 import { AtomicCommit } from './atomic-commit.js';
 
 type Step = [KvCommand, KvResult, number];

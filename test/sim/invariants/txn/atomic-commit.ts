@@ -10,7 +10,7 @@ import {
   type KvResult,
   type TxnId,
   type TxnPart,
-} from '../../../../src/kv/store/index.js';
+} from '../../../../src/kv/storage/store/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { CommandInvariant } from '../migration/command-checker.js';
 

@@ -2,13 +2,14 @@
  * Checks that a watcher's events equal the committed changes of each key. The changes are taken from the record rows
  * that replicas write, so they do not depend on the change history under test.
  */
-import { TAG_AT } from '../../../../src/kv/store/format/command-fields.js';
-import { Table } from '../../../../src/kv/store/format/key-layout.js';
-import { decodeRecord, revisionOf } from '../../../../src/kv/store/format/record-codec.js';
-import { KvStateMachine } from '../../../../src/kv/store/index.js';
-import { page } from '../../../../src/kv/store/migration/page-command.js';
-import { purge } from '../../../../src/kv/store/migration/purge-command.js';
-import { txnFinish } from '../../../../src/kv/store/txn/participant-commands.js';
+
+import { decodeRecord, revisionOf } from '../../../../src/kv/api/format/record-codec.js';
+import { TAG_AT } from '../../../../src/kv/storage/store/format/command-fields.js';
+import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
+import { page } from '../../../../src/kv/storage/store/migration/page-command.js';
+import { purge } from '../../../../src/kv/storage/store/migration/purge-command.js';
+import { txnFinish } from '../../../../src/kv/storage/store/txn/participant-commands.js';
 import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import type { ReceivedEvent } from '../../../support/watch-events.js';
 import { beforeCall, withSpies } from '../../common/spy.js';

@@ -2,7 +2,7 @@
  * Lets a key expire while all disks of its shard are full, so the deletion cannot commit. Reads and lists must still
  * stop returning it, and the shard must recover once there is space.
  */
-import type { KvStateMachine } from '../../../../src/kv/store/index.js';
+import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { SIM_EPOCH_MS } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';

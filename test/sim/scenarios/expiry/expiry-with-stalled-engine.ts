@@ -2,7 +2,7 @@
  * Checks that a key expires even if its row had not reached the engine when the leader scanned for expired keys. It is
  * the last write, so no later expiry can trigger the scan that would hide the bug.
  */
-import { keyAfter, recordKey } from '../../../../src/kv/store/format/key-layout.js';
+import { keyAfter, recordKey } from '../../../../src/kv/storage/store/format/key-layout.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';

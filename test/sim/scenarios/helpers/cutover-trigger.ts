@@ -1,5 +1,5 @@
 /** Triggers a fault at a cutover, which is too brief to hit with a timer. */
-import { MigrationSource } from '../../../../src/kv/migration/source.js';
+import { MigrationSource } from '../../../../src/kv/reshard/migration/source.js';
 import type { CutoverRequest } from '../../../../src/shardctrl/index.js';
 import { beforeCall, withSpies } from '../../common/spy.js';
 

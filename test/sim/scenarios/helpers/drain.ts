@@ -2,7 +2,7 @@
  * Drains a node and checks that it is removed with an empty disk, even if it is slow to confirm the removal of its last
  * replica.
  */
-import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { NodeId } from '../../../../src/raft/index.js';
 import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';

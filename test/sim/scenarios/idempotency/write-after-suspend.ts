@@ -3,7 +3,7 @@
  * timestamps jump past the lifetime of an idempotency record, and the client retries. The write must take effect once.
  */
 import { QuorateClient } from '../../../../src/kv/client/index.js';
-import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { SimClock } from '../../../support/clock.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { complete, endpointsOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';

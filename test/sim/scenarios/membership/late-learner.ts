@@ -3,7 +3,7 @@
  * must be removed even though no change refers to it any more.
  */
 
-import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';

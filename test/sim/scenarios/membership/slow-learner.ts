@@ -2,7 +2,7 @@
  * A learner takes longer to catch up than the timeout for unreachable learners, and misses one status request. It was
  * only briefly unreachable, so the change must still complete.
  */
-import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';

@@ -3,7 +3,7 @@
  * time, and the abandoned one must not block the next under the same driver.
  */
 
-import type { KvStateMachine } from '../../../../src/kv/store/index.js';
+import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { SlotState } from '../../../../src/shardctrl/index.js';
 import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';

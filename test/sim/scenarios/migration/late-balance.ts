@@ -4,7 +4,7 @@
  */
 
 import type { PlanView } from '../../../../src/kv/api/index.js';
-import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import {
   CONTROLLER_GROUP,
   containsSlot,

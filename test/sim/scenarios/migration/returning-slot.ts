@@ -3,8 +3,8 @@
  * replica that was down, so each replica has to delete the rows when it reaches the first page. Steps are shortened
  * because simulated slots are small.
  */
-import { ShardPortAdapter } from '../../../../src/kv/migration/shard-port-adapter.js';
-import { RowSweeper } from '../../../../src/kv/store/migration/row-sweeper.js';
+import { ShardPortAdapter } from '../../../../src/kv/reshard/migration/shard-port-adapter.js';
+import { RowSweeper } from '../../../../src/kv/storage/store/migration/row-sweeper.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { type Spy, spyOn, withSpies } from '../../common/spy.js';
 import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.js';

@@ -1,9 +1,9 @@
 /** `quorate backup create`: writes a consistent backup of a running cluster. */
 import type { Argv } from 'yargs';
-import type { Manifest } from '../../../backup/archive/manifest.js';
-import { openTarget } from '../../../backup/archive/open-target.js';
-import type { CreateOptions } from '../../../backup/create/create-backup.js';
 import { systemClock } from '../../../client/system-ports.js';
+import type { Manifest } from '../../../tools/backup/archive/manifest.js';
+import { openTarget } from '../../../tools/backup/archive/open-target.js';
+import type { CreateOptions } from '../../../tools/backup/create-backup.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
 import { CliError, ExitCode, withHints } from '../../common/errors.js';
@@ -32,7 +32,7 @@ function abortOnSignal(): AbortSignal {
 }
 
 async function createWithProgress(options: Omit<CreateOptions, 'clock'>): Promise<Manifest> {
-  const { createBackup } = await import('../../../backup/create/create-backup.js');
+  const { createBackup } = await import('../../../tools/backup/create-backup.js');
   const line = await progressLine(PERCENT);
   let startedMs = performance.now();
   return createBackup({
@@ -66,7 +66,7 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
       const maxPauseMs = args.maxPause === undefined ? undefined : parseDuration('--max-pause', args.maxPause);
       const secret = await secretOf(args);
       const target = await openTarget(args.timestamped ? timestamped(args.target) : args.target);
-      const { BackupWriter } = await import('../../../backup/archive/backup-writer.js');
+      const { BackupWriter } = await import('../../../tools/backup/archive/backup-writer.js');
       await withClient(args, async (client) => {
         const openWriter = () => BackupWriter.open(target, secret);
         const access = args.access ? await withHints(ACCESS_HINTS, () => client.exportAccess()) : null;

@@ -1,6 +1,6 @@
 /** The arguments that name a backup and its key. */
 import type { Argv } from 'yargs';
-import { readKeyFile } from '../../../backup/archive/key-file.js';
+import { readKeyFile } from '../../../tools/backup/archive/key-file.js';
 import { valueOption } from '../../args/options.js';
 
 export const withTarget = <Options>(command: Argv<Options>) =>

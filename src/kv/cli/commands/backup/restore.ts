@@ -1,7 +1,7 @@
 /** `quorate restore`: loads a backup into an empty cluster, or writes part of one to a live cluster. */
 import type { Argv } from 'yargs';
-import type { BackupReader } from '../../../backup/archive/backup-reader.js';
-import type { RestoreOptions } from '../../../backup/restore/restore-cluster.js';
+import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
+import type { RestoreOptions } from '../../../tools/backup/restore-cluster.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
 import { UsageError, withHints } from '../../common/errors.js';
@@ -28,7 +28,7 @@ const pollRestore: RestoreOptions['poll'] = (options) =>
   });
 
 async function restoreAll(args: GlobalOptions, backup: BackupReader): Promise<void> {
-  const { restoreCluster } = await import('../../../backup/restore/restore-cluster.js');
+  const { restoreCluster } = await import('../../../tools/backup/restore-cluster.js');
   const view = await withProgress('restoring', (onProgress) =>
     withClient(args, (client) => restoreCluster(backup, { client, poll: pollRestore, onProgress })),
   );
@@ -37,7 +37,7 @@ async function restoreAll(args: GlobalOptions, backup: BackupReader): Promise<vo
 }
 
 async function restorePart(args: GlobalOptions, backup: BackupReader, prefix: Uint8Array, keepExisting: boolean) {
-  const { restorePrefix } = await import('../../../backup/restore/restore-prefix.js');
+  const { restorePrefix } = await import('../../../tools/backup/restore-prefix.js');
   const counts = await withProgress('restoring', (onProgress) =>
     withClient(args, (client) => restorePrefix(backup, { client, prefix, keepExisting, nowMs: Date.now, onProgress })),
   );
@@ -48,7 +48,7 @@ async function restorePart(args: GlobalOptions, backup: BackupReader, prefix: Ui
 }
 
 async function abort(args: GlobalOptions): Promise<void> {
-  const { abortRestore } = await import('../../../backup/restore/restore-cluster.js');
+  const { abortRestore } = await import('../../../tools/backup/restore-cluster.js');
   const view = await withClient(args, (client) => abortRestore({ client, poll: pollRestore }));
   await print(args.output, view, () => `aborted the restore of backup ${view.backup}; the cluster is open`);
 }

@@ -1,5 +1,5 @@
 /** The JSON output that describes a backup. */
-import type { Manifest } from '../../../backup/archive/manifest.js';
+import type { Manifest } from '../../../tools/backup/archive/manifest.js';
 
 export const summaryOf = ({ id, cluster_id, created, shards, files }: Manifest, encrypted: boolean) => ({
   id,

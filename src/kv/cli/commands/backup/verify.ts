@@ -1,7 +1,7 @@
 /** `quorate backup verify`: reads a whole backup and checks it, without a cluster. */
 import type { Argv } from 'yargs';
-import type { BackupReader } from '../../../backup/archive/backup-reader.js';
-import { openTarget } from '../../../backup/archive/open-target.js';
+import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
+import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { print } from '../../common/output.js';
 import { byteText, percentText, plural } from '../../render/format.js';
@@ -19,7 +19,7 @@ export async function withProgress<T>(
 }
 
 export async function openVerified(location: string, keyFile: string | undefined): Promise<BackupReader> {
-  const { BackupReader } = await import('../../../backup/archive/backup-reader.js');
+  const { BackupReader } = await import('../../../tools/backup/archive/backup-reader.js');
   const backup = await BackupReader.open(await openTarget(location), await secretOf({ keyFile }));
   await withProgress('verifying the backup', (report) => backup.verify(report));
   return backup;

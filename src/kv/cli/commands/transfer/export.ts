@@ -18,7 +18,7 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
         .option('enc', ENC_OPTION),
     async (args) => {
       const prefix = parseKey(args.prefix ?? '', args.enc);
-      const { isCheckpointKey } = await import('../../../transfer/mirror/checkpoint.js');
+      const { isCheckpointKey } = await import('../../../tools/mirror/checkpoint.js');
       await withClient(args, async (client) => {
         for await (const page of client.listPages({ prefix, limit: PAGE_SIZE })) {
           const items = page.filter(({ key }) => !isCheckpointKey(key));

@@ -2,8 +2,8 @@
 import { open } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import type { QuorateClient } from '../../../client/index.js';
-import { BulkWriter } from '../../../transfer/bulk-writer.js';
-import type { InputItem } from '../../../transfer/import-formats.js';
+import { BulkWriter } from '../../../tools/import/bulk-writer.js';
+import type { InputItem } from '../../../tools/import/import-formats.js';
 import { booleanOption, type GlobalOptions } from '../../args/options.js';
 import { reworded, UsageError } from '../../common/errors.js';
 import { print, warn } from '../../common/output.js';
@@ -60,7 +60,7 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
         .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd'),
     async (args) => {
       const { dryRun, format } = args;
-      const { readEtcd, readJsonLines } = await import('../../../transfer/import-formats.js');
+      const { readEtcd, readJsonLines } = await import('../../../tools/import/import-formats.js');
       const input = await openInput(args.file);
       const items = format === 'etcd' ? readEtcd(input, warn) : readJsonLines(input);
       const keys = await (dryRun ? count(items) : withClient(args, (client) => store(client, items)));

@@ -19,7 +19,7 @@ interface MirrorArgs extends GlobalOptions {
   readonly enc: 'utf8' | 'b64url';
 }
 
-const checkpoints = () => import('../../../transfer/mirror/checkpoint.js');
+const checkpoints = () => import('../../../tools/mirror/checkpoint.js');
 
 /** Connection errors name the flags and variables of the source. */
 const aboutDestination = (line: string): string =>

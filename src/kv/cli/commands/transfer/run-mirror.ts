@@ -6,7 +6,7 @@ import { parseAddress } from '../../../../raft/transport/address.js';
 import { abortable } from '../../../client/abort.js';
 import { systemClock } from '../../../client/system-ports.js';
 import { counter, gauge } from '../../../telemetry/metrics/metric.js';
-import { Mirror, type MirrorOptions } from '../../../transfer/mirror/mirror.js';
+import { Mirror, type MirrorOptions } from '../../../tools/mirror/mirror.js';
 import { CliError, UsageError } from '../../common/errors.js';
 import { type OutputFormat, printStreamed, warn } from '../../common/output.js';
 import { waitForSignal } from '../../common/stop-signals.js';

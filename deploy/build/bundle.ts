@@ -1,0 +1,75 @@
+/**
+ * Bundles the program and its libraries into `dist/kv/lib/`. Loading unbundled modules takes about a third of a node's
+ * startup time (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
+ */
+import { chmodSync, readdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { build, type OutputFile, type Plugin } from 'esbuild';
+import { writeChanged } from './write-changed.js';
+
+const ROOT = join(import.meta.dirname, '../..');
+const OUT = join(ROOT, 'dist', 'kv', 'lib');
+const BIN = join(ROOT, 'dist', 'kv', 'cli');
+
+/** Gives `quorate/embedded` the client that applications import, so that `instanceof` works on its errors. */
+const sharedClient: Plugin = {
+  name: 'shared-client',
+  setup: ({ onResolve }) =>
+    onResolve({ filter: /\/client\/index\.js$/ }, ({ resolveDir }) =>
+      resolveDir.endsWith('embedded') ? { path: 'quorate', external: true } : undefined,
+    ),
+};
+
+const { outputFiles } = await build({
+  absWorkingDir: ROOT,
+  // The write-ahead log loads its worker from the same directory.
+  entryPoints: {
+    main: 'src/kv/cli/main.ts',
+    embedded: 'src/kv/node/embedded/index.ts',
+    'log-worker': 'src/raft/log/log-worker.ts',
+  },
+  outdir: OUT,
+  bundle: true,
+  // Dynamic imports become separate chunks, so that `quorate get` does not load the server.
+  splitting: true,
+  format: 'esm',
+  platform: 'node',
+  target: 'node20.19',
+  // These packages load native addons or locale files relative to their own directories.
+  external: ['@node-rs/crc32', 'level', 'msgpackr', 'yargs'],
+  plugins: [sharedClient],
+  // Bundled CommonJS libraries call `require` for built-in modules.
+  banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
+  sourcemap: true,
+  sourcesContent: false,
+  write: false,
+});
+
+const bundledProgram: Plugin = {
+  name: 'bundled-program',
+  setup: ({ onResolve }) => onResolve({ filter: /\/main\.js$/ }, () => ({ path: '../lib/main.js', external: true })),
+};
+
+const launcher = await build({
+  absWorkingDir: ROOT,
+  entryPoints: { main: 'src/kv/cli/launcher.ts' },
+  outdir: BIN,
+  bundle: true,
+  format: 'cjs',
+  platform: 'node',
+  target: 'node20.19',
+  plugins: [bundledProgram],
+  write: false,
+});
+
+function replaceFiles(directory: string, files: readonly Pick<OutputFile, 'path' | 'contents'>[]): void {
+  for (const { path, contents } of files) writeChanged(path, contents);
+  const made = new Set(files.map(({ path }) => path));
+  for (const path of readdirSync(directory).map((name) => join(directory, name)))
+    if (!made.has(path)) rmSync(path, { recursive: true, force: true });
+}
+
+replaceFiles(OUT, outputFiles);
+const commonJs = { path: join(BIN, 'package.json'), contents: Buffer.from('{ "type": "commonjs" }\n') };
+replaceFiles(BIN, [commonJs, ...launcher.outputFiles]);
+chmodSync(join(BIN, 'main.js'), 0o755);

@@ -1,0 +1,133 @@
+/**
+ * Encodes the records that a migration copies between shards and that a backup stores.
+ *
+ *   page_record := version:u8=1 kind:u8 key_length:u16 token_length:u8 key token body
+ *   kind 1, key:                  body = record row (record-codec.ts)
+ *   kind 2, idempotency record:   body = idempotency row (idempotency-codec.ts)
+ *   kind 3, key removed:          body = revision:f64
+ *   kind 4, idempotency removed:  body = expires_ms:f64
+ *
+ * Rows are copied verbatim, so their checksums protect them end to end.
+ */
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { KEY_BYTES_MAX } from '../cluster-limits.js';
+import { asBuffer, ByteReader, DecodeError } from './byte-reader.js';
+import { CorruptStateError } from './corrupt-state-error.js';
+import {
+  idempotencyFault,
+  idempotencyId,
+  idempotencySlot,
+  isIdempotencyKey,
+  parseIdempotencyId,
+} from './idempotency-codec.js';
+import { contentFault, recordFault, slotOf } from './record-codec.js';
+
+const FORMAT = 1;
+const HEAD_BYTES = 5;
+
+export const PageKind = { Key: 1, Idempotency: 2, KeyRemoved: 3, IdempotencyRemoved: 4 } as const;
+export type PageKind = (typeof PageKind)[keyof typeof PageKind];
+
+/** An encoded record, in transit to another shard or in a backup. */
+export type PageRecord = Uint8Array;
+
+export type PageItem =
+  | { readonly kind: 'key'; readonly slot: number; readonly key: Buffer; readonly row: Buffer }
+  | {
+      readonly kind: 'idempotency';
+      readonly slot: number;
+      readonly key: Buffer;
+      readonly token: string;
+      readonly id: Buffer;
+      readonly row: Buffer;
+    }
+  | {
+      readonly kind: 'removed';
+      readonly slot: number;
+      readonly key: Buffer;
+      /** The idempotency key, or empty for a plain key. */
+      readonly token: string;
+      /** For an idempotency record, its expiry time. */
+      readonly revision: number;
+    };
+
+export function encodePageRecord(kind: PageKind, key: Uint8Array, token: string, body: Uint8Array): PageRecord {
+  const record = Buffer.allocUnsafe(HEAD_BYTES + key.length + token.length + body.length);
+  record[0] = FORMAT;
+  record[1] = kind;
+  record.writeUInt16LE(key.length, 2);
+  record[4] = token.length;
+  record.set(key, HEAD_BYTES);
+  if (token !== '') record.write(token, HEAD_BYTES + key.length, 'latin1');
+  record.set(body, HEAD_BYTES + key.length + token.length);
+  return record;
+}
+
+/** Verifies and encodes a stored record. Throws `CorruptStateError`. */
+export function encodeKeyRecord(key: Uint8Array, row: Buffer): PageRecord {
+  const fault = recordFault(key, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  return encodePageRecord(PageKind.Key, key, '', row);
+}
+
+/** Verifies and encodes a stored idempotency record. Throws `CorruptStateError`. */
+export function encodeIdempotencyRecord(id: Buffer, row: Buffer): PageRecord {
+  const fault = idempotencyFault(id, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  const { key, token } = parseIdempotencyId(id);
+  return encodePageRecord(PageKind.Idempotency, key, token, row);
+}
+
+export function encodeRemoval(key: Uint8Array, token: string, revision: number): PageRecord {
+  const body = Buffer.allocUnsafe(8);
+  body.writeDoubleLE(revision, 0);
+  return encodePageRecord(token === '' ? PageKind.KeyRemoved : PageKind.IdempotencyRemoved, key, token, body);
+}
+
+/** Decodes and validates a record, returning views into `bytes`. Throws `DecodeError`. */
+export function decodePageRecord(bytes: Uint8Array): PageItem {
+  const reader = new ByteReader(asBuffer(bytes));
+  const format = reader.u8('format');
+  if (format !== FORMAT) throw new DecodeError(`has a page record of format ${format}, expected ${FORMAT}`);
+  const kind = reader.u8('page record');
+  const keyLength = reader.u16('page record');
+  const tokenLength = reader.u8('page record');
+  checkKeyLength(keyLength);
+  const key = reader.raw(keyLength, 'key');
+  const token = tokenLength === 0 ? '' : reader.raw(tokenLength, 'idempotency key').toString('latin1');
+  const wantsToken = kind === PageKind.Idempotency || kind === PageKind.IdempotencyRemoved;
+  if (wantsToken ? !isIdempotencyKey(token) : token !== '') throw new DecodeError('has an invalid idempotency key');
+  const body = reader.raw(reader.remaining, 'page record');
+  return itemOf(kind, slotOfKey(key), key, token, body);
+}
+
+export function checkKeyLength(length: number): void {
+  if (length < 1 || length > KEY_BYTES_MAX) throw new DecodeError(`has a key of ${length} bytes`);
+}
+
+function itemOf(kind: number, slot: number, key: Buffer, token: string, body: Buffer): PageItem {
+  switch (kind) {
+    case PageKind.Key: {
+      const fault = recordFault(key, body) ?? contentFault(body);
+      if (fault !== null) throw new DecodeError(`has a corrupt page record: ${fault}`);
+      if (slotOf(body) !== slot) throw new DecodeError('has a page record of another slot');
+      return { kind: 'key', slot, key, row: body };
+    }
+    case PageKind.Idempotency: {
+      const id = idempotencyId(slot, key, token);
+      const fault = idempotencyFault(id, body);
+      if (fault !== null) throw new DecodeError(`has a corrupt page record: ${fault}`);
+      if (idempotencySlot(body) !== slot) throw new DecodeError('has a page record of another slot');
+      return { kind: 'idempotency', slot, key, token, id, row: body };
+    }
+    case PageKind.KeyRemoved:
+    case PageKind.IdempotencyRemoved: {
+      const reader = new ByteReader(body);
+      const revision = reader.count('revision');
+      reader.end();
+      return { kind: 'removed', slot, key, token, revision };
+    }
+    default:
+      throw new DecodeError(`has a page record of the unknown kind ${kind}`);
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Encodes how far a watcher has read each shard. Numbers are in base 36. The checksum also covers the cluster id and
+ * the filter, so a cursor is valid only for the watch that issued it.
+ *
+ *   cursor := checksum "." newest_shard ("." shard "-" index ["-" skip])*
+ */
+import { crc32c } from '@node-rs/crc32';
+import type { WatchFilter } from './index.js';
+
+const FORMAT = 1;
+const RADIX = 36;
+const BODY = /^[0-9a-z]{1,6}(?:\.[1-9a-z][0-9a-z]{0,5}(?:-[0-9a-z]{1,10}){1,2})*$/;
+
+/** Follows all events up to the log entry `index`, and the first `skip` events of the next entry. */
+export interface Position {
+  readonly index: number;
+  readonly skip: number;
+}
+
+export const endOfEntry = (index: number): Position => ({ index, skip: 0 });
+
+export const isAfter = (a: Position, b: Position): boolean =>
+  a.index > b.index || (a.index === b.index && a.skip > b.skip);
+
+export interface Cursor {
+  /** Ids only grow. A prefix watch has read nothing of later shards, and all of earlier ones without a position. */
+  readonly newestShard: number;
+  readonly positions: readonly (readonly [shard: number, Position])[];
+}
+
+/** The cursor of the events before `synced`. Resuming from it restarts the initial state. */
+export const UNSYNCED: Cursor = { newestShard: 0, positions: [] };
+
+const bodyOf = (text: string): string => text.slice(text.indexOf('.') + 1);
+
+function parseBody(body: string): Cursor {
+  const [head, ...parts] = body.split('.').map((part) => part.split('-').map((n) => Number.parseInt(n, RADIX)));
+  if (parts.length === 0) return UNSYNCED;
+  const positions = new Map(parts.map(([shard, index, skip = 0]) => [shard!, { index: index!, skip }]));
+  return { newestShard: Math.max(head![0]!, ...positions.keys()), positions: [...positions] };
+}
+
+/** Compares two encoded cursors of one prefix: true if every change before `target` is also before `cursor`. */
+export function hasReached(cursor: string, target: string): boolean {
+  const { newestShard, positions } = parseBody(bodyOf(cursor));
+  const read = new Map(positions);
+  return parseBody(bodyOf(target)).positions.every(([shard, position]) =>
+    read.has(shard) ? !isAfter(position, read.get(shard)!) : shard <= newestShard,
+  );
+}
+
+export class CursorCodec {
+  readonly #seed: number;
+
+  constructor(clusterId: string, { kind, bytes }: WatchFilter) {
+    this.#seed = crc32c(`${FORMAT} ${clusterId} ${kind} ${bytes.toString('hex')} `);
+  }
+
+  encode({ newestShard, positions }: Cursor): string {
+    let body = newestShard.toString(RADIX);
+    for (const [shard, { index, skip }] of positions) {
+      body += `.${shard.toString(RADIX)}-${index.toString(RADIX)}${skip === 0 ? '' : `-${skip.toString(RADIX)}`}`;
+    }
+    return this.#withChecksum(body);
+  }
+
+  /** Returns null if the text is not a cursor of this watch. */
+  decode(text: string): Cursor | null {
+    const body = bodyOf(text);
+    return BODY.test(body) && text === this.#withChecksum(body) ? parseBody(body) : null;
+  }
+
+  #withChecksum(body: string): string {
+    return `${crc32c(body, this.#seed).toString(RADIX)}.${body}`;
+  }
+}

@@ -1,0 +1,134 @@
+/** Calls the controller from any node. Queries return null if the controller does not respond within the timeout. */
+import type { NodeId } from '../../../raft/index.js';
+import {
+  type AccessTable,
+  type AuditedReceipt,
+  CONTROLLER_GROUP,
+  type ControllerCommand,
+  type PlanThroughput,
+  withSettingsDefaults,
+} from '../../../shardctrl/index.js';
+import {
+  controllerMethods,
+  type MapResponse,
+  type MembersResponse,
+  type PlanAudit,
+  type PlanReport,
+  type PlanShards,
+  type ProposeResponse,
+  type ReceiptsResponse,
+} from './controller-methods.js';
+import { callLeader, type LeaderCallOptions, type LeaderMethod } from './leader-call.js';
+
+const RETRY_DELAY_MS = 50;
+const QUERY_ATTEMPT_MS = 2_000;
+
+export type ControllerOutcome =
+  | ({ readonly kind: 'result' } & ProposeResponse)
+  /** The command was not applied. */
+  | { readonly kind: 'unavailable' }
+  /** The command may have been applied. */
+  | { readonly kind: 'unknown' };
+
+export interface ControllerClientOptions extends LeaderCallOptions {
+  /** The nodes that host a controller replica. */
+  readonly members: () => readonly NodeId[];
+}
+
+export class ControllerClient {
+  readonly #options: ControllerClientOptions;
+
+  constructor(options: ControllerClientOptions) {
+    this.#options = options;
+  }
+
+  /** Proposes a command. It enters the controller's log at most once. */
+  async propose(command: ControllerCommand, timeoutMs: number): Promise<ControllerOutcome> {
+    const result = await this.#call(controllerMethods.propose, { op: 'propose', command }, timeoutMs, false);
+    return result.kind === 'ok' ? { kind: 'result', ...result.value } : { kind: result.kind };
+  }
+
+  /** Returns the map of `epoch`, the latest map if `epoch` is null, or 'missing' if there is no such map. */
+  async map(epoch: number | null, timeoutMs: number): Promise<MapResponse | 'missing' | null> {
+    const result = await this.#call(controllerMethods.map, { op: 'map', epoch }, timeoutMs, true);
+    return result.kind === 'ok' ? (result.value ?? 'missing') : null;
+  }
+
+  /** Returns the latest map, the membership changes in progress and the cluster settings. */
+  async members(timeoutMs: number): Promise<MembersResponse | null> {
+    const response = await this.#query(controllerMethods.members, { op: 'members' }, timeoutMs);
+    return response === null ? null : { ...response, settings: withSettingsDefaults(response.settings) };
+  }
+
+  /** Returns a plan, or the latest plan and the plan history if `id` is null. */
+  plan(id: string | null, timeoutMs: number): Promise<PlanReport | null> {
+    return this.#query(controllerMethods.plan, { op: 'plan', id, brief: false }, timeoutMs);
+  }
+
+  /** Returns the shards that the running plan adds and retires, or null if no plan is running. Cheap enough to poll. */
+  async planShards(timeoutMs: number): Promise<PlanShards | null> {
+    const response = await this.#query(controllerMethods.planShards, { op: 'plan', id: null, brief: true }, timeoutMs);
+    return response?.plan ?? null;
+  }
+
+  /** Returns up to `limit` of a plan's receipts, skipping the first `after`. */
+  receipts(id: string, after: number, limit: number, timeoutMs: number): Promise<ReceiptsResponse | null> {
+    return this.#query(controllerMethods.receipts, { op: 'receipts', id, after, limit }, timeoutMs);
+  }
+
+  /** Returns the roles and tokens: `known` itself if that is still current. Needs feature level 1. */
+  async access(known: AccessTable | null, timeoutMs: number): Promise<AccessTable | null> {
+    const request = { op: 'access', known: known?.version ?? null } as const;
+    const response = await this.#query(controllerMethods.access, request, timeoutMs);
+    return response === 'unchanged' ? known : response;
+  }
+
+  /** Returns the measured speed of the latest plan, or null if no plan has moved data yet. */
+  pace(timeoutMs: number): Promise<PlanThroughput | null> {
+    return this.#query(controllerMethods.pace, { op: 'pace' }, timeoutMs);
+  }
+
+  /** Returns the controller state needed to verify a plan. */
+  audit(plan: string, timeoutMs: number): Promise<PlanAudit | null> {
+    return this.#query(controllerMethods.audit, { op: 'audit', plan }, timeoutMs);
+  }
+
+  /** Returns a plan's receipts for verification, starting at number `first` (1-based). */
+  auditedReceipts(
+    plan: string,
+    first: number,
+    limit: number,
+    timeoutMs: number,
+  ): Promise<readonly AuditedReceipt[] | null> {
+    return this.#query(controllerMethods.auditedReceipts, { op: 'audited_receipts', plan, first, limit }, timeoutMs);
+  }
+
+  async #query<Request, T>(
+    method: LeaderMethod<Request, T>,
+    request: NoInfer<Request>,
+    timeoutMs: number,
+  ): Promise<T | null> {
+    const result = await this.#call(method, request, timeoutMs, true);
+    return result.kind === 'ok' ? result.value : null;
+  }
+
+  #call<Request, T>(
+    method: LeaderMethod<Request, T>,
+    request: NoInfer<Request>,
+    timeoutMs: number,
+    idempotent: boolean,
+  ) {
+    return callLeader(this.#options, {
+      group: CONTROLLER_GROUP,
+      members: this.#options.members,
+      method,
+      request: () => request,
+      idempotent,
+      timeoutMs,
+      // A proposal that times out cannot be retried, so its attempt gets all the time.
+      attemptMs: idempotent ? QUERY_ATTEMPT_MS : timeoutMs,
+      attemptGrowth: 1,
+      retryDelayMs: RETRY_DELAY_MS,
+    });
+  }
+}

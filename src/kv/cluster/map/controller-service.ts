@@ -1,0 +1,157 @@
+/**
+ * Serves the controller's RPC methods from this node's controller replica. Only the leader accepts proposals; any
+ * member serves queries after a read barrier.
+ */
+import type { Clock, Replica, ReplicaHost } from '../../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  type ControllerCommand,
+  type ControllerProposalOutcome,
+  type ControllerResult,
+  type ControllerStateMachine,
+  encodeControllerCommand,
+  type ShardMap,
+} from '../../../shardctrl/index.js';
+import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { pack } from '../rpc/typed-rpc.js';
+import { propose, readBarrier } from '../rpc/waiting.js';
+import {
+  controllerMethods,
+  type MapResponse,
+  type PlanAudit,
+  type PlanReport,
+  type PlanShards,
+  type ProposeResponse,
+} from './controller-methods.js';
+import type { LeaderMethod, LeaderResponse } from './leader-call.js';
+import type { ProposalClock } from './proposal-clock.js';
+
+const BARRIER_MS = 2_000;
+
+export interface ControllerServiceOptions {
+  readonly clock: Clock;
+  readonly host: Pick<ReplicaHost, 'get'>;
+  readonly capacity: ClusterCapacity;
+  readonly rpc: Rpc;
+  readonly proposalClock: ProposalClock;
+}
+
+/** Returns the state machine of a controller replica. Installing a snapshot replaces it. */
+export const controllerMachineOf = (replica: Replica): ControllerStateMachine =>
+  replica.machine as ControllerStateMachine;
+
+export function serveController({ clock, host, rpc, proposalClock, capacity }: ControllerServiceOptions): void {
+  function serveQuery<Request, T>(
+    method: LeaderMethod<Request, T>,
+    read: (machine: ControllerStateMachine, request: Request) => NoInfer<T>,
+    encode?: (response: LeaderResponse<T>) => Buffer,
+  ): void {
+    const handler = async (request: Request): Promise<LeaderResponse<T>> => {
+      const replica = host.get(CONTROLLER_GROUP);
+      if (replica?.damage !== null) return redirect(null);
+      if (!(await readBarrier(replica, clock, BARRIER_MS))) return redirect(replica);
+      return { ok: true, value: read(controllerMachineOf(replica), request) };
+    };
+    rpc.serve(method, handler, encode);
+  }
+
+  serveQuery(controllerMethods.map, (machine, { epoch }) => mapOf(machine, epoch), encodeMapResponse);
+  serveQuery(controllerMethods.planShards, (machine) => ({ plan: planShardsOf(machine) }));
+  serveQuery(controllerMethods.plan, (machine, { id }) => reportOf(machine, id));
+  serveQuery(controllerMethods.members, (machine) => {
+    const map = machine.map();
+    return map === null ? null : { map, changes: machine.changes(), settings: machine.settings() };
+  });
+  serveQuery(controllerMethods.receipts, (machine, { id, after, limit }) => ({
+    plan: machine.plan(id),
+    receipts: machine.receipts(id, after, limit),
+  }));
+  serveQuery(controllerMethods.access, (machine, { known }) => {
+    const table = machine.access();
+    return table.version === known ? 'unchanged' : table;
+  });
+  serveQuery(controllerMethods.pace, (machine) => machine.throughput());
+  serveQuery(controllerMethods.audit, (machine, { plan }) => auditOf(machine, plan));
+  serveQuery(controllerMethods.auditedReceipts, (machine, { plan, first, limit }) =>
+    machine.auditedReceipts(plan, first, limit),
+  );
+
+  rpc.serve(controllerMethods.propose, async ({ command }): Promise<LeaderResponse<ProposeResponse>> => {
+    const replica = host.get(CONTROLLER_GROUP);
+    if (replica?.damage !== null) return redirect(null);
+    if (!replica.isReadyLeader) return redirect(replica);
+    const missing = capacity.checkCommand(controllerMachineOf(replica), command);
+    if (missing !== null) return { ok: true, value: { result: { kind: 'plan_impossible', missing }, report: null } };
+    const outcome = await proposeToController(replica, proposalClock, command);
+    if (outcome.kind !== 'applied') return redirect(replica, outcome.kind === 'unknown');
+    const { result } = outcome;
+    const plan = affectedPlan(command, result);
+    return { ok: true, value: { result, report: plan === null ? null : reportOf(controllerMachineOf(replica), plan) } };
+  });
+}
+
+/** Proposes to the local replica. */
+export async function proposeToController(
+  replica: Replica,
+  proposalClock: ProposalClock,
+  command: ControllerCommand,
+): Promise<ControllerProposalOutcome> {
+  const data = encodeControllerCommand(command, proposalClock.next(controllerMachineOf(replica).clockMs));
+  const outcome = await propose(replica, data);
+  return outcome.kind === 'applied' ? { ...outcome, result: outcome.result as ControllerResult } : outcome;
+}
+
+/** Always includes `unknown`, which older nodes require in a controller's redirect. */
+function redirect(replica: Replica | null, unknown = false): LeaderResponse<never> {
+  return { ok: false, leader: replica?.leaderNode ?? null, unknown };
+}
+
+function affectedPlan(command: ControllerCommand, result: ControllerResult): string | null {
+  if (result.kind === 'plan_started') return result.plan;
+  return command.kind === 'plan_control' && result.kind === 'ok' ? command.plan : null;
+}
+
+function mapOf(machine: ControllerStateMachine, epoch: number | null): MapResponse | null {
+  const map = epoch === null ? machine.map() : machine.mapAt(epoch);
+  if (map === null) return null;
+  const histories = machine.retiredHistories();
+  return { map, retired: machine.retired(), ...(histories.length > 0 && { histories }) };
+}
+
+function reportOf(machine: ControllerStateMachine, id: string | null): PlanReport {
+  const latest = machine.latestPlan();
+  const plan = id === null ? latest : machine.plan(id);
+  return { plan, batches: machine.batches(), history: id === null ? machine.history() : [], latest: latest?.id };
+}
+
+function planShardsOf(machine: ControllerStateMachine): PlanShards | null {
+  const plan = machine.runningPlan();
+  return plan === null ? null : { status: plan.status, newShards: plan.newShards, retiring: plan.retiring };
+}
+
+function auditOf(machine: ControllerStateMachine, id: string): PlanAudit {
+  return {
+    plan: machine.plan(id),
+    running: machine.runningPlan()?.id ?? null,
+    latest: machine.latestPlan()?.id ?? null,
+    later: machine.laterPlans(id),
+    map: machine.map(),
+    retired: [...machine.tombstones().values()]
+      .filter(({ historyEnd }) => historyEnd === undefined)
+      .map(({ shard, members }) => ({ shard, members })),
+  };
+}
+
+const encodedMaps = new WeakMap<ShardMap, Buffer>();
+
+/**
+ * Encodes each map once: many nodes fetch a new map at the same time, and a thousand shards take milliseconds to
+ * encode. The map is a sufficient cache key because retiring a shard always produces a new map.
+ */
+function encodeMapResponse(response: LeaderResponse<MapResponse | null>): Buffer {
+  if (!response.ok || response.value === null) return pack(response);
+  const bytes = encodedMaps.get(response.value.map) ?? pack(response);
+  encodedMaps.set(response.value.map, bytes);
+  return bytes;
+}

@@ -1,0 +1,67 @@
+/**
+ * Stops a shard from accepting new data before its members' disks fill up. A group with full disks cannot elect a
+ * leader and so cannot serve reads either; the reserve keeps elections, deletes, migration and membership changes
+ * working. A disk that fills faster than heartbeats report it can still run out.
+ */
+import type { Clock, EventSink, GroupId, NodeId } from '../../../raft/index.js';
+import type { ShardMapCache } from './shard-map-cache.js';
+
+export interface DiskSpaceGuardOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly maps: ShardMapCache;
+  readonly event: EventSink;
+  /** Checks this node's disk. */
+  readonly nearlyFull: () => boolean;
+  /** The state from the peer's last heartbeat; false if there was none. */
+  readonly peerNearlyFull: (node: NodeId) => boolean;
+}
+
+/** Querying the file system is too expensive to do for every write. */
+const POLL_MS = 50;
+/** Free space often hovers around the limit, so changes are logged at most this often. */
+const LOG_INTERVAL_MS = 10_000;
+
+export class DiskSpaceGuard {
+  readonly #options: DiskSpaceGuardOptions;
+  #nearlyFull = false;
+  #polledMs = Number.NEGATIVE_INFINITY;
+  #logged = { nearlyFull: false, atMs: Number.NEGATIVE_INFINITY };
+
+  constructor(options: DiskSpaceGuardOptions) {
+    this.#options = options;
+  }
+
+  isNearlyFull(node: NodeId): boolean {
+    const { self, peerNearlyFull } = this.#options;
+    return node === self ? this.#isLocalNearlyFull() : peerNearlyFull(node);
+  }
+
+  #isLocalNearlyFull(): boolean {
+    const { clock, nearlyFull } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (nowMs - this.#polledMs >= POLL_MS) {
+      this.#polledMs = nowMs;
+      this.#nearlyFull = nearlyFull();
+      this.#logChange(nowMs);
+    }
+    return this.#nearlyFull;
+  }
+
+  #logChange(nowMs: number): void {
+    const { event } = this.#options;
+    const nearlyFull = this.#nearlyFull;
+    if (nearlyFull === this.#logged.nearlyFull || nowMs - this.#logged.atMs < LOG_INTERVAL_MS) return;
+    this.#logged = { nearlyFull, atMs: nowMs };
+    if (nearlyFull) event('warn', 'disk space is low; shards reject new data unless most members have space', {});
+    else event('info', 'disk space is no longer low', {});
+  }
+
+  /** True if a majority of the shard's members has enough free space. */
+  acceptsWrites(shard: GroupId): boolean {
+    const members = this.#options.maps.membersOf(shard);
+    let full = 0;
+    for (const node of members) if (this.isNearlyFull(node)) full++;
+    return full === 0 || 2 * (members.length - full) > members.length;
+  }
+}

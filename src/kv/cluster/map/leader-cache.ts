@@ -1,0 +1,94 @@
+/** Tracks the leader of each Raft group, from the local replica if possible and otherwise from peers' hints. */
+import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
+
+/** The local replica's view is ignored after this long without contact with its leader. */
+const STALE_MS = 5_000;
+/** A hint is trusted for this long even if the node it names is unreachable. */
+const HINT_GRACE_MS = 3_000;
+
+export interface LeaderCacheOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  /** True if neither this node nor its peers have had contact with the node for several seconds. */
+  readonly isUnreachable: (node: NodeId) => boolean;
+  /** True if the node can be reached only through the relay. */
+  readonly needsRelay: (node: NodeId) => boolean;
+}
+
+interface Hint {
+  readonly node: NodeId;
+  readonly atMs: number;
+}
+
+export class LeaderCache {
+  readonly #options: LeaderCacheOptions;
+  readonly #hints = new Map<GroupId, Hint>();
+
+  constructor(options: LeaderCacheOptions) {
+    this.#options = options;
+  }
+
+  /** Records that `node` responded as the leader or was named in a redirect. */
+  hint(group: GroupId, node: NodeId): void {
+    // Otherwise an outdated hint would take effect when the local replica loses its leader.
+    if (this.#localView(group) === null) this.#hints.set(group, { node, atMs: this.#options.clock.monotonicMs() });
+  }
+
+  /** Drops the hint if it names `node`. */
+  invalidate(group: GroupId, node: NodeId): void {
+    if (this.#hints.get(group)?.node === node) this.#hints.delete(group);
+  }
+
+  leaderOf(group: GroupId): NodeId | null {
+    const local = this.#localView(group);
+    if (local !== null) {
+      this.#hints.delete(group);
+      return local;
+    }
+    const { clock, isUnreachable } = this.#options;
+    const hint = this.#hints.get(group);
+    // An unreachable leader has probably been replaced. Returning null makes callers try the other members.
+    if (hint === undefined || (isUnreachable(hint.node) && clock.monotonicMs() - hint.atMs >= HINT_GRACE_MS))
+      return null;
+    return hint.node;
+  }
+
+  /** Returns this node's replica of the group, unless it is damaged. */
+  localReplica(group: GroupId): Replica | undefined {
+    const replica = this.#options.host.get(group);
+    return replica?.damage === null ? replica : undefined;
+  }
+
+  #localView(group: GroupId): NodeId | null {
+    const replica = this.localReplica(group);
+    if (replica === undefined) return null;
+    if (replica.isLeader) return this.#options.self;
+    // A replica that was removed from its group never learns of later leaders.
+    return replica.leaderAgeMs() <= STALE_MS ? replica.leaderNode : null;
+  }
+
+  /**
+   * True if the replica is likely to get a read index from its leader, now or after an election. That needs a direct
+   * link: Raft messages are not relayed.
+   */
+  canConfirmRead(replica: Replica): boolean {
+    const { leaderNode } = replica;
+    return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.needsRelay(leaderNode);
+  }
+
+  /** Filters out unreachable nodes, unless that leaves none. */
+  reachable(nodes: readonly NodeId[]): readonly NodeId[] {
+    const reachable = nodes.filter((node) => !this.#options.isUnreachable(node));
+    return reachable.length === 0 ? nodes : reachable;
+  }
+
+  /** Returns the node to call: the leader if known, otherwise the other members in turn. */
+  candidate(group: GroupId, members: readonly NodeId[], attempt: number): NodeId | null {
+    const { self, host } = this.#options;
+    const leader = this.leaderOf(group);
+    if (leader !== null && (leader !== self || host.get(group)?.isLeader === true)) return leader;
+    const others = members.filter((node) => node !== self);
+    return others.length === 0 ? null : others[attempt % others.length]!;
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * Keeps the shard map cache current. Follows the local controller replica if there is one, and fetches the map from the
+ * controller when a peer reports a newer epoch.
+ */
+
+import type { Clock, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { ControllerStateMachine } from '../../../shardctrl/index.js';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
+import { delay } from '../rpc/waiting.js';
+import type { ControllerClient } from './controller-client.js';
+import { controllerMachineOf } from './controller-service.js';
+import type { ShardMapCache } from './shard-map-cache.js';
+
+const POLL_MS = 1_000;
+/**
+ * Minimum interval between fetches, per node in the cluster. A plan can publish dozens of maps a second; this caps the
+ * whole cluster at 200 fetches a second, and ownership hints cover the gap.
+ */
+const FETCH_INTERVAL_MS = 5;
+
+export interface MapWatcherOptions {
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly controller: ControllerClient;
+  readonly failed: (error: unknown) => void;
+}
+
+export class MapWatcher {
+  readonly #options: MapWatcherOptions;
+  #machine: ControllerStateMachine | null = null;
+  #unsubscribe: () => void = () => undefined;
+  #publishScheduled = false;
+  #observedEpoch = 0;
+  #fetching = false;
+  #lastFetchMs = Number.NEGATIVE_INFINITY;
+  #timer: Timer | null = null;
+  #closed = false;
+
+  constructor(options: MapWatcherOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
+  }
+
+  /** Call when the local controller replica is created, removed, damaged or restored from a snapshot. */
+  controllerChanged(): void {
+    const replica = this.#options.host.get(CONTROLLER_GROUP);
+    const healthy = replica !== undefined && replica.damage === null;
+    const machine = healthy ? controllerMachineOf(replica) : null;
+    if (machine === this.#machine) return;
+    this.#unsubscribe();
+    this.#machine = machine;
+    if (machine === null) return;
+    this.#unsubscribe = machine.onChange(() => this.#schedulePublish(machine));
+    this.#publish(machine);
+  }
+
+  /** Deferred out of the apply loop, where an exception from a map listener would mark the replica as damaged. */
+  #schedulePublish(machine: ControllerStateMachine): void {
+    if (this.#publishScheduled) return;
+    this.#publishScheduled = true;
+    this.#options.clock.soon(() => {
+      this.#publishScheduled = false;
+      this.#publish(machine);
+    });
+  }
+
+  #publish(machine: ControllerStateMachine): void {
+    if (this.#closed || machine !== this.#machine) return;
+    const map = machine.map();
+    if (map !== null && map.epoch > this.#options.maps.epoch)
+      this.#options.maps.offer(map, machine.retired(), machine.retiredHistories());
+  }
+
+  observeEpoch(epoch: number): void {
+    this.#observedEpoch = Math.max(this.#observedEpoch, epoch);
+    if (this.#machine === null && this.#observedEpoch > this.#options.maps.epoch) void this.#fetch();
+  }
+
+  #poll(): void {
+    if (this.#closed) return;
+    // Fetch even if there is a local controller replica: it may be lagging or partitioned.
+    if (this.#observedEpoch > this.#options.maps.epoch || (this.#machine === null && this.#options.maps.map === null)) {
+      void this.#fetch();
+    }
+    this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
+  }
+
+  async #fetch(): Promise<void> {
+    if (this.#fetching || this.#closed) return;
+    this.#fetching = true;
+    const { clock, maps, controller } = this.#options;
+    try {
+      for (let before = -1; before < maps.epoch; ) {
+        before = maps.epoch;
+        const waitMs = this.#lastFetchMs + FETCH_INTERVAL_MS * (maps.map?.nodes.length ?? 0) - clock.monotonicMs();
+        if (waitMs > 0) await delay(clock, waitMs);
+        if (this.#closed) return;
+        this.#lastFetchMs = clock.monotonicMs();
+        const response = await controller.map(null, POLL_MS);
+        if (response === null || response === 'missing' || this.#closed) return;
+        maps.offer(response.map, response.retired, response.histories);
+        if (this.#observedEpoch <= maps.epoch) return;
+      }
+    } catch (error) {
+      this.#options.failed(error);
+    } finally {
+      this.#fetching = false;
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#unsubscribe();
+    this.#timer?.cancel();
+  }
+}

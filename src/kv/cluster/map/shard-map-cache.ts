@@ -1,0 +1,163 @@
+/**
+ * Holds the latest shard map known to this node, indexed for routing.
+ *
+ * A destination shard serves migrated slots one controller commit before the map shows it. Ownership hints bridge that
+ * gap. A wrong hint only costs a retry, because shards check ownership when they apply a request.
+ */
+
+import type { GroupId, NodeId } from '../../../raft/index.js';
+import {
+  activeLevel,
+  containsSlot,
+  eachSlot,
+  groupsOf,
+  isFormed,
+  type ShardEntry,
+  type ShardMap,
+  SLOT_COUNT,
+  type SlotRanges,
+  type Tombstone,
+} from '../../../shardctrl/index.js';
+import { type ApiError, upgradeRequired } from '../../api/result.js';
+
+const NO_NODES: readonly NodeId[] = [];
+
+export class ShardMapCache {
+  #map: ShardMap | null = null;
+  #owner = new Int32Array(SLOT_COUNT);
+  /** For each slot that a hint overrides, its owner according to the map. */
+  readonly #hinted = new Map<number, GroupId>();
+  #shards = new Map<GroupId, ShardEntry>();
+  #members = new Map<GroupId, readonly NodeId[]>();
+  #replicas = new Map<GroupId, readonly NodeId[]>();
+  #retired: readonly GroupId[] = [];
+  #histories = new Map<GroupId, Tombstone>();
+  readonly #listeners = new Set<() => void>();
+  readonly #pledge: { readonly level: number };
+
+  constructor(pledge = { level: 0 }) {
+    this.#pledge = pledge;
+  }
+
+  get map(): ShardMap | null {
+    return this.#map;
+  }
+
+  /** Ids of shards that were permanently removed. */
+  get retired(): readonly GroupId[] {
+    return this.#retired;
+  }
+
+  /** Returns the tombstone of a shard that retired with a change history, which may have expired since. */
+  retiredHistory(id: GroupId): Tombstone | undefined {
+    return this.#histories.get(id);
+  }
+
+  /** 0 before the first map. */
+  get epoch(): number {
+    return this.#map?.epoch ?? 0;
+  }
+
+  /** The cluster's active feature level; 0 before the first map. */
+  get level(): number {
+    return activeLevel(this.#map);
+  }
+
+  /** Returns null if `level` is active, and otherwise the error for a request that uses `feature`. */
+  requireLevel(level: number, feature: string): ApiError | null {
+    if (level <= this.level) return null;
+    if (this.#map === null) return { code: 'unavailable', detail: 'this node has no shard map yet' };
+    // The map may be stale, but a level cannot be active unless this node has pledged it.
+    if (level > this.#pledge.level) return upgradeRequired(feature).error;
+    return { code: 'unavailable', detail: `cannot use ${feature} yet: 'quorate upgrade finalize' has not completed` };
+  }
+
+  /** While a restore is loading, the error for a request that found its slots closed and need not wait. Else null. */
+  get restoreError(): ApiError | null {
+    if (this.#map?.restore?.phase !== 'loading') return null;
+    return { code: 'unavailable', detail: 'the cluster is closed while a backup is being restored' };
+  }
+
+  /** Returns the shard to route the slot to, or 0 before the first map. */
+  ownerOf(slot: number): GroupId {
+    return this.#owner[slot]!;
+  }
+
+  /** Returns the shards that own any of these slots by a hint. */
+  hintedOwners(slots: SlotRanges): ReadonlySet<GroupId> {
+    const owners = new Set<GroupId>();
+    for (const slot of this.#hinted.keys()) if (containsSlot(slots, slot)) owners.add(this.#owner[slot]!);
+    return owners;
+  }
+
+  /** Routes the slots to `shard`. `epoch` is from before the cutover; the hint is ignored if the map is newer. */
+  hintOwner(slots: SlotRanges, shard: GroupId, epoch: number): void {
+    if (epoch < this.epoch || !this.#shards.has(shard)) return;
+    for (const slot of eachSlot(slots)) {
+      const owner = this.#owner[slot]!;
+      if (owner === shard) continue;
+      if (!this.#hinted.has(slot)) this.#hinted.set(slot, owner);
+      this.#owner[slot] = shard;
+    }
+  }
+
+  /** Reverts to the map's owner after the hinted shard has rejected the slot. */
+  dropHint(slot: number, shard: GroupId): void {
+    const owner = this.#hinted.get(slot);
+    if (owner === undefined || this.#owner[slot] !== shard) return;
+    this.#hinted.delete(slot);
+    this.#owner[slot] = owner;
+  }
+
+  shard(id: GroupId): ShardEntry | undefined {
+    return this.#shards.get(id);
+  }
+
+  /** False for a shard that is retired or still awaits its split. Its replicas need not have a leader. */
+  isActive(id: GroupId): boolean {
+    return isFormed(this.shard(id)) && !this.retired.includes(id);
+  }
+
+  /** Returns the member nodes of a shard or the controller. */
+  membersOf(id: GroupId): readonly NodeId[] {
+    return this.#members.get(id) ?? NO_NODES;
+  }
+
+  /**
+   * Returns the members and the joining nodes. A group commits a membership change before the map shows it, so a
+   * joining node may already be the leader.
+   */
+  replicasOf(id: GroupId): readonly NodeId[] {
+    return this.#replicas.get(id) ?? NO_NODES;
+  }
+
+  /** Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** Installs `map` if it is newer than the current one. */
+  offer(map: ShardMap, retired: readonly GroupId[], histories: readonly Tombstone[] | undefined): void {
+    if (this.#map !== null && map.epoch <= this.#map.epoch) return;
+    const owner = new Int32Array(SLOT_COUNT);
+    for (const shard of map.shards) for (const [first, last] of shard.slots) owner.fill(shard.id, first, last + 1);
+    // Keep hints for slots that the next map leaves unchanged. After a skipped epoch the slots may have moved again.
+    const consecutive = map.epoch === this.epoch + 1;
+    for (const [slot, mapOwner] of this.#hinted) {
+      if (consecutive && owner[slot] === mapOwner) owner[slot] = this.#owner[slot]!;
+      else this.#hinted.delete(slot);
+    }
+    this.#map = map;
+    this.#retired = retired;
+    this.#histories = new Map(histories?.map((tombstone) => [tombstone.shard, tombstone]));
+    this.#owner = owner;
+    this.#shards = new Map(map.shards.map((shard) => [shard.id, shard]));
+    const groups = groupsOf(map);
+    this.#members = new Map(groups.map(([id, { members }]) => [id, members.map(({ node }) => node)]));
+    this.#replicas = new Map(
+      groups.map(([id, group]) => [id, [...group.members, ...group.joining].map(({ node }) => node)]),
+    );
+    for (const listener of [...this.#listeners]) listener();
+  }
+}

@@ -1,0 +1,22 @@
+/** Finds the controller's nodes: from the local replica if it is current, otherwise from the address book. */
+import type { NodeId, ReplicaHost, ReplicaId } from '../../../raft/index.js';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { AddressBook } from './address-book.js';
+
+export function findControllerNodes(
+  host: ReplicaHost,
+  maps: ShardMapCache,
+  addressBook: AddressBook,
+): readonly NodeId[] {
+  const replica = host.get(CONTROLLER_GROUP);
+  const voters = replica?.damage === null && isCurrent(replica.id, maps, addressBook) ? replica.conf.voters : [];
+  // A replica that is waiting for its first snapshot has no voters yet.
+  return voters.length === 0 ? addressBook.controllers() : voters.map((member) => member.node);
+}
+
+/** False if the controller's membership may have changed without this replica. */
+function isCurrent(id: ReplicaId, { map }: ShardMapCache, addressBook: AddressBook): boolean {
+  if (addressBook.isMapStale) return false;
+  return map === null || [...map.controller.members, ...map.controller.joining].some(({ replica }) => replica === id);
+}

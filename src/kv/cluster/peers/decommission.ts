@@ -1,0 +1,98 @@
+/**
+ * Handles the permanent removal of a node, on the removed node and on its peers. Both sides stay connected for a grace
+ * period so that forwarded requests can complete.
+ *
+ * The removed node then rejects every request. It does not exit, because a supervisor would restart it, and it keeps
+ * its files, because they may be the last copy of some data.
+ */
+import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '../../../raft/index.js';
+import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../../shardctrl/index.js';
+import { delay } from '../rpc/waiting.js';
+
+const GRACE_PERIOD_MS = 2_000;
+const DRAIN_POLL_MS = 20;
+
+interface DecommissionOptions {
+  readonly self: NodeId;
+  readonly host: Pick<ReplicaHost, 'groups'>;
+  readonly event: EventSink;
+  readonly clock: Clock;
+  readonly activeRequests: () => number;
+  /** Called once after this node's removal, when its requests have completed or the grace period has ended. */
+  readonly onDisconnect: () => void;
+  /** Called when a removed peer's grace period ends. */
+  readonly onGraceEnded: () => void;
+  readonly failed: (error: unknown) => void;
+}
+
+export class Decommission {
+  readonly #options: DecommissionOptions;
+  readonly #removedPeers = new Map<NodeId, { readonly address: PeerAddress; readonly timer: Timer }>();
+  #previousNodes: readonly NodeEntry[] = [];
+  #reason: string | null = null;
+  #disconnected = false;
+
+  constructor(options: DecommissionOptions) {
+    this.#options = options;
+  }
+
+  /** The error message for requests to this node if it was removed, otherwise null. */
+  get reason(): string | null {
+    return this.#reason;
+  }
+
+  get disconnected(): boolean {
+    return this.#disconnected;
+  }
+
+  /** Idempotent and irreversible. */
+  markSelfRemoved(how: 'removed from' | 'replaced in' = 'removed from'): void {
+    if (this.#reason !== null) return;
+    const { self, host, event, failed } = this.#options;
+    const held = host.groups().map((group) => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group)));
+    const files =
+      held.length === 0
+        ? 'It holds no replica and can be stopped'
+        : `Its replicas of ${held.join(', ')} stay on disk until its data_dir is deleted`;
+    this.#reason =
+      `${self} was ${how} this cluster and no longer serves requests. ${files}; ` +
+      'to reuse this machine, start a node with a new id and an empty data_dir';
+    event('warn', this.#reason, {});
+    this.#drainAndDisconnect().catch(failed);
+  }
+
+  async #drainAndDisconnect(): Promise<void> {
+    const { clock, activeRequests, onDisconnect } = this.#options;
+    const deadlineMs = clock.monotonicMs() + GRACE_PERIOD_MS;
+    while (activeRequests() > 0 && clock.monotonicMs() < deadlineMs) await delay(clock, DRAIN_POLL_MS);
+    this.#disconnected = true;
+    onDisconnect();
+  }
+
+  /** Starts the grace period of each peer removed since the previous map. */
+  trackRemovedPeers(map: ShardMap): void {
+    const { clock, onGraceEnded } = this.#options;
+    for (const { id, peer, incarnation } of this.#previousNodes) {
+      if (!map.gone.includes(id)) continue;
+      const timer = clock.after(GRACE_PERIOD_MS, () => {
+        this.#removedPeers.delete(id);
+        onGraceEnded();
+      });
+      this.#removedPeers.set(id, { address: { address: peer, incarnation }, timer });
+    }
+    this.#previousNodes = map.nodes;
+  }
+
+  isInGracePeriod(node: NodeId): boolean {
+    return this.#removedPeers.has(node);
+  }
+
+  get peersInGracePeriod(): [NodeId, PeerAddress][] {
+    return [...this.#removedPeers].map(([node, { address }]) => [node, address]);
+  }
+
+  close(): void {
+    for (const { timer } of this.#removedPeers.values()) timer.cancel();
+    this.#removedPeers.clear();
+  }
+}

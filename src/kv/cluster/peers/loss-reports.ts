@@ -1,0 +1,75 @@
+/**
+ * Tells the controller leader about lost data, through heartbeats: the corrupt replicas of each node, and the new
+ * incarnations that claim the id of a member. A claimant cannot report itself, because its connections are rejected.
+ */
+import * as z from 'zod';
+import type { Clock, Identity, NodeId, ReplicaHost } from '../../../raft/index.js';
+import { activeLevel, type CorruptReplica, isIdTaken } from '../../../shardctrl/index.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+
+/** A rejected node dials again at least once a second. */
+const CLAIM_TTL_MS = 5_000;
+const CLAIMS_MAX = 32;
+const REASON_CHARS_MAX = 200;
+
+export const lossReportSchema = z.object({
+  corrupt: z.array(z.object({ group: z.int(), replica: z.int().nullable(), reason: z.string().max(REASON_CHARS_MAX) })),
+  claims: z.array(z.object({ node: z.string(), incarnation: z.string() })).max(CLAIMS_MAX),
+});
+
+export type LossReport = z.infer<typeof lossReportSchema>;
+
+interface LossReportsOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: Pick<ReplicaHost, 'corrupt'>;
+  readonly maps: ShardMapCache;
+  /** The report in the last heartbeat of a healthy peer. */
+  readonly reportFrom: (peer: NodeId) => LossReport | undefined;
+}
+
+export class LossReports {
+  readonly #options: LossReportsOptions;
+  /** Oldest first. */
+  #claims: readonly { readonly node: NodeId; readonly incarnation: string; readonly expiresMs: number }[] = [];
+  #local: LossReport | undefined;
+
+  constructor(options: LossReportsOptions) {
+    this.#options = options;
+  }
+
+  /** Records a claim. Only a node that presents the cluster id has discarded the controller that it bootstrapped. */
+  observeHandshake({ node, incarnation, clusterId }: Identity): void {
+    const { maps, clock } = this.#options;
+    if (clusterId === null || !isIdTaken(maps.map, { id: node, incarnation })) return;
+    const others = this.#claims.filter((claim) => claim.incarnation !== incarnation);
+    this.#claims = [...others, { node, incarnation, expiresMs: clock.monotonicMs() + CLAIM_TTL_MS }].slice(-CLAIMS_MAX);
+  }
+
+  /** Updates and returns this node's report, or undefined if it is empty. Call it for each outgoing heartbeat. */
+  refresh(): LossReport | undefined {
+    const { host, maps, clock } = this.#options;
+    if (activeLevel(maps.map) < 1) return undefined;
+    const corrupt = host
+      .corrupt()
+      .map(({ group, id, reason }) => ({ group, replica: id, reason: reason.slice(0, REASON_CHARS_MAX) }));
+    this.#claims = this.#claims.filter(({ expiresMs }) => expiresMs > clock.monotonicMs());
+    const claims = this.#claims.map(({ node, incarnation }) => ({ node, incarnation }));
+    this.#local = corrupt.length + claims.length === 0 ? undefined : { corrupt, claims };
+    return this.#local;
+  }
+
+  corruptReplicas(node: NodeId): readonly CorruptReplica[] {
+    return this.#reportOf(node)?.corrupt ?? [];
+  }
+
+  /** The incarnations that any member has recently rejected under this node's id. */
+  claimants(node: NodeId): readonly string[] {
+    const claims = (this.#options.maps.map?.nodes ?? []).flatMap(({ id }) => this.#reportOf(id)?.claims ?? []);
+    return claims.filter((claim) => claim.node === node).map(({ incarnation }) => incarnation);
+  }
+
+  #reportOf(node: NodeId): LossReport | undefined {
+    return node === this.#options.self ? this.#local : this.#options.reportFrom(node);
+  }
+}

@@ -1,0 +1,292 @@
+/**
+ * Exchanges a heartbeat with every peer once a second and derives each peer's state: healthy, suspect or down.
+ * Heartbeats also carry clock samples, the map epoch, controller hints and the identities needed for bootstrap.
+ */
+
+import * as z from 'zod';
+import type { Clock, NodeId, Timer } from '../../../raft/index.js';
+import type { NodeEntry } from '../../../shardctrl/index.js';
+import { type CapacityReport, capacityReportSchema } from '../../config/resources/cluster-capacity.js';
+import type { ClusterClock } from '../map/cluster-clock.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { type RateController, type ThrottleReport, throttleReportSchema } from '../throttle/rate-controller.js';
+import type { NodeAddress } from './address-book.js';
+import { type LossReport, lossReportSchema } from './loss-reports.js';
+
+const HEARTBEAT_INTERVAL_MS = 1_000;
+const SUSPECT_AFTER_MS = 3_000;
+const DOWN_AFTER_MS = 10_000;
+/** A longer gap between ticks means that this process was paused. That time must not count against a peer. */
+const MAX_DOWNTIME_PER_TICK_MS = 2 * HEARTBEAT_INTERVAL_MS;
+
+/** Sent as both request and response. The property names are part of the peer protocol. */
+export interface Heartbeat {
+  readonly node: NodeEntry;
+  readonly wall_ms: number;
+  readonly clusterId: string | null;
+  readonly epoch: number;
+  readonly controllerLeader: NodeId | null;
+  /** The controller's members in the sender's map, for receivers with an older map or none. */
+  readonly controllers: readonly NodeAddress[];
+  /** True if the sender wants to join the cluster. */
+  readonly joins: boolean;
+  /** The sender's initial controller voters. Empty if it does not bootstrap; null from older versions. */
+  readonly founders: readonly NodeId[] | null;
+  /** The sender's process start time on its own clock; 0 from older versions. */
+  readonly began_ms: number;
+  /** The highest feature level of the sender's build, and the one it has pledged; 0 from older versions. */
+  readonly supportedLevel: number;
+  readonly pledgedLevel: number;
+  /** Nodes that responded to the sender recently, to which it can relay requests. */
+  readonly reaches: readonly NodeId[];
+  /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
+  readonly nearlyFull: boolean;
+  /** Older versions neither send nor read this. */
+  readonly capacity?: CapacityReport | undefined;
+  /** Omitted if there is nothing to report. */
+  readonly losses?: LossReport | undefined;
+  /** Older versions neither send nor read this. */
+  readonly throttle?: ThrottleReport | undefined;
+  /** Sent only with TLS. */
+  readonly certificateExpiresMs?: number | undefined;
+}
+
+export type LocalStatus = Omit<Heartbeat, 'reaches'>;
+
+const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
+  node: z.object({
+    id: z.string(),
+    http: z.string(),
+    peer: z.string(),
+    labels: z.record(z.string(), z.string()),
+    incarnation: z.string(),
+  }),
+  wall_ms: z.number(),
+  clusterId: z.string().nullable(),
+  epoch: z.number(),
+  controllerLeader: z.string().nullable(),
+  controllers: z
+    .array(z.object({ id: z.string(), peer: z.string() }))
+    .max(100)
+    .default([]),
+  joins: z.boolean().default(false),
+  founders: z.array(z.string()).max(100).nullable().default(null),
+  began_ms: z.number().default(0),
+  supportedLevel: z.int().min(0).default(0),
+  pledgedLevel: z.int().min(0).default(0),
+  reaches: z.array(z.string()).default([]),
+  capacity: capacityReportSchema.optional(),
+  nearlyFull: z.boolean().default(false),
+  losses: lossReportSchema.optional(),
+  throttle: throttleReportSchema.optional(),
+  certificateExpiresMs: z.number().optional(),
+});
+
+const NO_NODES: readonly NodeId[] = [];
+
+type NodeState = 'healthy' | 'suspect' | 'down';
+
+interface PeerRecord {
+  readonly heartbeat: Heartbeat;
+  readonly receivedMs: number;
+  readonly healthySinceWallMs: number;
+  /** Monotonic. */
+  readonly healthySinceMs: number;
+}
+
+const heartbeatMethod = defineMethod(Method.Hello, heartbeatSchema, heartbeatSchema);
+
+interface NodeLivenessOptions {
+  readonly clock: Clock;
+  readonly clusterClock: ClusterClock;
+  readonly rpc: Rpc;
+  readonly rateController?: Pick<RateController, 'report' | 'onReport'>;
+  readonly certificateExpiresMs?: (() => number | undefined) | undefined;
+  readonly failed: (error: unknown) => void;
+}
+
+/** Supplies outgoing heartbeats and consumes incoming ones. */
+interface HeartbeatDelegate {
+  readonly localStatus: () => LocalStatus;
+  readonly peers: () => readonly NodeId[];
+  readonly onHeartbeat: (heartbeat: Heartbeat) => void;
+  /** Called instead of `onHeartbeat` if the sender is not a peer. */
+  readonly onUnknownNode: (heartbeat: Heartbeat) => void;
+}
+
+export class NodeLiveness {
+  readonly #options: NodeLivenessOptions;
+  readonly #records = new Map<NodeId, PeerRecord>();
+  /** Monotonic. */
+  readonly #lastResponseMs = new Map<NodeId, number>();
+  /** Number of unanswered heartbeats per peer. */
+  readonly #inflight = new Map<NodeId, number>();
+  readonly #startedWallMs: number;
+  /** Monotonic. */
+  readonly #startedMs: number;
+  #lastTickMs: number;
+  /** Observed downtime of the peers that are currently down. */
+  #downtimeMs = new Map<NodeId, number>();
+  #delegate!: HeartbeatDelegate;
+  #timer: Timer | null = null;
+  #closed = false;
+
+  constructor(options: NodeLivenessOptions) {
+    this.#options = options;
+    this.#startedWallMs = options.clock.wallMs();
+    this.#startedMs = options.clock.monotonicMs();
+    this.#lastTickMs = this.#startedMs;
+  }
+
+  start(delegate: HeartbeatDelegate): void {
+    this.#delegate = delegate;
+    this.#options.rpc.serve(heartbeatMethod, (heartbeat, from) => {
+      this.#receive(from, heartbeat, null);
+      return this.#localHeartbeat();
+    });
+    this.#tick();
+  }
+
+  #tick(): void {
+    if (this.#closed) return;
+    this.#accumulateDowntime();
+    this.#options.clusterClock.detectJump();
+    for (const peer of this.#delegate.peers()) this.sendHeartbeat(peer);
+    this.#timer = this.#options.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#tick());
+  }
+
+  #accumulateDowntime(): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    const elapsedMs = Math.min(nowMs - this.#lastTickMs, MAX_DOWNTIME_PER_TICK_MS);
+    this.#lastTickMs = nowMs;
+    const down = this.#delegate.peers().filter((peer) => this.state(peer) === 'down');
+    const before = this.#downtimeMs;
+    this.#downtimeMs = new Map(down.map((peer) => [peer, before.has(peer) ? before.get(peer)! + elapsedMs : 0]));
+  }
+
+  sendHeartbeat(peer: NodeId): void {
+    const { clock, rpc, failed } = this.#options;
+    const sentMs = clock.monotonicMs();
+    this.#inflight.set(peer, (this.#inflight.get(peer) ?? 0) + 1);
+    rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((result) => {
+      this.#inflight.set(peer, this.#inflight.get(peer)! - 1);
+      if (result.kind !== 'reply') return;
+      this.#lastResponseMs.set(peer, clock.monotonicMs());
+      this.#receive(peer, result.value, clock.monotonicMs() - sentMs);
+    }, failed);
+  }
+
+  #localHeartbeat(): Heartbeat {
+    const { certificateExpiresMs } = this;
+    return {
+      ...this.#delegate.localStatus(),
+      ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
+      throttle: this.#options.rateController?.report(),
+      reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),
+    };
+  }
+
+  /** `roundTripMs` is null for an incoming request, whose transit time is unknown. */
+  #receive(from: NodeId, heartbeat: Heartbeat, roundTripMs: number | null): void {
+    if (this.#closed || heartbeat.node.id !== from) return;
+    // An unknown node must not influence liveness or the cluster clock.
+    if (!this.#delegate.peers().includes(from)) return this.#delegate.onUnknownNode(heartbeat);
+    const { clock, clusterClock } = this.#options;
+    const before = this.#records.get(from);
+    const previousState = this.state(from);
+    const receivedMs = clock.monotonicMs();
+    const { healthySinceWallMs, healthySinceMs } =
+      before !== undefined && previousState === 'healthy'
+        ? before
+        : { healthySinceWallMs: clock.wallMs(), healthySinceMs: receivedMs };
+    this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs });
+    // Reset now: if this process pauses before the next tick, the node would appear to have been down throughout.
+    for (const node of this.#downtimeMs.keys()) if (this.state(node) !== 'down') this.#downtimeMs.delete(node);
+    if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.wall_ms, roundTripMs);
+    // Sample a returning peer's clock immediately, since a leader may be waiting for it. Skip this while a heartbeat is
+    // in flight, or two nodes on a link too slow for sampling would trigger each other forever.
+    else if (!clusterClock.hasSample(from) && (this.#inflight.get(from) ?? 0) === 0) this.sendHeartbeat(from);
+    if (heartbeat.throttle !== undefined) this.#options.rateController?.onReport(from, heartbeat.throttle);
+    this.#delegate.onHeartbeat(heartbeat);
+  }
+
+  lastHeartbeat(node: NodeId): Heartbeat | null {
+    return this.#records.get(node)?.heartbeat ?? null;
+  }
+
+  /** The wall time at which a certificate of this node expires. */
+  get certificateExpiresMs(): number | undefined {
+    return this.#options.certificateExpiresMs?.();
+  }
+
+  state(node: NodeId): NodeState {
+    const record = this.#records.get(node);
+    // After a restart, peers get the full timeout before they count as down.
+    const age = this.#options.clock.monotonicMs() - (record?.receivedMs ?? this.#startedMs);
+    if (record !== undefined && age < SUSPECT_AFTER_MS) return 'healthy';
+    return age < DOWN_AFTER_MS || this.relaysTo(node).length > 0 ? 'suspect' : 'down';
+  }
+
+  isHealthy(node: NodeId): boolean {
+    return this.state(node) === 'healthy';
+  }
+
+  /** True if the node has been unreachable for so long that callers should not wait for it. */
+  isDown(node: NodeId): boolean {
+    return node !== this.#options.rpc.self && this.state(node) === 'down';
+  }
+
+  /** Requires a response, because a link may be broken in only one direction. */
+  #reaches(node: NodeId): boolean {
+    const responseMs = this.#lastResponseMs.get(node) ?? Number.NEGATIVE_INFINITY;
+    return this.#options.clock.monotonicMs() - responseMs < SUSPECT_AFTER_MS;
+  }
+
+  /** Peers that can relay requests to `node`. Empty if it is reachable directly, or not at all. */
+  relaysTo(node: NodeId): readonly NodeId[] {
+    if (node === this.#options.rpc.self || this.#reaches(node)) return NO_NODES;
+    return [...this.#records].flatMap(([by, { heartbeat }]) =>
+      this.#reaches(by) && heartbeat.reaches.includes(node) ? by : [],
+    );
+  }
+
+  /** How long this process has observed the node to be down, excluding its own pauses. Null if the node is not down. */
+  downForMs(node: NodeId): number | null {
+    return this.state(node) === 'down' ? (this.#downtimeMs.get(node) ?? 0) : null;
+  }
+
+  /** True if the node is healthy or reachable through a relay. */
+  isReachable(node: NodeId): boolean {
+    return this.isHealthy(node) || this.relaysTo(node).length > 0;
+  }
+
+  /** Returns text such as `n2 is down, n3 is suspect`, or an empty string if all nodes are healthy. */
+  describeUnhealthy(nodes: readonly NodeId[]): string {
+    const { self } = this.#options.rpc;
+    const states = nodes.map((node) => ({ node, state: this.state(node) }));
+    return states
+      .filter(({ node, state }) => node !== self && state !== 'healthy')
+      .map(({ node, state }) => `${node} is ${state}`)
+      .join(', ');
+  }
+
+  /** How long a healthy peer has been healthy. For this node, its uptime. */
+  healthyForMs(node: NodeId): number {
+    return this.#options.clock.monotonicMs() - (this.#records.get(node)?.healthySinceMs ?? this.#startedMs);
+  }
+
+  /** Unix time at which the node became healthy or, if it is not healthy, of its last heartbeat. */
+  stateSinceMs(node: NodeId): number {
+    const record = this.#records.get(node);
+    if (record === undefined) return this.#startedWallMs;
+    if (this.state(node) === 'healthy') return record.healthySinceWallMs;
+    const age = this.#options.clock.monotonicMs() - record.receivedMs;
+    return this.#options.clock.wallMs() - age;
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+  }
+}

@@ -1,0 +1,63 @@
+/**
+ * Prepares this node for readmission once it finds its id registered with another incarnation.
+ *
+ * An initial member with an empty disk bootstraps a controller replica under its old replica id. It must delete that
+ * replica before it saves the cluster id: the saved id prevents another bootstrap, and lets the cluster admit the node.
+ */
+import type { Clock, NodeId, ReplicaHost } from '../../../raft/index.js';
+import { CONTROLLER_GROUP, incarnationOf, type NodeEntry } from '../../../shardctrl/index.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import { delay } from '../rpc/waiting.js';
+
+const RETRY_MS = 20;
+
+interface ReadmissionOptions {
+  readonly self: NodeEntry;
+  readonly clock: Clock;
+  readonly host: Pick<ReplicaHost, 'has' | 'remove'>;
+  readonly maps: ShardMapCache;
+  readonly hasClusterId: () => boolean;
+  readonly saveClusterId: (clusterId: string) => void;
+  readonly fatal: (error: Error) => void;
+}
+
+export const replaceHint = (node: NodeId): string =>
+  `if ${node} has lost its data, run 'quorate nodes replace ${node}' or enable auto-replace`;
+
+export class Readmission {
+  readonly #options: ReadmissionOptions;
+  #started = false;
+  #closed = false;
+
+  constructor(options: ReadmissionOptions) {
+    this.#options = options;
+  }
+
+  /** Why the cluster rejects this node, or null. */
+  get reason(): string | null {
+    const { self, maps } = this.#options;
+    if (!this.#started || incarnationOf(maps.map, self.id) === self.incarnation) return null;
+    return `the cluster expects another incarnation of ${self.id}; ${replaceHint(self.id)}`;
+  }
+
+  /** Idempotent. A node that already has a cluster id keeps its replicas, since the peer's map may be outdated. */
+  start(clusterId: string): void {
+    if (this.#started) return;
+    this.#started = true;
+    if (!this.#options.hasClusterId()) this.#adopt(clusterId).catch(this.#options.fatal);
+  }
+
+  async #adopt(clusterId: string): Promise<void> {
+    const { host, clock, saveClusterId } = this.#options;
+    // `remove` does nothing while the replica is still being created.
+    while (host.has(CONTROLLER_GROUP) && !this.#closed) {
+      await host.remove(CONTROLLER_GROUP);
+      await delay(clock, RETRY_MS);
+    }
+    if (!this.#closed) saveClusterId(clusterId);
+  }
+
+  close(): void {
+    this.#closed = true;
+  }
+}

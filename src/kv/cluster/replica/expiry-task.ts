@@ -1,0 +1,40 @@
+/** Deletes expired keys and idempotency records. Batches grow with the write rate, so that no backlog builds up. */
+import type { ExpireCommand } from '../../storage/store/index.js';
+import type { MaintenanceTask } from './shard-maintenance.js';
+
+/** Small, because other requests wait while a command is applied. */
+const RECORDS_PER_COMMAND = 128;
+const MAX_RECORDS_PER_BATCH = 16 * RECORDS_PER_COMMAND;
+/** A write can create an expiring key and an idempotency record. */
+const RECORDS_PER_WRITE = 2;
+
+export const expiryTask: MaintenanceTask = {
+  isDue: (shard) => shard.machine.mayBeDue(shard.nowMs()),
+  async run(shard) {
+    const { replica, machine } = shard;
+    let lastApplied = replica.applied;
+    while (shard.isCurrent()) {
+      const nowMs = shard.nowMs();
+      if (!machine.mayBeDue(nowMs)) return;
+      await replica.settled();
+      const writes = replica.applied - lastApplied;
+      lastApplied = replica.applied;
+      const limit = Math.min(MAX_RECORDS_PER_BATCH, Math.max(RECORDS_PER_COMMAND, RECORDS_PER_WRITE * writes));
+      const batch = await machine.nextExpireCommand(nowMs, limit);
+      if (batch === null) return;
+      const applied = await Promise.all(split(batch).map((command) => shard.propose(command)));
+      if (applied.includes(false) || batch.keys.length + batch.idempotency.length < limit) return;
+    }
+  },
+};
+
+function split({ keys, idempotency }: ExpireCommand): ExpireCommand[] {
+  const commands: ExpireCommand[] = [];
+  for (let i = 0; i < keys.length; i += RECORDS_PER_COMMAND) {
+    commands.push({ kind: 'expire', keys: keys.slice(i, i + RECORDS_PER_COMMAND), idempotency: [] });
+  }
+  for (let i = 0; i < idempotency.length; i += RECORDS_PER_COMMAND) {
+    commands.push({ kind: 'expire', keys: [], idempotency: idempotency.slice(i, i + RECORDS_PER_COMMAND) });
+  }
+  return commands;
+}

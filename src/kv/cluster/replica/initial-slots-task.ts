@@ -1,0 +1,42 @@
+/** Makes each shard of a new cluster claim its slots from the first map. Later shards get theirs by migration. */
+import type { GroupId } from '../../../raft/index.js';
+import { intersectSlots, isRecovering, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import type { ControllerClient } from '../map/controller-client.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { LedShard, MaintenanceTask } from './shard-maintenance.js';
+
+const FIRST_EPOCH = 1;
+const MAP_TIMEOUT_MS = 1_000;
+
+export function initialSlotsTask(maps: ShardMapCache, controller: ControllerClient): MaintenanceTask {
+  /** The slots that each shard has yet to claim. No entry means not yet known. */
+  const unclaimed = new Map<GroupId, SlotRanges>();
+
+  /** Returns null if the slots cannot be determined yet. */
+  async function fetchInitialSlots({ id, machine }: LedShard): Promise<SlotRanges | null> {
+    const entry = maps.shard(id);
+    if (entry === undefined) return null;
+    // Unclaimed slots would still be in the current map. This saves a controller request per shard on every start.
+    if (intersectSlots(entry.slots, machine.slotsInState(SlotState.None)).length === 0) return [];
+    const first = await controller.map(FIRST_EPOCH, MAP_TIMEOUT_MS);
+    if (first === null || first === 'missing') return null;
+    // A leftover replica of a retired shard must never serve its original slots again.
+    if (first.retired.includes(id)) return [];
+    return first.map.shards.find((shard) => shard.id === id)?.slots ?? [];
+  }
+
+  return {
+    isDue: ({ id }) => unclaimed.get(id)?.length !== 0 && !isRecovering(maps.map),
+    async run(shard) {
+      const { id, machine } = shard;
+      const slots = unclaimed.get(id) ?? (await fetchInitialSlots(shard));
+      // A shard that serves slots must accept every command of the active level.
+      if (slots === null || machine.level < maps.level) return;
+      const slot = slots[0]?.[0];
+      const neverOwned =
+        slot !== undefined && machine.stateOf(slot) === SlotState.None && machine.highestMoveOf(slot) === 0;
+      unclaimed.set(id, neverOwned ? slots : []);
+      if (neverOwned) await shard.propose({ kind: 'init', slots });
+    },
+  };
+}

@@ -1,0 +1,217 @@
+/**
+ * Executes key reads and writes on a local shard replica, for this node's clients and for forwarded requests alike.
+ * Writes are passed in encoded form, so the executor does not depend on the kind of command. A write's waiter goes
+ * to Raft unwrapped, which saves an allocation per request; the waiter calls back `recordWrite` or `lookup`.
+ */
+
+import type { Clock, GroupId, ProposalRejection, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
+import type { Span } from '../../api/tracing.js';
+import {
+  addsData,
+  decodeCommand,
+  isTxn,
+  type KvResult,
+  LOCKED,
+  type LockKey,
+  type LookupResult,
+  levelOf,
+  lockKey,
+  stampCommand,
+  type TxnPart,
+  writeTarget,
+} from '../../storage/store/index.js';
+import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
+import type { ProposalClock } from '../map/proposal-clock.js';
+import { withCommitSpan } from './commit-span.js';
+import type { LockQueues } from './lock-queue.js';
+import { awaitUnlock } from './locked-reads.js';
+import { hasReached } from './session-position.js';
+import { kvMachineOf, readStateSync } from './state-access.js';
+
+/** Bounds the retries that pile up behind a stalled disk. */
+const LOADING_READS_MAX = 65_536;
+
+/** Why a request was not executed. A rejected write was certainly not applied. */
+export type Rejection = ProposalRejection | 'no_replica' | 'too_stale' | 'clock_unsynced' | 'locked';
+
+export interface KeyWriteWaiter extends ProposalWaiter {
+  /** Set if the write is traced. */
+  readonly span?: Span | undefined;
+  applied(result: KvResult): void;
+  rejected(reason: Rejection): void;
+}
+
+export interface KeyReadWaiter extends ReadWaiter {
+  /** `reason` is absent if Raft rejected the read. */
+  rejected(reason?: Rejection): void;
+}
+
+/** Receives load statistics. The count methods return true if the request's key should be sampled. */
+export interface RequestCounter {
+  countRead(slot: number): boolean;
+  countWrite(slot: number): boolean;
+  sampleKey(key: Uint8Array): void;
+}
+
+export interface LocalExecutorOptions {
+  readonly diskGuard: Pick<DiskSpaceGuard, 'acceptsWrites'>;
+  readonly proposalClockOf: (shard: GroupId) => ProposalClock;
+  readonly load: RequestCounter;
+  readonly clock: Clock;
+  readonly lockQueues: LockQueues;
+  /** Runs a transaction on a ready leader that serves its anchor key. */
+  readonly coordinate: (home: Replica, txn: TxnPart, waiter: KeyWriteWaiter) => void;
+}
+
+/** Continues a read after a wait, unless the replica has stopped. */
+function resume(replica: Replica, waiter: KeyReadWaiter, ready: () => void): void {
+  if (replica.stopped || replica.damage !== null || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
+}
+
+export class LocalExecutor {
+  /** Counts key reads by whether they were served from memory. */
+  readonly cacheReads = { hit: 0, miss: 0 };
+  readonly #options: LocalExecutorOptions;
+  #loading = 0;
+
+  constructor(options: LocalExecutorOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Executes a write or a transaction once its keys are unlocked. Completes the waiter once, possibly synchronously.
+   * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
+   */
+  write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
+    if (!replica.isLeader) return waiter.rejected('not_leader');
+    const machine = kvMachineOf(replica);
+    // This only saves a log entry: the state machine checks ownership again when it applies the write.
+    if (replica.isReadyLeader && !machine.serves(slot)) {
+      return waiter.applied({ kind: 'not_serving', slot, state: machine.stateOf(slot), move: machine.moveOf(slot) });
+    }
+    if (isTxn(command)) return this.#transact(replica, command, waiter);
+    const queue = this.#options.lockQueues.of(replica);
+    const delayMs = queue.brake.delayOf(slot);
+    if (delayMs > 0) {
+      return queue.brake.hold(delayMs, (isFresh) =>
+        isFresh && !replica.stopped
+          ? this.write(replica, slot, command, buffer, waiter)
+          : waiter.rejected('not_leader'),
+      );
+    }
+    const target = queue.isIdle || !replica.isReadyLeader ? null : writeTarget(command);
+    const key = target === null ? null : lockKey(target.key);
+    if (key === null || !queue.isLocked(key.name)) return this.propose(replica, command, buffer, waiter);
+    // A single write takes no lock and so delays nobody. It goes ahead of all transactions.
+    const proceed = (): void => this.propose(replica, command, buffer, waiter);
+    queue.enter({ keys: [key], startedMs: 0, takesLocks: false, proceed, giveUp: () => waiter.applied(LOCKED) }, true);
+  }
+
+  #transact(replica: Replica, bytes: Buffer, waiter: KeyWriteWaiter): void {
+    if (!replica.isReadyLeader) return waiter.rejected('not_leader');
+    const decoded = decodeCommand(bytes);
+    if (!('command' in decoded)) return waiter.applied(decoded);
+    if (decoded.command.kind !== 'txn') throw new Error('invariant: not a transaction');
+    this.#options.coordinate(replica, decoded.command.part, waiter);
+  }
+
+  /** Checks disk space and the clock, then timestamps and proposes a command. Parameters are as for `write`. */
+  propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
+    const { diskGuard, proposalClockOf } = this.#options;
+    if (!replica.isLeader) return waiter.rejected('not_leader');
+    const machine = kvMachineOf(replica);
+    // The router has checked the cluster's level, so this leader has yet to apply `set_level`.
+    if (levelOf(command) > machine.level) return waiter.rejected('not_leader');
+    if (addsData(command) && !diskGuard.acceptsWrites(replica.group)) return waiter.rejected('disk_full');
+    const clock = proposalClockOf(replica.group);
+    if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');
+    const entry = buffer === 'owned' ? command : Buffer.from(command);
+    stampCommand(entry, clock.next(machine.clockMs));
+    replica.propose(entry, waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter));
+  }
+
+  /** Counts a write as load. Call from `applied`, so that rejected attempts and their retries are not counted. */
+  recordWrite(slot: number, command: Buffer, result: KvResult): void {
+    const { load } = this.#options;
+    if (result.kind === 'not_serving' || result.kind === 'blocked' || isTxn(command) || !load.countWrite(slot)) return;
+    const target = writeTarget(command);
+    if (target !== null) load.sampleKey(target.key);
+  }
+
+  /** Counts each of a transaction's keys on this shard as a write. */
+  recordKeys(keys: readonly LockKey[]): void {
+    const { load } = this.#options;
+    for (const { slot, key } of keys) if (load.countWrite(slot)) load.sampleKey(key);
+  }
+
+  /**
+   * Calls `waiter.ready`, possibly synchronously, once the replica's state is fresh enough for `lookup`. If the lookup
+   * finds the state unreadable, the replica stops and `waiter.rejected` follows.
+   * @param maxStalenessMs null for a linearizable or session read
+   * @param sessionIndex for a session read, the applied index from which it needs no confirmation by the leader
+   */
+  read(
+    replica: Replica,
+    key: Buffer,
+    maxStalenessMs: number | null,
+    sessionIndex: number | null,
+    waiter: KeyReadWaiter,
+  ): void {
+    const reader = {
+      ready: () =>
+        maxStalenessMs === null ? this.#whenUnlocked(replica, key, waiter) : this.#whenLoaded(replica, key, waiter),
+      rejected: () => waiter.rejected(),
+    };
+    if (maxStalenessMs === null ? hasReached(replica, sessionIndex) : replica.stalenessMs() <= maxStalenessMs) {
+      if (!readStateSync(replica, reader)) waiter.rejected('no_replica');
+      return;
+    }
+    // On a leader, a stale read falls back to a linearizable one, since no other replica can be fresher.
+    if (maxStalenessMs !== null && !replica.isLeader) return waiter.rejected('too_stale');
+    if (replica.leaderNode === null) return waiter.rejected('not_leader');
+    replica.read(reader);
+  }
+
+  /** Continues once the transaction that holds the key now, if any, has finished. */
+  #whenUnlocked(replica: Replica, key: Buffer, waiter: KeyReadWaiter): void {
+    const { txns } = kvMachineOf(replica);
+    const holder = txns.holderOf(key);
+    if (holder === undefined) return this.#whenLoaded(replica, key, waiter);
+    void awaitUnlock(this.#options.clock, txns, holder).then((unlocked) => {
+      if (!unlocked) waiter.rejected('locked');
+      else resume(replica, waiter, () => this.#whenLoaded(replica, key, waiter));
+    });
+  }
+
+  /**
+   * Calls `waiter.ready` once the key's record is in memory. The state may advance meanwhile: `lookup` then sees the
+   * newer record and checks ownership itself, and a lock taken since does not concern this read (locked-reads.ts).
+   */
+  #whenLoaded(replica: Replica, key: Buffer, waiter: KeyReadWaiter): void {
+    if (this.#loading >= LOADING_READS_MAX) return waiter.rejected('overloaded');
+    const machine = kvMachineOf(replica);
+    const loaded = (error?: Error): void => {
+      this.#loading--;
+      resume(replica, waiter, () => {
+        if (replica.machine !== machine) return this.#whenLoaded(replica, key, waiter);
+        if (error !== undefined) throw error;
+        waiter.ready();
+      });
+    };
+    if (machine.load(key, loaded)) {
+      this.cacheReads.miss++;
+      this.#loading++;
+    } else {
+      this.cacheReads.hit++;
+      waiter.ready();
+    }
+  }
+
+  /** Reads a key from the applied state and counts it as load. */
+  lookup(replica: Replica, slot: number, key: Buffer): LookupResult {
+    const { load } = this.#options;
+    const result = kvMachineOf(replica).lookup(key);
+    if (result.kind !== 'not_serving' && load.countRead(slot)) load.sampleKey(key);
+    return result;
+  }
+}

@@ -1,0 +1,211 @@
+/**
+ * Holds back a leader's proposals until the keys they need are unlocked, oldest request first. It only provides
+ * fairness and saves log entries: the state machine checks locks again when it applies an entry.
+ *
+ * The queue looks ahead to the end of the log. A key counts as locked once a prepare is proposed and as free once its
+ * release is proposed, so a release and the next request share an append.
+ */
+import type { Clock, Replica, Timer } from '../../../raft/index.js';
+import { containsSlot, type SlotRanges } from '../../../shardctrl/index.js';
+import type { LockKey, Prepared, TxnView } from '../../storage/store/index.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import { withTimeout } from '../rpc/waiting.js';
+import { kvMachineOf } from './state-access.js';
+import { WriteBrake } from './write-brake.js';
+
+/** How long one attempt of a request waits for locks. Its router then retries. */
+export const LOCK_WAIT_MS = 500;
+/** Outlasts holders that are themselves waiting on other shards. */
+const LONG_WAIT_MS = 3 * LOCK_WAIT_MS;
+/** Counts keys instead of requests, because every change to the queue visits all of them. */
+const MAX_WAITING_KEYS = 4_096;
+/** Limit on the proposals in flight that return values. Each is small, but may produce megabytes. */
+const MAX_READING = 32;
+
+export interface LockRequest {
+  readonly keys: readonly LockKey[];
+  /** Orders the queue. 0 for a single write. */
+  readonly startedMs: number;
+  /** The proposal locks its keys. */
+  readonly takesLocks: boolean;
+  readonly readsValues?: boolean;
+  /** Must propose synchronously. If the request takes locks or reads values, `settled` must follow. */
+  proceed(): void;
+  giveUp(): void;
+}
+
+interface Waiting {
+  readonly request: LockRequest;
+  readonly sinceWallMs: number;
+  timer: Timer | null;
+}
+
+interface Drain {
+  readonly slots: SlotRanges;
+  readonly drained: () => void;
+}
+
+export class LockQueue {
+  /** Requests pass the brake before they enter the queue. */
+  readonly brake: WriteBrake;
+  readonly #clock: Clock;
+  readonly #txns: TxnView;
+  #waiting: Waiting[] = [];
+  /** The slot of each key whose prepare is proposed but not applied. */
+  readonly #claimed = new Map<string, number>();
+  readonly #releasing = new Set<Prepared>();
+  #reading = 0;
+  readonly #drains = new Set<Drain>();
+
+  constructor(clock: Clock, txns: TxnView) {
+    this.#clock = clock;
+    this.#txns = txns;
+    this.brake = new WriteBrake(clock);
+  }
+
+  /** True if no key is locked or about to be. */
+  get isIdle(): boolean {
+    return this.#claimed.size + this.#txns.locks.size === 0;
+  }
+
+  isLocked(name: string): boolean {
+    const holder = this.#txns.locks.get(name);
+    return this.#claimed.has(name) || (holder !== undefined && !this.#releasing.has(holder));
+  }
+
+  /** Calls either `proceed` or `giveUp` once, possibly synchronously. */
+  enter(request: LockRequest, mayWait: boolean): void {
+    const entry: Waiting = { request, sinceWallMs: this.#clock.wallMs(), timer: null };
+    const after = this.#waiting.findLastIndex((other) => other.request.startedMs <= request.startedMs);
+    this.#waiting.splice(after + 1, 0, entry);
+    this.#advance();
+    if (!this.#waiting.includes(entry)) return;
+    if (!mayWait) return this.#evict(entry);
+    entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#timeOut(entry));
+    while (this.#waitingKeys > MAX_WAITING_KEYS) this.#evict(this.#waiting.at(-1)!);
+  }
+
+  get #waitingKeys(): number {
+    return this.#waiting.reduce((sum, { request }) => sum + request.keys.length, 0);
+  }
+
+  /** Reports that the request's proposal was applied or has failed. */
+  settled({ keys, takesLocks, readsValues }: LockRequest): void {
+    if (readsValues) this.#reading--;
+    if (takesLocks) for (const { name } of keys) this.#claimed.delete(name);
+    this.#advance();
+  }
+
+  /** Treats the keys of `prepared` as free while `proposal`, which unlocks them, is in flight. */
+  async release<T>(prepared: Prepared | undefined, proposal: Promise<T>): Promise<T> {
+    if (prepared !== undefined) this.#releasing.add(prepared);
+    this.#advance();
+    const result = await proposal;
+    if (prepared !== undefined) this.#releasing.delete(prepared);
+    this.#advance();
+    return result;
+  }
+
+  /** Grants no locks in `slots` until `work` has ended. Starts `work` once they have none, or after a timeout. */
+  async withoutLocks<T>(slots: SlotRanges, work: () => Promise<T>): Promise<T> {
+    const drain = { slots, drained: (): void => {} };
+    this.#drains.add(drain);
+    try {
+      if (this.#hasLocksIn(slots)) {
+        const drained = new Promise<void>((resolve) => {
+          drain.drained = resolve;
+        });
+        await withTimeout(this.#clock, drained, LONG_WAIT_MS, undefined);
+      }
+      return await work();
+    } finally {
+      this.#drains.delete(drain);
+      this.#advance();
+    }
+  }
+
+  #hasLocksIn(slots: SlotRanges): boolean {
+    return this.#txns.hasLocksIn(slots) || [...this.#claimed.values()].some((slot) => containsSlot(slots, slot));
+  }
+
+  /** A request that is first in line for several keys stays longer, because leaving would forfeit those it reserved. */
+  #timeOut(entry: Waiting): void {
+    const names = new Set(entry.request.keys.map(({ name }) => name));
+    const first = this.#waiting.find(
+      ({ request }) => request.startedMs > 0 && request.keys.some(({ name }) => names.has(name)),
+    );
+    if (names.size === 1 || first !== entry) return this.#evict(entry);
+    entry.timer = this.#clock.after(LONG_WAIT_MS - LOCK_WAIT_MS, () => this.#evict(entry));
+  }
+
+  #evict(entry: Waiting): void {
+    entry.timer?.cancel();
+    this.#waiting = this.#waiting.filter((other) => other !== entry);
+    entry.request.giveUp();
+    this.#advance();
+  }
+
+  #advance(): void {
+    for (const { slots, drained } of this.#drains) if (!this.#hasLocksIn(slots)) drained();
+    for (const { request, timer, sinceWallMs } of this.#takeRunnable()) {
+      timer?.cancel();
+      // Timers stop during a host suspend.
+      if (this.#clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS) {
+        request.proceed();
+      } else {
+        request.giveUp();
+        this.settled(request);
+      }
+    }
+  }
+
+  /** A request that stays reserves its keys, or one with many keys might never find them all free. */
+  #takeRunnable(): Waiting[] {
+    const runnable: Waiting[] = [];
+    const reserved = new Set<string>();
+    for (const entry of this.#waiting.splice(0)) {
+      const { keys, takesLocks, readsValues } = entry.request;
+      if (this.#mustWait(entry.request, reserved)) {
+        for (const { name } of keys) reserved.add(name);
+        this.#waiting.push(entry);
+        continue;
+      }
+      if (readsValues) this.#reading++;
+      if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
+      runnable.push(entry);
+    }
+    return runnable;
+  }
+
+  #mustWait({ keys, takesLocks, readsValues }: LockRequest, reserved: ReadonlySet<string>): boolean {
+    if (readsValues && this.#reading >= MAX_READING) return true;
+    return keys.some(
+      ({ name, slot }) => reserved.has(name) || this.isLocked(name) || (takesLocks && this.#isDraining(slot)),
+    );
+  }
+
+  #isDraining(slot: number): boolean {
+    for (const { slots } of this.#drains) if (containsSlot(slots, slot)) return true;
+    return false;
+  }
+}
+
+/** The lock queue of each local replica. Installing a snapshot starts a new one. */
+export class LockQueues {
+  readonly #clock: Clock;
+  readonly #queues = new WeakMap<TxnView, LockQueue>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  of(replica: Replica): LockQueue {
+    const { txns } = kvMachineOf(replica);
+    let queue = this.#queues.get(txns);
+    if (queue === undefined) {
+      queue = new LockQueue(this.#clock, txns);
+      this.#queues.set(txns, queue);
+    }
+    return queue;
+  }
+}

@@ -1,0 +1,33 @@
+/**
+ * Makes reads wait for the transactions that hold their keys, on any replica. A read waits only for the locks that
+ * exist when it passes its read barrier, so it cannot starve. A transaction that locks the key later also commits after
+ * the read began, and the read is ordered before it.
+ */
+import type { Clock } from '../../../raft/index.js';
+import type { ListRequest, Prepared, TxnView } from '../../storage/store/index.js';
+import { withTimeout } from '../rpc/waiting.js';
+import { LOCK_WAIT_MS } from './lock-queue.js';
+
+/** Resolves to true when `holder` has released its locks, or to false after `LOCK_WAIT_MS`. */
+export async function awaitUnlock(clock: Clock, txns: TxnView, holder: Prepared): Promise<boolean> {
+  let unsubscribe = (): void => {};
+  const unlocked = new Promise<boolean>((resolve) => {
+    unsubscribe = txns.onUnlock(holder, () => resolve(true));
+  });
+  return withTimeout(clock, unlocked, LOCK_WAIT_MS, false).finally(unsubscribe);
+}
+
+/** Waits for the locks in a range. Resolves to the first key that stayed locked, or to null. */
+export async function awaitRangeUnlock(
+  clock: Clock,
+  txns: TxnView,
+  { start, end }: Pick<ListRequest, 'start' | 'end'>,
+): Promise<Buffer | null> {
+  const stuck = await Promise.all(
+    txns.allPrepared().map(async (holder) => {
+      const first = holder.keys.find(({ key }) => key.compare(start) >= 0 && (end === null || key.compare(end) < 0));
+      return first === undefined || (await awaitUnlock(clock, txns, holder)) ? [] : [first.key];
+    }),
+  );
+  return stuck.flat().sort(Buffer.compare)[0] ?? null;
+}

@@ -1,0 +1,66 @@
+/** RPC methods for reading and changing the membership of any Raft group, including the controller. */
+
+import * as z from 'zod';
+import type { MemberStep, Membership } from '../../../shardctrl/index.js';
+import { defineLeaderMethod } from '../map/leader-call.js';
+import { Method } from '../rpc/typed-rpc.js';
+
+const count = z.number().int().nonnegative();
+const member = z.object({ id: count, node: z.string().max(255) });
+const members = z.array(member).max(100);
+const conf = z.object({
+  voters: members,
+  outgoing: members,
+  learners: members,
+  learnersNext: members,
+  autoLeave: z.boolean(),
+});
+
+const confStep = z.discriminatedUnion('op', [
+  z.object({ op: z.literal('add_voter'), member }),
+  z.object({ op: z.literal('add_learner'), member }),
+  z.object({ op: z.literal('remove'), id: count }),
+]);
+
+const memberStep: z.ZodType<MemberStep> = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('transfer'), to: z.string().max(255) }),
+  z.object({
+    kind: z.literal('change'),
+    change: z.object({
+      steps: z.array(confStep).min(1).max(20),
+      transition: z.enum(['auto', 'joint_implicit', 'joint_explicit']),
+    }),
+  }),
+]);
+
+const learner = z.object({ id: count, match: count, behind: count, frames: count });
+const membership = z.object({
+  conf,
+  confIndex: count,
+  settled: z.boolean(),
+  leader: count,
+  term: count,
+  /** Learners. */
+  newcomers: z.array(learner).optional(),
+  /** Voters that have not responded recently. */
+  silent: z.array(count).optional(),
+});
+const stepResponse = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('begun') }),
+  z.object({ kind: z.literal('refused'), detail: z.string() }),
+]);
+
+export const membersMethods = {
+  // The cast adds the `Index` and `Term` brands.
+  membership: defineLeaderMethod(
+    Method.Members,
+    z.object({ kind: z.literal('membership'), group: count }),
+    membership as unknown as z.ZodType<Membership>,
+  ),
+  /** `seenAt` is the index of the configuration on which the step is based. */
+  step: defineLeaderMethod(
+    Method.Members,
+    z.object({ kind: z.literal('step'), group: count, seenAt: count, step: memberStep }),
+    stepResponse,
+  ),
+};

@@ -1,0 +1,52 @@
+/** Relates the state of a local replica to session tokens. See "Session reads" in docs/design/routing.md. */
+
+import type { Replica } from '../../../raft/index.js';
+import type { LogPosition } from '../../../shardctrl/index.js';
+import { STALENESS_MS_MAX } from '../../api/cluster-limits.js';
+import { SessionVector } from '../../api/session-token.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import { kvMachineOf } from './state-access.js';
+
+/**
+ * Below this feature level, replicas neither report their position nor serve session reads. A replica at this level has
+ * applied every entry from before it, so a token need not cover those.
+ */
+export const SESSION_LEVEL = 1;
+
+/** True if the replica can serve a session read without its leader. A null `index` stands for any other read. */
+export function hasReached(replica: Replica, index: number | null): boolean {
+  if (index === null || replica.applied < index) return false;
+  return replica.stalenessMs() <= STALENESS_MS_MAX && kvMachineOf(replica).level >= SESSION_LEVEL;
+}
+
+/** Encodes a vector without the retired shards. In their place, its epoch keeps out nodes that still route to them. */
+export function encodePruned(vector: SessionVector, maps: ShardMapCache): string {
+  for (const shard of vector.indexes.keys()) {
+    if (maps.shard(shard) !== undefined || !maps.retired.includes(shard)) continue;
+    vector.indexes.delete(shard);
+    vector.epoch = Math.max(vector.epoch, maps.epoch);
+  }
+  return vector.encode();
+}
+
+/** Returns the encoded vector that covers the given positions. */
+export function encodePositions(positions: readonly LogPosition[], maps: ShardMapCache): string {
+  const vector = new SessionVector();
+  for (const [shard, index] of positions) vector.raise(shard, index);
+  return encodePruned(vector, maps);
+}
+
+/** All responses between two apply rounds share one vector. */
+const latest = new WeakMap<Replica, { readonly applied: number; readonly epoch: number; readonly encoded: string }>();
+
+/** Returns the encoded vector that covers the replica's applied state, or '' below `SESSION_LEVEL`. */
+export function positionOf(replica: Replica, maps: ShardMapCache): string {
+  const { applied } = replica;
+  const cached = latest.get(replica);
+  if (cached?.applied === applied && cached.epoch === maps.epoch) return cached.encoded;
+  const machine = kvMachineOf(replica);
+  if (machine.level < SESSION_LEVEL) return '';
+  const encoded = encodePositions([[replica.group, applied], ...machine.handoffs], maps);
+  latest.set(replica, { applied, epoch: maps.epoch, encoded });
+  return encoded;
+}

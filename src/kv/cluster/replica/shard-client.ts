@@ -1,0 +1,67 @@
+/** Sends idempotent requests to the leader of a shard, whether that is this node or a peer. */
+import type { GroupId } from '../../../raft/index.js';
+import { isFormed, ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js';
+import type { Span } from '../../api/tracing.js';
+import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../map/leader-call.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import { shardMethods } from './shard-methods.js';
+
+const RETRY_DELAY_MS = 25;
+const PAGE_ATTEMPT_MS = 1_000;
+
+export interface ShardClientOptions extends LeaderCallOptions {
+  readonly maps: ShardMapCache;
+}
+
+export class ShardClient {
+  readonly #options: ShardClientOptions;
+
+  constructor(options: ShardClientOptions) {
+    this.#options = options;
+  }
+
+  /** Returns all other shards in this node's map, except those that await their split. */
+  othersThan(shard: GroupId): readonly GroupId[] {
+    return (this.#options.maps.map?.shards ?? [])
+      .filter(isFormed)
+      .map(({ id }) => id)
+      .filter((id) => id !== shard);
+  }
+
+  /**
+   * Calls the shard's leader, retrying for up to `timeoutMs`.
+   * @param request the request, or a function that builds it from the timeout of each attempt
+   * @param attemptMs timeout of the first attempt; doubles after each timeout, so that slow commits can complete
+   * @throws ShardUnavailable if no leader responds in time
+   */
+  async call<Request extends object, T>(
+    shard: GroupId,
+    method: LeaderMethod<Request, T>,
+    request: NoInfer<Request> | ((attemptMs: number) => NoInfer<Request>),
+    timeoutMs: number,
+    attemptMs = timeoutMs,
+    span?: Span,
+  ): Promise<T> {
+    const result = await callLeader(this.#options, {
+      group: shard,
+      members: () => this.#options.maps.replicasOf(shard),
+      method,
+      request: typeof request === 'function' ? request : () => request,
+      idempotent: true,
+      timeoutMs,
+      attemptMs,
+      attemptGrowth: 2,
+      retryDelayMs: RETRY_DELAY_MS,
+      span,
+    });
+    if (result.kind === 'ok') return result.value;
+    const cause = result.kind === 'unavailable' && result.lastError !== null ? ` (${result.lastError})` : '';
+    throw new ShardUnavailable(`shard s${shard} did not respond within ${timeoutMs} ms${cause}`);
+  }
+
+  /** Appends encoded migration commands to the shard's log, in order: a page, an install, or both. */
+  page(shard: GroupId, commands: readonly Buffer[], timeoutMs: number): Promise<SlotResponse> {
+    const request = { shard, commands: commands.map((command) => new Uint8Array(command)) };
+    return this.call(shard, shardMethods.page, request, timeoutMs, PAGE_ATTEMPT_MS);
+  }
+}

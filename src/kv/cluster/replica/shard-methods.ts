@@ -1,0 +1,131 @@
+/** RPC methods for slot migration and shard queries. Property names are part of the peer protocol. */
+
+import * as z from 'zod';
+import {
+  type CutoverResponse,
+  SLOT_COUNT,
+  type SlotCommand,
+  type SlotRanges,
+  type SlotResponse,
+  type SplitResponse,
+} from '../../../shardctrl/index.js';
+import { COMMAND_HEAD_BYTES } from '../../storage/store/index.js';
+import { defineLeaderMethod } from '../map/leader-call.js';
+import type { RequestOf } from '../rpc/typed-rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
+
+const slot = z
+  .number()
+  .int()
+  .min(0)
+  .max(SLOT_COUNT - 1);
+export const slots: z.ZodType<SlotRanges> = z.array(z.tuple([slot, slot]));
+const count = z.number().int().nonnegative();
+const digest = z.string().regex(/^[0-9a-f]{32}$/);
+const sums = z.object({ keys: count, bytes: count, digest, idempotencyRecords: count });
+
+const move = { move: count, slots };
+const round = { ...move, round: count };
+
+const slotCommand: z.ZodType<SlotCommand> = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('begin_export'), ...move }),
+  z.object({ kind: z.literal('freeze'), ...round }),
+  z.object({ kind: z.literal('install'), ...round, digest, revision: count, clock_ms: z.number() }),
+  z.object({ kind: z.literal('bar'), ...round }),
+  z.object({ kind: z.literal('thaw'), ...round }),
+  z.object({ kind: z.literal('abort_import'), ...move }),
+  z.object({ kind: z.literal('unfreeze'), ...move }),
+  z.object({ kind: z.literal('delete'), ...move, install: z.tuple([count, count]).optional() }),
+]);
+
+const frozen = sums.extend({ revision: count, clock_ms: z.number(), index: count });
+const installed = z.object({ kind: z.literal('installed'), index: count, sums });
+
+const slotResponse: z.ZodType<SlotResponse> = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('ok') }),
+  z.object({ kind: z.literal('frozen'), receipt: frozen }),
+  installed,
+  z.object({ kind: z.literal('aborted') }),
+  z.object({ kind: z.literal('undone') }),
+  z.object({ kind: z.literal('thawed') }),
+  z.object({ kind: z.literal('ended') }),
+  z.object({ kind: z.literal('stale') }),
+  z.object({ kind: z.literal('round_over') }),
+  z.object({ kind: z.literal('mismatch'), sums }),
+  z.object({ kind: z.literal('busy') }),
+]);
+
+const slotRequest = z.object({ shard: count, command: slotCommand });
+const command = z.instanceof(Uint8Array).refine((bytes) => bytes.length >= COMMAND_HEAD_BYTES);
+/** A page, an install, or a page followed by an install. */
+const pageRequest = z.object({ shard: count, commands: z.array(command).min(1).max(2) });
+/** Change cursor: the leader and term that issued it (`by`), and a dirty-key sequence number (`note`). */
+const mark = z.object({ by: z.string().max(300), note: count });
+const copyRequest = z.object({
+  from: count,
+  to: count,
+  ...move,
+  since: mark.nullable(),
+  /** Older nodes omit these two. */
+  maxRate: z.number().min(1).nullable().default(null),
+  notesMax: count.nullable().default(null),
+  cursor: z.base64().nullish(),
+  throttled: z.boolean().optional(),
+  write_delay_ms: count.optional(),
+  timeout_ms: z.number(),
+});
+const cutoverRequest = z.object({
+  from: count,
+  to: count,
+  ...round,
+  since: mark,
+  max_pause_ms: z.number().positive(),
+});
+export type CopyRequest = z.infer<typeof copyRequest>;
+
+const scan = z.object({ cursor: z.base64().nullable(), keys: count, bytes: count, totalBytes: count });
+const copyResponse = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('copied'), records: count, bytes: count, mark, left: count, scan: scan.optional() }),
+  z.object({ kind: z.literal('refused'), answer: slotResponse }),
+]);
+const handedOver = z.object({ kind: z.literal('installed'), frozen, installed, pause_ms: z.number().nullable() });
+const refused = z.object({ kind: z.literal('refused'), shard: count, answer: slotResponse });
+const cutoverResponse: z.ZodType<CutoverResponse> = z.discriminatedUnion('kind', [
+  handedOver,
+  z.object({ kind: z.literal('late'), frozen, mark }),
+  z.object({ kind: z.literal('mismatch'), frozen, sums }),
+  refused,
+]);
+
+const members = z.array(z.object({ node: z.string(), replica: count })).readonly();
+const splitRequest = z.object({ from: count, to: count, ...move, members });
+const splitStepRequest = z.object({ step: z.enum(['prepare', 'start']), from: count, to: count, replica: count });
+const splitResponse: z.ZodType<SplitResponse> = z.discriminatedUnion('kind', [handedOver, refused]);
+
+const stats = z.array(z.object({ slot: count, keys: count, bytes: count }));
+
+function query<Kind extends string, Shape extends z.ZodRawShape, T>(kind: Kind, request: Shape, value: z.ZodType<T>) {
+  return defineLeaderMethod(Method.ShardQuery, z.object({ kind: z.literal(kind), shard: count, ...request }), value);
+}
+
+/** All of these are safe to retry. */
+export const shardMethods = {
+  slotCommand: defineLeaderMethod(Method.SlotCommand, slotRequest, slotResponse),
+  page: defineLeaderMethod(Method.Page, pageRequest, slotResponse),
+  copy: defineLeaderMethod(Method.Copy, copyRequest, copyResponse),
+  cutOver: defineLeaderMethod(Method.CutOver, cutoverRequest, cutoverResponse),
+  split: defineLeaderMethod(Method.Split, splitRequest, splitResponse),
+  /** Sent to every member. True once it is prepared for the split, or once its new `replica` has started. */
+  splitStep: defineMethod(Method.SplitStep, splitStepRequest, z.boolean()),
+  stats: query('stats', { slots }, stats),
+  purged: query('purged', { slots }, z.boolean()),
+  ready: query('ready', { level: count.optional() }, z.literal(true)),
+  /** Sent only by older nodes, and merely acknowledged: a replica compacts on its own after a purge. */
+  reclaim: query('reclaim', { run: z.string().max(200) }, z.literal(true)),
+  /** Appends a verification checkpoint and returns its index. Of several with one token, the first counts. */
+  mark: query('mark', { token: z.string().regex(/^[\x21-\x7e]{1,200}$/) }, count),
+  /** Broadcast to all nodes after a cutover; see `ShardMapCache.hintOwner`. */
+  ownershipHint: defineMethod(Method.OwnershipHint, z.object({ shard: count, slots, epoch: count }), z.literal(true)),
+};
+
+export type OwnershipHint = RequestOf<typeof shardMethods.ownershipHint>;

@@ -1,0 +1,365 @@
+/**
+ * Request/response calls between nodes over the peer transport. `serve` and `request` take a typed method; `handle` and
+ * `call` pass raw bytes and callbacks, for the hot path of forwarded reads and writes.
+ *
+ *   frame := version:u8(1) kind:u8 method:u8 session:u32le id:u32le body
+ *   kind  := 0 request | 1 reply | 2 error, with a UTF-8 message as its body
+ *
+ * The session is random per process, so that a late reply to a previous process cannot match a new call with the same
+ * id. Frames of an unknown kind are ignored: to a node that predates error frames, an error looks like a timeout.
+ */
+import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../../raft/index.js';
+import type { Span } from '../../api/tracing.js';
+import { type RpcTracing, unwrapRequest, wrapRequest } from './traced-call.js';
+import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
+import { withTimeout } from './waiting.js';
+
+const VERSION = 1;
+const Kind = { Request: 0, Reply: 1, Error: 2 } as const;
+const HEADER_BYTES = 11;
+const SWEEP_MS = 50;
+/** Larger replies (values, list pages) use their own lane, so that they cannot delay write replies on a slow link. */
+const SMALL_REPLY_BYTES = 16_384;
+const Lane = { Calls: 0, LargeReplies: 1 } as const;
+/** Limit on the replies queued for one disconnected peer, and on all requests queued during startup. */
+const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
+const MAX_ERROR_CHARS = 500;
+const METHODS: ReadonlySet<number> = new Set(Object.values(Method));
+
+/** Delay before retrying after an error reply. Errors return at once and tend to recur. */
+export const ERROR_BACKOFF_MS = 500;
+
+/** Only `unsent` guarantees that the request had no effect. The relay sends these objects to peers as they are. */
+type CallFailure =
+  | { readonly kind: 'unsent' }
+  /** The call timed out or the connection broke. */
+  | { readonly kind: 'lost' }
+  /** The handler threw, the method is unknown, or the request or response was invalid. */
+  | { readonly kind: 'error'; readonly message: string };
+
+export type CallResult = { readonly kind: 'reply'; readonly body: Buffer } | CallFailure;
+type Done = (result: CallResult) => void;
+type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallFailure;
+
+/** Sends a call through a third node. Returns null if the direct link should be used. */
+type Relay = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) => Promise<CallResult> | null;
+
+/** Completes a request. An `Error` is sent as an error reply. */
+export type Reply = (response: Uint8Array | Error) => void;
+export type Handler = (from: NodeId, body: Buffer, reply: Reply, span?: Span) => void;
+
+interface TypedHandler<Request = unknown, Response = unknown> {
+  readonly method: RpcMethod<Request, Response>;
+  run(request: Request, from: NodeId, span?: Span): Response | Promise<Response>;
+  encode(response: Response): Uint8Array;
+}
+
+interface EarlyRequest {
+  readonly from: NodeId;
+  readonly method: number;
+  readonly body: Buffer;
+  readonly reply: Reply;
+}
+
+interface PendingCall {
+  readonly to: NodeId;
+  readonly deadlineMs: number;
+  done: Done;
+}
+
+const UNSENT: CallFailure = { kind: 'unsent' };
+const LOST: CallFailure = { kind: 'lost' };
+const NOOP = (): void => {};
+
+export class Rpc {
+  readonly #transport: Transport;
+  readonly #clock: Clock;
+  readonly #onError: (error: unknown) => void;
+  readonly #tracing: RpcTracing;
+  readonly #handlers = new Map<number, Handler>();
+  readonly #typedHandlers = new Map<Method, TypedHandler[]>();
+  readonly #calls = new Map<number, PendingCall>();
+  /** Each direction has its own connection, so a request can arrive while the return connection is down. */
+  readonly #queuedReplies = new Map<NodeId, { readonly frames: Buffer[]; bytes: number }>();
+  readonly #connected = new Set<NodeId>();
+  /** Requests that arrived before their handler was registered: peers connect while a node still reads its disk. */
+  #early: EarlyRequest[] = [];
+  #earlyBytes = 0;
+  readonly #session: number;
+  #nextId = 1;
+  #sweeper: Timer | null = null;
+  #relay: Relay = () => null;
+  #closed = false;
+
+  /** @param onError receives the exceptions thrown by this node's handlers */
+  constructor(
+    transport: Transport,
+    clock: Clock,
+    random: Random,
+    onError: (error: unknown) => void,
+    tracing: RpcTracing = { level: () => 0 },
+  ) {
+    this.#session = Math.floor(random.next() * 2 ** 32) >>> 0;
+    this.#transport = transport;
+    this.#clock = clock;
+    this.#onError = onError;
+    this.#tracing = tracing;
+    this.handle(Method.Traced, (from, body, reply) => this.#dispatchTraced(from, body, reply));
+    transport.onFrame(Channel.Rpc, (from, frame) => this.#onFrame(from, frame));
+    transport.onPeer((peer, event) => {
+      if (event.kind === 'up') {
+        this.#connected.add(peer);
+        this.#flushReplies(peer);
+        return;
+      }
+      this.#connected.delete(peer);
+      this.#failCallsTo(peer);
+      // The peer's process has exited or was rejected, so nobody is waiting for these replies.
+      if (event.kind !== 'lost') this.#queuedReplies.delete(peer);
+    });
+  }
+
+  get self(): NodeId {
+    return this.#transport.self;
+  }
+
+  /** Registers the handler of a typed method. Pass `encode` to cache the encoding of large responses. */
+  serve<Request, Response>(
+    method: RpcMethod<Request, Response>,
+    run: NoInfer<(request: Request, from: NodeId, span?: Span) => Response | Promise<Response>>,
+    encode: NoInfer<(response: Response) => Uint8Array> = pack,
+  ): void {
+    const handlers = [...(this.#typedHandlers.get(method.id) ?? []), { method, run, encode } as TypedHandler];
+    this.#typedHandlers.set(method.id, handlers);
+    this.handle(method.id, (...request) => void this.#runTyped(handlers, ...request));
+  }
+
+  /** Calls a typed method. A request to this node goes straight to the handler, without encoding or validation. */
+  async request<Request, Response>(
+    to: NodeId,
+    method: RpcMethod<Request, Response>,
+    request: NoInfer<Request>,
+    timeoutMs: number,
+    span?: Span,
+  ): Promise<RpcResult<Response>> {
+    if (to === this.self) return withTimeout(this.#clock, this.#runLocal(method, request, span), timeoutMs, LOST);
+    const result = await new Promise<CallResult>((done) =>
+      this.call(to, method.id, pack(request), timeoutMs, done, span),
+    );
+    if (result.kind !== 'reply') return result;
+    const parsed = method.response.safeParse(unpack(result.body));
+    return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
+  }
+
+  /** Registers a raw handler. `body` shares memory with other frames: copy it to keep it. */
+  handle(method: Method, handler: Handler): void {
+    this.#handlers.set(method, handler);
+    const queued = this.#early.filter((request) => request.method === method);
+    if (queued.length === 0) return;
+    this.#early = this.#early.filter((request) => request.method !== method);
+    // Deferred because the handler's dependencies may still be under construction.
+    this.#clock.soon(() => {
+      for (const { from, body, reply } of queued) {
+        this.#earlyBytes -= body.length;
+        if (!this.#closed) this.#dispatch(from, method, body, reply);
+      }
+    });
+  }
+
+  /** Sends raw bytes to a peer. Calls `done` exactly once, never synchronously. `span` traces the call. */
+  call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done, span?: Span): void {
+    if (span !== undefined) return this.#callTraced(to, method, body, timeoutMs, done, span);
+    const relayed = this.#relay(to, method, body, timeoutMs);
+    if (relayed === null) this.#call(to, method, body, timeoutMs, done);
+    else void relayed.then(done);
+  }
+
+  /** Like `call`, but never uses the relay. */
+  callDirect(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number): Promise<CallResult> {
+    return new Promise((resolve) => this.#call(to, method, body, timeoutMs, resolve));
+  }
+
+  setRelay(relay: Relay): void {
+    this.#relay = relay;
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#sweeper?.cancel();
+    const calls = [...this.#calls.values()];
+    this.#calls.clear();
+    this.#queuedReplies.clear();
+    this.#early = [];
+    for (const call of calls) call.done(LOST);
+  }
+
+  #callTraced(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done, parent: Span): void {
+    const request = wrapRequest(this.#tracing, parent, to, method, body);
+    this.call(to, request.method, request.body, timeoutMs, (result) => {
+      request.span.end(result.kind === 'reply' ? {} : { 'error.type': result.kind });
+      done(result);
+    });
+  }
+
+  #call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done): void {
+    const id = this.#nextId;
+    this.#nextId = (this.#nextId + 1) >>> 0;
+    if (this.#closed || !this.#send(to, encodeFrame(Kind.Request, method, this.#session, id, body))) {
+      this.#clock.soon(() => done(UNSENT));
+      return;
+    }
+    this.#calls.set(id, { to, deadlineMs: this.#clock.monotonicMs() + timeoutMs, done });
+    this.#sweeper ??= this.#clock.after(SWEEP_MS, () => this.#sweep());
+  }
+
+  /** Heartbeats bypass the lanes, because queueing would distort clock samples and failure detection. */
+  #send(to: NodeId, frame: Buffer): boolean {
+    const lane = frame[1] === Kind.Reply && frame.length > SMALL_REPLY_BYTES ? Lane.LargeReplies : Lane.Calls;
+    return this.#transport.send(to, Channel.Rpc, frame, frame[2] === Method.Hello ? undefined : lane);
+  }
+
+  #onFrame(from: NodeId, frame: Buffer): void {
+    if (this.#closed || frame.length < HEADER_BYTES || frame[0] !== VERSION) return;
+    const kind = frame[1];
+    const method = frame[2]!;
+    const session = frame.readUInt32LE(3);
+    const id = frame.readUInt32LE(7);
+    const body = frame.subarray(HEADER_BYTES);
+    if (kind === Kind.Request) {
+      return this.#dispatch(from, method, body, (response) => {
+        if (!this.#closed) this.#reply(from, encodeResponse(method, session, id, response));
+      });
+    }
+    if (kind !== Kind.Reply && kind !== Kind.Error) return;
+    const call = this.#calls.get(id);
+    if (session !== this.#session || call?.to !== from) return;
+    this.#calls.delete(id);
+    const { done } = call;
+    // The Map's discarded hash tables reference the call until a major GC; do not let them retain the whole request.
+    call.done = NOOP;
+    done(kind === Kind.Reply ? { kind: 'reply', body } : { kind: 'error', message: body.toString() });
+  }
+
+  #dispatchTraced(from: NodeId, envelope: Buffer, reply: Reply): void {
+    const request = unwrapRequest(this.#tracing, from, envelope);
+    if (request === null) return reply(new Error('invalid request'));
+    const { method, body, span } = request;
+    const endAndReply: Reply = (response) => {
+      span?.end(response instanceof Error ? { 'error.type': 'error' } : {});
+      reply(response);
+    };
+    this.#dispatch(from, method, body, endAndReply, span);
+  }
+
+  #dispatch(from: NodeId, method: number, body: Buffer, reply: Reply, span?: Span): void {
+    const handler = this.#handlers.get(method);
+    if (handler === undefined) {
+      if (!METHODS.has(method)) return reply(new Error(`unknown method ${method}`));
+      return this.#queueEarly({ from, method, body, reply });
+    }
+    try {
+      handler(from, body, reply, span);
+    } catch (error) {
+      reply(new Error(this.#reportFailure(error)));
+    }
+  }
+
+  /** Runs the first of the handlers whose schema accepts the request. */
+  async #runTyped(handlers: readonly TypedHandler[], ...[from, body, reply, span]: Parameters<Handler>): Promise<void> {
+    try {
+      const request = unpack(body);
+      for (const { method, run, encode } of handlers) {
+        const parsed = method.request.safeParse(request);
+        if (parsed.success) return reply(encode(await run(parsed.data, from, span)));
+      }
+      reply(new Error('invalid request'));
+    } catch (error) {
+      reply(new Error(this.#reportFailure(error)));
+    }
+  }
+
+  async #runLocal<Response>(
+    method: RpcMethod<unknown, Response>,
+    request: unknown,
+    span?: Span,
+  ): Promise<RpcResult<Response>> {
+    const handler = this.#typedHandlers.get(method.id)?.find((candidate) => candidate.method === method);
+    if (handler === undefined) return UNSENT;
+    try {
+      return { kind: 'reply', value: (await handler.run(request, this.self, span)) as Response };
+    } catch (error) {
+      return { kind: 'error', message: this.#reportFailure(error) };
+    }
+  }
+
+  /** Reports a handler's exception on this node and returns the message for the caller. */
+  #reportFailure(error: unknown): string {
+    this.#onError(error);
+    return `handler failed: ${error instanceof Error ? error.message : String(error)}`.slice(0, MAX_ERROR_CHARS);
+  }
+
+  /** Heartbeats are dropped instead: they carry the time and are repeated anyway. */
+  #queueEarly(request: EarlyRequest): void {
+    const { method, body } = request;
+    if (method === Method.Hello || this.#earlyBytes + body.length > MAX_QUEUED_BYTES) return;
+    this.#early.push({ ...request, body: Buffer.from(body) });
+    this.#earlyBytes += body.length;
+  }
+
+  #reply(to: NodeId, frame: Buffer): void {
+    if (this.#send(to, frame)) return;
+    if (this.#connected.has(to)) {
+      // The send queue is full. Drop a large reply, but let a small one, which may acknowledge a write, skip the lanes.
+      if (frame.length <= SMALL_REPLY_BYTES) this.#transport.send(to, Channel.Rpc, frame);
+      return;
+    }
+    const queue = this.#queuedReplies.get(to) ?? { frames: [], bytes: 0 };
+    if (queue.bytes + frame.length > MAX_QUEUED_BYTES) return;
+    queue.frames.push(frame);
+    queue.bytes += frame.length;
+    this.#queuedReplies.set(to, queue);
+  }
+
+  #flushReplies(peer: NodeId): void {
+    const queue = this.#queuedReplies.get(peer);
+    this.#queuedReplies.delete(peer);
+    for (const frame of queue?.frames ?? []) this.#send(peer, frame);
+  }
+
+  /** One timer serves all calls, so a timeout may fire up to `SWEEP_MS` late. */
+  #sweep(): void {
+    this.#sweeper = null;
+    const now = this.#clock.monotonicMs();
+    for (const [id, call] of this.#calls) {
+      if (call.deadlineMs > now) continue;
+      this.#calls.delete(id);
+      call.done(LOST);
+    }
+    if (this.#calls.size > 0 && !this.#closed) this.#sweeper = this.#clock.after(SWEEP_MS, () => this.#sweep());
+  }
+
+  #failCallsTo(peer: NodeId): void {
+    // Iterate over a copy: a retry issued from `done` must not fail with the old connection.
+    for (const [id, call] of [...this.#calls]) {
+      if (call.to !== peer || !this.#calls.delete(id)) continue;
+      call.done(LOST);
+    }
+  }
+}
+
+function encodeResponse(method: number, session: number, id: number, response: Uint8Array | Error): Buffer {
+  return response instanceof Error
+    ? encodeFrame(Kind.Error, method, session, id, Buffer.from(response.message))
+    : encodeFrame(Kind.Reply, method, session, id, response);
+}
+
+function encodeFrame(kind: number, method: number, session: number, id: number, body: Uint8Array): Buffer {
+  const frame = Buffer.allocUnsafe(HEADER_BYTES + body.length);
+  frame[0] = VERSION;
+  frame[1] = kind;
+  frame[2] = method;
+  frame.writeUInt32LE(session, 3);
+  frame.writeUInt32LE(id, 7);
+  frame.set(body, HEADER_BYTES);
+  return frame;
+}

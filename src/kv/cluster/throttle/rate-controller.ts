@@ -1,0 +1,223 @@
+/**
+ * Sets the rate of a node's background work so that less than 1% of the cluster's requests miss a latency target, which
+ * is a multiple of the p99 at rest. Nodes exchange their observations in heartbeats, because work on one node delays
+ * the clients of others. See docs/design/throttle.md.
+ */
+import * as z from 'zod';
+import type { Clock, NodeId, Timer } from '../../../raft/index.js';
+import { Baseline, LatencyHistogram } from './baseline.js';
+
+/** Ticks are numbered by the cluster's time, so they coincide on all nodes. */
+const TICK_MS = 250;
+/** The interval between heartbeats. */
+const WINDOW_TICKS = 4;
+/** By this age, every peer has reported on a tick. */
+const REPORTED_TICKS = WINDOW_TICKS + 2;
+const HISTORY_TICKS = 2 * WINDOW_TICKS;
+const PROBE_PERIOD_TICKS = 40;
+const PROBE_TICKS = 4;
+
+/** The share of requests that may miss the target. Below 1%, to leave room for overshoot. */
+const SLOW_BUDGET = 0.006;
+/** Allows for the error of the baseline. */
+const MARGIN = 0.9;
+/** Smaller latencies are dominated by the network and the client, which a node cannot observe. */
+const MIN_TARGET_MS = 2;
+/** Above this utilization of the event loop, requests wait in socket buffers, where their latency is not measured. */
+const SATURATED = 0.9;
+/** The relative growth of the rate in a tick without slow requests. */
+const GAIN = 0.03;
+/** Limits the decrease, as a multiple of `GAIN`, because a stall may have nothing to do with the work. */
+const MAX_DECREASE = 2.5;
+/** Until an excess of slow requests has been made up for, the rate grows more slowly. */
+const OVERDRAWN_SPEED = 1 / 3;
+const MAX_OVERDRAFT_TICKS = 120;
+/** With fewer elevated requests than this, the target is far away and that caution is not needed. */
+const CALM_SHARE = 0.01;
+/** The rate does not grow beyond this multiple of the work done, since nothing shows that it would be harmless. */
+const MAX_HEADROOM = 1.5;
+const INITIAL_RATE = 4 * 1024 * 1024;
+
+export interface ThrottleSettings {
+  /** The guaranteed cost per second. */
+  readonly minRateBytes: number;
+  /** The target as a percentage of the p99 at rest. */
+  readonly latencyPercent: number;
+}
+
+/** Part of the peer protocol. */
+export const throttleReportSchema = z.object({
+  /** The sender's client requests in the last second, and how many of them missed its target. */
+  requests: z.number().min(0),
+  slow: z.number().min(0),
+  /** Those that took more than half of the target. */
+  elevated: z.number().min(0),
+  /** The recent ticks in which the sender did background work. */
+  worked: z.array(z.int()).max(64),
+});
+export type ThrottleReport = z.infer<typeof throttleReportSchema>;
+
+interface RateControllerOptions {
+  readonly clock: Clock;
+  readonly settings: ThrottleSettings;
+  /** A time on which all nodes agree. */
+  readonly clusterMs: () => number;
+  /** Total time that the event loop has been busy. */
+  readonly busyMs: () => number;
+  /** A cutover or split is not charged, but the node is not at rest either. */
+  readonly isCuttingOver: () => boolean;
+}
+
+interface Tick {
+  readonly number: number;
+  readonly startedMs: number;
+  readonly busyAtStartMs: number;
+  readonly latencies: LatencyHistogram;
+  slow: number;
+  elevated: number;
+  cost: number;
+  /** No node is known to have done background work. */
+  isQuiet: boolean;
+}
+
+const sum = <T>(items: readonly T[], value: (item: T) => number): number =>
+  items.reduce((total, item) => total + value(item), 0);
+
+export class RateController {
+  /** Above the setting, to make up for probes. */
+  readonly minRate: number;
+  /** True while all nodes pause their work to measure the latency at rest. */
+  isProbing = false;
+  /** Null until clients of this node have been observed at rest. */
+  targetMs: number | null = null;
+  readonly #options: RateControllerOptions;
+  readonly #baseline = new Baseline();
+  readonly #reports = new Map<NodeId, ThrottleReport & { readonly receivedMs: number }>();
+  /** Newest first, starting with the current one. */
+  #ticks: Tick[];
+  #ticksSinceRest = 0;
+  /** Slow requests beyond the budget, in multiples of one tick's budget. */
+  #overdraftTicks = 0;
+  #hasClients = false;
+  #rate: number;
+  #timer: Timer | null = null;
+
+  constructor(options: RateControllerOptions) {
+    this.#options = options;
+    this.minRate = options.settings.minRateBytes / (1 - PROBE_TICKS / PROBE_PERIOD_TICKS);
+    this.#rate = Math.max(this.minRate, INITIAL_RATE);
+    this.#ticks = [this.#newTick()];
+  }
+
+  /** Cost per second. Infinite while the cluster has no clients. */
+  get rate(): number {
+    return this.#hasClients ? this.#rate : Number.POSITIVE_INFINITY;
+  }
+
+  start(): void {
+    const { clock, clusterMs } = this.#options;
+    const delayMs = (this.#ticks[0]!.number + 1) * TICK_MS - clusterMs();
+    this.#timer = clock.after(Math.min(Math.max(0, delayMs), 2 * TICK_MS), () => {
+      this.#tick();
+      this.start();
+    });
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    this.isProbing = false;
+  }
+
+  /** Records a completed request of one of this node's clients. */
+  recordRequest(latencyMs: number): void {
+    const tick = this.#ticks[0]!;
+    this.#hasClients = true;
+    tick.latencies.record(latencyMs);
+    // Without a target, a request neither raises nor lowers the rate.
+    if (this.targetMs === null) tick.slow += SLOW_BUDGET;
+    else if (latencyMs > this.targetMs) tick.slow++;
+    if (latencyMs > (this.targetMs ?? 0) / 2) tick.elevated++;
+  }
+
+  recordWork(cost: number): void {
+    const tick = this.#ticks[0]!;
+    tick.cost += cost;
+    tick.isQuiet = false;
+  }
+
+  report(): ThrottleReport {
+    const window = this.#window();
+    return {
+      requests: sum(window, ({ latencies }) => latencies.total),
+      slow: sum(window, ({ slow }) => slow),
+      elevated: sum(window, ({ elevated }) => elevated),
+      worked: this.#ticks.filter(({ cost }) => cost > 0).map(({ number }) => number),
+    };
+  }
+
+  onReport(from: NodeId, report: ThrottleReport): void {
+    this.#reports.set(from, { ...report, receivedMs: this.#options.clock.monotonicMs() });
+    for (const tick of this.#ticks) if (report.worked.includes(tick.number)) tick.isQuiet = false;
+  }
+
+  #window(): Tick[] {
+    return this.#ticks.slice(1, 1 + WINDOW_TICKS);
+  }
+
+  #newTick(): Tick {
+    const { clock, clusterMs, busyMs } = this.#options;
+    return {
+      number: Math.round(clusterMs() / TICK_MS),
+      startedMs: clock.monotonicMs(),
+      busyAtStartMs: busyMs(),
+      latencies: new LatencyHistogram(),
+      slow: 0,
+      elevated: 0,
+      cost: 0,
+      isQuiet: true,
+    };
+  }
+
+  #tick(): void {
+    if (this.#options.isCuttingOver()) this.recordWork(1);
+    const now = this.#newTick();
+    this.#ticks = [now, ...this.#ticks.slice(0, HISTORY_TICKS)];
+    for (const [node, { receivedMs }] of this.#reports) {
+      if (now.startedMs - receivedMs > HISTORY_TICKS * TICK_MS) this.#reports.delete(node);
+    }
+    const reports = [this.report(), ...this.#reports.values()];
+    this.#hasClients = reports.some(({ requests }) => requests > 0);
+    if (this.#hasClients && !this.isProbing) this.#adjustRate(reports, now);
+    this.#updateTarget(now.startedMs);
+    const isStale = this.#ticksSinceRest > PROBE_PERIOD_TICKS / 2;
+    this.isProbing = this.#hasClients && isStale && now.number % PROBE_PERIOD_TICKS < PROBE_TICKS;
+  }
+
+  #adjustRate(reports: readonly ThrottleReport[], now: Tick): void {
+    const shareOf = (count: 'slow' | 'elevated'): number =>
+      sum(reports, (report) => report[count]) / sum(reports, ({ requests }) => requests);
+    const window = this.#window();
+    const { startedMs, busyAtStartMs } = window.at(-1)!;
+    const isSaturated = now.busyAtStartMs - busyAtStartMs > SATURATED * (now.startedMs - startedMs);
+    const error = isSaturated ? -MAX_DECREASE : 1 - shareOf('slow') / SLOW_BUDGET;
+    this.#overdraftTicks = Math.min(MAX_OVERDRAFT_TICKS, Math.max(0, this.#overdraftTicks - error));
+    const peakRate = (1_000 * Math.max(...window.map(({ cost }) => cost))) / TICK_MS;
+    // A trickle of work does not explain slow requests, and must not lower the rate for the next job.
+    if (error > 0 ? this.#rate > MAX_HEADROOM * peakRate : peakRate < this.minRate / 2) return;
+    const speed = this.#overdraftTicks > 0 && shareOf('elevated') >= CALM_SHARE ? OVERDRAWN_SPEED : 1;
+    const change = error > 0 ? error * speed : Math.max(-MAX_DECREASE, error);
+    this.#rate = Math.max(this.minRate, this.#rate * Math.exp(GAIN * change));
+  }
+
+  #updateTarget(nowMs: number): void {
+    const [tick, previous] = this.#ticks.slice(REPORTED_TICKS);
+    this.#ticksSinceRest++;
+    // Work that was admitted in the previous tick may still have been running.
+    if (!tick?.isQuiet || !previous?.isQuiet) return;
+    this.#ticksSinceRest = 0;
+    this.#baseline.add(tick.latencies, nowMs);
+    const { p99Ms } = this.#baseline;
+    if (p99Ms !== null)
+      this.targetMs = Math.max(MIN_TARGET_MS, (MARGIN * p99Ms * this.#options.settings.latencyPercent) / 100);
+  }
+}

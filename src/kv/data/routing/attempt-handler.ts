@@ -1,0 +1,236 @@
+/**
+ * Decides what follows an attempt: an outcome, or a retry. A write is retried only after a definite rejection or if it
+ * has an idempotency key.
+ */
+import { SlotState, shardName } from '../../../shardctrl/index.js';
+import type { ApiError } from '../../api/index.js';
+import { notANumber } from '../../api/result.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
+import type { LeaderCache } from '../../cluster/map/leader-cache.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
+import { encodePositions, positionOf } from '../../cluster/replica/session-position.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { type CallResult, ERROR_BACKOFF_MS } from '../../cluster/rpc/rpc.js';
+import {
+  type Blocked,
+  decodeLookup,
+  decodeResult,
+  isWriteResult,
+  type KvResult,
+  type LookupResult,
+  type NotServing,
+} from '../../storage/store/index.js';
+import type { Attempt, AttemptOwner } from './attempt.js';
+import { decodeForwardReply, type ForwardReply } from './forward-codec.js';
+import type { LeaderSearch } from './leader-search.js';
+import type { Operation, WaitReason } from './operation.js';
+import { foundOutcome, txnOutcome, writeOutcome } from './outcomes.js';
+import type { PendingOperations } from './pending-operations.js';
+
+const IDEMPOTENCY_CONFLICT = 'the Idempotency-Key was used for another request on this key within the last 10 minutes';
+
+/** Rejections that a timeout error reports. All others are reported as `no_leader`. */
+const WAIT_REASONS = ['overloaded', 'disk_full', 'clock_unsynced', 'too_stale', 'locked'] as const;
+
+/** Rejections that come from the leader. Dropping it from the cache would resend pending writes while it is busy. */
+const LEADER_REJECTIONS: readonly Rejection[] = ['overloaded', 'disk_full', 'clock_unsynced', 'transferring', 'locked'];
+
+const PHASES: Readonly<Record<number, string>> = {
+  [SlotState.None]: 'not_owned',
+  [SlotState.Own]: 'owned',
+  [SlotState.Exporting]: 'exporting',
+  [SlotState.Frozen]: 'frozen',
+  [SlotState.Purging]: 'moved',
+  [SlotState.Importing]: 'importing',
+};
+
+export interface AttemptHandlerOptions {
+  readonly maps: ShardMapCache;
+  readonly leaders: LeaderCache;
+  readonly clusterClock: ClusterClock;
+  readonly executor: LocalExecutor;
+}
+
+export class AttemptHandler implements AttemptOwner {
+  readonly #options: AttemptHandlerOptions;
+  readonly #pending: PendingOperations;
+  readonly #search: LeaderSearch;
+
+  constructor(options: AttemptHandlerOptions, pending: PendingOperations, search: LeaderSearch) {
+    this.#options = options;
+    this.#pending = pending;
+    this.#search = search;
+  }
+
+  onReadReady(attempt: Attempt): void {
+    const { operation, shard } = attempt;
+    if (operation.finished) return;
+    const replica = this.#options.leaders.localReplica(shard);
+    if (replica === undefined) return this.onRejected(attempt, 'not_leader');
+    if (operation.batch?.overflow) return this.#pending.finish(operation, operation.batch.overflow);
+    operation.context.session?.observe(positionOf(replica, this.#options.maps));
+    const result = this.#options.executor.lookup(replica, operation.slot, operation.request.key);
+    this.#onLookup(attempt, result, kvMachineOf(replica).clockMs);
+  }
+
+  /** Handles the end of a forwarded attempt. */
+  onCallResult(attempt: Attempt, result: CallResult): void {
+    // Record this even if the operation has finished, so that later ones avoid the node.
+    if (result.kind !== 'reply') this.#search.onFailure(attempt.shard, attempt.to, result.kind === 'unsent');
+    if (attempt.operation.finished) return;
+    if (result.kind === 'reply') return this.#onReply(attempt, decodeForwardReply(result.body));
+    if (result.kind === 'unsent') this.onRejected(attempt, 'not_leader');
+    else if (result.kind === 'error') this.#onErrorReply(attempt, result.message);
+    else this.onUnknown(attempt);
+  }
+
+  /** The peer's handler may have failed after proposing, so the outcome of a write is unknown. */
+  #onErrorReply(attempt: Attempt, message: string): void {
+    const { operation, shard, to } = attempt;
+    if (operation.isIdempotent) this.#pending.backOff(attempt, { kind: 'unreachable', shard }, ERROR_BACKOFF_MS);
+    else operation.abandon(this.#options.maps.epoch, `${to} returned an error (${message})`);
+  }
+
+  #onReply(attempt: Attempt, reply: ForwardReply): void {
+    const { operation, shard, to } = attempt;
+    if (reply.kind === 'unknown') return this.onUnknown(attempt);
+    if (reply.kind === 'result') operation.context.session?.observe(reply.position);
+    if (reply.kind === 'rejected') {
+      const redirect = this.#search.onRejection(shard, to, LEADER_REJECTIONS.includes(reply.reason), reply.leader);
+      // Follow only the first redirects at once: two nodes may name each other.
+      const mayFollow = operation.attempt < 3 || (redirect === 'unverified' && operation.isWrite);
+      this.onRejected(attempt, reply.reason, redirect !== 'none' && mayFollow);
+    } else if (operation.isWrite) {
+      this.#search.onSuccess(shard, to);
+      const result = decodeResult(reply.body);
+      if (result.kind === 'undecodable') this.onUnknown(attempt);
+      else this.onApplied(attempt, result);
+    } else {
+      const found = decodeLookup(reply.body);
+      if (found.kind === 'undecodable') this.onUnknown(attempt);
+      else this.#onLookup(attempt, found, reply.clockMs);
+    }
+  }
+
+  onApplied(attempt: Attempt, result: KvResult): void {
+    const { operation, replica } = attempt;
+    const { maps, executor } = this.#options;
+    if (replica !== undefined) {
+      executor.recordWrite(operation.slot, operation.command!, result);
+      operation.context.session?.observe(positionOf(replica, maps));
+    }
+    if (operation.finished) return;
+    if (result.kind === 'not_a_number') return this.#reject(operation, notANumber(shardName(attempt.shard)));
+    if (isWriteResult(result)) return this.#pending.finish(operation, writeOutcome(result, attempt.shard));
+    switch (result.kind) {
+      case 'committed':
+        operation.context.session?.observe(encodePositions(result.positions, maps));
+        return this.#pending.finish(operation, txnOutcome(result));
+      case 'txn_invalid':
+        return this.#reject(operation, { code: result.code, detail: result.detail });
+      case 'blocked':
+        return this.#onBlocked(attempt, result);
+      case 'conflict':
+        return this.#fail(operation, 'conflict', IDEMPOTENCY_CONFLICT);
+      case 'not_serving':
+        operation.maybeApplied--;
+        if (attempt.current) this.#onNotServing(operation, result);
+        return;
+      case 'malformed':
+        return this.#fail(operation, 'internal', `the shard could not decode the command: ${result.detail}`);
+      default:
+        return this.#fail(operation, 'internal', `unexpected result from the shard: ${result.kind}`);
+    }
+  }
+
+  #onBlocked(attempt: Attempt, { cause, shard = attempt.shard, slot = attempt.operation.slot }: Blocked): void {
+    const { operation } = attempt;
+    operation.maybeApplied--;
+    const reason: WaitReason =
+      cause === 'slot_moving' ? { kind: cause, shard, slot, phase: 'not_served', move: 0 } : { kind: cause, shard };
+    // An attempt that is still waiting at the deadline would turn a definite failure into an unknown outcome.
+    this.#pending.retryIfTimeAllows(attempt, reason);
+  }
+
+  /** @param clockMs the replicated clock of the replica that was read */
+  #onLookup(attempt: Attempt, result: LookupResult, clockMs: number): void {
+    const { operation, shard, current } = attempt;
+    switch (result.kind) {
+      case 'found': {
+        const { expires_ms: expiresMs } = result.record;
+        // Wait for the deletion to commit. Reporting the key as missing could contradict a node with a slower clock.
+        if (this.#isOverdue(operation, expiresMs)) return this.#pending.retryLater(attempt, { kind: 'overdue', shard });
+        const expiresInMs = expiresMs === 0 ? null : this.#expiresInMs(expiresMs, clockMs);
+        return this.#pending.finish(operation, foundOutcome(result.record, expiresInMs, shard));
+      }
+      case 'missing':
+        return this.#pending.finish(operation, { kind: 'missing', shard: shardName(shard) });
+      case 'not_serving':
+        if (current) this.#onNotServing(operation, result);
+        return;
+    }
+  }
+
+  /** True if the key is overdue for expiry. Always false for stale reads. */
+  #isOverdue({ request }: Operation, expiresMs: number): boolean {
+    return request.kind === 'get' && request.consistency !== 'stale' && this.#options.clusterClock.isOverdue(expiresMs);
+  }
+
+  #expiresInMs(expiresMs: number, clockMs: number): number {
+    return Math.max(1, Math.ceil(expiresMs - Math.max(clockMs, this.#options.clusterClock.nowMs())));
+  }
+
+  #onNotServing(operation: Operation, result: NotServing): void {
+    operation.inFlight = false;
+    const { shard, slot } = operation;
+    const { maps } = this.#options;
+    if (maps.restoreError !== null) return operation.reject(maps.epoch, maps.restoreError);
+    // A replica that is still importing may only be lagging, so the ownership hint stays.
+    if (result.state !== SlotState.Importing) maps.dropHint(slot, shard);
+    // A newer map may have arrived during the attempt.
+    if (maps.ownerOf(slot) !== shard) return this.#pending.attemptNow(operation);
+    if (operation.context.noForward && result.state === SlotState.None) {
+      return operation.wrongShard(maps.epoch, this.#search.remoteLeader(shard));
+    }
+    const phase = PHASES[result.state] ?? 'unknown';
+    this.#pending.wait(operation, { kind: 'slot_moving', shard, phase, move: result.move });
+  }
+
+  onRejected(attempt: Attempt, reason: Rejection, retryNow = false): void {
+    const { operation, shard } = attempt;
+    if (operation.finished) return;
+    if (operation.isWrite) operation.maybeApplied--;
+    if (!attempt.current) return;
+    const kind = WAIT_REASONS.find((known) => known === reason) ?? 'no_leader';
+    if (retryNow && kind === 'no_leader') {
+      operation.inFlight = false;
+      return this.#pending.attemptNow(operation);
+    }
+    this.#pending.retryLater(attempt, { kind, shard });
+  }
+
+  onUnknown(attempt: Attempt): void {
+    const { operation, shard } = attempt;
+    if (operation.finished) return;
+    if (operation.isIdempotent) return this.#pending.retryLater(attempt, { kind: 'no_leader', shard });
+    const detail = `shard ${shardName(shard)} lost its leader or connection: the write may have been applied`;
+    this.#fail(operation, 'outcome_unknown', detail);
+  }
+
+  /** Fails the operation after the shard has rejected an attempt. */
+  #reject(operation: Operation, error: ApiError): void {
+    operation.maybeApplied--;
+    operation.reject(this.#options.maps.epoch, error);
+  }
+
+  #fail(operation: Operation, code: 'conflict' | 'internal' | 'outcome_unknown', detail: string): void {
+    operation.fail({
+      code,
+      detail,
+      shard: shardName(operation.shard),
+      slot: operation.slot,
+      epoch: this.#options.maps.epoch,
+    });
+  }
+}

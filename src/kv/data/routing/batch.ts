@@ -1,0 +1,92 @@
+/**
+ * Runs a batch as independent router operations, so that each is retried under the same rules as a single request.
+ * Operations on one key run one after another; all others start together and share messages and log writes.
+ */
+import type { Clock } from '../../../raft/index.js';
+import { ERRORS } from '../../api/errors.js';
+import type { KvOutcome, KvRequest, RequestContext } from '../../api/index.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { BATCH_READ_BYTES, Bundler } from './bundle.js';
+import type { SharedBatch } from './operation.js';
+import type { Router } from './router.js';
+
+interface BatchOptions {
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly router: Pick<Router, 'execute'>;
+  readonly rpc: Pick<Rpc, 'call'>;
+  readonly maps: Pick<ShardMapCache, 'level'>;
+}
+
+const notAttempted = (cause: string): KvOutcome => ({
+  kind: 'failed',
+  error: { code: 'unavailable', detail: `not attempted: ${cause}` },
+});
+const BLOCKED = notAttempted('an earlier operation on this key did not complete');
+const TIMED_OUT = notAttempted('earlier operations on this key used up the timeout');
+const OVERFLOW: KvOutcome = {
+  kind: 'failed',
+  error: {
+    code: 'overloaded',
+    detail: `the batch has read ${BATCH_READ_BYTES} bytes; read this key in another request`,
+  },
+};
+
+/** True if the operation may still be applied, by itself or through a retry. Later ones must not overtake it. */
+const isUnsettled = (outcome: KvOutcome): boolean =>
+  outcome.kind === 'failed' && (ERRORS[outcome.error.code].retryable || outcome.error.code === 'outcome_unknown');
+
+/** Returns the positions of the requests, grouped by key. */
+function positionsByKey(requests: readonly KvRequest[]): number[][] {
+  const groups = new Map<string, number[]>();
+  for (const [position, { key }] of requests.entries()) {
+    const name = key.toString('latin1');
+    const group = groups.get(name);
+    if (group === undefined) groups.set(name, [position]);
+    else group.push(position);
+  }
+  return [...groups.values()];
+}
+
+/** Resolves to one outcome per request, within the timeout of `context`. */
+export async function runBatch(
+  { clock, router, rpc, maps }: BatchOptions,
+  requests: readonly KvRequest[],
+  context: RequestContext,
+): Promise<KvOutcome[]> {
+  const deadlineMs = clock.monotonicMs() + context.timeoutMs;
+  const outcomes = requests.map(() => BLOCKED);
+  const batch: SharedBatch = { bundler: new Bundler(rpc, maps, context.span), overflow: null };
+  let readBytes = 0;
+
+  function withinLimit(outcome: KvOutcome): KvOutcome {
+    if (outcome.kind !== 'found') return outcome;
+    if (batch.overflow !== null) return batch.overflow;
+    readBytes += outcome.value.length;
+    if (readBytes >= BATCH_READ_BYTES) batch.overflow = OVERFLOW;
+    return outcome;
+  }
+
+  const run = (request: KvRequest, within: RequestContext): Promise<KvOutcome> =>
+    new Promise((resolve) => router.execute(request, within, (outcome) => resolve(withinLimit(outcome)), batch));
+
+  async function runSuccessor(request: KvRequest): Promise<KvOutcome> {
+    const timeoutMs = Math.ceil(deadlineMs - clock.monotonicMs());
+    if (timeoutMs <= 0) return TIMED_OUT;
+    // A stale read could miss the effect of its predecessor.
+    const isStale = request.kind === 'get' && request.consistency === 'stale';
+    return run(isStale ? { ...request, consistency: 'linearizable' } : request, { ...context, timeoutMs });
+  }
+
+  async function runInOrder(positions: readonly number[]): Promise<void> {
+    for (const position of positions) {
+      const request = requests[position]!;
+      const outcome = await (position === positions[0] ? run(request, context) : runSuccessor(request));
+      outcomes[position] = outcome;
+      if (isUnsettled(outcome)) return;
+    }
+  }
+
+  await Promise.all(positionsByKey(requests).map(runInOrder));
+  return outcomes;
+}

@@ -1,0 +1,110 @@
+/**
+ * Carries the forwarded operations of a batch in one call per shard: one for its writes and one for its reads, whose
+ * replies may be large. The parts are ordinary requests and replies (see forward-codec.ts), each with its own outcome.
+ *
+ *   request, reply := (length:u32le part)+
+ */
+import type { GroupId, NodeId } from '../../../raft/index.js';
+import type { Span } from '../../api/tracing.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.js';
+import { Method } from '../../cluster/rpc/typed-rpc.js';
+import { UNKNOWN_REPLY } from './forward-codec.js';
+
+/** A batch stops reading once its values reach this size. */
+export const BATCH_READ_BYTES = 4 * 1_048_576;
+/** Below this feature level, peers may not know the bundle methods. */
+const BUNDLE_LEVEL = 1;
+
+function encodeParts(parts: readonly Uint8Array[]): Buffer {
+  const bytes = Buffer.allocUnsafe(parts.reduce((sum, part) => sum + 4 + part.length, 0));
+  let at = 0;
+  for (const part of parts) {
+    bytes.set(part, bytes.writeUInt32LE(part.length, at));
+    at += 4 + part.length;
+  }
+  return bytes;
+}
+
+/** Returns views into `bytes`, or none if it is malformed. */
+function decodeParts(bytes: Buffer): Buffer[] {
+  const parts: Buffer[] = [];
+  let at = 0;
+  while (at + 4 <= bytes.length) {
+    const end = at + 4 + bytes.readUInt32LE(at);
+    parts.push(bytes.subarray(at + 4, end));
+    at = end;
+  }
+  return at === bytes.length ? parts : [];
+}
+
+/** Returns a handler that runs each part and replies once all have. `isFull` tells a read to skip its lookup. */
+export function bundleHandler(
+  run: (part: Buffer, reply: Reply, span: Span | undefined, isFull: () => boolean) => void,
+): Handler {
+  return (_from, body, reply, span) => {
+    const parts = decodeParts(body);
+    if (parts.length === 0) return reply(new Error('invalid request'));
+    const replies: Uint8Array[] = parts.map(() => UNKNOWN_REPLY);
+    let pending = parts.length;
+    let replyBytes = 0;
+    const isFull = (): boolean => replyBytes >= BATCH_READ_BYTES;
+    for (const [i, part] of parts.entries()) {
+      const collect: Reply = (response) => {
+        if (!(response instanceof Error)) replies[i] = response;
+        replyBytes += replies[i]!.length;
+        if (--pending === 0) reply(encodeParts(replies));
+      };
+      run(part, collect, span, isFull);
+    }
+  };
+}
+
+interface ForwardedCall {
+  readonly to: NodeId;
+  readonly shard: GroupId;
+  /** `Write` or `Get`. */
+  readonly method: Method;
+  readonly body: Buffer;
+  readonly timeoutMs: number;
+  readonly done: (result: CallResult) => void;
+}
+
+/** Collects the calls that one batch makes during the current event. They have the same deadline. */
+export class Bundler {
+  readonly #rpc: Pick<Rpc, 'call'>;
+  readonly #maps: Pick<ShardMapCache, 'level'>;
+  readonly #span: Span | undefined;
+  readonly #bundles = new Map<string, ForwardedCall[]>();
+
+  constructor(rpc: Pick<Rpc, 'call'>, maps: Pick<ShardMapCache, 'level'>, span?: Span) {
+    this.#rpc = rpc;
+    this.#maps = maps;
+    this.#span = span;
+  }
+
+  add(call: ForwardedCall): void {
+    const { to, shard, method, body, timeoutMs, done } = call;
+    if (this.#maps.level < BUNDLE_LEVEL) return this.#rpc.call(to, method, body, timeoutMs, done, this.#span);
+    if (this.#bundles.size === 0) void Promise.resolve().then(() => this.#flush());
+    const name = `${to} ${shard} ${method}`;
+    const bundle = this.#bundles.get(name);
+    if (bundle === undefined) this.#bundles.set(name, [call]);
+    else bundle.push(call);
+  }
+
+  #flush(): void {
+    for (const calls of this.#bundles.values()) {
+      const { to, method, timeoutMs } = calls[0]!;
+      const bundleMethod = method === Method.Write ? Method.WriteBundle : Method.GetBundle;
+      const complete = (result: CallResult): void => {
+        const replies = result.kind === 'reply' ? decodeParts(result.body) : null;
+        for (const [i, { done }] of calls.entries()) {
+          done(replies === null ? result : { kind: 'reply', body: replies[i] ?? UNKNOWN_REPLY });
+        }
+      };
+      this.#rpc.call(to, bundleMethod, encodeParts(calls.map(({ body }) => body)), timeoutMs, complete, this.#span);
+    }
+    this.#bundles.clear();
+  }
+}

@@ -1,0 +1,32 @@
+/** Deletes the first keys of a range: lists them, then deletes them in a batch. */
+import type { Clock } from '../../../raft/index.js';
+import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
+import type { DeleteRangeOutcome, KeyRange, KvRequest, KvService, RequestContext } from '../../api/index.js';
+
+const LIST_KEYS = { kind: 'list', keysOnly: true, consistency: 'linearizable', maxStalenessMs: null } as const;
+
+export async function deleteRange(
+  kv: Pick<KvService, 'list' | 'batch'>,
+  clock: Pick<Clock, 'monotonicMs'>,
+  { start, end }: KeyRange,
+  context: RequestContext,
+): Promise<DeleteRangeOutcome> {
+  const deadlineMs = clock.monotonicMs() + context.timeoutMs;
+  const remaining = () => ({ ...context, noForward: false, timeoutMs: Math.ceil(deadlineMs - clock.monotonicMs()) });
+  let deletes: KvRequest[] = [];
+  let next: Buffer | null = start;
+  // A page may be empty before the end of the range. The client has no cursor, so stopping there would never progress.
+  while (next !== null && deletes.length === 0) {
+    const page = await kv.list({ ...LIST_KEYS, start: next, end, limit: BATCH_OPS_MAX }, remaining());
+    if (page.kind === 'failed') return page;
+    deletes = page.items.map(({ key }) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency: null }));
+    next = page.next;
+  }
+  const outcomes = await kv.batch(deletes, remaining());
+  const count = outcomes.filter(({ kind }) => kind === 'deleted').length;
+  const failures = outcomes.filter((outcome) => outcome.kind === 'failed');
+  const unknown = failures.find(({ error }) => error.code === 'outcome_unknown');
+  // Every other error promises that nothing was applied.
+  const failure = unknown ?? (count === 0 ? failures[0] : undefined);
+  return failure ?? { kind: 'deleted', count, more: next !== null || failures.length > 0 };
+}

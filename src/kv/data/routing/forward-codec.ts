@@ -1,0 +1,115 @@
+/**
+ * Wire format of forwarded requests (RPC methods Write and Get).
+ *
+ *   write request := shard:u32le slot:u16le command            a store command; the leader sets its timestamp
+ *   get request   := shard:u32le flags:u8 staleness:u32le key  flags: 1 = stale read
+ *                  | shard:u32le 2 index:f64le key             a session read, from feature level 1
+ *   reply         := 0 clock:f64le result                      the state machine's result
+ *                  | 1 reason:u8 leader:utf8                   rejected, not applied; leader may be empty
+ *                  | 2                                         outcome unknown
+ *                  | 3 clock:f64le length:u16le vector result  with the replica's position, from feature level 1
+ */
+import type { GroupId, NodeId } from '../../../raft/index.js';
+import { SLOT_COUNT } from '../../../shardctrl/index.js';
+import type { Rejection } from '../../cluster/replica/local-executor.js';
+import { COMMAND_HEAD_BYTES } from '../../storage/store/index.js';
+
+/** Indexed by the reason code on the wire: append only. */
+export const REJECTIONS: readonly Rejection[] = [
+  'not_leader',
+  'no_replica',
+  'overloaded',
+  'superseded',
+  'transferring',
+  'too_stale',
+  'disk_full',
+  'clock_unsynced',
+  'locked',
+];
+
+export type ForwardReply =
+  | { readonly kind: 'result'; readonly clockMs: number; readonly position: string; readonly body: Buffer }
+  | { readonly kind: 'rejected'; readonly reason: Rejection; readonly leader: NodeId | null }
+  | { readonly kind: 'unknown' };
+
+export function encodeWriteRequest(shard: GroupId, slot: number, command: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(6 + command.length);
+  bytes.writeUInt32LE(shard, 0);
+  bytes.writeUInt16LE(slot, 4);
+  command.copy(bytes, 6);
+  return bytes;
+}
+
+/** Returns null if malformed. The command only needs space for its timestamp; it is validated when applied. */
+export function decodeWriteRequest(bytes: Buffer): { shard: GroupId; slot: number; command: Buffer } | null {
+  if (bytes.length < 6 + COMMAND_HEAD_BYTES) return null;
+  const slot = bytes.readUInt16LE(4);
+  return slot < SLOT_COUNT ? { shard: bytes.readUInt32LE(0), slot, command: bytes.subarray(6) } : null;
+}
+
+interface ForwardedGet {
+  readonly shard: GroupId;
+  /** Both are null for a linearizable read. */
+  readonly maxStalenessMs: number | null;
+  readonly sessionIndex: number | null;
+  readonly key: Buffer;
+}
+
+const ReadKind = { Linearizable: 0, Stale: 1, Session: 2 } as const;
+const keyOffset = (kind: number | undefined): number => (kind === ReadKind.Session ? 13 : 9);
+
+export function encodeGetRequest({ shard, maxStalenessMs, sessionIndex, key }: ForwardedGet): Buffer {
+  const otherKind = maxStalenessMs === null ? ReadKind.Linearizable : ReadKind.Stale;
+  const kind = sessionIndex === null ? otherKind : ReadKind.Session;
+  const bytes = Buffer.allocUnsafe(keyOffset(kind) + key.length);
+  bytes.writeUInt32LE(shard, 0);
+  bytes[4] = kind;
+  if (sessionIndex === null) bytes.writeUInt32LE(maxStalenessMs ?? 0, 5);
+  else bytes.writeDoubleLE(sessionIndex, 5);
+  key.copy(bytes, keyOffset(kind));
+  return bytes;
+}
+
+export function decodeGetRequest(bytes: Buffer): ForwardedGet | null {
+  const kind = bytes[4];
+  if (bytes.length <= keyOffset(kind)) return null;
+  return {
+    shard: bytes.readUInt32LE(0),
+    maxStalenessMs: kind === ReadKind.Stale ? bytes.readUInt32LE(5) : null,
+    sessionIndex: kind === ReadKind.Session ? bytes.readDoubleLE(5) : null,
+    key: bytes.subarray(keyOffset(kind)),
+  };
+}
+
+/** @param position the result of `positionOf` */
+export function encodeResultReply(clockMs: number, result: Uint8Array, position = ''): Buffer {
+  const resultAt = position === '' ? 9 : 11 + position.length;
+  const bytes = Buffer.allocUnsafe(resultAt + result.length);
+  bytes[0] = position === '' ? 0 : 3;
+  bytes.writeDoubleLE(clockMs, 1);
+  if (position !== '') bytes.write(position, bytes.writeUInt16LE(position.length, 9), 'latin1');
+  bytes.set(result, resultAt);
+  return bytes;
+}
+
+export function encodeRejection(reason: Rejection, leader: NodeId | null): Buffer {
+  return Buffer.concat([Buffer.from([1, REJECTIONS.indexOf(reason)]), Buffer.from(leader ?? '')]);
+}
+
+export const UNKNOWN_REPLY: Buffer = Buffer.from([2]);
+
+/** A malformed reply decodes as `unknown`, because the write may have been applied. */
+export function decodeForwardReply(bytes: Buffer): ForwardReply {
+  if (bytes[0] === 0 && bytes.length >= 9) {
+    return { kind: 'result', clockMs: bytes.readDoubleLE(1), position: '', body: bytes.subarray(9) };
+  }
+  if (bytes[0] === 3 && bytes.length >= 11) {
+    const resultAt = 11 + bytes.readUInt16LE(9);
+    const position = bytes.toString('latin1', 11, resultAt);
+    return { kind: 'result', clockMs: bytes.readDoubleLE(1), position, body: bytes.subarray(resultAt) };
+  }
+  const reason = bytes[0] === 1 ? REJECTIONS[bytes[1] ?? 255] : undefined;
+  if (reason === undefined) return { kind: 'unknown' };
+  const leader = bytes.toString('utf8', 2);
+  return { kind: 'rejected', reason, leader: leader === '' ? null : leader };
+}

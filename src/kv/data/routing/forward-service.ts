@@ -1,0 +1,85 @@
+/**
+ * Executes reads and writes forwarded by other nodes' routers. It never forwards again: a rejection names the leader,
+ * and the sender decides where to retry.
+ */
+
+import type { ReplicaHost } from '../../../raft/index.js';
+import { slotOfKey } from '../../../shardctrl/index.js';
+import type { Span } from '../../api/tracing.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
+import { positionOf } from '../../cluster/replica/session-position.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
+import type { Reply, Rpc } from '../../cluster/rpc/rpc.js';
+import { Method } from '../../cluster/rpc/typed-rpc.js';
+import { encodeLookup, encodeResult } from '../../storage/store/index.js';
+import { bundleHandler } from './bundle.js';
+import {
+  decodeGetRequest,
+  decodeWriteRequest,
+  encodeRejection,
+  encodeResultReply,
+  UNKNOWN_REPLY,
+} from './forward-codec.js';
+
+export interface ForwardServiceOptions {
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly executor: LocalExecutor;
+}
+
+export function serveForwarded(options: ForwardServiceOptions): void {
+  options.rpc.handle(Method.Write, (_from, body, reply, span) => write(options, body, reply, span));
+  options.rpc.handle(Method.Get, (_from, body, reply) => get(options, body, reply));
+  options.rpc.handle(
+    Method.WriteBundle,
+    bundleHandler((body, reply, span) => write(options, body, reply, span)),
+  );
+  options.rpc.handle(
+    Method.GetBundle,
+    bundleHandler((body, reply, _span, isFull) => get(options, body, reply, isFull)),
+  );
+}
+
+function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span: Span | undefined): void {
+  const request = decodeWriteRequest(body);
+  if (request === null) return reply(new Error('invalid request'));
+  const { host, maps, executor } = options;
+  // If all nodes were paused, this one is still the leader, but its next timestamp expires the idempotency records.
+  if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRejection('not_leader', null));
+  const { shard, slot } = request;
+  const replica = host.get(shard);
+  if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
+  const machine = kvMachineOf(replica);
+  // Copy now, so that the waiter does not retain the receive buffer, which other frames share.
+  const command = Buffer.from(request.command);
+  executor.write(replica, slot, command, 'owned', {
+    span,
+    applied: (result) => {
+      executor.recordWrite(slot, command, result);
+      reply(encodeResultReply(machine.clockMs, encodeResult(result), positionOf(replica, maps)));
+    },
+    rejected: (reason) => reply(encodeRejection(reason, replica.leaderNode)),
+    unknown: () => reply(UNKNOWN_REPLY),
+  });
+}
+
+function get(options: ForwardServiceOptions, body: Buffer, reply: Reply, isFull?: () => boolean): void {
+  const request = decodeGetRequest(body);
+  if (request === null) return reply(new Error('invalid request'));
+  const { host, maps, executor } = options;
+  const { shard, maxStalenessMs, sessionIndex, key } = request;
+  const replica = host.get(shard);
+  if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
+  executor.read(replica, key, maxStalenessMs, sessionIndex, {
+    ready: () => {
+      if (isFull?.()) return reply(encodeRejection('overloaded', null));
+      const result = executor.lookup(replica, slotOfKey(key), key);
+      reply(encodeResultReply(kvMachineOf(replica).clockMs, encodeLookup(result), positionOf(replica, maps)));
+    },
+    rejected: (reason = 'not_leader') =>
+      reply(encodeRejection(reason, reason === 'too_stale' ? replica.leaderNode : null)),
+  });
+}

@@ -1,0 +1,314 @@
+/**
+ * Lists a key range across all shards. Each shard returns a page and the slots it served; the owners of missing slots
+ * are retried until every slot is covered.
+ */
+
+import * as z from 'zod';
+import type { Clock, GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
+import { countSlots, intersectSlots, shardName } from '../../../shardctrl/index.js';
+import type { ApiError, ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
+import type { LeaderCache } from '../../cluster/map/leader-cache.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
+import { hasReached, positionOf } from '../../cluster/replica/session-position.js';
+import { readState } from '../../cluster/replica/state-access.js';
+import { ERROR_BACKOFF_MS, type Rpc } from '../../cluster/rpc/rpc.js';
+import { Semaphore } from '../../cluster/rpc/semaphore.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { delay, readBarrier, timedOut } from '../../cluster/rpc/waiting.js';
+import type { ListItem, ListPage, ListRequest } from '../../storage/store/index.js';
+import { ListCoverage } from './list-coverage.js';
+import { lockedError, sessionIndexOf, stalenessBound } from './operation.js';
+
+/** A page may end early at this size (docs/api.md). */
+const PAGE_BYTES = 4 * 1024 * 1024;
+const RETRY_MS = 25;
+/**
+ * Each shard is read only for its share of a page: full pages from a thousand shards would block this node long enough
+ * to trigger elections. The minimum keeps pages useful when a hash tag puts all keys in one shard.
+ */
+const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
+/** All shards together are read for this multiple of the page. */
+const OVERFETCH = { items: 16, bytes: 2 } as const;
+/** Timeout of one attempt on one shard. It grows so that slow disks and links can still deliver a page. */
+const ATTEMPT_MS = { first: 2_000, max: 32_000 } as const;
+/** Limit on concurrent lists, each of which holds several pages in memory. */
+const MAX_LISTS = 256;
+/** Limit on concurrent page reads on this node, including those for peers. */
+const MAX_READS = 4;
+
+export interface ListServiceOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly clusterClock: ClusterClock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly leaders: LeaderCache;
+}
+
+/** Sent to peers with these property names. */
+interface PageRequest {
+  readonly shard: number;
+  readonly request: ListRequest;
+  /** Null for a linearizable or session read. */
+  readonly maxStaleness_ms: number | null;
+  /** Present for a session read. */
+  readonly session_index?: number | undefined;
+  readonly timeout_ms: number;
+}
+
+type PageRead = Omit<PageRequest, 'timeout_ms'>;
+
+interface PageResponse extends ListPage {
+  /** The result of `positionOf`, unless it is empty. */
+  readonly position?: string | undefined;
+}
+
+export const bytes = z
+  .instanceof(Uint8Array)
+  .transform((b): Buffer => Buffer.from(b.buffer, b.byteOffset, b.byteLength));
+
+const requestSchema: z.ZodType<PageRequest> = z.object({
+  shard: z.number(),
+  request: z.object({
+    start: bytes,
+    end: bytes.nullable(),
+    limit: z.number(),
+    maxBytes: z.number(),
+    keysOnly: z.boolean(),
+  }),
+  maxStaleness_ms: z.number().nullable(),
+  session_index: z.number().optional(),
+  timeout_ms: z.number(),
+});
+
+export const listItemSchema = z.object({
+  key: bytes,
+  value: bytes,
+  contentType: z.string(),
+  revision: z.number(),
+  version: z.number(),
+  expires_ms: z.number(),
+});
+
+/** Null if the replica cannot serve the request now. */
+const pageSchema: z.ZodType<PageResponse | null> = z
+  .object({
+    items: z.array(listItemSchema),
+    served: z.array(z.tuple([z.number(), z.number()])),
+    next: bytes.nullable(),
+    position: z.string().optional(),
+  })
+  .nullable();
+
+const listMethod = defineMethod(Method.List, requestSchema, pageSchema);
+
+/** One attempt on every shard that owns missing slots. */
+interface Round {
+  readonly context: RequestContext;
+  readonly attempt: number;
+  readonly attemptMs: number;
+  readonly deadlineMs: number;
+  /** Delay before the next round. Raised by an error reply. */
+  retryDelayMs: number;
+  /** The shard whose page made no progress, because a transaction holds the first key of the range. */
+  lockedOn?: GroupId;
+}
+
+export class ListService {
+  readonly #options: ListServiceOptions;
+  readonly #reads: Semaphore;
+  #inflight = 0;
+
+  constructor(options: ListServiceOptions) {
+    this.#options = options;
+    this.#reads = new Semaphore(options.clock, MAX_READS);
+    options.rpc.serve(listMethod, (request) => this.#readLocalPage(request));
+  }
+
+  async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
+    if (this.#inflight >= MAX_LISTS) {
+      return {
+        kind: 'failed',
+        error: { code: 'overloaded', detail: `${this.#inflight} lists are in flight on this node` },
+      };
+    }
+    this.#inflight++;
+    try {
+      return await this.#list(request, context);
+    } finally {
+      this.#inflight--;
+    }
+  }
+
+  async #list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
+    const { clock, maps } = this.#options;
+    const deadlineMs = clock.monotonicMs() + context.timeoutMs;
+    let coverage = new ListCoverage();
+    let restore = maps.map?.restore;
+    let timeouts = 0;
+    let lockedOn: GroupId | undefined;
+    for (let attempt = 1; ; attempt++) {
+      const startMs = clock.monotonicMs();
+      // Double after every second timeout, by which time more than one replica has been tried.
+      const attemptMs = Math.min(ATTEMPT_MS.max, ATTEMPT_MS.first * 2 ** Math.floor(timeouts / 2));
+      const round: Round = { context, attempt, attemptMs, deadlineMs, retryDelayMs: RETRY_MS };
+      const failedShards = await this.#runRound(request, coverage, round);
+      if (timedOut(clock.monotonicMs() - startMs, attemptMs)) timeouts++;
+      lockedOn ??= round.lockedOn;
+      // Pages from before and after a restore would together show only part of it.
+      if (restore?.id !== maps.map?.restore?.id || restore?.phase !== maps.map?.restore?.phase) {
+        coverage = new ListCoverage();
+        restore = maps.map?.restore;
+      }
+      if (coverage.complete) return this.#merge(coverage, request);
+      if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
+      if (clock.monotonicMs() + round.retryDelayMs >= deadlineMs) {
+        if (lockedOn !== undefined) return { kind: 'failed', error: lockedError(lockedOn, context.timeoutMs) };
+        return { kind: 'failed', error: this.#timeoutError(coverage, failedShards, context) };
+      }
+      await delay(clock, round.retryDelayMs);
+    }
+  }
+
+  /** Reads a page from every shard that owns missing slots. Returns the shards that returned none. */
+  async #runRound(request: ListRangeRequest, coverage: ListCoverage, round: Round): Promise<readonly GroupId[]> {
+    const { map } = this.#options.maps;
+    if (map === null || round.deadlineMs <= this.#options.clock.monotonicMs()) return [];
+    const { start, end, limit, keysOnly } = request;
+    const maxStalenessMs = stalenessBound(request);
+    const share = (all: number, min: number): number => Math.max(min, Math.ceil(all / map.shards.length));
+    const range: ListRequest = {
+      start,
+      end,
+      limit: Math.min(limit + 1, share(OVERFETCH.items * (limit + 1), MIN_SHARE.items)),
+      maxBytes: Math.min(PAGE_BYTES, share(OVERFETCH.bytes * PAGE_BYTES, MIN_SHARE.bytes)),
+      keysOnly,
+    };
+    const failedShards: GroupId[] = [];
+    const hinted = this.#options.maps.hintedOwners(coverage.missing);
+    const owners = map.shards.filter(
+      ({ id, slots }) => hinted.has(id) || intersectSlots(slots, coverage.missing).length > 0,
+    );
+    await Promise.all(
+      owners.map(async ({ id }) => {
+        const read = { shard: id, request: range, maxStaleness_ms: maxStalenessMs };
+        const page = await this.#fetchForSession(read, sessionIndexOf(request, round.context, id), round);
+        round.context.session?.observe(page?.position ?? '');
+        if (page === null) failedShards.push(id);
+        else if (page.next?.equals(start)) round.lockedOn = id;
+        else coverage.add(page);
+      }),
+    );
+    return failedShards;
+  }
+
+  async #fetchForSession(read: PageRead, index: number | null, round: Round): Promise<PageResponse | null> {
+    if (index === null) return this.#fetchPage(read, round);
+    const page = await this.#fetchPage({ ...read, session_index: index }, round);
+    // Overdue keys are left out of the list, but a lagging replica may only have missed their renewal.
+    const hasOverdue = page?.items.some((item) => this.#options.clusterClock.isOverdue(item.expires_ms));
+    return hasOverdue ? this.#fetchPage(read, round) : page;
+  }
+
+  async #fetchPage(request: PageRead, round: Round): Promise<PageResponse | null> {
+    const { clock, host, rpc, maps, leaders, self } = this.#options;
+    const { context, attempt, attemptMs, deadlineMs } = round;
+    const readFrom = async (node: NodeId): Promise<PageResponse | null> => {
+      const timeoutMs = Math.max(1, Math.min(attemptMs, deadlineMs - clock.monotonicMs()));
+      const result = await rpc.request(
+        node,
+        listMethod,
+        { ...request, timeout_ms: timeoutMs },
+        timeoutMs,
+        context.span,
+      );
+      if (result.kind === 'error') round.retryDelayMs = ERROR_BACKOFF_MS;
+      return result.kind === 'reply' ? result.value : null;
+    };
+    const { shard } = request;
+    const replica = host.get(shard);
+    const canReadLocally =
+      replica !== undefined &&
+      (request.maxStaleness_ms !== null ||
+        hasReached(replica, request.session_index ?? null) ||
+        leaders.canConfirmRead(replica));
+    if (attempt % 2 === 1 && canReadLocally) {
+      const page = await readFrom(self);
+      if (page !== null || clock.monotonicMs() >= deadlineMs) return page;
+    }
+    const others = maps.replicasOf(shard).filter((node) => node !== self);
+    const leader = leaders.leaderOf(shard);
+    // Try the leader first, then each member: any of them can serve a list, and the leader may be unreachable.
+    const useLeader = leader !== null && leader !== self && attempt === 1;
+    const to = useLeader ? leader : others[attempt % Math.max(1, others.length)];
+    return to === undefined ? null : readFrom(to);
+  }
+
+  async #readLocalPage(list: PageRequest): Promise<PageResponse | null> {
+    const replica = this.#options.host.get(list.shard);
+    if (replica === undefined || replica.damage !== null) return null;
+    const staleMs = list.maxStaleness_ms;
+    if (staleMs === null ? !hasReached(replica, list.session_index ?? null) : replica.stalenessMs() > staleMs) {
+      // A leader can refresh its state with a read barrier.
+      if (staleMs !== null && !replica.isLeader) return null;
+      if (!(await readBarrier(replica, this.#options.clock, list.timeout_ms))) return null;
+    }
+    return readState(this.#options.host, replica, async (machine) => {
+      const locked = staleMs === null ? await awaitRangeUnlock(this.#options.clock, machine.txns, list.request) : null;
+      await replica.settled();
+      if (replica.damage !== null) return null;
+      // Queue for at most half of the timeout, leaving the rest for the read.
+      return this.#reads.run(list.timeout_ms / 2, async (waited) => {
+        const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
+        if (tooOld) return null;
+        // The page ends before a key that stays locked.
+        const page = await machine.listPage({ ...list.request, end: locked ?? list.request.end });
+        const position = positionOf(replica, this.#options.maps);
+        return { ...page, next: page.next ?? locked, ...(position === '' ? {} : { position }) };
+      });
+    });
+  }
+
+  #merge(coverage: ListCoverage, { limit, consistency }: ListRangeRequest): ListOutcome {
+    const { items, next } = coverage.merge(limit, PAGE_BYTES);
+    const { clusterClock } = this.#options;
+    const now = clusterClock.nowMs();
+    // A shard that cannot commit, for example with a full disk, still holds expired keys.
+    const isLive = consistency === 'stale' ? () => true : (item: ListItem) => !clusterClock.isOverdue(item.expires_ms);
+    return {
+      kind: 'page',
+      items: items.filter(isLive).map((item) => ({
+        ...item,
+        expiresInMs: item.expires_ms === 0 ? null : Math.max(1, Math.ceil(item.expires_ms - now)),
+      })),
+      next,
+    };
+  }
+
+  #timeoutError(coverage: ListCoverage, failedShards: readonly GroupId[], context: RequestContext): ApiError {
+    const { maps, leaders } = this.#options;
+    const { epoch } = maps;
+    if (maps.map === null) {
+      return { code: 'unavailable', detail: 'this node has no shard map: the controller is unreachable', epoch };
+    }
+    if (failedShards.length === 0) {
+      const count = countSlots(coverage.missing);
+      return {
+        code: 'slot_moving',
+        detail: `${count} slots were still migrating after ${context.timeoutMs} ms`,
+        epoch,
+      };
+    }
+    const leaderless = failedShards.filter((shard) => leaders.leaderOf(shard) === null);
+    // Sorted so that the message does not depend on the order of the failures.
+    const reported = (leaderless.length > 0 ? leaderless : [...failedShards]).sort((a, b) => a - b);
+    const shard = shardName(reported[0]!);
+    const names = reported.map(shardName).join(', ');
+    return leaderless.length > 0
+      ? { code: 'no_leader', detail: `no leader for ${names}`, shard, epoch }
+      : { code: 'unavailable', detail: `${names} did not respond within ${context.timeoutMs} ms`, shard, epoch };
+  }
+}

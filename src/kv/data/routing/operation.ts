@@ -1,0 +1,267 @@
+/** The state of one key request across its attempts, and the error it fails with if none of them succeeds. */
+
+import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
+import { shardName, slotOfKey } from '../../../shardctrl/index.js';
+import { STALENESS_MS_MAX } from '../../api/cluster-limits.js';
+import type {
+  ApiError,
+  Idempotency,
+  KvOutcome,
+  KvRequest,
+  ReadMode,
+  RequestContext,
+  TxnOutcome,
+} from '../../api/index.js';
+import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
+import type { TxnPart } from '../../storage/store/index.js';
+import type { Bundler } from './bundle.js';
+
+/** A transaction, routed like a write to its anchor key. */
+export interface RoutedTxn {
+  readonly kind: 'txn';
+  readonly key: Buffer;
+  readonly idempotency: Idempotency | null;
+  readonly part: TxnPart;
+  readonly isReadOnly: boolean;
+}
+
+export type RoutedRequest = KvRequest | RoutedTxn;
+export type Outcome = KvOutcome | TxnOutcome;
+
+/** Why an operation is waiting. Determines its error if the deadline passes. */
+export type WaitReason =
+  | { readonly kind: 'no_map' }
+  | {
+      readonly kind: 'slot_moving';
+      readonly shard: GroupId;
+      readonly phase: string;
+      readonly move: number;
+      readonly slot?: number;
+    }
+  | {
+      readonly kind:
+        | 'no_leader'
+        | 'unreachable'
+        | 'too_stale'
+        | 'overloaded'
+        | 'overdue'
+        | 'locked'
+        | 'disk_full'
+        | 'clock_unsynced';
+      readonly shard: GroupId;
+    };
+
+const UNKNOWN_OUTCOME = 'it may or may not have been applied. Read the key, or retry with the same Idempotency-Key';
+
+/** Returns how stale the result of a read may be in milliseconds, or null unless it is a stale read. */
+export function stalenessBound({ consistency, maxStalenessMs }: ReadMode): number | null {
+  return consistency === 'stale' ? Math.min(maxStalenessMs ?? STALENESS_MS_MAX, STALENESS_MS_MAX) : null;
+}
+
+/** Returns the index that a replica of `shard` must have applied to serve a session read, or null for other reads. */
+export function sessionIndexOf({ consistency }: ReadMode, { session }: RequestContext, shard: GroupId): number | null {
+  return consistency === 'session' && session !== undefined ? session.requiredIndex(shard) : null;
+}
+
+/** What the operations of one batch share. */
+export interface SharedBatch {
+  readonly bundler: Bundler;
+  /** The outcome of all further reads once the response is full; until then null. */
+  overflow: KvOutcome | null;
+}
+
+export class Operation {
+  readonly request: RoutedRequest;
+  readonly context: RequestContext;
+  readonly slot: number;
+  readonly deadlineMs: number;
+  /** The encoded write; null for a read. */
+  readonly command: Buffer | null;
+  readonly #done: (outcome: Outcome) => void;
+  readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
+  /** Offset between the wall and monotonic clocks when the request arrived. */
+  readonly #clockOffsetMs: number;
+  /** Number of the current attempt, from 1. */
+  attempt = 0;
+  /** The current attempt is awaiting its response. */
+  inFlight = false;
+  /** The node that the current attempt was sent to. */
+  to: NodeId = '';
+  /** Earliest monotonic time for the next attempt. */
+  retryAtMs = 0;
+  /** Number of write attempts that were sent and not rejected. */
+  maybeApplied = 0;
+  waitReason: WaitReason = { kind: 'no_map' };
+  shard: GroupId = 0;
+  /** The shard charged for admission, even if the slot migrates later. */
+  admittedShard: GroupId = 0;
+  batch: SharedBatch | undefined;
+  finished = false;
+  /** Called before the outcome is delivered. */
+  onFinish: ((operation: Operation) => void) | null = null;
+  /** Index in `InflightRequests`, or -1. */
+  position = -1;
+
+  constructor(
+    request: RoutedRequest,
+    context: RequestContext,
+    command: Buffer | null,
+    clock: Pick<Clock, 'monotonicMs' | 'wallMs'>,
+    done: (outcome: Outcome) => void,
+  ) {
+    this.request = request;
+    this.context = context;
+    this.command = command;
+    this.slot = slotOfKey(request.key);
+    this.deadlineMs = clock.monotonicMs() + context.timeoutMs;
+    this.#done = done;
+    this.#clock = clock;
+    this.#clockOffsetMs = wallClockOffsetMs(clock);
+  }
+
+  get elapsedMs(): number {
+    return this.#clock.monotonicMs() - (this.deadlineMs - this.context.timeoutMs);
+  }
+
+  get isWrite(): boolean {
+    return this.command !== null;
+  }
+
+  /** Differs from `shard` for a transaction that waits for another participant. */
+  get awaitedShard(): GroupId {
+    return this.inFlight || this.waitReason.kind === 'no_map' ? this.shard : this.waitReason.shard;
+  }
+
+  get valueBytes(): number {
+    if (this.request.kind === 'txn') return this.command!.length;
+    return 'value' in this.request ? this.request.value.length : 0;
+  }
+
+  /** True for a read, or a write with an idempotency key. */
+  get isIdempotent(): boolean {
+    return this.request.kind === 'get' || this.request.idempotency !== null || this.#isReadOnlyTxn;
+  }
+
+  get #isReadOnlyTxn(): boolean {
+    return this.request.kind === 'txn' && this.request.isReadOnly;
+  }
+
+  get #mayHaveWritten(): boolean {
+    return this.maybeApplied > 0 && !this.#isReadOnlyTxn;
+  }
+
+  /** True if the host was suspended for long since the request arrived, or the wall clock was set ahead as much. */
+  get spansSuspend(): boolean {
+    return wallClockOffsetMs(this.#clock) - this.#clockOffsetMs > MAX_REQUEST_AGE_MS;
+  }
+
+  finish(outcome: Outcome): void {
+    if (this.finished) return;
+    this.finished = true;
+    this.onFinish?.(this);
+    this.#done(outcome);
+  }
+
+  fail(error: ApiError): void {
+    this.finish({ kind: 'failed', error });
+  }
+
+  /** Fails the operation at its deadline. `unhealthy` describes the shard's unhealthy members. */
+  expire(epoch: number, unhealthy: string): void {
+    const { timeoutMs } = this.context;
+    if (this.#mayHaveWritten) return this.#outcomeUnknown(epoch, `no response arrived within ${timeoutMs} ms`);
+    // A read of a locked key is nearly always in flight, because it waits at the replica.
+    const isSilent = this.inFlight && this.waitReason.kind !== 'locked';
+    const reason: WaitReason = isSilent ? { kind: 'unreachable', shard: this.shard } : this.waitReason;
+    this.fail({ slot: this.slot, epoch, ...timeoutError(reason, this.slot, timeoutMs, unhealthy) });
+  }
+
+  /** Fails a no-forward request that belongs on another node. `leader` is null if unknown. */
+  wrongShard(epoch: number, leader: NodeId | null): void {
+    // `wrong_shard` promises that the write was not applied.
+    if (this.#mayHaveWritten) {
+      return this.#outcomeUnknown(epoch, 'this node lost leadership');
+    }
+    const shard = shardName(this.shard);
+    const detail = `this node does not lead ${shard} (slot ${this.slot}), and the request forbids forwarding`;
+    this.fail({
+      code: 'wrong_shard',
+      detail,
+      shard,
+      slot: this.slot,
+      epoch,
+      ...(leader === null ? {} : { leader }),
+    });
+  }
+
+  /** Fails with an error that the shard did not record, and that thus says nothing about other attempts. */
+  reject(epoch: number, error: ApiError): void {
+    if (this.#mayHaveWritten) this.#outcomeUnknown(epoch, `only a retry got a response (${error.code})`);
+    else this.fail(error);
+  }
+
+  /** Fails the operation before its deadline. */
+  abandon(epoch: number, cause: string): void {
+    if (this.#mayHaveWritten) return this.#outcomeUnknown(epoch, cause);
+    this.fail({ slot: this.slot, epoch, code: 'unavailable', detail: `${cause}; try another node` });
+  }
+
+  #outcomeUnknown(epoch: number, cause: string): void {
+    const shard = shardName(this.shard);
+    const detail = `the write was sent to shard ${shard}, but ${cause}: ${UNKNOWN_OUTCOME}`;
+    this.fail({ code: 'outcome_unknown', detail, shard, slot: this.slot, epoch });
+  }
+}
+
+function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhealthy: string): ApiError {
+  if (reason.kind === 'no_map') {
+    const detail = `this node had no shard map within ${timeoutMs} ms: the controller is unreachable`;
+    return { code: 'unavailable', detail };
+  }
+  const shard = shardName(reason.shard);
+  const members = unhealthy === '' ? '' : ` (${unhealthy})`;
+  switch (reason.kind) {
+    case 'no_leader': {
+      const cause = unhealthy === '' ? 'an election is in progress' : 'a majority of its members may be unreachable';
+      return {
+        code: 'no_leader',
+        detail: `shard ${shard} had no leader within ${timeoutMs} ms: ${cause}${members}`,
+        shard,
+      };
+    }
+    case 'slot_moving': {
+      const moving = reason.slot ?? slot;
+      const move = reason.move === 0 ? '' : `, move ${reason.move}`;
+      const detail = `slot ${moving} was still migrating after ${timeoutMs} ms (${reason.phase} on ${shard}${move})`;
+      return { code: 'slot_moving', detail, shard, slot: moving, phase: reason.phase };
+    }
+    case 'unreachable':
+      return { code: 'unavailable', detail: `shard ${shard} did not respond within ${timeoutMs} ms${members}`, shard };
+    case 'too_stale': {
+      const detail = `no reachable replica of shard ${shard} is within the maximum staleness${members}`;
+      return { code: 'unavailable', detail, shard };
+    }
+    case 'disk_full': {
+      const detail = `shard ${shard} is out of disk space (leader full, or most members nearly full)`;
+      return { code: 'unavailable', detail, shard };
+    }
+    case 'clock_unsynced': {
+      const detail = `the leader of shard ${shard} has not synchronized its clock with a majority${members}`;
+      return { code: 'unavailable', detail, shard };
+    }
+    case 'overdue': {
+      const detail = `key expired, but shard ${shard} could not commit the deletion; check its disk space${members}`;
+      return { code: 'unavailable', detail, shard };
+    }
+    case 'locked':
+      return lockedError(reason.shard, timeoutMs);
+    case 'overloaded':
+      return { code: 'overloaded', detail: `shard ${shard} has too many uncommitted writes`, shard };
+  }
+}
+
+export function lockedError(id: GroupId, timeoutMs: number): ApiError {
+  const shard = shardName(id);
+  const detail = `a key on shard ${shard} was still locked by a transaction after ${timeoutMs} ms`;
+  return { code: 'unavailable', detail, shard };
+}

@@ -1,0 +1,24 @@
+/** Converts state machine results to API outcomes. */
+import type { GroupId } from '../../../raft/index.js';
+import { shardName } from '../../../shardctrl/index.js';
+import type { KvOutcome, TxnOutcome } from '../../api/index.js';
+import type { Committed, KvRecord, WriteResult } from '../../storage/store/index.js';
+
+export const writeOutcome = (result: WriteResult, shard: GroupId): KvOutcome => ({
+  shard: shardName(shard),
+  ...result,
+});
+
+export function foundOutcome(record: KvRecord, expiresInMs: number | null, shard: GroupId): KvOutcome {
+  const { value, contentType, revision, version } = record;
+  return { kind: 'found', value, contentType, revision, version, expiresInMs, shard: shardName(shard) };
+}
+
+export function txnOutcome({ succeeded, results }: Committed): TxnOutcome {
+  const decoded = results.map((result): KvOutcome => {
+    if (result.kind !== 'found') return result;
+    const { base64, ...record } = result;
+    return { ...record, value: Buffer.from(base64, 'base64') };
+  });
+  return { kind: 'transacted', succeeded, results: decoded };
+}

@@ -1,0 +1,178 @@
+/** Holds the router's operations from admission to their outcome. One timer drives all retries and timeouts. */
+import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
+import type { LeaderCache } from '../../cluster/map/leader-cache.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import { Admission } from './admission.js';
+import type { Attempt } from './attempt.js';
+import { InflightRequests } from './inflight-requests.js';
+import type { Operation, Outcome, WaitReason } from './operation.js';
+
+const SWEEP_MS = 20;
+const RETRY_MS = 20;
+/** After this many attempts, the retry interval grows to `SLOW_RETRY_MS` (including the sweep delay). */
+const FAST_ATTEMPTS = 10;
+const SLOW_RETRY_MS = 100;
+/** Multiplies the wait before resending a write to the same leader, for each attempt that may be in its log. */
+const RESEND_BACKOFF = 4;
+/** How long the retry of a blocked attempt may take, relative to that attempt. */
+const ATTEMPT_MARGIN = 1.25;
+
+export interface PendingOperationsOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly maps: ShardMapCache;
+  readonly leaders: LeaderCache;
+  /** How long to wait for an attempt before retrying an idempotent operation. */
+  readonly attemptMs: number;
+  /** Limit on in-flight operations. Further ones fail with `overloaded`. */
+  readonly maxOperations: number;
+  /** Limit on the total size of their values. */
+  readonly inflightBytes: number;
+  /** Omits retried operations, which waited for an election or a cutover rather than for a busy node. */
+  readonly recordLatency: (latencyMs: number) => void;
+  /** Describes the shard's unhealthy members for error messages; empty if there are none. */
+  readonly describeUnhealthy: (shard: GroupId) => string;
+}
+
+export class PendingOperations {
+  readonly #options: PendingOperationsOptions;
+  readonly #startAttempt: (operation: Operation) => void;
+  readonly #active = new InflightRequests();
+  readonly #admission: Admission;
+  readonly #waiting = new Set<Operation>();
+  #sweeper: Timer | null = null;
+  #wakeScheduled = false;
+  #closed = false;
+
+  constructor(options: PendingOperationsOptions, startAttempt: (operation: Operation) => void) {
+    this.#options = options;
+    this.#startAttempt = startAttempt;
+    this.#admission = new Admission(
+      { operations: options.maxOperations, bytes: options.inflightBytes },
+      () => options.maps.map?.shards.length ?? 0,
+    );
+  }
+
+  get size(): number {
+    return this.#active.size;
+  }
+
+  /** Total number of requests admitted. */
+  get admitted(): number {
+    return this.#admission.admitted;
+  }
+
+  /** Starts the first attempt, or fails the operation if it is not admitted. */
+  add(operation: Operation): void {
+    if (this.#closed) return operation.fail({ code: 'unavailable', detail: 'this node is shutting down' });
+    operation.admittedShard = this.#options.maps.ownerOf(operation.slot);
+    const rejection = this.#admission.enter(operation.admittedShard, operation.valueBytes);
+    if (rejection !== null) return operation.fail({ code: 'overloaded', detail: rejection });
+    this.#active.add(operation);
+    operation.onFinish = this.#release;
+    this.#sweeper ??= this.#options.clock.after(SWEEP_MS, () => this.#sweep());
+    this.attemptNow(operation);
+  }
+
+  /** Retries all waiting operations. */
+  wake(): void {
+    if (this.#wakeScheduled || this.#waiting.size === 0) return;
+    this.#wakeScheduled = true;
+    this.#options.clock.soon(() => {
+      this.#wakeScheduled = false;
+      for (const operation of [...this.#waiting]) this.attemptNow(operation);
+    });
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#sweeper?.cancel();
+    const active = this.#active.all();
+    this.#active.clear();
+    this.#admission.clear();
+    this.#waiting.clear();
+    for (const operation of active) operation.abandon(this.#options.maps.epoch, 'this node is shutting down');
+  }
+
+  readonly #release = (operation: Operation): void => {
+    if (this.#active.delete(operation)) this.#admission.leave(operation.admittedShard, operation.valueBytes);
+    this.#waiting.delete(operation);
+  };
+
+  /** Completes the operation and records its latency. */
+  finish(operation: Operation, outcome: Outcome): void {
+    if (operation.attempt === 1) this.#options.recordLatency(operation.elapsedMs);
+    operation.finish(outcome);
+  }
+
+  attemptNow(operation: Operation): void {
+    if (operation.finished || this.#closed) return;
+    this.#waiting.delete(operation);
+    this.#startAttempt(operation);
+  }
+
+  /** Parks the operation until `wake` or its next retry. Polling covers events on other nodes, such as an unfreeze. */
+  wait(operation: Operation, reason: WaitReason): void {
+    operation.waitReason = reason;
+    const retryMs = operation.attempt > FAST_ATTEMPTS ? SLOW_RETRY_MS - SWEEP_MS : RETRY_MS;
+    operation.retryAtMs = this.#options.clock.monotonicMs() + retryMs;
+    this.#waiting.add(operation);
+  }
+
+  /** Ends the attempt and parks its operation. Ignores a superseded attempt. */
+  retryLater(attempt: Attempt, reason: WaitReason): void {
+    if (!attempt.current) return;
+    attempt.operation.inFlight = false;
+    this.wait(attempt.operation, reason);
+  }
+
+  /** Like `retryLater`, but only if there is time for another attempt as long as this one. */
+  retryIfTimeAllows(attempt: Attempt, reason: WaitReason): void {
+    const { operation } = attempt;
+    this.retryLater(attempt, reason);
+    const nowMs = this.#options.clock.monotonicMs();
+    const nextEndsMs = operation.retryAtMs + SWEEP_MS + ATTEMPT_MARGIN * (nowMs - attempt.sentMs);
+    if (!attempt.current || nextEndsMs < operation.deadlineMs) return;
+    this.#waiting.delete(operation);
+    operation.retryAtMs = operation.deadlineMs;
+  }
+
+  /** Like `retryLater`, but `wake` cannot cut the delay short. */
+  backOff({ operation, current }: Attempt, reason: WaitReason, delayMs: number): void {
+    if (!current) return;
+    operation.inFlight = false;
+    operation.waitReason = reason;
+    operation.retryAtMs = this.#options.clock.monotonicMs() + delayMs;
+  }
+
+  /**
+   * Resending a write that is already in the leader's log only adds to the backlog that delays it. A local proposal is
+   * therefore not repeated while this node leads. A remote leader may have dropped the request, so it is resent with
+   * exponential backoff.
+   */
+  #mayRetry(operation: Operation, nowMs: number): boolean {
+    if (!operation.inFlight) return true;
+    if (!operation.isIdempotent) return false;
+    const { shard, to, maybeApplied, retryAtMs } = operation;
+    const { self, leaders, attemptMs } = this.#options;
+    if (!operation.isWrite) return true;
+    if (to === self) return leaders.localReplica(shard)?.isLeader !== true;
+    return leaders.leaderOf(shard) !== to || nowMs >= retryAtMs + attemptMs * (RESEND_BACKOFF ** maybeApplied - 1);
+  }
+
+  #sweep(): void {
+    this.#sweeper = null;
+    const now = this.#options.clock.monotonicMs();
+    for (const operation of this.#active.all()) {
+      if (operation.finished) continue;
+      if (operation.deadlineMs <= now) {
+        operation.expire(this.#options.maps.epoch, this.#options.describeUnhealthy(operation.awaitedShard));
+      } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {
+        this.attemptNow(operation);
+      }
+    }
+    if (this.#active.size > 0 && !this.#closed) {
+      this.#sweeper = this.#options.clock.after(SWEEP_MS, () => this.#sweep());
+    }
+  }
+}

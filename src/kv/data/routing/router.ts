@@ -1,0 +1,211 @@
+/**
+ * Routes a key request to its shard's leader, locally or by forwarding, and retries through elections, slot migrations
+ * and outdated maps until the deadline. This module chooses where each attempt goes. See docs/design/routing.md.
+ */
+
+import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
+import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.js';
+import { hasReached } from '../../cluster/replica/session-position.js';
+import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
+import type { CallResult, Rpc } from '../../cluster/rpc/rpc.js';
+import { Method } from '../../cluster/rpc/typed-rpc.js';
+import { encodeCommand, levelOf } from '../../storage/store/index.js';
+import { AdaptiveTimeout } from './adaptive-timeout.js';
+import { Attempt } from './attempt.js';
+import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.js';
+import { encodeGetRequest, encodeWriteRequest } from './forward-codec.js';
+import { LeaderSearch } from './leader-search.js';
+import {
+  Operation,
+  type Outcome,
+  type RoutedRequest,
+  type RoutedTxn,
+  type SharedBatch,
+  sessionIndexOf,
+  stalenessBound,
+  type WaitReason,
+} from './operation.js';
+import { PendingOperations, type PendingOperationsOptions } from './pending-operations.js';
+
+/** Keeps a forwarded call open past the deadline, so that the operation expires first and reports the cause. */
+const CALL_GRACE_MS = 100;
+
+interface RouterOptions extends PendingOperationsOptions, AttemptHandlerOptions {
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+}
+
+export class Router {
+  readonly #options: RouterOptions;
+  readonly #pending: PendingOperations;
+  readonly #readTimeouts: AdaptiveTimeout;
+  readonly #search: LeaderSearch;
+  readonly #handler: AttemptHandler;
+
+  constructor(options: RouterOptions) {
+    this.#options = options;
+    this.#pending = new PendingOperations(options, (operation) => this.#attempt(operation));
+    this.#readTimeouts = new AdaptiveTimeout(options.attemptMs);
+    this.#search = new LeaderSearch(options, () => this.wake());
+    this.#handler = new AttemptHandler(options, this.#pending, this.#search);
+    options.maps.onChange(() => this.wake());
+  }
+
+  get active(): number {
+    return this.#pending.size;
+  }
+
+  /** Total number of requests admitted. */
+  get admitted(): number {
+    return this.#pending.admitted;
+  }
+
+  execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void, batch?: SharedBatch): void {
+    this.#admit(request, request.kind === 'get' ? null : encodeCommand(request, 0), context, done, batch);
+  }
+
+  transact(request: RoutedTxn, context: RequestContext, done: (outcome: TxnOutcome) => void): void {
+    this.#admit(request, encodeCommand({ kind: 'txn', part: request.part, shard: 0 }, 0), context, done);
+  }
+
+  /** `done` receives the type of outcome that belongs to the request. */
+  #admit(
+    request: RoutedRequest,
+    command: Buffer | null,
+    context: RequestContext,
+    done: (outcome: never) => void,
+    batch?: SharedBatch,
+  ): void {
+    const operation = new Operation(request, context, command, this.#options.clock, done as (outcome: Outcome) => void);
+    operation.batch = batch;
+    this.#pending.add(operation);
+  }
+
+  /** Retries all waiting operations. Call when leadership or slot ownership has changed. */
+  wake(): void {
+    this.#pending.wake();
+  }
+
+  close(): void {
+    this.#pending.close();
+  }
+
+  #attempt(operation: Operation): void {
+    if (operation.isWrite && this.#isTooOld(operation))
+      return operation.abandon(this.#options.maps.epoch, 'this node was suspended or paused');
+    operation.shard = this.#options.maps.ownerOf(operation.slot);
+    if (operation.shard === 0) return this.#pending.wait(operation, { kind: 'no_map' });
+    operation.attempt++;
+    if (operation.isWrite) this.#attemptWrite(operation);
+    else this.#attemptRead(operation, operation.request as GetRequest);
+  }
+
+  /** True if a host suspend or process pause may have delayed the request by more than `MAX_REQUEST_AGE_MS`. */
+  #isTooOld(operation: Operation): boolean {
+    return operation.spansSuspend || this.#options.host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS;
+  }
+
+  #attemptWrite(operation: Operation): void {
+    const { self, maps, leaders, executor } = this.#options;
+    const { shard } = operation;
+    const error = maps.requireLevel(levelOf(operation.command!), operation.request.kind);
+    if (error !== null) return this.#pending.finish(operation, { kind: 'failed', error });
+    const replica = leaders.localReplica(shard);
+    if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {
+      // Only the first attempt owns the buffer: afterwards it may be in the log.
+      const buffer = operation.attempt === 1 ? 'owned' : 'shared';
+      return executor.write(
+        replica,
+        operation.slot,
+        operation.command!,
+        buffer,
+        this.#startAttempt(operation, self, replica),
+      );
+    }
+    if (operation.context.noForward) return this.#redirectOrWait(operation);
+    const to = this.#search.target(shard, operation.attempt);
+    if (to === null) return this.#pending.wait(operation, { kind: 'no_leader', shard });
+    this.#forward(operation, to, Method.Write, encodeWriteRequest(shard, operation.slot, operation.command!));
+  }
+
+  #attemptRead(operation: Operation, request: GetRequest): void {
+    const { maps, self, leaders, executor } = this.#options;
+    const { shard, attempt } = operation;
+    if (operation.batch?.overflow) return this.#pending.finish(operation, operation.batch.overflow);
+    const maxStalenessMs = stalenessBound(request);
+    const sessionIndex = sessionIndexOf(request, operation.context, shard);
+    const replica = leaders.localReplica(shard);
+    if (replica !== undefined && this.#shouldReadLocally(operation, replica, maxStalenessMs, sessionIndex)) {
+      return executor.read(
+        replica,
+        request.key,
+        maxStalenessMs,
+        sessionIndex,
+        this.#startAttempt(operation, self, replica),
+      );
+    }
+    if (operation.context.noForward) return this.#redirectOrWait(operation);
+    const reason: WaitReason = maxStalenessMs === null ? { kind: 'no_leader', shard } : { kind: 'too_stale', shard };
+    const others = maps.replicasOf(shard).filter((node) => node !== self);
+    const leader = leaders.leaderOf(shard);
+    // With a local replica only every second attempt gets here, so halve the count to reach every peer.
+    const next = others[(replica === undefined ? attempt : Math.floor(attempt / 2)) % others.length];
+    const to = leader !== null && leader !== self && attempt <= 2 ? leader : next;
+    if (to === undefined) return this.#pending.wait(operation, reason);
+    const body = encodeGetRequest({ shard, maxStalenessMs, sessionIndex, key: request.key });
+    this.#forward(operation, to, Method.Get, body);
+  }
+
+  #shouldReadLocally(
+    { attempt, context }: Operation,
+    replica: Replica,
+    maxStalenessMs: number | null,
+    sessionIndex: number | null,
+  ): boolean {
+    if (maxStalenessMs === null && replica.isLeader) return true;
+    if (context.noForward) return maxStalenessMs !== null || hasReached(replica, sessionIndex);
+    // Every second attempt goes to a peer, in case this replica is partitioned or lagging.
+    if (attempt % 2 === 0) return false;
+    if (maxStalenessMs !== null) return replica.isLeader || replica.stalenessMs() <= maxStalenessMs;
+    if (hasReached(replica, sessionIndex)) return true;
+    return replica.leaderNode !== null && this.#options.leaders.canConfirmRead(replica);
+  }
+
+  /** Fails a no-forward request with `wrong_shard`, unless the local replica is about to learn of a leader. */
+  #redirectOrWait(operation: Operation): void {
+    const { shard } = operation;
+    const leader = this.#search.remoteLeader(shard);
+    if (leader !== null || this.#options.leaders.localReplica(shard) === undefined)
+      return operation.wrongShard(this.#options.maps.epoch, leader);
+    this.#pending.wait(operation, { kind: 'no_leader', shard });
+  }
+
+  #forward(operation: Operation, to: NodeId, method: Method, body: Buffer): void {
+    const attempt = this.#startAttempt(operation, to);
+    const { batch, shard, deadlineMs } = operation;
+    const timeoutMs = deadlineMs - attempt.sentMs + CALL_GRACE_MS;
+    const done = (result: CallResult): void => this.#onCallResult(attempt, result);
+    if (batch === undefined) this.#options.rpc.call(to, method, body, timeoutMs, done, attempt.span);
+    else batch.bundler.add({ to, shard, method, body, timeoutMs, done });
+  }
+
+  #startAttempt(operation: Operation, to: NodeId, replica?: Replica): Attempt {
+    operation.inFlight = true;
+    operation.to = to;
+    const now = this.#options.clock.monotonicMs();
+    const timeoutMs = operation.isWrite
+      ? this.#options.attemptMs
+      : this.#readTimeouts.timeoutMs(to, now, operation.deadlineMs);
+    operation.retryAtMs = now + timeoutMs;
+    if (operation.isWrite) operation.maybeApplied++;
+    return new Attempt(this.#handler, operation, to, now, replica);
+  }
+
+  #onCallResult(attempt: Attempt, result: CallResult): void {
+    if (result.kind === 'reply' && !attempt.operation.isWrite) {
+      const now = this.#options.clock.monotonicMs();
+      this.#readTimeouts.record(attempt.to, now - attempt.sentMs, now);
+    }
+    this.#handler.onCallResult(attempt, result);
+  }
+}

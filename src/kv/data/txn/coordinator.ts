@@ -1,0 +1,111 @@
+/**
+ * Runs a transaction on the leader of its anchor key: as one log entry if that shard serves all keys, and otherwise by
+ * two-phase commit. The router that sent it retries a result of `blocked`. See docs/design/transactions.md.
+ */
+import type { Clock, Replica } from '../../../raft/index.js';
+import { inSpan, type Span } from '../../api/tracing.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { KeyWriteWaiter } from '../../cluster/replica/local-executor.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
+import type { TxnId, TxnPart } from '../../storage/store/index.js';
+import type { Proposed } from './participant.js';
+import { split } from './split.js';
+import { type CommitServices, isBlocked, type Locking, type Transaction, TwoPhaseCommit } from './two-phase-commit.js';
+
+/** Limit on the transactions across shards that this node coordinates at once. */
+const MAX_RUNNING = 4_096;
+
+interface CoordinatorOptions extends CommitServices {
+  readonly clock: Clock;
+  readonly maps: ShardMapCache;
+  readonly failed: (error: unknown) => void;
+}
+
+const nameOf = ({ home, index }: TxnId): string => `${home}/${index}`;
+
+const NO_ATTEMPTS = {
+  committed: 0,
+  locked: 0,
+  slot_moving: 0,
+  unreachable: 0,
+  overloaded: 0,
+  disk_full: 0,
+  clock_unsynced: 0,
+  rejected: 0,
+  unknown: 0,
+};
+
+function outcomeOf(result: Proposed): keyof typeof NO_ATTEMPTS {
+  if (result.kind === 'blocked') return result.cause;
+  return result.kind === 'committed' || result.kind === 'unknown' ? result.kind : 'rejected';
+}
+
+export class Coordinator {
+  /** Counts attempts by mode and outcome. */
+  readonly attempts = { single: { ...NO_ATTEMPTS }, parallel: { ...NO_ATTEMPTS }, ordered: { ...NO_ATTEMPTS } };
+  readonly #options: CoordinatorOptions;
+  readonly #running = new Set<string>();
+
+  constructor(options: CoordinatorOptions) {
+    this.#options = options;
+  }
+
+  isRunning(id: TxnId): boolean {
+    return this.#running.has(nameOf(id));
+  }
+
+  /** Completes the waiter exactly once. `home` must be a ready leader that serves the anchor. */
+  execute(home: Replica, txn: TxnPart, waiter: KeyWriteWaiter): void {
+    const { failed } = this.#options;
+    const respond = (result: Proposed): void => {
+      if (result.kind === 'unknown') waiter.unknown();
+      else if (result.kind === 'rejected') waiter.rejected(result.reason);
+      else waiter.applied(result);
+    };
+    const onError = (error: unknown): void => {
+      failed(error);
+      waiter.unknown();
+    };
+    inSpan(waiter.span?.child('txn'), (span) => this.#run(home, txn, span))
+      .then(respond, onError)
+      .catch(failed);
+  }
+
+  async #run(home: Replica, txn: TxnPart, span: Span | undefined): Promise<Proposed> {
+    const { clock, maps, participant } = this.#options;
+    const machine = kvMachineOf(home);
+    const ownerOf = (slot: number) => (machine.serves(slot) ? home.group : maps.ownerOf(slot) || home.group);
+    const parts = split(txn, home.group, ownerOf);
+    const arrivedMs = clock.wallMs();
+    const isTooOld = (): boolean => clock.wallMs() - arrivedMs > MAX_REQUEST_AGE_MS;
+    const isLocal = parts.length === 1;
+    const result = await (isLocal
+      ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true, span)
+      : this.#runAcrossShards({ home, txn, parts, isTooOld, span }));
+    if (isLocal) this.attempts.single[outcomeOf(result)]++;
+    if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
+    return result;
+  }
+
+  async #runAcrossShards(transaction: Transaction): Promise<Proposed> {
+    if (this.#running.size >= MAX_RUNNING) return { kind: 'rejected', reason: 'overloaded' };
+    // Without this check, retries would keep the keys of healthy shards locked throughout an outage.
+    const shard = await this.#options.remote.findUnreachable(transaction.parts.map((part) => part.shard));
+    if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
+    const result = await this.#attempt(transaction, 'parallel');
+    return isBlocked(result, 'locked') ? this.#attempt(transaction, 'ordered') : result;
+  }
+
+  async #attempt(transaction: Transaction, locking: Locking): Promise<Proposed> {
+    const commit = new TwoPhaseCommit(this.#options, transaction, locking);
+    let result = await commit.begin();
+    if (result.kind === 'begun') {
+      const name = nameOf(result.id);
+      this.#running.add(name);
+      result = await commit.complete(result.id).finally(() => this.#running.delete(name));
+    }
+    this.attempts[locking][outcomeOf(result)]++;
+    return result;
+  }
+}

@@ -1,0 +1,85 @@
+/** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
+import type { Replica } from '../../../raft/index.js';
+import type { Span } from '../../api/tracing.js';
+import type { LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
+import type { LockQueues, LockRequest } from '../../cluster/replica/lock-queue.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { encodeCommand, type KvCommand, type KvResult, keysOf, LOCKED } from '../../storage/store/index.js';
+
+/** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
+const UNFINISHED_BYTES_MAX = 32 * 1024 * 1024;
+
+export type Command<Kind extends KvCommand['kind']> = Extract<KvCommand, { kind: Kind }>;
+
+/** The result of a proposal. `rejected` is certainly not applied. */
+export type Proposed =
+  | KvResult
+  | { readonly kind: 'rejected'; readonly reason: Rejection }
+  | { readonly kind: 'unknown' };
+
+export class Participant {
+  readonly #executor: LocalExecutor;
+  readonly #queues: LockQueues;
+
+  constructor(executor: LocalExecutor, queues: LockQueues) {
+    this.#executor = executor;
+    this.#queues = queues;
+  }
+
+  /** Proposes a command that needs its keys to be unlocked. */
+  async acquire(
+    replica: Replica,
+    command: Command<'txn' | 'txn_begin' | 'txn_prepare'>,
+    mayWait: boolean,
+    span?: Span,
+  ): Promise<Proposed> {
+    const { txns } = kvMachineOf(replica);
+    // A repeated prepare must not wait for its own locks.
+    if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command, span);
+    const takesLocks = command.kind !== 'txn';
+    if (takesLocks && txns.bytes > UNFINISHED_BYTES_MAX) return { kind: 'rejected', reason: 'overloaded' };
+    const queue = this.#queues.of(replica);
+    const keys = keysOf(command.part);
+    const propose = async (request: LockRequest): Promise<Proposed> => {
+      const result = await this.#propose(replica, command, span);
+      queue.settled(request);
+      if (result.kind !== 'blocked' && result.kind !== 'rejected') this.#executor.recordKeys(keys);
+      return result;
+    };
+    return new Promise((resolve) => {
+      const { startedMs, success, failure } = command.part;
+      const request: LockRequest = {
+        keys,
+        startedMs,
+        takesLocks,
+        readsValues: [...success, ...failure].some(({ kind }) => kind === 'get'),
+        proceed: () => resolve(propose(request)),
+        giveUp: () => resolve(LOCKED),
+      };
+      const delayMs = Math.max(0, ...keys.map(({ slot }) => queue.brake.delayOf(slot)));
+      if (delayMs === 0) queue.enter(request, mayWait);
+      else queue.brake.hold(delayMs, (isFresh) => (isFresh ? queue.enter(request, mayWait) : request.giveUp()));
+    });
+  }
+
+  /** Proposes a command that unlocks the keys of its transaction. */
+  release(
+    replica: Replica,
+    command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>,
+    span?: Span,
+  ): Promise<Proposed> {
+    const prepared = kvMachineOf(replica).txns.prepared(command.id);
+    return this.#queues.of(replica).release(prepared, this.#propose(replica, command, span));
+  }
+
+  #propose(replica: Replica, command: KvCommand, span: Span | undefined): Promise<Proposed> {
+    return new Promise((resolve) => {
+      this.#executor.propose(replica, encodeCommand(command, 0), 'owned', {
+        span,
+        applied: resolve,
+        rejected: (reason) => resolve({ kind: 'rejected', reason }),
+        unknown: () => resolve({ kind: 'unknown' }),
+      });
+    });
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Completes the transactions that a crash, a leader change or a lost message left unfinished. As their home, a shard
+ * aborts those without a coordinator and delivers its decisions. As a participant, it asks the home about old locks.
+ */
+import type { Clock } from '../../../raft/index.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
+import type { Prepared, TxnId } from '../../storage/store/index.js';
+import { type Finisher, finishCommand } from './finisher.js';
+import type { Participant } from './participant.js';
+import type { RemoteShards } from './txn-rpc.js';
+
+/** The age at which a lock is looked into, and the interval between further inquiries. */
+const RESOLVE_AFTER_MS = 1_000;
+
+interface RecoveryOptions {
+  readonly clock: Clock;
+  readonly maps: ShardMapCache;
+  readonly participant: Participant;
+  readonly remote: RemoteShards;
+  readonly finisher: Finisher;
+  /** True while this node coordinates the transaction. */
+  readonly isRunning: (id: TxnId) => boolean;
+  readonly failed: (error: unknown) => void;
+}
+
+export class RecoveryTask implements MaintenanceTask {
+  readonly #options: RecoveryOptions;
+  /** Monotonic times. Infinity while an inquiry is in flight. */
+  readonly #resolveAtMs = new WeakMap<Prepared, number>();
+  /** Total number of prepared parts finished after an inquiry. */
+  recovered = 0;
+
+  constructor(options: RecoveryOptions) {
+    this.#options = options;
+  }
+
+  isDue({ machine }: LedShard): boolean {
+    return machine.txns.bytes > 0;
+  }
+
+  /** Awaits only the shard's own log, so that an unreachable shard delays no other transaction. */
+  async run(shard: LedShard): Promise<void> {
+    const { participant, finisher, isRunning } = this.#options;
+    const { txns } = shard.machine;
+    for (const prepared of txns.allPrepared()) this.#resolveIfOld(shard, prepared);
+    const proposals: Promise<unknown>[] = [];
+    const delivered: TxnId[] = [];
+    for (const { id, decision } of txns.allRecords()) {
+      if (isRunning(id)) continue;
+      if (decision === null) proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));
+      else if (finisher.commit(id, decision)) delivered.push(id);
+    }
+    if (delivered.length > 0) proposals.push(shard.propose({ kind: 'txn_forget', ids: delivered }));
+    await Promise.all(proposals);
+  }
+
+  #resolveIfOld(shard: LedShard, prepared: Prepared): void {
+    const { clock, failed } = this.#options;
+    const postpone = (): void => void this.#resolveAtMs.set(prepared, clock.monotonicMs() + RESOLVE_AFTER_MS);
+    const atMs = this.#resolveAtMs.get(prepared);
+    if (atMs === undefined) return postpone();
+    if (atMs > clock.monotonicMs()) return;
+    this.#resolveAtMs.set(prepared, Number.POSITIVE_INFINITY);
+    this.#resolve(shard, prepared.id).catch(failed).finally(postpone);
+  }
+
+  async #resolve(shard: LedShard, id: TxnId): Promise<void> {
+    const { maps, remote, participant } = this.#options;
+    // A shard retires only after all of its decisions were delivered.
+    const outcome = maps.retired.includes(id.home) ? null : await remote.send(id.home, { kind: 'txn_resolve', id });
+    if (outcome !== null && outcome.kind !== 'resolved') return;
+    const { kind } = await participant.release(shard.replica, finishCommand(id, outcome?.decision ?? null, shard.id));
+    if (kind === 'ok') this.recovered++;
+  }
+}

@@ -1,0 +1,35 @@
+/** Divides a transaction among the shards that own its keys. */
+import type { GroupId } from '../../../raft/index.js';
+import { slotOfKey } from '../../../shardctrl/index.js';
+import type { Compare, TxnOp } from '../../api/keys.js';
+import type { TxnPart } from '../../storage/store/index.js';
+
+export interface ShardPart {
+  readonly shard: GroupId;
+  readonly part: TxnPart;
+}
+
+export const emptyPart = ({ startedMs }: TxnPart) => ({
+  compare: [] as Compare[],
+  success: [] as TxnOp[],
+  failure: [] as TxnOp[],
+  idempotency: null,
+  startedMs,
+});
+
+/** Returns the parts in ascending order of shard. */
+export function split(txn: TxnPart, home: GroupId, ownerOf: (slot: number) => GroupId): ShardPart[] {
+  const parts = new Map<GroupId, ReturnType<typeof emptyPart>>();
+  const partOf = (key: Uint8Array) => {
+    const shard = ownerOf(slotOfKey(key));
+    const part = parts.get(shard) ?? emptyPart(txn);
+    parts.set(shard, part);
+    return part;
+  };
+  for (const compare of txn.compare) partOf(compare.key).compare.push(compare);
+  for (const op of txn.success) partOf(op.key).success.push(op);
+  for (const op of txn.failure) partOf(op.key).failure.push(op);
+  return [...parts]
+    .sort(([a], [b]) => a - b)
+    .map(([shard, part]) => ({ shard, part: shard === home ? { ...part, idempotency: txn.idempotency } : part }));
+}

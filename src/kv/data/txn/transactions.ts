@@ -1,0 +1,41 @@
+/** Assembles a node's roles in transactions: coordinator, participant and recovery. */
+import type { Clock, ReplicaHost } from '../../../raft/index.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
+import type { LockQueues } from '../../cluster/replica/lock-queue.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { TxnId } from '../../storage/store/index.js';
+import { Coordinator } from './coordinator.js';
+import { Finisher } from './finisher.js';
+import { Participant } from './participant.js';
+import { RecoveryTask } from './recovery-task.js';
+import { RemoteShards, serveTxnCommands } from './txn-rpc.js';
+
+interface TransactionsOptions {
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly shardClient: ShardClient;
+  readonly lockQueues: LockQueues;
+  readonly failed: (error: unknown) => void;
+}
+
+export class Transactions {
+  readonly coordinator: Coordinator;
+  readonly recovery: RecoveryTask;
+
+  constructor(
+    { clock, host, rpc, maps, shardClient, lockQueues, failed }: TransactionsOptions,
+    executor: LocalExecutor,
+  ) {
+    const participant = new Participant(executor, lockQueues);
+    const remote = new RemoteShards(shardClient);
+    const services = { clock, maps, participant, remote, finisher: new Finisher({ remote, maps, failed }), failed };
+    const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
+    this.coordinator = new Coordinator(services);
+    this.recovery = new RecoveryTask({ ...services, isRunning });
+    serveTxnCommands({ rpc, host, participant, isRunning });
+  }
+}

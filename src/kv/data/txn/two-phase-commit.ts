@@ -1,0 +1,151 @@
+/**
+ * One attempt to commit a transaction across shards, run by the leader of its home shard. Only this object ever
+ * proposes the attempt's decision, and only once, so it may abort the participants whenever that did not happen.
+ */
+
+import type { GroupId, Replica } from '../../../raft/index.js';
+import { type LogPosition, shardName } from '../../../shardctrl/index.js';
+import { inSpan, type Span } from '../../api/tracing.js';
+import {
+  type Blocked,
+  commitRevision,
+  conclude,
+  type TxnId,
+  type TxnPart,
+  type Vote,
+} from '../../storage/store/index.js';
+import type { Finisher } from './finisher.js';
+import type { Participant, Proposed } from './participant.js';
+import { emptyPart, type ShardPart } from './split.js';
+import type { RemoteShards } from './txn-rpc.js';
+
+/**
+ * `parallel` locks all shards at once and fails on any conflict. `ordered` locks them in ascending order, which rules
+ * out deadlock, and waits its turn on each.
+ */
+export type Locking = 'parallel' | 'ordered';
+
+export interface CommitServices {
+  readonly participant: Participant;
+  readonly remote: RemoteShards;
+  readonly finisher: Finisher;
+}
+
+export interface Transaction {
+  readonly home: Replica;
+  readonly txn: TxnPart;
+  /** In ascending order of shard. */
+  readonly parts: readonly ShardPart[];
+  readonly span: Span | undefined;
+  /** True if the request may have outlived the idempotency record of a duplicate. */
+  isTooOld(): boolean;
+}
+
+const LEADERSHIP_LOST: Proposed = { kind: 'rejected', reason: 'not_leader' };
+
+/** Before the decision, an unknown outcome can at most leave locks behind. */
+const beforeDecision = (result: Proposed): Proposed => (result.kind === 'unknown' ? LEADERSHIP_LOST : result);
+
+export const isBlocked = (result: Proposed, cause: Blocked['cause']): boolean =>
+  result.kind === 'blocked' && result.cause === cause;
+
+export class TwoPhaseCommit {
+  readonly #services: CommitServices;
+  readonly #transaction: Transaction;
+  readonly #isOrdered: boolean;
+  readonly #votes = new Map<GroupId, Vote>();
+  /** The other shards that may hold locks. */
+  readonly #locked: GroupId[] = [];
+
+  constructor(services: CommitServices, transaction: Transaction, locking: Locking) {
+    this.#services = services;
+    this.#transaction = transaction;
+    this.#isOrdered = locking === 'ordered';
+  }
+
+  /** Creates the record. If the result is `begun`, call `complete` with its id. */
+  async begin(): Promise<Proposed> {
+    const { home, txn, parts } = this.#transaction;
+    const at = parts.findIndex(({ shard }) => shard === home.group);
+    const part = this.#isOrdered && at > 0 ? emptyPart(txn) : parts[at]!.part;
+    const command = { kind: 'txn_begin', home: home.group, part } as const;
+    const result = await this.#phase('begin', home.group, (span) =>
+      this.#services.participant.acquire(home, command, this.#isOrdered, span),
+    );
+    if (result.kind === 'begun' && result.vote !== null) this.#votes.set(home.group, result.vote);
+    return beforeDecision(result);
+  }
+
+  async complete(id: TxnId): Promise<Proposed> {
+    const failure = await this.#prepareAll(id);
+    if (failure === null && !this.#transaction.isTooOld()) return this.#decide(id);
+    await this.#abort(id);
+    return failure ?? LEADERSHIP_LOST;
+  }
+
+  /** Returns null once every shard has voted, or else the result of one that did not. */
+  async #prepareAll(id: TxnId): Promise<Proposed | null> {
+    const parts = this.#transaction.parts.filter(({ shard }) => !this.#votes.has(shard));
+    for (const step of this.#isOrdered ? parts.map((part) => [part]) : [parts]) {
+      const results = await Promise.all(step.map((part) => this.#prepare(id, part)));
+      const failures = results.filter(({ kind }) => kind !== 'voted');
+      // Waiting for locks is pointless if another shard failed for a different reason.
+      if (failures.length > 0) return failures.find((result) => !isBlocked(result, 'locked')) ?? failures[0]!;
+    }
+    return null;
+  }
+
+  async #prepare(id: TxnId, { shard, part }: ShardPart): Promise<Proposed> {
+    const { participant, remote } = this.#services;
+    const { home } = this.#transaction;
+    const command = { kind: 'txn_prepare', id, part } as const;
+    const isHome = shard === home.group;
+    const mayWait = this.#isOrdered;
+    const result = await this.#phase('prepare', shard, (span) =>
+      isHome ? participant.acquire(home, command, mayWait, span) : remote.send(shard, command, mayWait, span),
+    );
+    if (result.kind === 'voted') this.#votes.set(shard, result);
+    if (!isHome && (result.kind === 'voted' || isBlocked(result, 'unreachable'))) this.#locked.push(shard);
+    return result.kind === 'blocked' ? { ...result, shard } : beforeDecision(result);
+  }
+
+  async #decide(id: TxnId): Promise<Proposed> {
+    const { participant, finisher } = this.#services;
+    const { home, txn, parts } = this.#transaction;
+    const voted = parts.map((part) => ({ ...part, vote: this.#votes.get(part.shard)! }));
+    const others = voted.filter(({ shard }) => shard !== home.group);
+    const participants = others.map(({ shard, vote }): LogPosition => [shard, vote.index]);
+    const result = conclude(txn, voted, latest([...participants, ...others.flatMap(({ vote }) => vote.handoff)]));
+    if (result.kind !== 'committed') return (await this.#abort(id)) ? result : LEADERSHIP_LOST;
+
+    const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants };
+    const recorded = txn.idempotency === null ? null : result;
+    const command = { kind: 'txn_decide', id, decision, result: recorded } as const;
+    const outcome = await this.#phase('decide', home.group, (span) => participant.release(home, command, span));
+    if (outcome.kind === 'unknown') return outcome;
+    if (outcome.kind === 'resolved' && outcome.decision !== null) {
+      finisher.commit(id, outcome.decision, this.#transaction.span);
+      return result;
+    }
+    await this.#abort(id);
+    return outcome.kind === 'rejected' ? outcome : LEADERSHIP_LOST;
+  }
+
+  /** Resolves to true if nobody had aborted the attempt before, which proves that its votes describe one instant. */
+  async #abort(id: TxnId): Promise<boolean> {
+    const { participant, finisher } = this.#services;
+    for (const shard of this.#locked) finisher.abort(id, shard);
+    const { home } = this.#transaction;
+    const outcome = await this.#phase('abort', home.group, (span) =>
+      participant.release(home, { kind: 'txn_resolve', id }, span),
+    );
+    return outcome.kind === 'resolved' && outcome.wasPending;
+  }
+
+  #phase(name: string, shard: GroupId, run: (span: Span | undefined) => Promise<Proposed>): Promise<Proposed> {
+    return inSpan(this.#transaction.span?.child(`txn ${name}`, { 'quorate.shard': shardName(shard) }), run);
+  }
+}
+
+/** Keeps the highest position of each shard. */
+const latest = (positions: LogPosition[]): LogPosition[] => [...new Map(positions.sort(([, a], [, b]) => a - b))];

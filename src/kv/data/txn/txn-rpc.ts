@@ -1,0 +1,131 @@
+/** Carries the commands of two-phase commit to another shard's leader. All of them are safe to repeat. */
+import * as z from 'zod';
+import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
+import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.js';
+import type { Span } from '../../api/tracing.js';
+import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import { shardMethods } from '../../cluster/replica/shard-methods.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { Method } from '../../cluster/rpc/typed-rpc.js';
+import {
+  type Blocked,
+  decodeCommand,
+  decodeResult,
+  encodeCommand,
+  encodeResult,
+  type KvResult,
+  LOCKED,
+  type TxnId,
+} from '../../storage/store/index.js';
+import type { Command, Participant, Proposed } from './participant.js';
+
+/** Covers a lock wait and a commit, or an election. Locks on other shards are held for this long. */
+const CALL_MS = 2_000;
+/** Extends the timeout for large commands, assuming at least 1 MB/s. */
+const BYTES_PER_MS = 1_000;
+const UNREACHABLE: Blocked = { kind: 'blocked', cause: 'unreachable' };
+/** The rejections that another attempt at the same shard would only repeat. */
+const LASTING_REJECTIONS = ['overloaded', 'disk_full', 'clock_unsynced'] as const;
+
+const bytes: z.ZodType<Uint8Array> = z.instanceof(Uint8Array);
+const txnMethod = defineLeaderMethod(
+  Method.Txn,
+  z.object({ shard: z.int(), command: bytes, wait: z.boolean() }),
+  bytes,
+);
+
+export class RemoteShards {
+  readonly #client: ShardClient;
+  /** Shards whose latest call timed out. */
+  readonly #suspects = new Set<GroupId>();
+
+  constructor(client: ShardClient) {
+    this.#client = client;
+  }
+
+  /** After the result `blocked` with the cause `unreachable`, the command may still be applied. */
+  async send(
+    shard: GroupId,
+    command: Command<'txn_prepare' | 'txn_finish' | 'txn_resolve'>,
+    wait = false,
+    span?: Span,
+  ): Promise<KvResult> {
+    const request = { shard, command: encodeCommand(command, 0), wait };
+    const timeoutMs = CALL_MS + Math.floor(request.command.length / BYTES_PER_MS);
+    const reply = await this.#track(shard, this.#client.call(shard, txnMethod, request, timeoutMs, timeoutMs, span));
+    const result = reply === null ? UNREACHABLE : decodeResult(reply);
+    return result.kind === 'undecodable' ? UNREACHABLE : result;
+  }
+
+  /** Probes those of `shards` that failed recently, and returns one that still does. */
+  async findUnreachable(shards: readonly GroupId[]): Promise<GroupId | null> {
+    for (const shard of shards.filter((id) => this.#suspects.has(id))) {
+      const probe = this.#client.call(shard, shardMethods.ready, { kind: 'ready', shard }, CALL_MS);
+      if ((await this.#track(shard, probe)) === null) return shard;
+    }
+    return null;
+  }
+
+  async #track<T>(shard: GroupId, call: Promise<T>): Promise<T | null> {
+    try {
+      const reply = await call;
+      this.#suspects.delete(shard);
+      return reply;
+    } catch (error) {
+      if (!(error instanceof ShardUnavailable)) throw error;
+      this.#suspects.add(shard);
+      return null;
+    }
+  }
+}
+
+interface ServerOptions {
+  readonly rpc: Rpc;
+  readonly host: ReplicaHost;
+  readonly participant: Participant;
+  /** True while this node coordinates the transaction. */
+  readonly isRunning: (id: TxnId) => boolean;
+}
+
+export function serveTxnCommands(options: ServerOptions): void {
+  options.rpc.serve(txnMethod, async ({ shard, command, wait }, _from, span) => {
+    const replica = shard === CONTROLLER_GROUP ? undefined : options.host.get(shard);
+    // Copied, so that a waiting command does not retain the receive buffer.
+    const result = replica?.isReadyLeader
+      ? replyTo(await execute(options, replica, Buffer.from(command), wait, span))
+      : null;
+    return result === null
+      ? { ok: false, leader: replica?.leaderNode ?? null }
+      : { ok: true, value: encodeResult(result) };
+  });
+}
+
+async function execute(
+  { participant, isRunning }: ServerOptions,
+  replica: Replica,
+  data: Buffer,
+  wait: boolean,
+  span: Span | undefined,
+): Promise<Proposed> {
+  const decoded = decodeCommand(data);
+  const command = 'command' in decoded ? decoded.command : null;
+  switch (command?.kind) {
+    case 'txn_prepare':
+      return participant.acquire(replica, command, wait, span);
+    case 'txn_finish':
+      return participant.release(replica, command, span);
+    case 'txn_resolve':
+      return isRunning(command.id) ? LOCKED : participant.release(replica, command, span);
+    default:
+      throw new Error('invalid transaction command');
+  }
+}
+
+/** Returns null if the caller should retry at the leader. */
+function replyTo(proposed: Proposed): KvResult | null {
+  if (proposed.kind === 'unknown') return null;
+  if (proposed.kind !== 'rejected') return proposed;
+  const cause = LASTING_REJECTIONS.find((reason) => reason === proposed.reason);
+  return cause === undefined ? null : { kind: 'blocked', cause };
+}

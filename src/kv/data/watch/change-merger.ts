@@ -1,0 +1,157 @@
+/**
+ * Merges the histories of several shards for one watcher, keeping each key's changes in order while its slot moves.
+ *
+ * A prefix watch reads all shards, and passes an `arrived` marker only once it has read the source up to the freeze. A
+ * key watch reads one shard, and jumps to the next at a `departed` marker.
+ */
+import type { GroupId } from '../../../raft/index.js';
+import type { LogPosition } from '../../../shardctrl/index.js';
+import type { ApiError, WatchFilter } from '../../api/index.js';
+import { Signal } from '../../api/signal.js';
+import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch-cursor.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { HistoryEvent } from '../../storage/store/index.js';
+import type { EventQueue } from './event-queue.js';
+import type { Delivery, Reader, ShardFeed, ShardFeeds } from './shard-feed.js';
+import { alignWithMap, historyEndOf } from './start-point.js';
+
+const HELD_PAGE_BYTES = 128 * 1024;
+
+export type KeyEvent = Extract<HistoryEvent, { readonly key: Buffer }>;
+
+interface ChangeMergerOptions {
+  readonly maps: ShardMapCache;
+  readonly feeds: ShardFeeds;
+  readonly filter: WatchFilter;
+  readonly queue: Pick<EventQueue, 'isFull' | 'hasWaitingProducers' | 'waitForSpace'>;
+  /** Called when `cursor` has just passed the event. */
+  readonly emit: (event: KeyEvent) => void;
+  /** Both must close the merger. `crashed` receives unexpected exceptions. */
+  readonly end: (error: ApiError) => void;
+  readonly crashed: (error: unknown) => void;
+}
+
+interface Source {
+  readonly shard: GroupId;
+  readonly feed: ShardFeed;
+  readonly reader: Reader;
+}
+
+export class ChangeMerger {
+  readonly #options: ChangeMergerOptions;
+  readonly #sources = new Map<GroupId, Source>();
+  readonly #advanced = new Signal();
+  #newestShard: GroupId;
+
+  /** Starts reading. Emits nothing synchronously. */
+  constructor(options: ChangeMergerOptions, { newestShard, positions }: Cursor) {
+    this.#options = options;
+    this.#newestShard = newestShard;
+    for (const [shard, position] of positions) this.#open(shard, position);
+    this.shardsChanged();
+  }
+
+  get cursor(): Cursor {
+    const positions: [GroupId, Position][] = [];
+    for (const { shard, feed, reader } of this.#sources.values()) positions.push([shard, feed.positionOf(reader)]);
+    return { newestShard: this.#newestShard, positions };
+  }
+
+  /** Call when a shard was created or retired. */
+  shardsChanged(): void {
+    const { maps, filter } = this.#options;
+    if (filter.kind === 'key') return;
+    const { newestShard, positions } = alignWithMap(this.cursor, maps);
+    this.#newestShard = newestShard;
+    for (const [shard, position] of positions) if (!this.#sources.has(shard)) this.#open(shard, position);
+    for (const source of this.#sources.values()) this.#dropIfFinished(source);
+    this.#advanced.notifyAll();
+  }
+
+  close(): void {
+    for (const source of this.#sources.values()) this.#drop(source);
+  }
+
+  #open(shard: GroupId, position: Position): void {
+    const { feeds, filter, crashed } = this.#options;
+    const reader = { filter, position };
+    const source = { shard, reader, feed: feeds.subscribe(shard, reader) };
+    this.#sources.set(shard, source);
+    this.#read(source).catch(crashed);
+  }
+
+  #isOpen(source: Source): boolean {
+    return this.#sources.get(source.shard) === source;
+  }
+
+  #drop({ shard, reader }: Source): void {
+    this.#sources.delete(shard);
+    this.#options.feeds.unsubscribe(shard, reader);
+    this.#advanced.notifyAll();
+  }
+
+  #dropIfFinished(source: Source): void {
+    const end = historyEndOf(this.#options.maps, source.shard);
+    if (Number.isFinite(end) && this.#hasRead([source.shard, end])) this.#drop(source);
+  }
+
+  /** If false, the shard's next page notifies `#advanced`. */
+  #hasRead([shard, index]: LogPosition): boolean {
+    const source = this.#sources.get(shard);
+    if (source === undefined) return shard <= this.#newestShard;
+    if (source.feed.positionOf(source.reader).index >= index) return true;
+    source.feed.requestProgress(source.reader);
+    return false;
+  }
+
+  async #read(source: Source): Promise<void> {
+    const { filter, queue, end } = this.#options;
+    while (this.#isOpen(source)) {
+      if (queue.isFull) await queue.waitForSpace();
+      else {
+        const error = await this.#readPage(source);
+        if (error !== null && this.#isOpen(source)) return end(error);
+        if (filter.kind === 'prefix') this.#dropIfFinished(source);
+        this.#advanced.notifyAll();
+      }
+    }
+  }
+
+  async #readPage(source: Source): Promise<ApiError | null> {
+    const delivery = await source.feed.next(source.reader);
+    if (!delivery.ok) return delivery.error;
+    await this.#deliver(source, delivery.value);
+    return null;
+  }
+
+  async #deliver(source: Source, { changes, through, pageBytes }: Delivery): Promise<void> {
+    const { queue, emit } = this.#options;
+    const { reader } = source;
+    for (const { event, position } of changes) {
+      if (!isAfter(position, reader.position)) continue;
+      if (queue.isFull) {
+        // A slow watcher holds at most one small page, however many shards it reads. The others are read again.
+        if (queue.hasWaitingProducers || pageBytes > HELD_PAGE_BYTES) return;
+        await queue.waitForSpace();
+      }
+      if (event.kind === 'arrived') await this.#waitForSource(source, event.index, event.freeze);
+      if (!this.#isOpen(source)) return;
+      reader.position = position;
+      if (event.kind === 'departed') return this.#jump(event.install);
+      if (event.kind !== 'arrived') emit(event);
+    }
+    if (through > reader.position.index) reader.position = endOfEntry(through);
+  }
+
+  async #waitForSource(destination: Source, installIndex: number, freeze: LogPosition): Promise<void> {
+    // In opposing moves, the other shard waits for a freeze that precedes this install.
+    destination.reader.position = endOfEntry(installIndex - 1);
+    this.#advanced.notifyAll();
+    while (this.#isOpen(destination) && !this.#hasRead(freeze)) await this.#advanced.wait();
+  }
+
+  #jump([shard, index]: LogPosition): void {
+    this.close();
+    this.#open(shard, endOfEntry(index));
+  }
+}

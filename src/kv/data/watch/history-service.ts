@@ -1,0 +1,101 @@
+/** The replica's side of a watch: serves history, samples and pinned records to this node and its peers. */
+
+import type { Clock, GroupId, Random, Replica, ReplicaHost } from '../../../raft/index.js';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
+import type { PinnedViews } from '../../cluster/replica/pinned-views.js';
+import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { readBarrier } from '../../cluster/rpc/waiting.js';
+import type { PinnedRecords } from '../../storage/store/index.js';
+import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js';
+
+const PAGE = { limit: 256, maxBytes: 64 * 1024, keysOnly: false } as const;
+
+interface HistoryServiceOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly views: PinnedViews<PinnedRecords>;
+  /** A replica that lags by more than this declines reads, so that watchers move to another one. */
+  readonly maxStalenessMs: number;
+}
+
+export function serveHistory(options: HistoryServiceOptions): void {
+  const { rpc, views } = options;
+  rpc.serve(watchMethods.read, (request) => read(options, request));
+  rpc.serve(watchMethods.sample, (request) => sample(options, request));
+  rpc.serve(watchMethods.page, async ({ view, range }) => {
+    const page = await views.read(view, (records) => records.page({ ...range, ...PAGE }));
+    if (page?.next === null) views.release(view);
+    return page;
+  });
+  rpc.serve(watchMethods.release, ({ view }) => {
+    views.release(view);
+    return null;
+  });
+}
+
+function runningReplica(host: ReplicaHost, shard: GroupId): Replica | null {
+  const replica = shard === CONTROLLER_GROUP ? undefined : host.get(shard);
+  if (replica === undefined || replica.damage !== null || replica.stopped || replica.lastIndex === 0) return null;
+  // While a snapshot is being installed, the applied index need not match the state machine.
+  return replica.snapshotIncoming && !replica.isLeader ? null : replica;
+}
+
+async function read(
+  { clock, host, maps, maxStalenessMs }: HistoryServiceOptions,
+  { shard, after, max_bytes: maxBytes, wait_ms: waitMs }: RequestOf<typeof watchMethods.read>,
+): Promise<HistoryPage | 'expired' | null> {
+  const isRetired = maps.retiredHistory(shard) !== undefined;
+  const replica = runningReplica(host, shard);
+  if (replica === null) return isRetired && !host.has(shard) ? 'expired' : null;
+  // The history of a retired shard is final, so it needs no leader.
+  if (isRetired ? replica.applied <= after : replica.stalenessMs() > maxStalenessMs) return null;
+  if (replica.applied <= after && waitMs > 0) await nextRound(clock, replica, waitMs);
+  if (runningReplica(host, shard) !== replica || replica.applied < after) return null;
+  return readState(host, replica, (machine) =>
+    machine.query(() => {
+      if (replica.machine !== machine || runningReplica(host, shard) !== replica) return null;
+      const { history } = machine;
+      if (after < history.floor) return 'expired';
+      const { events, through } = history.read(after, maxBytes);
+      return { events, through: through ?? replica.applied, more: through !== null };
+    }),
+  );
+}
+
+function nextRound(clock: Clock, replica: Replica, timeoutMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      timer.cancel();
+      unsubscribe();
+      resolve();
+    };
+    const timer = clock.after(timeoutMs, done);
+    const unsubscribe = kvMachineOf(replica).history.onRound(done);
+  });
+}
+
+async function sample(
+  { clock, random, host, views, maxStalenessMs }: HistoryServiceOptions,
+  { shard, range, pin, timeout_ms: timeoutMs }: RequestOf<typeof watchMethods.sample>,
+): Promise<Sample | null> {
+  const replica = runningReplica(host, shard);
+  if (replica === null || replica.leaderAgeMs() > maxStalenessMs) return null;
+  if (!(await readBarrier(replica, clock, timeoutMs))) return null;
+  // A transaction is acknowledged before its participants have applied it.
+  const locked = await awaitRangeUnlock(clock, kvMachineOf(replica).txns, range);
+  if (locked !== null || runningReplica(host, shard) !== replica) return null;
+  const machine = kvMachineOf(replica);
+  // Random, so that a request meant for a previous process matches nothing.
+  const view = pin ? `${shard}/${replica.applied}/${random.next()}` : null;
+  const state =
+    view === null ? { index: replica.applied, served: machine.servedSlots() } : await views.pin(view, replica);
+  // The vector may be newer than the pinned records, which at worst causes another sample.
+  return state === null ? null : { index: state.index, served: state.served, view, handoffs: [...machine.handoffs] };
+}

@@ -1,0 +1,73 @@
+/** Decides how much change history is kept: trims the shards that this node leads, and times out retired ones. */
+import type { Clock, GroupId } from '../../../raft/index.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
+import type { HistoryLimits } from '../../storage/store/index.js';
+
+export interface RetentionSettings {
+  readonly retentionMs: number;
+  /** Per shard. */
+  readonly historyBytes: number;
+}
+
+/** Enough for connected watchers that keep up. */
+const LOW_ON_SPACE: RetentionSettings = { retentionMs: 10_000, historyBytes: 8 * 1024 * 1024 };
+/** Trimming starts at this multiple of a limit, so that it runs in batches. */
+const SLACK = 1.02;
+
+interface RetentionOptions {
+  readonly clock: Clock;
+  readonly settings: RetentionSettings;
+  readonly maps: Pick<ShardMapCache, 'retiredHistory'>;
+  /** The cluster's Unix time. */
+  readonly nowMs: () => number;
+  /** True if this node or a member of the shard is short of disk space. */
+  readonly isLowOnSpace: (shard: GroupId) => boolean;
+}
+
+export class Retention {
+  readonly #options: RetentionOptions;
+  /** Monotonic time at which each retired shard was first seen. Limits its life if the wall clock is set back. */
+  readonly #retiredSinceMs = new Map<GroupId, number>();
+
+  readonly trimTask: MaintenanceTask = {
+    isDue: (shard) => shard.machine.history.bytes > 0 && shard.machine.history.exceeds(this.#limits(shard, SLACK)),
+    run: async (shard) => {
+      const { history } = shard.machine;
+      // Fixed, so that writes cannot keep moving the target of the search.
+      const { endOffset } = history;
+      const limits = this.#limits(shard, 1);
+      const end = await shard.machine.query(() => history.floorFor(limits, endOffset));
+      while (shard.isCurrent() && history.hasRowsUpTo(end)) {
+        if (!(await shard.propose({ kind: 'trim', floor: history.stepTowards(end) }))) return;
+      }
+    },
+  };
+
+  constructor(options: RetentionOptions) {
+    this.#options = options;
+  }
+
+  /** True if the shard has retired and its history has not expired yet. */
+  keepsRetired(shard: GroupId): boolean {
+    const { clock, maps, nowMs } = this.#options;
+    const tombstone = maps.retiredHistory(shard);
+    if (tombstone === undefined) return false;
+    const sinceMs = this.#retiredSinceMs.get(shard) ?? clock.monotonicMs();
+    this.#retiredSinceMs.set(shard, sinceMs);
+    const ageMs = Math.max(nowMs() - tombstone.retired_ms, clock.monotonicMs() - sinceMs);
+    return ageMs < this.#setting(shard, 'retentionMs');
+  }
+
+  #limits({ id, nowMs }: LedShard, slack: number): HistoryLimits {
+    return {
+      sinceMs: nowMs() - slack * this.#setting(id, 'retentionMs'),
+      maxBytes: slack * this.#setting(id, 'historyBytes'),
+    };
+  }
+
+  #setting(shard: GroupId, name: keyof RetentionSettings): number {
+    const { settings, isLowOnSpace } = this.#options;
+    return isLowOnSpace(shard) ? Math.min(settings[name], LOW_ON_SPACE[name]) : settings[name];
+  }
+}

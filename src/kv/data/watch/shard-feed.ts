@@ -1,0 +1,228 @@
+/**
+ * Reads one shard's history for all watchers on this node, with at most two requests in flight.
+ *
+ * One long poll follows the end of the history. Readers that have caught up are *parked* there: their position advances
+ * with the feed, and they run only when an event concerns them. Readers that are *behind* take turns with the other
+ * request, whose page also serves every reader within its range.
+ */
+import type { Clock, GroupId } from '../../../raft/index.js';
+import type { WatchFilter } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { endOfEntry, type Position } from '../../api/watch-cursor.js';
+import { decodeEvents, type HistoryEvent } from '../../storage/store/index.js';
+import { FilterIndex, matches } from './filter.js';
+import type { HistoryClient } from './history-client.js';
+
+const CATCH_UP_BYTES = 64 * 1024;
+/** The long poll reads once per turn of the event loop, and must keep up with all that a turn can apply. */
+const POLL_BYTES = 2 * 1024 * 1024;
+const POLL_MS = 1_000;
+/** After this long without a replica, watches end so that their clients can try another node. */
+const OUTAGE_MS = 15_000;
+
+interface ShardFeedOptions {
+  readonly clock: Clock;
+  readonly client: Pick<HistoryClient, 'read'>;
+  readonly failed: (error: unknown) => void;
+}
+
+export interface Reader {
+  readonly filter: WatchFilter;
+  /** Outdated while the reader is parked; see `positionOf`. */
+  position: Position;
+}
+
+interface Change {
+  readonly event: HistoryEvent;
+  /** The position just after the event. */
+  readonly position: Position;
+}
+
+/** The events that concern a reader, up to the log index `through`. May begin with events that it has seen. */
+export interface Delivery {
+  readonly changes: readonly Change[];
+  readonly through: number;
+  /** The size of the page that the events retain. */
+  readonly pageBytes: number;
+}
+
+const NOTHING = ok<Delivery>({ changes: [], through: 0, pageBytes: 0 });
+
+type Resume = (delivery: Result<Delivery>) => void;
+
+export class ShardFeed {
+  readonly #shard: GroupId;
+  readonly #options: ShardFeedOptions;
+  readonly #readers = new FilterIndex<Reader>();
+  readonly #parked = new Map<Reader, Resume>();
+  /** In order of arrival. */
+  readonly #behind = new Map<Reader, Resume>();
+  readonly #wantsProgress = new Set<Reader>();
+  /** The log index that the long poll has reached, or null if it is not running. */
+  #head: number | null = null;
+  #catchingUp = false;
+
+  constructor(shard: GroupId, options: ShardFeedOptions) {
+    this.#shard = shard;
+    this.#options = options;
+  }
+
+  get isIdle(): boolean {
+    return this.#readers.isEmpty;
+  }
+
+  add(reader: Reader): void {
+    this.#readers.add(reader);
+  }
+
+  /** Completes the reader's pending `next` with an empty delivery. */
+  remove(reader: Reader): void {
+    this.#readers.delete(reader);
+    this.#resume(reader, NOTHING);
+  }
+
+  positionOf(reader: Reader): Position {
+    const head = this.#head ?? 0;
+    return head > reader.position.index && this.#parked.has(reader) ? endOfEntry(head) : reader.position;
+  }
+
+  /** Makes the next page resume the reader even if no event concerns it. */
+  requestProgress(reader: Reader): void {
+    this.#wantsProgress.add(reader);
+  }
+
+  /** Waits for the events after the reader's position. */
+  next(reader: Reader): Promise<Result<Delivery>> {
+    return new Promise((resume) => {
+      if (this.#isAtHead(reader)) {
+        this.#parked.set(reader, resume);
+        return;
+      }
+      this.#behind.set(reader, resume);
+      if (!this.#catchingUp) void this.#catchUp();
+    });
+  }
+
+  #isAtHead({ position }: Reader): boolean {
+    return this.#head !== null && position.index >= this.#head;
+  }
+
+  #resume(reader: Reader, delivery: Result<Delivery>): void {
+    reader.position = this.positionOf(reader);
+    (this.#parked.get(reader) ?? this.#behind.get(reader))?.(delivery);
+    this.#parked.delete(reader);
+    this.#behind.delete(reader);
+    this.#wantsProgress.delete(reader);
+  }
+
+  async #catchUp(): Promise<void> {
+    this.#catchingUp = true;
+    for (const [first, resume] of this.#behind) {
+      if (this.#isAtHead(first)) {
+        this.#behind.delete(first);
+        this.#parked.set(first, resume);
+      } else await this.#serveBehind(first.position.index);
+    }
+    this.#catchingUp = false;
+  }
+
+  async #serveBehind(after: number): Promise<void> {
+    // Below the head there is more to read, so wait for it if the replica lags.
+    const page = await this.#read(after, CATCH_UP_BYTES, this.#head === null ? 0 : POLL_MS);
+    for (const reader of this.#behind.keys()) {
+      const { index } = reader.position;
+      if (!page.ok) {
+        if (index <= after || page.error.code !== 'cursor_expired') this.#resume(reader, page);
+      } else if (index >= after && index <= page.value.through) {
+        const changes = page.value.changes.filter(({ event }) => matches(reader.filter, event));
+        this.#resume(reader, ok({ ...page.value, changes }));
+      }
+    }
+    if (page.ok && !page.value.more && this.#head === null) void this.#follow(page.value.through);
+  }
+
+  async #follow(from: number): Promise<void> {
+    this.#head = from;
+    while (!this.isIdle) {
+      const page = await this.#read(this.#head, POLL_BYTES, POLL_MS);
+      if (!page.ok) {
+        for (const reader of this.#parked.keys()) {
+          // A reader that is ahead of the feed may still be above the floor.
+          const mayContinue = reader.position.index > this.#head;
+          this.#resume(reader, mayContinue ? NOTHING : page);
+        }
+        break;
+      }
+      this.#dispatch(page.value);
+      this.#head = page.value.through;
+    }
+    this.#head = null;
+  }
+
+  #dispatch({ changes, through, pageBytes }: Delivery): void {
+    const byReader = new Map<Reader, Change[]>();
+    for (const reader of this.#wantsProgress) byReader.set(reader, []);
+    for (const change of changes) {
+      for (const reader of this.#readersOf(change.event)) {
+        const own = byReader.get(reader);
+        if (own === undefined) byReader.set(reader, [change]);
+        else own.push(change);
+      }
+    }
+    for (const [reader, own] of byReader)
+      if (this.#parked.has(reader)) this.#resume(reader, ok({ changes: own, through, pageBytes }));
+  }
+
+  #readersOf(event: HistoryEvent): Reader[] {
+    if ('key' in event) return this.#readers.watchersOf(event.key);
+    return [...this.#parked.keys()].filter(({ filter }) => matches(filter, event));
+  }
+
+  async #read(after: number, maxBytes: number, waitMs: number): Promise<Result<Delivery & { readonly more: boolean }>> {
+    const { clock, client, failed } = this.#options;
+    // Local reads are synchronous. Yielding lets writes proceed, and lets the readers of the last page return.
+    await new Promise<void>((resolve) => clock.soon(resolve));
+    try {
+      const limit = { deadlineMs: clock.monotonicMs() + OUTAGE_MS, cancelled: () => this.isIdle };
+      const page = await client.read(this.#shard, { after, maxBytes, waitMs }, limit);
+      if (!page.ok) return page;
+      const { events, through, more } = page.value;
+      return ok({ changes: withPositions(decodeEvents(events)), through, more, pageBytes: events.length });
+    } catch (error) {
+      failed(error);
+      return fail('internal', 'the change history could not be read');
+    }
+  }
+}
+
+/** The last event of an entry completes that entry, so its cursor survives a trim up to exactly there. */
+function withPositions(events: readonly HistoryEvent[]): Change[] {
+  let skip = 0;
+  return events.map((event, i) => {
+    skip = events[i + 1]?.index === event.index ? skip + 1 : 0;
+    return { event, position: { index: skip === 0 ? event.index : event.index - 1, skip } };
+  });
+}
+
+/** The feeds that have readers. */
+export class ShardFeeds {
+  readonly #options: ShardFeedOptions;
+  readonly #feeds = new Map<GroupId, ShardFeed>();
+
+  constructor(options: ShardFeedOptions) {
+    this.#options = options;
+  }
+
+  subscribe(shard: GroupId, reader: Reader): ShardFeed {
+    const feed = this.#feeds.get(shard) ?? new ShardFeed(shard, this.#options);
+    this.#feeds.set(shard, feed);
+    feed.add(reader);
+    return feed;
+  }
+
+  unsubscribe(shard: GroupId, reader: Reader): void {
+    const feed = this.#feeds.get(shard);
+    feed?.remove(reader);
+    if (feed?.isIdle) this.#feeds.delete(shard);
+  }
+}

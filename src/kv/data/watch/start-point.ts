@@ -1,0 +1,98 @@
+/** Finds the positions at which a watch begins: a consistent cut of the shards, or those of a cursor. */
+
+import type { Clock, GroupId } from '../../../raft/index.js';
+import { ALL_SLOTS, containsSlot, slotOfKey, subtractSlots } from '../../../shardctrl/index.js';
+import type { WatchFilter } from '../../api/index.js';
+import { rangeOf } from '../../api/key-range.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { type Cursor, endOfEntry } from '../../api/watch-cursor.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import { delay } from '../../cluster/rpc/waiting.js';
+import { type HistoryClient, RETRY_MS, type RetryLimit, type ShardSample } from './history-client.js';
+
+export interface StartOptions {
+  readonly clock: Clock;
+  readonly maps: ShardMapCache;
+  readonly client: HistoryClient;
+}
+
+export interface StartPoint {
+  readonly cursor: Cursor;
+  /** The views that hold the initial state. Empty if none is to be sent. */
+  readonly pinned: readonly ShardSample[];
+}
+
+const newestShardOf = ({ map, retired }: ShardMapCache): GroupId =>
+  Math.max(map?.shards.at(-1)?.id ?? 0, retired.at(-1) ?? 0);
+
+/** Returns the log index after which no key changes in the shard. Infinity unless it has retired. */
+export function historyEndOf(maps: ShardMapCache, shard: GroupId): number {
+  if (maps.shard(shard) !== undefined || !maps.retired.includes(shard)) return Number.POSITIVE_INFINITY;
+  return maps.retiredHistory(shard)?.historyEnd ?? 0;
+}
+
+/** Adds new shards to the cursor of a prefix watch, and drops the retired ones that it has read to their end. */
+export function alignWithMap(cursor: Cursor, maps: ShardMapCache): Cursor {
+  const newestShard = Math.max(cursor.newestShard, newestShardOf(maps));
+  const positions = [...cursor.positions];
+  for (let shard = cursor.newestShard + 1; shard <= newestShard; shard++) positions.push([shard, endOfEntry(0)]);
+  return { newestShard, positions: positions.filter(([shard, { index }]) => index < historyEndOf(maps, shard)) };
+}
+
+/** Checks that the history after the cursor is available, so that a failure can still be an HTTP status. */
+export async function startAtCursor(
+  { maps, client }: StartOptions,
+  filter: WatchFilter,
+  from: Cursor,
+  limit: RetryLimit,
+): Promise<Result<StartPoint>> {
+  const cursor = filter.kind === 'prefix' ? alignWithMap(from, maps) : from;
+  const probes = await Promise.all(
+    cursor.positions.map(([shard, { index }]) => client.read(shard, { after: index, maxBytes: 0, waitMs: 0 }, limit)),
+  );
+  return probes.find((probe) => !probe.ok) ?? ok({ cursor, pinned: [] });
+}
+
+/** Samples the shards until the samples agree on who owns the watched slots. With `pin`, keeps their records. */
+export async function startNow(
+  { clock, maps, client }: StartOptions,
+  filter: WatchFilter,
+  pin: boolean,
+  limit: RetryLimit,
+): Promise<Result<StartPoint>> {
+  const slot = filter.kind === 'key' ? slotOfKey(filter.bytes) : null;
+  const keys = { range: rangeOf(filter), pin };
+  for (let pass = 1; ; pass++) {
+    const newestShard = newestShardOf(maps);
+    const shards = slot === null ? maps.map!.shards.map(({ id }) => id) : [maps.ownerOf(slot)];
+    const results = await Promise.all(shards.map((shard) => client.sample(shard, keys, pass, limit)));
+    const samples = results.flatMap((result) => (result.ok ? [result.value] : []));
+    const failure = results.find((result) => !result.ok);
+    if (!failure && (slot === null ? isConsistentCut(samples, newestShard) : containsSlot(samples[0]!.served, slot))) {
+      const positions = samples.map(({ shard, index }) => [shard, endOfEntry(index)] as const);
+      return ok({ cursor: { newestShard, positions }, pinned: samples.filter(({ view }) => view !== null) });
+    }
+    client.release(samples);
+    if (maps.restoreError !== null) return { ok: false, error: maps.restoreError };
+    if (!failure && slot !== null) maps.dropHint(slot, shards[0]!);
+    if (limit.cancelled() || clock.monotonicMs() + RETRY_MS >= limit.deadlineMs) {
+      return failure ?? fail('slot_moving', 'the watched slots were still migrating when the request timed out');
+    }
+    await delay(clock, RETRY_MS);
+  }
+}
+
+/**
+ * True if every slot is served and no sample depends on a log entry beyond another sample. The second condition rules
+ * out both a slot with two owners and one that passed through a shard between the samples.
+ */
+export function isConsistentCut(samples: readonly Omit<ShardSample, 'node' | 'view'>[], newestShard: GroupId): boolean {
+  const indexes = new Map(samples.map(({ shard, index }) => [shard, index]));
+  // A shard without a sample is either new, and will be read from its start, or retired.
+  const reached = (shard: GroupId): number =>
+    indexes.get(shard) ?? (shard > newestShard ? 0 : Number.POSITIVE_INFINITY);
+  const unserved = samples.reduce((slots, { served }) => subtractSlots(slots, served), ALL_SLOTS);
+  return (
+    unserved.length === 0 && samples.every(({ handoffs }) => handoffs.every(([shard, at]) => at <= reached(shard)))
+  );
+}

@@ -1,0 +1,43 @@
+/** RPC methods for watches. Any replica serves them, or responds null. Property names are part of the peer protocol. */
+import * as z from 'zod';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { bytes, listItemSchema } from '../routing/list-service.js';
+
+const count = z.int().nonnegative();
+const pairs = z.array(z.tuple([count, count]).readonly()).readonly();
+const range = z.object({ start: bytes, end: bytes.nullable() });
+
+const historyPage = z.object({
+  /** Encoded. May begin with events up to the requested index. */
+  events: bytes,
+  /** The last log index covered. */
+  through: count,
+  /** True if the replica has further events. */
+  more: z.boolean(),
+});
+export type HistoryPage = z.infer<typeof historyPage>;
+
+/** A shard's state at the log index `index`. `view` names its pinned records, if they were requested. */
+const sample = z.object({ index: count, served: pairs, handoffs: pairs, view: z.string().nullable() });
+export type Sample = z.infer<typeof sample>;
+
+const viewPage = z.object({ items: z.array(listItemSchema).readonly(), next: bytes.nullable() });
+export type ViewPage = z.infer<typeof viewPage>;
+
+function method<Kind extends string, Shape extends z.ZodRawShape, T>(kind: Kind, request: Shape, value: z.ZodType<T>) {
+  return defineMethod(Method.Watch, z.object({ kind: z.literal(kind), ...request }), value.nullable());
+}
+
+export const watchMethods = {
+  /** Reads the events after a log index. Waits up to `wait_ms` if the replica has applied nothing after it. */
+  read: method(
+    'read',
+    { shard: count, after: count, max_bytes: count, wait_ms: count },
+    z.union([historyPage, z.literal('expired')]),
+  ),
+  /** Samples a shard once it reflects every acknowledged write to the range. */
+  sample: method('sample', { shard: count, range, pin: z.boolean(), timeout_ms: z.number() }, sample),
+  /** Reads pinned records. The last page releases them. */
+  page: method('page', { view: z.string(), range }, viewPage),
+  release: method('release', { view: z.string() }, z.null()),
+};

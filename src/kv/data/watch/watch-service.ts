@@ -1,0 +1,78 @@
+/** Admits and tracks the watches that clients open on this node. See docs/design/watch.md. */
+import type { ApiError, RequestContext, WatchEvent, WatchRequest, WatchStream } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { CursorCodec } from '../../api/watch-cursor.js';
+import { ShardFeeds } from './shard-feed.js';
+import { Watcher, type WatcherOptions } from './watcher.js';
+
+const SHUTTING_DOWN: ApiError = { code: 'unavailable', detail: 'this node is shutting down; resume on another one' };
+
+interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'onClose'> {
+  readonly maxWatchers: number;
+  /** The number of client connections that watches may currently hold. */
+  readonly maxStreams: () => number;
+}
+
+export class WatchService {
+  /** Counts the events sent since the node started, by kind. */
+  readonly eventCounts = { put: 0, delete: 0, expire: 0, synced: 0, reset: 0, progress: 0, error: 0 };
+  readonly #options: WatchServiceOptions & WatcherOptions;
+  readonly #watchers = new Set<Watcher>();
+  /** The numbers of shards and retired shards, which change whenever the set of shards does. */
+  #shardCounts = '';
+  #closed = false;
+
+  constructor(options: WatchServiceOptions) {
+    this.#options = {
+      ...options,
+      feeds: new ShardFeeds(options),
+      onClose: (watcher) => this.#watchers.delete(watcher),
+    };
+    options.maps.onChange(() => this.#onMapChange());
+  }
+
+  get watcherCount(): number {
+    return this.#watchers.size;
+  }
+
+  async watch(request: WatchRequest, { timeoutMs }: RequestContext): Promise<Result<WatchStream>> {
+    const { maps, maxWatchers, maxStreams } = this.#options;
+    const rejection = this.#closed ? SHUTTING_DOWN : maps.requireLevel(1, 'watch');
+    if (rejection !== null) return { ok: false, error: rejection };
+    const codec = new CursorCodec(maps.map!.clusterId, request.filter);
+    const cursor = request.cursor === null ? null : codec.decode(request.cursor);
+    if (request.cursor !== null && cursor === null) {
+      return fail(
+        'invalid_argument',
+        'cursor (or Last-Event-ID) is malformed, or is for another key, prefix or cluster',
+      );
+    }
+    if (this.#watchers.size >= maxWatchers)
+      return fail('overloaded', `this node has reached limits.watchers (${maxWatchers})`);
+    if (this.#watchers.size >= maxStreams())
+      return fail('overloaded', "too many watches; raise the node's open file limit (ulimit -n) or memory");
+
+    const encode = (event: WatchEvent): string => {
+      this.eventCounts[event.kind]++;
+      return request.encode(event);
+    };
+    const watcher = new Watcher(this.#options, { ...request, encode }, codec, timeoutMs);
+    this.#watchers.add(watcher);
+    const error = await watcher.start(cursor);
+    if (error === null) return ok(watcher);
+    watcher.close();
+    return { ok: false, error };
+  }
+
+  #onMapChange(): void {
+    const { map, retired } = this.#options.maps;
+    const counts = `${map?.shards.length} ${retired.length}`;
+    if (counts !== this.#shardCounts) for (const watcher of this.#watchers) watcher.shardsChanged();
+    this.#shardCounts = counts;
+  }
+
+  close(): void {
+    this.#closed = true;
+    for (const watcher of this.#watchers) watcher.end(SHUTTING_DOWN);
+  }
+}

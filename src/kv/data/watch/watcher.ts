@@ -1,0 +1,146 @@
+/** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
+import type { Timer } from '../../../raft/index.js';
+import type { ApiError, ListItem, WatchRequest, WatchStream } from '../../api/index.js';
+import { rangeOf } from '../../api/key-range.js';
+import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch-cursor.js';
+import { ChangeMerger, type KeyEvent } from './change-merger.js';
+import { EventQueue } from './event-queue.js';
+import type { RetryLimit, ShardSample } from './history-client.js';
+import type { ShardFeeds } from './shard-feed.js';
+import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
+
+const PROGRESS_MS = 5_000;
+
+export interface WatcherOptions extends StartOptions {
+  readonly feeds: ShardFeeds;
+  /** The cluster's Unix time. */
+  readonly nowMs: () => number;
+  readonly onClose: (watcher: Watcher) => void;
+  readonly failed: (error: unknown) => void;
+}
+
+export class Watcher implements WatchStream {
+  readonly #options: WatcherOptions;
+  readonly #request: WatchRequest;
+  readonly #codec: CursorCodec;
+  readonly #timeoutMs: number;
+  readonly #queue: EventQueue;
+  /** Null until the initial state is complete. */
+  #merger: ChangeMerger | null = null;
+  #progressTimer: Timer | null = null;
+
+  /** @param timeoutMs limits each search for a start point */
+  constructor(options: WatcherOptions, request: WatchRequest, codec: CursorCodec, timeoutMs: number) {
+    this.#options = options;
+    this.#request = request;
+    this.#codec = codec;
+    this.#timeoutMs = timeoutMs;
+    this.#queue = new EventQueue(request.encode);
+  }
+
+  /** Resolves to null once the watch is established, or to the reason why it cannot be. */
+  async start(cursor: Cursor | null): Promise<ApiError | null> {
+    const { filter, initial } = this.#request;
+    const start =
+      cursor === null || cursor === UNSYNCED
+        ? await startNow(this.#options, filter, initial || cursor === UNSYNCED, this.#retryLimit())
+        : await startAtCursor(this.#options, filter, cursor, this.#retryLimit());
+    if (!start.ok) return start.error;
+    if (cursor === UNSYNCED) this.#send('reset');
+    if (this.#progressTimer === null && !this.#queue.isEnded) this.#scheduleProgress();
+    this.#run(start.value).catch(this.#crashed);
+    return null;
+  }
+
+  next(): Promise<string | null> {
+    return this.#queue.take();
+  }
+
+  shardsChanged(): void {
+    this.#merger?.shardsChanged();
+  }
+
+  /** Ends the stream with an error, after the events that are already queued. */
+  readonly end = (error: ApiError): void => {
+    this.#queue.push({ kind: 'error', error });
+    this.close();
+  };
+
+  close(): void {
+    this.#queue.end();
+    this.#progressTimer?.cancel();
+    this.#merger?.close();
+    this.#options.onClose(this);
+  }
+
+  readonly #crashed = (error: unknown): void => {
+    this.#options.failed(error);
+    this.end({ code: 'internal', detail: 'the watch failed; see the log of this node' });
+  };
+
+  #retryLimit(): RetryLimit {
+    return { deadlineMs: this.#options.clock.monotonicMs() + this.#timeoutMs, cancelled: () => this.#queue.isEnded };
+  }
+
+  async #run({ cursor, pinned }: StartPoint): Promise<void> {
+    const isComplete = await this.#sendInitialState(pinned);
+    const queue = this.#queue;
+    if (queue.isEnded) return;
+    if (!isComplete) {
+      const error = await this.start(UNSYNCED);
+      if (error !== null) this.end(error);
+      return;
+    }
+    const { maps, feeds } = this.#options;
+    const { filter } = this.#request;
+    const emit = (event: KeyEvent): void => this.#sendChange(event);
+    this.#merger = new ChangeMerger(
+      { maps, feeds, filter, queue, emit, end: this.end, crashed: this.#crashed },
+      cursor,
+    );
+    this.#send('synced');
+  }
+
+  /** Reads the views in turns, so that none of them times out. Returns false if one was lost. */
+  async #sendInitialState(pinned: readonly ShardSample[]): Promise<boolean> {
+    const { client } = this.#options;
+    const range = rangeOf(this.#request.filter);
+    const unread = new Map(pinned.map((sample) => [sample, range.start]));
+    for (const [sample, start] of unread) {
+      await this.#queue.waitForSpace();
+      const page = this.#queue.isEnded ? null : await client.page(sample, { ...range, start });
+      if (page === null) break;
+      for (const item of page.items) this.#sendPut(item, false);
+      unread.delete(sample);
+      if (page.next !== null) unread.set(sample, page.next);
+    }
+    client.release(unread.keys());
+    return unread.size === 0;
+  }
+
+  #scheduleProgress(): void {
+    this.#progressTimer = this.#options.clock.after(PROGRESS_MS, () => {
+      if (!this.#queue.isFull) this.#send('progress');
+      this.#scheduleProgress();
+    });
+  }
+
+  #cursor(): string {
+    return this.#codec.encode(this.#merger?.cursor ?? UNSYNCED);
+  }
+
+  #send(kind: 'synced' | 'reset' | 'progress'): void {
+    this.#queue.push({ kind, cursor: this.#cursor() });
+  }
+
+  #sendChange(event: KeyEvent): void {
+    const { kind, key } = event;
+    if (kind === 'put') this.#sendPut({ key, ...event.record }, event.valueOmitted);
+    else this.#queue.push({ kind, cursor: this.#cursor(), key, revision: event.revision });
+  }
+
+  #sendPut(item: ListItem, valueOmitted: boolean): void {
+    const expiresInMs = item.expires_ms === 0 ? null : Math.max(1, Math.ceil(item.expires_ms - this.#options.nowMs()));
+    this.#queue.push({ kind: 'put', cursor: this.#cursor(), item: { expiresInMs, ...item }, valueOmitted });
+  }
+}

@@ -1,0 +1,48 @@
+/** Decides what each shard contributes to a backup, given samples that were all current at one instant. */
+import type { GroupId } from '../../../raft/index.js';
+import {
+  ALL_SLOTS,
+  countSlots,
+  intersectSlots,
+  SLOT_COUNT,
+  type SlotRanges,
+  subtractSlots,
+  unionSlots,
+} from '../../../shardctrl/index.js';
+import type { Commit } from '../../storage/store/index.js';
+import type { Sample } from './backup-methods.js';
+
+export interface Part extends Pick<Sample, 'shard' | 'node' | 'index'> {
+  readonly slots: SlotRanges;
+  /** The transactions that have committed. The shard may have finished some of them. */
+  readonly commits: Commit[];
+}
+
+const slotsOutside = (sets: readonly SlotRanges[]): SlotRanges => sets.reduce(subtractSlots, ALL_SLOTS);
+const unservedIn = (samples: readonly Sample[]): SlotRanges => slotsOutside(samples.map(({ served }) => served));
+
+/** True if no shard beyond those sampled can serve a slot or hold a decision that matters. */
+export function isSelfContained(samples: readonly Sample[]): boolean {
+  const shards = new Set(samples.map(({ shard }) => shard));
+  return unservedIn(samples).length === 0 && samples.every(({ homes }) => homes.every((home) => shards.has(home)));
+}
+
+/**
+ * Takes each slot from the shard that serves it or, during a cutover, from the one that has frozen it. Returns null
+ * unless that yields every slot exactly once.
+ */
+export function assignParts(samples: readonly Sample[]): Part[] | null {
+  const unserved = unservedIn(samples);
+  const parts = new Map<GroupId, Part>();
+  for (const { shard, node, index, served, frozen } of samples) {
+    const slots = unionSlots(served, intersectSlots(frozen, unserved));
+    if (slots.length > 0) parts.set(shard, { shard, node, index, slots, commits: [] });
+  }
+  for (const { succeeded, revision, participants } of samples.flatMap(({ decisions }) => decisions)) {
+    for (const [shard, prepareIndex] of participants) {
+      parts.get(shard)?.commits.push({ prepareIndex, succeeded, revision });
+    }
+  }
+  const sets = [...parts.values()].map(({ slots }) => slots);
+  return slotsOutside(sets).length === 0 && countSlots(sets.flat()) === SLOT_COUNT ? [...parts.values()] : null;
+}

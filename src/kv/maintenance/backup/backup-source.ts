@@ -1,0 +1,112 @@
+/** The replica's side of a backup: pauses a shard, pins its state and serves pages of it. */
+import type { Clock, GroupId, Replica, ReplicaHost, ThrottledJob } from '../../../raft/index.js';
+import { SlotState } from '../../../shardctrl/index.js';
+import { encodeFrame } from '../../api/format/page-frame.js';
+import type { LeaderResponse } from '../../cluster/map/leader-call.js';
+import { PinnedViews } from '../../cluster/replica/pinned-views.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { delay } from '../../cluster/rpc/waiting.js';
+import type { Throttle } from '../../cluster/throttle/throttle.js';
+import type { LocalShards } from '../../reshard/migration/local-shards.js';
+import type { BackupView } from '../../storage/store/index.js';
+import { backupMethods, type Sample } from './backup-methods.js';
+
+const VIEW_LIMITS = { maxViews: 1_024, lifetimeMs: Number.POSITIVE_INFINITY };
+const DRAIN_POLL_MS = 1;
+
+interface BackupSourceOptions {
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly shards: LocalShards;
+  readonly throttle: Throttle;
+}
+
+type Request<Name extends keyof typeof backupMethods> = RequestOf<(typeof backupMethods)[Name]>;
+
+const viewId = (id: string, shard: GroupId): string => `${id}/${shard}`;
+
+export class BackupSource {
+  readonly views: PinnedViews<BackupView>;
+  readonly #options: BackupSourceOptions;
+  /** Has only the views that passed `select`. */
+  readonly #jobs = new WeakMap<BackupView, ThrottledJob>();
+
+  constructor(options: BackupSourceOptions) {
+    const { clock, host, rpc } = options;
+    this.#options = options;
+    this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.openBackupView() });
+    rpc.serve(backupMethods.hold, (request) => this.#hold(request));
+    rpc.serve(backupMethods.confirm, (request) => this.#confirm(request));
+    rpc.serve(backupMethods.select, (request) =>
+      this.views.read(viewId(request.id, request.shard), (view) => this.#select(view, request)),
+    );
+    rpc.serve(backupMethods.page, ({ id, shard, cursor }) =>
+      this.views.read(viewId(id, shard), (view) => this.#page(view, cursor)),
+    );
+    rpc.serve(backupMethods.lease, ({ kind, id }) => {
+      for (const shard of host.groups()) {
+        if (kind === 'release') host.get(shard)?.resumeProposals(id);
+        this.views[kind](viewId(id, shard));
+      }
+      return null;
+    });
+  }
+
+  async #hold({ id, shard, max_pause_ms: maxPauseMs }: Request<'hold'>): Promise<LeaderResponse<Sample>> {
+    const { clock, rpc, shards } = this.#options;
+    const replica = shards.leader(shard);
+    if (replica === null) return shards.redirect(shard);
+    replica.pauseProposals(id, maxPauseMs);
+    const deadline = new Deadline(clock, maxPauseMs);
+    while (replica.applied < replica.lastIndex && !deadline.isExpired()) await delay(clock, DRAIN_POLL_MS);
+    const sample = { node: rpc.self, ...sampleOf(replica) };
+    if ((await this.views.pin(viewId(id, shard), replica)) !== null) return { ok: true, value: sample };
+    replica.resumeProposals(id);
+    return shards.redirect(shard);
+  }
+
+  /** The cut's consistency rests on this check alone. The pause only makes it likely to succeed. */
+  async #confirm({ id, shard, index }: Request<'confirm'>): Promise<boolean> {
+    const { host, shards } = this.#options;
+    const replica = host.get(shard);
+    if (replica === undefined) return false;
+    const { term } = replica;
+    const isUnchanged = replica.isLeader && replica.lastIndex === index;
+    replica.resumeProposals(id);
+    // A deposed leader's log stays unchanged while its successor commits.
+    return isUnchanged && (await shards.readBarrier(replica)) && replica.term === term;
+  }
+
+  async #select(view: BackupView, { index, slots, commits }: Request<'select'>) {
+    // A late duplicate of `hold` may have taken the place of a lost view.
+    if (view.index !== index) return null;
+    const { revision, clockMs, keys, bytes, digest } = await view.select(slots, commits);
+    this.#jobs.set(view, this.#options.throttle.start('backup'));
+    return { revision, clock_ms: clockMs, keys, bytes, digest };
+  }
+
+  async #page(view: BackupView, cursor: Buffer): Promise<Buffer | null> {
+    const job = this.#jobs.get(view);
+    if (job === undefined) return null;
+    const page = await view.page(cursor, job.step);
+    const frame = encodeFrame(page);
+    await job.pace({ rows: page.rowsRead, bytes: frame.length });
+    return frame;
+  }
+}
+
+function sampleOf(replica: Replica): Omit<Sample, 'node'> {
+  const machine = kvMachineOf(replica);
+  return {
+    shard: replica.group,
+    index: replica.applied,
+    served: machine.servedSlots(),
+    frozen: machine.slotsInState(SlotState.Frozen),
+    homes: [...new Set(machine.txns.allPrepared().map(({ id }) => id.home))],
+    decisions: machine.txns.allRecords().flatMap(({ decision }) => decision ?? []),
+  };
+}

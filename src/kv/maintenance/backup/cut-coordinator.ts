@@ -1,0 +1,157 @@
+/**
+ * Pins all shards as of one instant, and relays requests to the pinned views. It keeps no state, so any node can serve
+ * any request of a backup. See docs/design/backup.md.
+ */
+import type { Clock, GroupId, NodeId, Random } from '../../../raft/index.js';
+import {
+  activeLevel,
+  formatSlots,
+  isFormed,
+  type ShardEntry,
+  ShardUnavailable,
+  shardName,
+} from '../../../shardctrl/index.js';
+import type { BackupCut } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { idGenerator } from '../../client/system-ports.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
+import type { ControllerClient } from '../../cluster/map/controller-client.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import { shardMethods } from '../../cluster/replica/shard-methods.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { delay } from '../../cluster/rpc/waiting.js';
+import { assignParts, isSelfContained, type Part } from './assign-parts.js';
+import { backupMethods, type Sample } from './backup-methods.js';
+
+const STEP_MS = 2_000;
+const UNFORMED_PROBE_MS = 500;
+const MIN_BACKOFF_MS = 100;
+
+interface CutCoordinatorOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly clusterClock: ClusterClock;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly shardClient: ShardClient;
+  readonly controller: ControllerClient;
+}
+
+/** Ends one attempt at a cut. */
+class CutFailed extends Error {}
+
+const stepMs = (deadline: Deadline): number => Math.min(STEP_MS, Math.ceil(deadline.remainingMs));
+
+export class CutCoordinator {
+  readonly #options: CutCoordinatorOptions;
+
+  constructor(options: CutCoordinatorOptions) {
+    this.#options = options;
+  }
+
+  /** Retries until the timeout, then fails with `unavailable`. Requires a shard map. */
+  async cut(maxPauseMs: number, timeoutMs: number): Promise<Result<BackupCut>> {
+    const { clock, random } = this.#options;
+    const deadline = new Deadline(clock, timeoutMs);
+    // Writes run for at least as long as a failed attempt may have paused them.
+    const backoffMs = Math.max(MIN_BACKOFF_MS, maxPauseMs);
+    for (;;) {
+      const id = idGenerator(random)();
+      try {
+        return ok(await this.#attempt(id, maxPauseMs, deadline));
+      } catch (error) {
+        this.broadcast('release', id);
+        if (!(error instanceof CutFailed || error instanceof ShardUnavailable)) throw error;
+        if (deadline.isExpired(2 * backoffMs)) return fail('unavailable', `cannot start the backup: ${error.message}`);
+      }
+      await delay(clock, backoffMs);
+    }
+  }
+
+  async #attempt(id: string, maxPauseMs: number, deadline: Deadline): Promise<BackupCut> {
+    const { maps, clusterClock } = this.#options;
+    const map = maps.map!;
+    const { retired } = maps;
+    const shards = (await Promise.all(map.shards.map((shard) => this.#probe(shard, deadline)))).flat();
+    const known = new Set([...shards, ...retired]);
+    const samples = await this.#holdAll(id, shards, maxPauseMs, deadline);
+    const created = new Date(clusterClock.nowMs()).toISOString();
+    await Promise.all(samples.map((sample) => this.#confirm(id, sample, deadline)));
+    if (!isSelfContained(samples)) await this.#checkNoOtherShards(known, deadline);
+    const parts = assignParts(samples);
+    if (parts === null) throw new CutFailed('some slots have no owner');
+    const selected = await Promise.all(parts.map((part) => this.#select(id, part, deadline)));
+    return { id, cluster_id: map.clusterId, level: activeLevel(map), created, shards: selected };
+  }
+
+  /**
+   * Finds the leader, so that an unavailable shard does not pause the others. Returns the shard's id, or nothing if it
+   * seems to await its split. It then counts as a shard that the map lacks.
+   */
+  async #probe(entry: ShardEntry, deadline: Deadline): Promise<GroupId[]> {
+    const shard = entry.id;
+    const timeoutMs = isFormed(entry) ? stepMs(deadline) : UNFORMED_PROBE_MS;
+    try {
+      await this.#options.shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard }, timeoutMs);
+      return [shard];
+    } catch (error) {
+      if (error instanceof ShardUnavailable && !isFormed(entry)) return [];
+      throw error;
+    }
+  }
+
+  #holdAll(id: string, shards: readonly GroupId[], maxPauseMs: number, deadline: Deadline): Promise<Sample[]> {
+    const { shardClient } = this.#options;
+    const hold = { kind: 'hold', id, max_pause_ms: maxPauseMs } as const;
+    const timeoutMs = Math.min(maxPauseMs + STEP_MS, Math.ceil(deadline.remainingMs));
+    return Promise.all(
+      shards.map((shard) => shardClient.call(shard, backupMethods.hold, { ...hold, shard }, timeoutMs)),
+    );
+  }
+
+  async #confirm(id: string, { shard, node, index }: Sample, deadline: Deadline): Promise<void> {
+    const request = { kind: 'confirm', id, shard, index } as const;
+    const result = await this.#options.rpc.request(node, backupMethods.confirm, request, stepMs(deadline));
+    if (result.kind === 'reply' && result.value) return;
+    throw new CutFailed(`${shardName(shard)} lost its leader, or not all shards paused within the maximum pause`);
+  }
+
+  /** The cached map may lack a shard that existed at the instant of the cut. */
+  async #checkNoOtherShards(known: ReadonlySet<GroupId>, deadline: Deadline): Promise<void> {
+    const { controller, maps } = this.#options;
+    const latest = await controller.map(null, stepMs(deadline));
+    if (latest === null || latest === 'missing') throw new CutFailed('the controller did not respond');
+    maps.offer(latest.map, latest.retired, latest.histories);
+    const added = [...latest.map.shards.map(({ id }) => id), ...latest.retired].find((shard) => !known.has(shard));
+    if (added !== undefined) throw new CutFailed(`${shardName(added)} was added meanwhile`);
+  }
+
+  async #select(id: string, { node, ...part }: Part, deadline: Deadline): Promise<BackupCut['shards'][number]> {
+    const request = { kind: 'select', id, ...part } as const;
+    const result = await this.#options.rpc.request(node, backupMethods.select, request, deadline.remainingMs);
+    const shard = shardName(part.shard);
+    if (result.kind !== 'reply' || result.value === null) throw new CutFailed(`${node} could not read ${shard}`);
+    return { shard, node, slots: formatSlots(part.slots), ...result.value };
+  }
+
+  /** Reads a page frame. Fails with `not_found` if the view is lost, or with `unavailable`. */
+  async page(
+    node: NodeId,
+    at: { id: string; shard: GroupId; cursor: Buffer },
+    timeoutMs: number,
+  ): Promise<Result<Buffer>> {
+    const result = await this.#options.rpc.request(node, backupMethods.page, { kind: 'page', ...at }, timeoutMs);
+    const view = `the backup's view of ${shardName(at.shard)}`;
+    if (result.kind === 'error') return fail('unavailable', `${node} could not read ${view}: ${result.message}`);
+    if (result.kind !== 'reply') return fail('unavailable', `${node}, which holds ${view}, did not respond`);
+    return result.value === null ? fail('not_found', `${node} no longer holds ${view}`) : ok(result.value);
+  }
+
+  /** Renews or releases a backup's views on all nodes. Best effort: renewals repeat, and leases expire. */
+  broadcast(kind: 'renew' | 'release', id: string): void {
+    const { rpc, maps } = this.#options;
+    for (const node of maps.map!.nodes) void rpc.request(node.id, backupMethods.lease, { kind, id }, STEP_MS);
+  }
+}

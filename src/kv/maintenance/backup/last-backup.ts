@@ -1,0 +1,12 @@
+/** Reads the record of the newest completed backup from the local controller replica. */
+import type { ReplicaHost } from '../../../raft/index.js';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
+import type { LastBackupView } from '../../api/index.js';
+import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+
+/** Returns null if there has been no backup, and undefined on a node without a controller replica. */
+export function lastBackupOf(host: ReplicaHost): LastBackupView | null | undefined {
+  const replica = host.get(CONTROLLER_GROUP);
+  const last = replica && controllerMachineOf(replica).lastBackup();
+  return last && { created: new Date(last.created_ms).toISOString(), keys: last.keys, bytes: last.bytes };
+}

@@ -1,0 +1,202 @@
+/**
+ * Frees the disk space of deleted, overwritten and expired data on this node. A round compacts the logs, which is
+ * quick, and then the engines. Nothing is replicated, so it also works without a leader.
+ */
+import * as z from 'zod';
+import type {
+  Clock,
+  GroupId,
+  LogStorage,
+  NodeId,
+  RaftSettings,
+  ReclaimOutcome,
+  Replica,
+  ReplicaHost,
+  Timer,
+} from '../../../raft/index.js';
+import { groupLabel } from '../../../shardctrl/index.js';
+import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compaction.js';
+import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
+import type { Throttle } from '../../cluster/throttle/throttle.js';
+
+/** Reports a node's progress. `start` first requests the compaction of one replica or all. */
+export const compactionMethod = defineMethod(
+  Method.Compaction,
+  z.object({ start: z.union([z.int(), z.literal('all')]).nullable() }),
+  nodeCompaction as z.ZodType<NodeCompactionView>,
+);
+
+const TICK_MS = 1_000;
+
+interface Policy {
+  /** See `StateEngine.reclaim`. */
+  readonly garbageShare: number;
+  /** A Raft log is kept if it is at most this share of `snapshotLogBytes`. */
+  readonly logShare: number;
+  /** The pause after a round that took `roundMs`. */
+  pauseMs(roundMs: number): number;
+}
+
+const ROUTINE: Policy = {
+  garbageShare: 1 / 4,
+  logShare: 1 / 64,
+  // A round samples every table, so its cost grows with the data even if there is no garbage.
+  pauseMs: (roundMs) => Math.min(Math.max(10_000, 5 * roundMs), 60_000),
+};
+const URGENT: Policy = { garbageShare: 1 / 32, logShare: 1 / 256, pauseMs: (roundMs) => Math.min(roundMs, 10_000) };
+const REQUESTED: Policy = { garbageShare: 0, logShare: 0, pauseMs: () => 0 };
+
+type Outcome = ReclaimOutcome | 'stopped' | 'failed';
+
+const REASONS: Record<Exclude<Outcome, 'done'>, string> = {
+  pinned: 'a backup, verification, snapshot transfer or other long read is using the data',
+  disk_full: 'the disk is too full',
+  stopped: 'the replica is stopped or being replaced',
+  failed: "an error occurred; see the node's log",
+};
+
+interface CompactorOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly log: LogStorage;
+  readonly raft: RaftSettings;
+  readonly throttle: Throttle;
+  readonly shortOfSpace: () => boolean;
+  /** Called when an open engine snapshot retains the group's garbage. */
+  readonly onPinned: (group: GroupId) => void;
+  readonly failed: (error: unknown) => void;
+}
+
+export class Compactor {
+  readonly #options: CompactorOptions;
+  readonly #requested = new Set<GroupId>();
+  readonly #skipped = new Map<GroupId, string>();
+  /** Each replica's log size at its last visit. */
+  readonly #logBytes = new WeakMap<Replica, number>();
+  /** Stays set for a tick after the last requested replica, while the write-ahead log shrinks. */
+  #running = false;
+  #lastRound: { readonly endMs: number; readonly durationMs: number };
+  #timer: Timer | null = null;
+  #closed = false;
+
+  constructor(options: CompactorOptions) {
+    this.#options = options;
+    this.#lastRound = { endMs: options.clock.monotonicMs(), durationMs: 0 };
+    options.rpc.serve(compactionMethod, ({ start }) => {
+      if (start !== null) this.#request(start);
+      return this.#status();
+    });
+  }
+
+  start(): void {
+    const { clock, failed } = this.#options;
+    if (this.#closed) return;
+    this.#timer = clock.after(
+      TICK_MS,
+      () =>
+        void this.#tick()
+          .catch(failed)
+          .then(() => this.start()),
+    );
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+  }
+
+  /** Queues a full compaction. Replicas that are already queued are not compacted twice. */
+  #request(group: GroupId | 'all'): void {
+    if (!this.#running) this.#skipped.clear();
+    this.#running = true;
+    const { host } = this.#options;
+    for (const each of group === 'all' ? [...host.groups(), ...host.unopenedGroups()] : [group])
+      this.#requested.add(each);
+  }
+
+  async #status(): Promise<NodeCompactionView> {
+    const { self, host, log } = this.#options;
+    const progress = {
+      node: self,
+      running: this.#running,
+      pending: [...this.#requested].map(groupLabel),
+      skipped: [...this.#skipped].map(([group, reason]) => ({ group: groupLabel(group), reason })),
+    };
+    const sizes = await Promise.all(host.groups().map((group) => stateBytesOf(host, group)));
+    return { ...progress, state_bytes: sizes.reduce((sum, bytes) => sum + bytes, 0), log_bytes: log.stats().bytes };
+  }
+
+  async #tick(): Promise<void> {
+    const { clock, host, shortOfSpace } = this.#options;
+    this.#running = this.#requested.size > 0;
+    const policy = this.#running ? REQUESTED : shortOfSpace() ? URGENT : ROUTINE;
+    const startMs = clock.monotonicMs();
+    if (startMs < this.#lastRound.endMs + policy.pauseMs(this.#lastRound.durationMs)) return;
+    await this.#round([...(this.#running ? this.#requested : host.groups())], policy);
+    const endMs = clock.monotonicMs();
+    this.#lastRound = { endMs, durationMs: endMs - startMs };
+  }
+
+  async #round(groups: readonly GroupId[], policy: Policy): Promise<void> {
+    const { log, onPinned } = this.#options;
+    for (const group of groups) await this.#visit(group, (replica) => this.#compactLog(replica, policy));
+    log.shrink();
+    const pace = reclaimPace(this.#options);
+    for (const group of groups) {
+      if (policy === ROUTINE && this.#isBeingSwept(group)) continue;
+      const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare, pace));
+      if (outcome === 'pinned') onPinned(group);
+      if (policy !== REQUESTED) continue;
+      this.#requested.delete(group);
+      if (outcome === 'done') this.#skipped.delete(group);
+      else this.#skipped.set(group, REASONS[outcome]);
+    }
+  }
+
+  /** Cleanup ends with a compaction of its own. Earlier ones would rewrite the same tables again and again. */
+  #isBeingSwept(group: GroupId): boolean {
+    return shardReplicas(this.#options.host).some((each) => each.group === group && kvMachineOf(each).sweeper.isInPass);
+  }
+
+  async #visit<T>(group: GroupId, work: (replica: Replica) => Promise<T>): Promise<T | 'stopped' | 'failed'> {
+    const { host, failed } = this.#options;
+    const replica = host.get(group);
+    // A corrupt replica is left untouched for inspection.
+    if (this.#closed || replica === undefined || replica.damage !== null) return 'stopped';
+    try {
+      return (await readState(host, replica, () => work(replica))) ?? 'stopped';
+    } catch (error) {
+      failed(error);
+      return 'failed';
+    }
+  }
+
+  async #compactLog(replica: Replica, policy: Policy): Promise<void> {
+    if ((await this.#isLogDue(replica, policy)) && (await replica.engine.canFlush())) await replica.compactLog();
+    this.#logBytes.set(replica, replica.logBytes);
+  }
+
+  /**
+   * A busy log is compacted by its own size limit. A log that is small compared with the state is worth keeping,
+   * because it spares a returning follower a snapshot.
+   */
+  async #isLogDue(replica: Replica, policy: Policy): Promise<boolean> {
+    const { logBytes, engine } = replica;
+    const minBytes = policy.logShare * this.#options.raft.snapshotLogBytes;
+    if (logBytes <= minBytes) return false;
+    if (policy !== ROUTINE) return true;
+    const isBusy = Math.abs(logBytes - (this.#logBytes.get(replica) ?? 0)) > minBytes;
+    return !isBusy && logBytes > policy.garbageShare * (await engine.sizeBytes());
+  }
+}
+
+/** Returns the size of a replica's engine on disk, or 0 if it is closed. */
+export async function stateBytesOf(host: ReplicaHost, group: GroupId): Promise<number> {
+  const replica = host.get(group);
+  return (replica && (await readState(host, replica, () => replica.engine.sizeBytes()))) ?? 0;
+}

@@ -1,0 +1,179 @@
+/**
+ * Runs the recovery from a lost majority on the node that received the request. It stores nothing itself: every run
+ * starts from a survey, so an interrupted one can be repeated on any node. See docs/design/recovery.md.
+ */
+import { type Clock, type EventSink, generationOf, type NodeId } from '../../../raft/index.js';
+import {
+  activeLevel,
+  encodeControllerCommand,
+  isRecovering,
+  isRestoring,
+  REVISIONS_PER_MS,
+  type ShardMap,
+} from '../../../shardctrl/index.js';
+import type { RecoveryView } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { encodeCommand } from '../../storage/store/index.js';
+import { Obstacle } from './obstacle.js';
+import { assignSlots } from './ownership.js';
+import { closingMap, openingMap, vanishedShards } from './recovered-map.js';
+import { type Assessment, confirmationCode, recoveryView } from './recovery-view.js';
+import { awaitsSplit, checkNoneStarting } from './starting-shards.js';
+import type { Survey } from './survey.js';
+import { SurvivorClient } from './survivor-client.js';
+
+interface CoordinatorOptions {
+  readonly clock: Clock;
+  readonly rpc: Rpc;
+  /** Cluster time. */
+  readonly nowMs: () => number;
+  readonly event: EventSink;
+}
+
+/** Returns the preview unless `confirm` is given. Fails with `outcome_unknown` if the recovery stops halfway. */
+export async function recover(
+  options: CoordinatorOptions,
+  { lost, confirm }: { readonly lost: readonly NodeId[]; readonly confirm?: string },
+  timeoutMs: number,
+): Promise<Result<RecoveryView>> {
+  const recovery = new Recovery(options, new SurvivorClient(options.clock, options.rpc, lost, timeoutMs));
+  try {
+    return ok(await recovery.run(confirm));
+  } catch (error) {
+    if (!(error instanceof Obstacle)) throw error;
+    if (!recovery.hasBegun) return fail(error.code, error.message);
+    return fail('outcome_unknown', `the recovery is incomplete and must be run again: ${error.message}`);
+  }
+}
+
+const allIntact = ({ controller, shards }: Survey): boolean =>
+  [controller, ...shards].every(({ state }) => state === 'intact');
+
+const isNeeded = ({ survey, shards }: Assessment): boolean =>
+  isRecovering(survey.map) ||
+  !allIntact({ ...survey, shards: shards.filter((one) => !awaitsSplit(one, shards, survey)) });
+
+class Recovery {
+  readonly #options: CoordinatorOptions;
+  readonly #client: SurvivorClient;
+  /** 0 until the first change is attempted. */
+  #generation = 0;
+
+  constructor(options: CoordinatorOptions, client: SurvivorClient) {
+    this.#options = options;
+    this.#client = client;
+  }
+
+  get hasBegun(): boolean {
+    return this.#generation > 0;
+  }
+
+  async run(confirm: string | undefined): Promise<RecoveryView> {
+    const { event } = this.#options;
+    const client = this.#client;
+    const preview = await client.withSurvey((survey) => this.#assess(survey));
+    const { lost, map, controller } = preview.survey;
+    if (!isNeeded(preview)) return recoveryView('not_needed', preview);
+    if (isRestoring(map)) throw new Obstacle('conflict', 'a restore is unfinished; repeat it on a new cluster');
+    if (confirm === undefined) return recoveryView('preview', preview);
+
+    await client.withSurvey((survey) => this.#begin(survey, preview, confirm));
+    const final = await client.withSurvey(async (survey) => {
+      // Only the controller has changed so far, so the shards must still be as confirmed.
+      const confirmed = { ...survey, controller };
+      checkConfirmed(confirmed, confirm);
+      await this.#stopMoves(survey);
+      return this.#assess(confirmed);
+    });
+    const report = recoveryView('recovered', final);
+    // Logged first: the next step destroys the evidence, and the response may never arrive.
+    const transactions = report.transactions.map(({ keys: _, ...transaction }) => transaction);
+    event('warn', 'recovering from a lost majority', {
+      lost,
+      groups: report.groups,
+      slots: report.slots,
+      transactions,
+    });
+    await client.withSurvey((survey) => this.#reassign(survey, final));
+    await client.withSurvey((survey) => this.#end(survey, final));
+    event('warn', 'recovered from a lost majority', { lost });
+    return report;
+  }
+
+  async #assess(survey: Survey): Promise<Assessment> {
+    const shards = await Promise.all(survey.shards.map((shard) => this.#client.contents(shard)));
+    checkNoneStarting(shards, survey);
+    return { survey, shards, ownership: assignSlots(shards, survey.map) };
+  }
+
+  /** Fences the lost nodes and suspends the controller, after reviving it if necessary. */
+  async #begin(survey: Survey, { ownership }: Assessment, confirm: string): Promise<void> {
+    checkConfirmed(survey, confirm);
+    const { controller, shards, retired } = survey;
+    const used = [controller, ...shards].map(({ lastIndex }) => generationOf(lastIndex));
+    const generation = Math.max(survey.map?.recovery?.generation ?? 0, ...used) + 1;
+    this.#generation = generation;
+    const step = controller.state === 'intact' ? 'begin' : 'force';
+    const map = openingMap(survey, ownership, generation);
+    const command = encodeControllerCommand({ kind: 'recover', step, generation, map, retired }, this.#nowMs());
+    if (step === 'begin') await this.#client.propose(controller, command);
+    else await this.#client.force(controller, generation, [command]);
+  }
+
+  /** Afterwards no shard gains or deletes a copy of a slot, so they can be read one by one. */
+  async #stopMoves(survey: Survey): Promise<void> {
+    const command = encodeCommand({ kind: 'fence_moves', move: this.#fenced(survey).move }, 0);
+    await Promise.all(
+      survey.shards.map(async (shard) => {
+        if (shard.state === 'intact') await this.#client.propose(shard, command);
+        if (shard.state === 'forced') await this.#client.seal(shard);
+      }),
+    );
+  }
+
+  /** A forced log begins with the assignment, so its shard never serves a slot that it had given away. */
+  async #reassign(survey: Survey, { shards, ownership }: Assessment): Promise<void> {
+    const { map, move } = this.#fenced(survey);
+    const latestMs = Math.max(this.#nowMs(), ...shards.map(({ clockMs }) => clockMs));
+    const revision = Math.max(latestMs * REVISIONS_PER_MS, ...shards.map((shard) => shard.revision));
+    const setLevel = encodeCommand({ kind: 'set_level', level: activeLevel(map) }, 0);
+    await Promise.all(
+      shards.map((shard) => {
+        const forced = shard.state !== 'intact';
+        const slots = ownership.slots.get(shard.group)!;
+        const command = encodeCommand({ kind: 'reassign', move, revision, forced, slots }, 0);
+        if (forced) return this.#client.force(shard, this.#generation, [setLevel, command]);
+        return this.#client.propose(survey.shards.find(({ group }) => group === shard.group) ?? shard, command);
+      }),
+    );
+  }
+
+  async #end(survey: Survey, { shards, ownership }: Assessment): Promise<void> {
+    const generation = this.#generation;
+    // An earlier attempt succeeded, but its response was lost.
+    if (survey.map?.recovery?.generation === generation && !isRecovering(survey.map)) return;
+    if (!allIntact(survey)) throw new Obstacle('unavailable', 'another group has lost its majority');
+    const map = closingMap(this.#fenced(survey).map, survey, ownership);
+    const command = { kind: 'recover', step: 'end', generation, map, retired: vanishedShards(shards) } as const;
+    await this.#client.propose(survey.controller, encodeControllerCommand(command, this.#nowMs()));
+  }
+
+  /** Returns this run's opening map and fencing token, once every survivor has that map and rejects the lost nodes. */
+  #fenced({ map, reports }: Survey): { map: ShardMap; move: number } {
+    const move = map?.recovery?.generation === this.#generation ? map.recovery.fence : null;
+    if (map === null || move === null) throw new Obstacle('conflict', 'another recovery has started');
+    const behind = reports.find((report) => report.map?.epoch !== map.epoch);
+    if (behind !== undefined) throw new Obstacle('unavailable', `${behind.node.id} has not received the new shard map`);
+    return { map, move };
+  }
+
+  #nowMs(): number {
+    return Math.floor(this.#options.nowMs());
+  }
+}
+
+function checkConfirmed(survey: Survey, confirm: string): void {
+  if (confirm === confirmationCode(survey)) return;
+  throw new Obstacle('conflict', 'confirm: the code is wrong, or the preview has changed', { isFinal: true });
+}

@@ -1,0 +1,47 @@
+/** Describes a recovery to the operator. */
+import { crc32c } from '@node-rs/crc32';
+import { groupLabel, intersectSlots } from '../../../shardctrl/index.js';
+import type { RecoveryView } from '../../api/index.js';
+import { doubtfulTransactions } from './doubtful-transactions.js';
+import type { Ownership, Shard } from './ownership.js';
+import type { Survey, SurveyedGroup } from './survey.js';
+
+export interface Assessment {
+  readonly survey: Survey;
+  readonly shards: readonly Shard[];
+  readonly ownership: Ownership;
+}
+
+/** Covers what the operator agrees to: the cluster, the lost nodes, and the log from which each group continues. */
+export function confirmationCode({ reports, lost, controller, shards }: Survey): string {
+  const broken = [controller, ...shards].filter(({ state }) => state !== 'intact');
+  const logs = broken.map(({ group, node, lastIndex }) => [group, node, lastIndex]);
+  return crc32c(JSON.stringify([reports[0]!.clusterId, lost, logs]))
+    .toString(16)
+    .padStart(8, '0');
+}
+
+export function recoveryView(state: RecoveryView['state'], { survey, shards, ownership }: Assessment): RecoveryView {
+  const keysOf = ({ group, copies }: Shard): number =>
+    copies
+      .filter(({ slots }) => intersectSlots(slots, ownership.slots.get(group)!).length > 0)
+      .reduce((sum, { keys }) => sum + keys, 0);
+  return {
+    state,
+    confirm: state === 'preview' ? confirmationCode(survey) : null,
+    lost: survey.lost,
+    survivors: survey.reports.map(({ node }) => node.id),
+    groups: [groupView(survey.controller, null), ...shards.map((shard) => groupView(shard, keysOf(shard)))],
+    slots: state === 'not_needed' ? [] : ownership.findings,
+    transactions: state === 'not_needed' ? [] : doubtfulTransactions(shards, ownership),
+  };
+}
+
+const groupView = ({ group, state, node, lastIndex, clockMs }: SurveyedGroup, keys: number | null) => ({
+  group: groupLabel(group),
+  state,
+  node,
+  last_index: lastIndex,
+  last_change: clockMs === 0 ? null : new Date(clockMs).toISOString(),
+  keys,
+});

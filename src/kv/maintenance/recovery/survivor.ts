@@ -1,0 +1,120 @@
+/** A surviving node's side of a recovery: reports its replicas and executes the coordinator's steps on them. */
+import { type Clock, forcedReplicaId, type GroupId, type Replica, type ReplicaHost } from '../../../raft/index.js';
+import { CONTROLLER_GROUP, type NodeEntry, slotsOf } from '../../../shardctrl/index.js';
+import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+import type { LevelPledge } from '../../cluster/map/level-pledge.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { AddressBook } from '../../cluster/peers/address-book.js';
+import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { propose, readBarrier } from '../../cluster/rpc/waiting.js';
+import type { KvStateMachine } from '../../storage/store/index.js';
+import { type NodeReport, type ReplicaReport, recoveryMethods, type ShardContents } from './recovery-methods.js';
+
+const READ_BARRIER_TIMEOUT_MS = 1_000;
+/** Enough to identify a transaction. */
+const KEYS_PER_PART = 4;
+
+interface SurvivorOptions {
+  readonly self: NodeEntry;
+  /** As saved when the node started. */
+  readonly clusterId: string | null;
+  readonly clock: Clock;
+  readonly rpc: Rpc;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly pledge: LevelPledge;
+  readonly addressBook: AddressBook;
+  readonly liveness: NodeLiveness;
+}
+
+export function serveRecovery(options: SurvivorOptions): void {
+  const { rpc, host } = options;
+  rpc.serve(recoveryMethods.report, () => reportNode(options));
+  rpc.serve(recoveryMethods.contents, ({ group }) => {
+    const replica = running(host, group);
+    return replica && contentsOf(kvMachineOf(replica));
+  });
+  rpc.serve(recoveryMethods.seal, ({ group, lastIndex }) => seal(host, group, lastIndex) || null);
+  rpc.serve(recoveryMethods.force, async (request) => (await force(host, request)) || null);
+  rpc.serve(recoveryMethods.propose, async ({ group, command }) => {
+    const replica = running(host, group);
+    const outcome = replica && (await propose(replica, command));
+    return (outcome?.kind === 'applied' && (outcome.result as { kind: string }).kind === 'ok') || null;
+  });
+}
+
+function running(host: ReplicaHost, group: GroupId): Replica | null {
+  const replica = host.get(group);
+  return replica?.damage === null ? replica : null;
+}
+
+function seal(host: ReplicaHost, group: GroupId, lastIndex: number): boolean {
+  const replica = running(host, group);
+  return replica?.lastIndex === lastIndex && replica.seal();
+}
+
+async function force(host: ReplicaHost, request: RequestOf<typeof recoveryMethods.force>): Promise<boolean> {
+  const { group, lastIndex, generation, commands } = request;
+  const id = forcedReplicaId(generation);
+  if (lastIndex === 0) {
+    if (host.corrupt().some((corrupt) => corrupt.group === group)) await host.remove(group);
+    await host.join(group, id);
+  }
+  if (seal(host, group, lastIndex)) await host.force(group, generation, commands);
+  const replica = running(host, group);
+  return replica?.id === id && replica.isReadyLeader;
+}
+
+async function reportNode(options: SurvivorOptions): Promise<NodeReport> {
+  const { self, clusterId, host, maps, pledge, addressBook, liveness } = options;
+  const groups = [...host.groups(), ...host.unopenedGroups()];
+  const corrupt = host.corrupt().map(({ group }) => group);
+  const usable = groups.flatMap((group) => running(host, group) ?? []);
+  const replicas = await Promise.all(usable.map((replica) => reportReplica(options, replica)));
+  // The cached map follows the local controller one turn later, which matters just after a restart.
+  await new Promise<void>((resolve) => options.clock.soon(resolve));
+  const peers = [...addressBook.peers()];
+  return {
+    node: self,
+    clusterId: maps.map?.clusterId ?? clusterId,
+    pledgedLevel: pledge.level,
+    map: maps.map,
+    retired: maps.retired,
+    peers: peers.flatMap(([id, { address, incarnation }]) =>
+      incarnation === null ? [] : { id, peer: address, incarnation },
+    ),
+    reaches: peers.map(([id]) => id).filter((id) => liveness.isReachable(id)),
+    replicas,
+    stopped: groups.filter((group) => running(host, group) === null && !corrupt.includes(group)),
+  };
+}
+
+async function reportReplica({ self, clock }: SurvivorOptions, replica: Replica): Promise<ReplicaReport> {
+  const role = await roleOf(clock, replica);
+  const { group, id, lastIndex, conf } = replica;
+  const { clockMs } = group === CONTROLLER_GROUP ? controllerMachineOf(replica) : kvMachineOf(replica);
+  return { node: self.id, group, id, role, lastIndex, lastTerm: replica.termAt(lastIndex) ?? 0, conf, clockMs };
+}
+
+async function roleOf(clock: Clock, replica: Replica): Promise<ReplicaReport['role']> {
+  if (!replica.isLeader) return replica.sealed ? 'sealed' : 'follower';
+  const confirmed = await readBarrier(replica, clock, READ_BARRIER_TIMEOUT_MS);
+  return confirmed && replica.confSettled && replica.conf.outgoing.length === 0 ? 'leader' : 'unconfirmed';
+}
+
+const contentsOf = (machine: KvStateMachine): ShardContents => ({
+  revision: machine.revision,
+  clockMs: machine.clockMs,
+  copies: machine.slotCopies(),
+  sources: [...machine.handoffs.keys()],
+  children: machine.pendingSplits().map(({ to }) => to),
+  prepared: machine.txns.allPrepared().map(({ id, keys }) => ({
+    id,
+    slots: slotsOf(keys.map(({ slot }) => slot)),
+    keys: keys.slice(0, KEYS_PER_PART).map(({ key }) => key),
+  })),
+  records: machine.txns.allRecords(),
+});

@@ -1,0 +1,61 @@
+/** Distributes an uploaded page of backup records to the shards that own their slots. */
+import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.js';
+import { decodeStoredItem, splitRecords } from '../../api/format/backup-page.js';
+import { DecodeError } from '../../api/format/byte-reader.js';
+import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
+import { setRevision } from '../../api/format/record-codec.js';
+import { type Failure, fail } from '../../api/result.js';
+import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { Throttle } from '../../cluster/throttle/throttle.js';
+import { encodeCommand } from '../../storage/store/index.js';
+
+interface LoadOptions {
+  readonly nowMs: () => number;
+  readonly diskSpace: Pick<DiskSpaceGuard, 'acceptsWrites'>;
+  readonly shardClient: ShardClient;
+  readonly throttle: Throttle;
+}
+
+/**
+ * Resolves to null once every record is committed. Modifies `page`.
+ * @throws ShardUnavailable if a shard does not respond in time
+ */
+export async function loadPage(
+  { nowMs, diskSpace, shardClient, throttle }: LoadOptions,
+  map: ShardMap,
+  restore: Restore,
+  page: Buffer,
+  timeoutMs: number,
+): Promise<Failure | null> {
+  const parts = partition(page, map, restore.revision, nowMs());
+  if (!Array.isArray(parts)) return parts;
+  const job = throttle.start('restore');
+  const outcomes = parts.map(async ({ id, slots, records }) => {
+    if (!diskSpace.acceptsWrites(id)) return fail('unavailable', `${shardName(id)} is short of disk space`);
+    const command = encodeCommand({ kind: 'page', move: restore.id, slots, records }, 0);
+    await job.pace({ rows: records.length, bytes: command.length });
+    const { kind } = await shardClient.page(id, [command], timeoutMs);
+    return kind === 'ok' ? null : fail('conflict', `${shardName(id)} is no longer closed for this restore`);
+  });
+  return (await Promise.all(outcomes)).find((failure) => failure !== null) ?? null;
+}
+
+/** Validates the records, gives the keys their new revision and drops expired idempotency records. */
+function partition(page: Buffer, { shards }: ShardMap, revision: number, nowMs: number) {
+  const parts = shards.map(({ id, slots }) => ({ id, slots, records: [] as Buffer[] }));
+  const partOfSlot = new Uint16Array(SLOT_COUNT);
+  for (const [i, { slots }] of parts.entries()) for (const [first, last] of slots) partOfSlot.fill(i, first, last + 1);
+  try {
+    for (const record of splitRecords(page)) {
+      const { kind, slot, key, row } = decodeStoredItem(record);
+      if (kind === 'key') setRevision(key, row, revision);
+      else if (idempotencyExpires(row) <= nowMs) continue;
+      parts[partOfSlot[slot]!]!.records.push(record);
+    }
+  } catch (error) {
+    if (error instanceof DecodeError) return fail('invalid_body', `the body ${error.message}`);
+    throw error;
+  }
+  return parts.filter(({ records }) => records.length > 0);
+}

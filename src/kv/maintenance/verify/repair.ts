@@ -1,0 +1,41 @@
+/** Starts the rebuild of a replica that a verification has found to differ from an agreeing majority. */
+import type { GroupId, NodeId } from '../../../raft/index.js';
+import { checkSurvivors, groupOf, type MajorityView } from '../../../shardctrl/index.js';
+import type { VerifyRepair } from '../../api/index.js';
+import type { ControllerClient } from '../../cluster/map/controller-client.js';
+import { agreeingMajority, type NodeReport } from './compare-replicas.js';
+import { formatNodeList } from './difference.js';
+
+const PROPOSE_TIMEOUT_MS = 10_000;
+
+interface RepairOptions extends Pick<MajorityView, 'map' | 'shards'> {
+  readonly controller: Pick<ControllerClient, 'propose'>;
+  readonly leaderOf: (shard: GroupId) => NodeId | null;
+}
+
+const failed = (reason: string): VerifyRepair => ({ state: 'failed', reason });
+
+/** `map` is the one under which the reports were collected. Nothing is rebuilt if the members have changed since. */
+export async function repairShard(
+  { map, shards, controller, leaderOf }: RepairOptions,
+  shard: GroupId,
+  reports: readonly NodeReport[],
+): Promise<VerifyRepair> {
+  const { members } = groupOf(map, shard)!;
+  const majority = agreeingMajority(reports, members.length);
+  if (majority === null) return failed('no majority of intact replicas agrees');
+  const outliers = reports.map(({ node }) => node).filter((node) => !majority.includes(node));
+  // The leader goes first, because a new replica is copied from it.
+  const node = outliers.find((outlier) => outlier === leaderOf(shard)) ?? outliers[0];
+  if (node === undefined) return failed('no replica differs from the majority');
+  const reason = await checkSurvivors({ map, shards, healthy: (other) => majority.includes(other) }, shard, node);
+  if (reason !== null) return failed(reason);
+  const seen = members.map(({ replica }) => replica);
+  const cause = `verification found that ${node} differs from ${formatNodeList(majority)}`;
+  const command = { kind: 'rebuild_replica', group: shard, node, seen, cause } as const;
+  const outcome = await controller.propose(command, PROPOSE_TIMEOUT_MS);
+  if (outcome.kind !== 'result') return failed('the controller did not confirm the rebuild');
+  const { result } = outcome;
+  if (result.kind === 'change_started') return { state: 'started', node, epoch: result.epoch };
+  return failed('detail' in result ? result.detail : `the controller rejected the rebuild: ${result.kind}`);
+}

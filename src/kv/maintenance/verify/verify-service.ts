@@ -1,0 +1,242 @@
+/**
+ * Starts, shows, lists and cancels verifications. The node that starts a run coordinates it and is named in its id, so
+ * other nodes can forward requests. Each node coordinates one run at a time and keeps recent results in memory.
+ */
+
+import * as z from 'zod';
+import type { Clock, EventSink, GroupId, NodeId, Random } from '../../../raft/index.js';
+import { parseShardName, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
+import type { Result, VerifyRequest, VerifyRunsView, VerifySummary, VerifyView } from '../../api/index.js';
+import { fail } from '../../api/result.js';
+import type { ControllerClient } from '../../cluster/map/controller-client.js';
+import { noShard } from '../../cluster/map/no-shard.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import { shardMethods } from '../../cluster/replica/shard-methods.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import type { AuditedPlan } from './plan-verification.js';
+import { repairShard } from './repair.js';
+import { type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
+import { VerifyRun } from './verify-run.js';
+
+const MAX_RETAINED_RUNS = 20;
+const LIST_TIMEOUT_MS = 1_000;
+const CHECKPOINT_ATTEMPT_MS = 3_000;
+/** The coordinator's node id, followed by a random suffix. */
+const RUN_ID = /^(.+)-([0-9a-z]{8})$/;
+
+/** Responds with the run in the API's shape, or null if there is no such run. */
+const runMethod = defineMethod(
+  Method.Verify,
+  z.object({ op: z.enum(['show', 'cancel']), id: z.string() }),
+  z.custom<VerifyView | null>((value) => typeof value === 'object'),
+);
+const listMethod = defineMethod(
+  Method.Verify,
+  z.object({ op: z.literal('list') }),
+  z.custom<readonly VerifySummary[]>(Array.isArray),
+);
+type Request = RequestOf<typeof runMethod>;
+
+interface VerifyServiceOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly controller: ControllerClient;
+  readonly shardClient: ShardClient;
+  readonly shards: Pick<ShardPort, 'leftoverReplicas' | 'membership'>;
+  readonly leaderOf: (shard: GroupId) => NodeId | null;
+  readonly isDown: (node: NodeId) => boolean;
+  readonly event: EventSink;
+  readonly failed: (error: unknown) => void;
+}
+
+const CONTROLLER_UNAVAILABLE = fail(
+  'unavailable',
+  'the controller did not respond in time; it may have lost its quorum',
+);
+
+export class VerifyService {
+  readonly #options: VerifyServiceOptions;
+  /** Oldest first. */
+  readonly #runs: VerifyRun[] = [];
+  #starting = false;
+
+  constructor(options: VerifyServiceOptions) {
+    this.#options = options;
+    options.rpc.serve(runMethod, (request) => this.#handle(request));
+    options.rpc.serve(listMethod, () => this.#summaries());
+  }
+
+  async start(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyView>> {
+    const error = request.repair === true ? this.#options.maps.requireLevel(1, 'repair') : null;
+    if (error !== null) return { ok: false, error };
+    const active = this.#runs.find((run) => !run.finished);
+    if (active !== undefined || this.#starting) {
+      const which = active === undefined ? 'starting' : active.id;
+      return fail('conflict', `${this.#options.self} is already running a verification (${which})`);
+    }
+    this.#starting = true;
+    try {
+      const created = await this.#createRun(request, timeoutMs);
+      if (!created.ok) return created;
+      const run = created.value;
+      this.#runs.push(run);
+      if (this.#runs.length > MAX_RETAINED_RUNS) this.#runs.shift();
+      run.run().then(() => this.#logResult(run), this.#options.failed);
+      return { ok: true, value: run.view() };
+    } finally {
+      this.#starting = false;
+    }
+  }
+
+  async #createRun(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyRun>> {
+    const newest = await this.#options.controller.map(null, timeoutMs);
+    if (newest === null || newest === 'missing') return CONTROLLER_UNAVAILABLE;
+    const plan = request.plan === null ? null : await this.#loadPlan(request.plan, timeoutMs);
+    if (plan?.ok === false) return plan;
+    const map = plan?.value.map ?? newest.map;
+    const shards = shardsToScan(request, map);
+    if (!shards.ok) return shards;
+    const spec = { id: this.#newId(), request, map, shards: shards.value, plan: plan?.value ?? null };
+    const { clock, controller, shards: port, isDown, leaderOf } = this.#options;
+    const run = new VerifyRun(spec, {
+      clock,
+      controller,
+      isDown,
+      repair: (shard, reports) => repairShard({ map, shards: port, controller, leaderOf }, shard, reports),
+      send: (node, scan, limitMs) => this.#sendScan(node, scan, limitMs),
+      proposeCheckpoint: (shard, token, limitMs) => this.#proposeCheckpoint(shard, token, limitMs),
+      leftoverReplicas: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),
+    });
+    return { ok: true, value: run };
+  }
+
+  #newId(): string {
+    const { self, random } = this.#options;
+    const name = Array.from({ length: 8 }, () => Math.floor(random.next() * 36).toString(36)).join('');
+    return `${self}-${name}`;
+  }
+
+  async #loadPlan(id: string, timeoutMs: number): Promise<Result<AuditedPlan>> {
+    const audit = await this.#options.controller.audit(id, timeoutMs);
+    if (audit === null) return CONTROLLER_UNAVAILABLE;
+    const { plan, map, running } = audit;
+    if (plan === null || map === null) return fail('not_found', `plan ${id} not found`);
+    if (plan.forgotten) return fail('not_found', `the receipts of plan ${id} are no longer retained`);
+    if (running !== null) {
+      const detail = `plan ${running} is still running: receipts cannot be verified while slots are moving`;
+      return fail('conflict', detail);
+    }
+    return { ok: true, value: { ...audit, plan, map } };
+  }
+
+  async #sendScan(node: NodeId, scan: ScanRequest, timeoutMs: number): Promise<ScanResponse | null> {
+    const result = await this.#options.rpc.request(node, scanMethod, scan, timeoutMs);
+    return result.kind === 'reply' ? result.value : null;
+  }
+
+  #proposeCheckpoint(shard: GroupId, token: string, timeoutMs: number): Promise<number> {
+    const request = { kind: 'mark', shard, token } as const;
+    return this.#options.shardClient.call(shard, shardMethods.mark, request, timeoutMs, CHECKPOINT_ATTEMPT_MS);
+  }
+
+  #logResult(run: VerifyRun): void {
+    const { id, state, result } = run.summary;
+    const level = result === 'differences' ? 'error' : result === 'clean' ? 'info' : 'warn';
+    const first = firstProblem(run.view());
+    this.#options.event(level, 'verification finished', { verification: id, state, result, ...first });
+  }
+
+  show(id: string, timeoutMs: number): Promise<Result<VerifyView>> {
+    return this.#callCoordinator({ op: 'show', id }, timeoutMs);
+  }
+
+  cancel(id: string, timeoutMs: number): Promise<Result<VerifyView>> {
+    return this.#callCoordinator({ op: 'cancel', id }, timeoutMs);
+  }
+
+  async #callCoordinator(request: Request, timeoutMs: number): Promise<Result<VerifyView>> {
+    const { self, rpc, maps } = this.#options;
+    const { id } = request;
+    const node = RUN_ID.exec(id)?.[1];
+    if (node === undefined) return fail('not_found', `verification ${id} not found`);
+    if (node === self) return toResult(id, node, this.#handle(request));
+    if (maps.map?.nodes.some((known) => known.id === node) !== true) {
+      return fail('not_found', `${node}, which ran verification ${id}, is not in the cluster`);
+    }
+    const result = await rpc.request(node, runMethod, request, timeoutMs);
+    if (result.kind !== 'reply') {
+      return fail(
+        'unavailable',
+        `${node}, which runs verification ${id}, did not respond; if it has stopped, verify again`,
+      );
+    }
+    return toResult(id, node, result.value);
+  }
+
+  /** Lists the runs of all nodes, newest first. */
+  async list(timeoutMs: number): Promise<Result<VerifyRunsView>> {
+    const { self, rpc, maps, isDown } = this.#options;
+    const silent: NodeId[] = [];
+    const others = (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
+    const remote = await Promise.all(
+      others.map(async (node) => {
+        const limitMs = Math.min(LIST_TIMEOUT_MS, timeoutMs);
+        const result = isDown(node) ? null : await rpc.request(node, listMethod, { op: 'list' }, limitMs);
+        if (result?.kind === 'reply') return result.value;
+        silent.push(node);
+        return [];
+      }),
+    );
+    const runs = [this.#summaries(), ...remote].flat();
+    runs.sort((a, b) => (a.started < b.started ? 1 : -1));
+    return { ok: true, value: { runs, silent: silent.sort() } };
+  }
+
+  #summaries(): VerifySummary[] {
+    return this.#runs.map((run) => run.summary);
+  }
+
+  #handle(request: Request): VerifyView | null {
+    const run = this.#runs.find(({ id }) => id === request.id);
+    if (run === undefined) return null;
+    if (request.op === 'cancel') run.cancel();
+    return run.view();
+  }
+
+  close(): void {
+    for (const run of this.#runs) run.cancel();
+  }
+}
+
+/** Log fields for the first difference and the first check that could not be performed. */
+function firstProblem({ shards, plan }: VerifyView): Readonly<Record<string, unknown>> {
+  const [difference] = [...(plan?.differences ?? []), ...shards.flatMap((shard) => shard.differences)];
+  const missed = shards.flatMap(({ id, replicas }) =>
+    replicas.flatMap(({ node, state, detail }) => (state === 'read' ? [] : [`${id} on ${node}: ${detail}`])),
+  );
+  const [unread = plan?.unchecked[0]] = missed;
+  return { ...(difference === undefined ? {} : { difference }), ...(unread === undefined ? {} : { unread }) };
+}
+
+function toResult(id: string, node: NodeId, view: VerifyView | null): Result<VerifyView> {
+  if (view !== null) return { ok: true, value: view };
+  return fail('not_found', `verification ${id} not found on ${node}: the node has restarted or discarded it`);
+}
+
+/** The shards whose records are scanned. Defaults to all shards, or to none when verifying a plan. */
+function shardsToScan({ shards, plan }: VerifyRequest, map: ShardMap): Result<readonly GroupId[]> {
+  const known = map.shards.map(({ id }) => id);
+  if (shards.length === 0) return { ok: true, value: plan === null ? known : [] };
+  const ids: GroupId[] = [];
+  for (const name of shards) {
+    const id = parseShardName(name);
+    if (id === null || !known.includes(id)) return noShard(name, map);
+    ids.push(id);
+  }
+  return { ok: true, value: ids };
+}

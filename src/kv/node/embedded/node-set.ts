@@ -1,0 +1,149 @@
+/** Configures, starts and stops the nodes of an embedded cluster. */
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { type AddressInfo, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pino } from 'pino';
+import { loadNodeConfig, type NodeConfig } from '../../config/config.js';
+import { SETTINGS } from '../../config/config-settings.js';
+import { type RunningNode, startNode } from '../start-node.js';
+
+const MAX_NODES = 9;
+const READY_TIMEOUT_MS = 60_000;
+const READY_POLL_MS = 20;
+
+type Settings = Readonly<Record<string, unknown>>;
+
+export class NodeSet {
+  /** Client options, if the cluster is secure. */
+  access: { readonly ca: string; readonly token: string } | undefined;
+  readonly #directory: string;
+  readonly #running = new Map<string, RunningNode>();
+  #configs: readonly NodeConfig[] = [];
+  #lastChange: Promise<unknown> = Promise.resolve();
+  #closing: Promise<void> | null = null;
+
+  private constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** Starts `count` nodes and waits until all are ready. Releases everything on failure. */
+  static async open(count: number, secure: boolean, settings: Settings): Promise<NodeSet> {
+    const nodes = new NodeSet(await mkdtemp(join(tmpdir(), 'quorate-embedded-')));
+    try {
+      const ids = nodeIds(count);
+      const security = secure ? await nodes.#secure(ids) : {};
+      nodes.#configs = await configure(ids, nodes.#directory, { ...security, ...settings });
+      for (const { id } of nodes.#configs) await nodes.start(id);
+      await nodes.#waitUntilReady();
+      return nodes;
+    } catch (error) {
+      await nodes.close();
+      throw error;
+    }
+  }
+
+  get endpoints(): string[] {
+    return this.#configs.map(({ listen, tls }) => `${tls === null ? 'http' : 'https'}://${listen.http}`);
+  }
+
+  start(id: string): Promise<void> {
+    return this.#change(id, async (config) => {
+      if (this.#running.has(id)) return;
+      // The default logger has a flush timer that would outlive the node.
+      const logger = pino({ level: config.log.level, base: { node: id } }, process.stdout);
+      this.#running.set(id, await startNode(config, { logger, nodesInProcess: this.#configs.length }));
+    });
+  }
+
+  stop(id: string): Promise<void> {
+    return this.#change(id, async () => {
+      const node = this.#running.get(id);
+      this.#running.delete(id);
+      await node?.close();
+    });
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#lastChange.then(async () => {
+      await Promise.allSettled([...this.#running.values()].map((node) => node.close()));
+      await rm(this.#directory, { recursive: true, force: true });
+    });
+    return this.#closing;
+  }
+
+  /** Creates the credentials and returns the settings that use them. */
+  async #secure(ids: readonly string[]): Promise<Settings> {
+    const { secureLocalCluster } = await import('../../config/tls/cert-directory.js');
+    const { config, access } = await secureLocalCluster(this.#directory, ids);
+    this.access = access;
+    const entries = Object.entries(config).flatMap(([section, files]) =>
+      Object.entries(files).map(([name, file]) => [`${section}.${name}`, file]),
+    );
+    return Object.fromEntries(entries);
+  }
+
+  /** Runs starts and stops one at a time, so that overlapping calls cannot leak a node. */
+  async #change(id: string, change: (config: NodeConfig) => Promise<void>): Promise<void> {
+    if (this.#closing !== null) throw new Error('the cluster is closed');
+    const config = this.#configs.find((each) => each.id === id);
+    if (config === undefined) throw new TypeError(`unknown node ${id}: the nodes are n1 to n${this.#configs.length}`);
+    const changed = this.#lastChange.then(() => change(config));
+    this.#lastChange = changed.catch(() => undefined);
+    return changed;
+  }
+
+  async #waitUntilReady(): Promise<void> {
+    const deadlineMs = performance.now() + READY_TIMEOUT_MS;
+    for (const [id, node] of this.#running) {
+      for (;;) {
+        const failed = node.admin.readiness().checks.find((check) => !check.ok);
+        if (failed === undefined) break;
+        if (performance.now() > deadlineMs) throw new Error(`${id} is not ready: ${failed.name}: ${failed.detail}`);
+        // `closed` rejects with the cause of a fatal error.
+        await Promise.race([sleep(READY_POLL_MS), node.closed]);
+      }
+    }
+  }
+}
+
+function nodeIds(count: number): string[] {
+  if (!Number.isInteger(count) || count < 2 || count > MAX_NODES) {
+    throw new TypeError(`nodes: must be an integer from 2 to ${MAX_NODES}, not ${count}`);
+  }
+  return Array.from({ length: count }, (_, i) => `n${i + 1}`);
+}
+
+async function configure(ids: readonly string[], directory: string, settings: Settings): Promise<NodeConfig[]> {
+  const addresses = await freeAddresses(2 * ids.length);
+  return ids.map((id, i) => {
+    const flags: Record<string, string | undefined> = {
+      id,
+      data_dir: join(directory, id),
+      'listen.peer': addresses[i],
+      'listen.http': addresses[ids.length + i],
+      'bootstrap.nodes': ids.map((peer, j) => `${peer}=${addresses[j]}`).join(','),
+    };
+    for (const [path, value] of Object.entries(settings)) {
+      if (!SETTINGS.some((setting) => setting.path === path)) throw new TypeError(`${path}: unknown setting`);
+      if (path in flags) throw new TypeError(`${path}: cannot be set in an embedded cluster`);
+      flags[path] = String(value);
+    }
+    const loaded = loadNodeConfig({ env: {}, flags });
+    if (!loaded.ok) throw new TypeError(loaded.error);
+    return loaded.config;
+  });
+}
+
+/** Nodes need each other's addresses before they start, so they cannot listen on port 0 themselves. */
+async function freeAddresses(count: number): Promise<string[]> {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
+  try {
+    await Promise.all(servers.map((server) => once(server, 'listening')));
+    return servers.map((server) => `127.0.0.1:${(server.address() as AddressInfo).port}`);
+  } finally {
+    await Promise.all(servers.map((server) => once(server.close(), 'close')));
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * Measures this node's recent read and write rates per slot, and its most requested keys. In memory only.
+ *
+ * Only requests executed by a local replica count, never forwarded ones, so the reports of all nodes add up to the
+ * cluster's load.
+ *
+ * Counting is on the hot path, so it is one array addition with no clock read or allocation. It uses forward decay
+ * (Cormode, Shkapenyuk, Srivastava and Xu, "Forward decay", ICDE 2009): the weight of a new request doubles every
+ * half-life, and readers divide by the current weight. The weight is updated every second and reset every hour.
+ *
+ * Counting a key requires copying it, so keys are sampled into a sketch (`space-saving.ts`).
+ */
+
+import type { Clock, Random, Timer } from '../../../raft/index.js';
+import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
+import type { RequestCounter } from '../../cluster/replica/local-executor.js';
+import { SpaceSaving } from './space-saving.js';
+
+export const HALF_LIFE_S = LOAD_HALF_LIFE_MS / 1_000;
+/** With 1 KiB keys the sketch takes about 300 KiB. */
+const SKETCH_CAPACITY = 256;
+/** On average one request in this many has its key sampled. */
+const SAMPLE_INTERVAL = 16;
+const TICK_MS = 1_000;
+/** The weight grows to 2^60 between rescales, well within the range of a double. */
+const RESCALE_S = 60 * HALF_LIFE_S;
+/** Rates below about one request per 15 minutes are not reported. */
+const RATE_MIN = 0.001;
+
+export interface SlotRate {
+  readonly slot: number;
+  /** Requests per second. */
+  readonly reads: number;
+  readonly writes: number;
+}
+
+/** All numbers are in requests per second. */
+export interface KeyRate {
+  readonly key: Buffer;
+  readonly rate: number;
+  /** Upper bound on the sketch's overestimate. */
+  readonly excess: number;
+  /** Standard deviation due to sampling. */
+  readonly deviation: number;
+}
+
+interface HeavyKeys {
+  readonly keys: readonly KeyRate[];
+  /** Upper bound on the rate of any unlisted key, in requests per second. */
+  readonly floor: number;
+}
+
+export class LoadMeter implements RequestCounter {
+  readonly #clock: Clock;
+  readonly #random: Random;
+  readonly #reads = new Float64Array(SLOT_COUNT);
+  readonly #writes = new Float64Array(SLOT_COUNT);
+  readonly #keys = new SpaceSaving(SKETCH_CAPACITY);
+  readonly #startedMs: number;
+  /** The time at which a request had weight 1. */
+  #landmarkMs: number;
+  #weight = 1;
+  #untilNextSample = 1;
+  #timer: Timer | null = null;
+
+  constructor(clock: Clock, random: Random) {
+    this.#clock = clock;
+    this.#random = random;
+    this.#startedMs = clock.monotonicMs();
+    this.#landmarkMs = this.#startedMs;
+  }
+
+  start(): void {
+    this.#timer = this.#clock.after(TICK_MS, () => this.#tick());
+  }
+
+  countRead(slot: number): boolean {
+    this.#reads[slot]! += this.#weight;
+    return this.#isSampled();
+  }
+
+  countWrite(slot: number): boolean {
+    this.#writes[slot]! += this.#weight;
+    return this.#isSampled();
+  }
+
+  /** The interval is random because a fixed one would always pick the same key of a cyclic workload. */
+  #isSampled(): boolean {
+    if (--this.#untilNextSample > 0) return false;
+    this.#untilNextSample = 1 + Math.floor(this.#random.next() * (2 * SAMPLE_INTERVAL - 1));
+    return true;
+  }
+
+  sampleKey(key: Uint8Array): void {
+    const bytes = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
+    this.#keys.add(bytes.toString('latin1'), SAMPLE_INTERVAL * this.#weight);
+  }
+
+  #tick(): void {
+    this.#timer = this.#clock.after(TICK_MS, () => this.#tick());
+    this.#weight = this.#weightNow();
+    if (this.#weight > 2 ** (RESCALE_S / HALF_LIFE_S)) this.#rescale();
+  }
+
+  #weightNow(): number {
+    return 2 ** ((this.#clock.monotonicMs() - this.#landmarkMs) / 1_000 / HALF_LIFE_S);
+  }
+
+  #rescale(): void {
+    const factor = 1 / this.#weight;
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      this.#reads[slot]! *= factor;
+      this.#writes[slot]! *= factor;
+    }
+    this.#keys.scale(factor);
+    this.#landmarkMs = this.#clock.monotonicMs();
+    this.#weight = 1;
+  }
+
+  /**
+   * The effective length of the averaging window. It is shorter for a new meter, which would otherwise under-report for
+   * minutes.
+   */
+  #windowSeconds(halfLifeSeconds: number): number {
+    const ageSeconds = Math.max(TICK_MS, this.#clock.monotonicMs() - this.#startedMs) / 1_000;
+    return (halfLifeSeconds / Math.LN2) * (1 - 2 ** (-ageSeconds / halfLifeSeconds));
+  }
+
+  /** The factor that converts a count to requests per second. */
+  #scale(): number {
+    return 1 / this.#weightNow() / this.#windowSeconds(HALF_LIFE_S);
+  }
+
+  /** Rates of the slots with any load, ascending by slot. */
+  slots(): readonly SlotRate[] {
+    const scale = this.#scale();
+    const rates: SlotRate[] = [];
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const reads = this.#reads[slot]! * scale;
+      const writes = this.#writes[slot]! * scale;
+      if (reads + writes >= RATE_MIN) rates.push({ slot, reads, writes });
+    }
+    return rates;
+  }
+
+  /** Total requests per second over the given slots. */
+  sum(ranges: SlotRanges): { readonly reads: number; readonly writes: number } {
+    let reads = 0;
+    let writes = 0;
+    for (const [first, last] of ranges) {
+      for (let slot = first; slot <= last; slot++) {
+        reads += this.#reads[slot]!;
+        writes += this.#writes[slot]!;
+      }
+    }
+    const scale = this.#scale();
+    return { reads: reads * scale, writes: writes * scale };
+  }
+
+  /** The most requested keys, unordered. */
+  keys(): HeavyKeys {
+    const scale = this.#scale();
+    const keys = this.#keys.entries().map(({ key, count, error }): KeyRate => {
+      const rate = count * scale;
+      return { key: Buffer.from(key, 'latin1'), rate, excess: error * scale, deviation: this.#deviation(rate) };
+    });
+    return { keys, floor: this.#keys.floor * scale };
+  }
+
+  #deviation(rate: number): number {
+    return (
+      Math.sqrt((SAMPLE_INTERVAL - 1) * rate * this.#windowSeconds(HALF_LIFE_S / 2)) / this.#windowSeconds(HALF_LIFE_S)
+    );
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+}

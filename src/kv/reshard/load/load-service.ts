@@ -1,0 +1,163 @@
+/**
+ * Serves this node's load report and merges the reports of all nodes. The result lists the nodes and shards that did
+ * not report, so that missing data is not mistaken for zero load.
+ */
+
+import type { GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  isFormed,
+  type LoadMeasurement,
+  type LoadPort,
+  type ShardMap,
+  SLOT_COUNT,
+} from '../../../shardctrl/index.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import {
+  eachRate,
+  eachSize,
+  encodeRates,
+  encodeSizes,
+  type LoadResponse,
+  loadRequestSchema,
+  loadResponseSchema,
+} from './load-codec.js';
+import type { LoadMeter } from './load-meter.js';
+
+const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSchema);
+
+interface LoadServiceOptions {
+  readonly self: NodeId;
+  readonly host: Pick<ReplicaHost, 'groups' | 'get'>;
+  readonly rpc: Rpc;
+  readonly meter: LoadMeter;
+  /** Nodes that are down are not queried. */
+  readonly down: (node: NodeId) => boolean;
+}
+
+/** All numbers are in requests per second. */
+interface KeyLoad {
+  readonly key: Buffer;
+  readonly rate: number;
+  /** Error bound: the sketch's error plus two standard deviations of sampling. */
+  readonly error: number;
+}
+
+/** The typed arrays are indexed by slot. */
+export interface ClusterLoad {
+  /** Requests per second. */
+  readonly reads: Float64Array;
+  readonly writes: Float64Array;
+  /** Bytes stored; all 0 unless sizes were requested. */
+  readonly bytes: Float64Array;
+  /** The most requested keys, hottest first. */
+  readonly keys: readonly KeyLoad[];
+  readonly silentNodes: readonly NodeId[];
+  /** Shards whose leader did not report. */
+  readonly silentShards: readonly GroupId[];
+}
+
+export class LoadService implements LoadPort {
+  readonly #options: LoadServiceOptions;
+
+  constructor(options: LoadServiceOptions) {
+    this.#options = options;
+    const { rpc } = options;
+    rpc.serve(loadMethod, ({ sizes }) => this.#localReport(sizes));
+  }
+
+  #localReport(sizes: boolean): LoadResponse {
+    const { meter } = this.#options;
+    const { keys, floor } = meter.keys();
+    return { rates: encodeRates(meter.slots()), leads: this.#ledShards(sizes), keys, floor };
+  }
+
+  #ledShards(sizes: boolean): LoadResponse['leads'] {
+    const { host } = this.#options;
+    return host.groups().flatMap((shard) => {
+      const replica = host.get(shard);
+      if (shard === CONTROLLER_GROUP || replica?.isReadyLeader !== true) return [];
+      const machine = kvMachineOf(replica);
+      const stats = sizes ? machine.slotStats(machine.servedSlots()) : [];
+      return [{ shard, term: replica.term, sizes: encodeSizes(stats) }];
+    });
+  }
+
+  async measure(map: ShardMap, timeoutMs: number): Promise<LoadMeasurement> {
+    const { reads, writes, bytes, silentShards } = await this.gather(map, { sizes: true }, timeoutMs);
+    return { load: reads.map((rate, slot) => rate + writes[slot]!), bytes, silent: silentShards };
+  }
+
+  /** Queries all nodes in parallel, waiting at most `timeoutMs`. */
+  async gather(map: ShardMap, include: { readonly sizes: boolean }, timeoutMs: number): Promise<ClusterLoad> {
+    const { self, rpc, down } = this.#options;
+    const reports = new Map<NodeId, LoadResponse>();
+    const query = async (node: NodeId): Promise<void> => {
+      if (node === self) reports.set(node, this.#localReport(include.sizes));
+      else if (!down(node)) {
+        const called = await rpc.request(node, loadMethod, { sizes: include.sizes }, timeoutMs);
+        if (called.kind === 'reply') reports.set(node, called.value);
+      }
+    };
+    await Promise.all(map.nodes.map(({ id }) => query(id)));
+    const silentNodes = map.nodes.map(({ id }) => id).filter((id) => !reports.has(id));
+    return mergeReports(map, [...reports.values()], silentNodes);
+  }
+}
+
+function mergeReports(map: ShardMap, reports: readonly LoadResponse[], silentNodes: readonly NodeId[]): ClusterLoad {
+  const reads = new Float64Array(SLOT_COUNT);
+  const writes = new Float64Array(SLOT_COUNT);
+  for (const { rates } of reports) {
+    eachRate(rates, (slot, read, written) => {
+      reads[slot]! += read;
+      writes[slot]! += written;
+    });
+  }
+  const bytes = new Float64Array(SLOT_COUNT);
+  const leaders = leadersOf(reports);
+  for (const { sizes } of leaders.values()) {
+    eachSize(sizes, (slot, stored) => {
+      bytes[slot] = stored;
+    });
+  }
+  const silentShards = map.shards
+    .filter(isFormed)
+    .map(({ id }) => id)
+    .filter((id) => !leaders.has(id));
+  return { reads, writes, bytes, keys: mergeKeys(reports), silentNodes, silentShards };
+}
+
+/** If two nodes claim to lead a shard, the higher term wins. */
+function leadersOf(reports: readonly LoadResponse[]): ReadonlyMap<GroupId, LoadResponse['leads'][number]> {
+  const leaders = new Map<GroupId, LoadResponse['leads'][number]>();
+  for (const leading of reports.flatMap(({ leads }) => leads)) {
+    const known = leaders.get(leading.shard);
+    if (known === undefined || known.term < leading.term) leaders.set(leading.shard, leading);
+  }
+  return leaders;
+}
+
+/** A key missing from a node's report may have up to that node's `floor` there, which adds to its error. */
+function mergeKeys(reports: readonly LoadResponse[]): KeyLoad[] {
+  const sums = new Map<string, { rate: number; excess: number; variance: number }>();
+  const floors = reports.reduce((sum, { floor }) => sum + floor, 0);
+  for (const { keys, floor } of reports) {
+    for (const { key, rate, excess, deviation } of keys) {
+      const name = Buffer.from(key).toString('latin1');
+      const sum = sums.get(name) ?? { rate: 0, excess: floors, variance: 0 };
+      sums.set(name, {
+        rate: sum.rate + rate,
+        excess: sum.excess + excess - floor,
+        variance: sum.variance + deviation ** 2,
+      });
+    }
+  }
+  return [...sums]
+    .map(([name, { rate, excess, variance }]) => {
+      return { key: Buffer.from(name, 'latin1'), rate, error: Math.max(0, excess) + 2 * Math.sqrt(variance) };
+    })
+    .sort((a, b) => b.rate - a.rate || Buffer.compare(a.key, b.key));
+}

@@ -1,0 +1,61 @@
+/**
+ * Sends the pages of one copy to the destination's leader, with retries and throttling. Rejects with `ShardUnavailable`
+ * when the deadline passes or the source replica loses leadership.
+ */
+import type { Clock, GroupId, Replica, ThrottledJob, Work } from '../../../raft/index.js';
+import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import { withTimeout } from '../../cluster/rpc/waiting.js';
+
+/** Doubles with each retry, to allow for slow disks and links. */
+const FIRST_ATTEMPT_MS = 2_000;
+const LEADERSHIP_POLL_MS = 500;
+
+interface PageSenderOptions {
+  readonly clock: Clock;
+  readonly shardClient: ShardClient;
+  readonly source: Replica;
+  readonly destination: GroupId;
+  /** Monotonic. */
+  readonly deadlineMs: number;
+}
+
+export class PageSender {
+  readonly #options: PageSenderOptions;
+
+  constructor(options: PageSenderOptions) {
+    this.#options = options;
+  }
+
+  async send(commands: readonly Buffer[]): Promise<SlotResponse> {
+    const { clock, shardClient, destination, deadlineMs } = this.#options;
+    for (let attemptMs = FIRST_ATTEMPT_MS; ; attemptMs *= 2) {
+      this.#assertLeader();
+      const remainingMs = Math.max(1, deadlineMs - clock.monotonicMs());
+      try {
+        return await this.#whileLeader(shardClient.page(destination, commands, Math.min(remainingMs, attemptMs)));
+      } catch (error) {
+        if (!(error instanceof ShardUnavailable) || remainingMs <= attemptMs) throw error;
+      }
+    }
+  }
+
+  /** Waits for the job's turn, which can take minutes under a low rate limit. */
+  async pace(job: ThrottledJob, work: Work): Promise<void> {
+    await this.#whileLeader(job.pace(work));
+    if (this.#options.clock.monotonicMs() > this.#options.deadlineMs) throw new ShardUnavailable('the copy timed out');
+  }
+
+  async #whileLeader<T>(pending: Promise<T>): Promise<T> {
+    for (;;) {
+      const response = await withTimeout(this.#options.clock, pending, LEADERSHIP_POLL_MS, null);
+      if (response !== null) return response;
+      this.#assertLeader();
+    }
+  }
+
+  #assertLeader(): void {
+    const { source } = this.#options;
+    if (!source.isReadyLeader) throw new ShardUnavailable(`this node no longer leads s${source.group}`);
+  }
+}

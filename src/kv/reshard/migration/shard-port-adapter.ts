@@ -1,0 +1,159 @@
+/** Implements the controller's `ShardPort` with RPCs to shard leaders and, for disk operations, to each member. */
+
+import * as z from 'zod';
+import type { Clock, GroupId, Index, NodeId, ReplicaHost } from '../../../raft/index.js';
+import {
+  type CopyRequest,
+  type CopyResponse,
+  type CutoverRequest,
+  type CutoverResponse,
+  type LeftoverReplicas,
+  type MemberStep,
+  type MemberStepResponse,
+  type Membership,
+  type ShardMember,
+  type ShardPort,
+  ShardUnavailable,
+  type SlotCommand,
+  type SlotRanges,
+  type SlotResponse,
+  type SlotStats,
+  type SplitRequest,
+  type SplitResponse,
+  type UnownedRowHolders,
+} from '../../../shardctrl/index.js';
+import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import { membersMethods } from '../../cluster/replica/members-methods.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import { shardMethods } from '../../cluster/replica/shard-methods.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { expediteCleanup } from '../cleanup/cleanup-methods.js';
+
+const ATTEMPT_MS = 1_000;
+/** A checkpoint that no verification waits for is a no-op entry. */
+const PROBE_TOKEN = 'nobody';
+
+const statusRequestSchema = z.object({ group: z.number() });
+/** `sound` is the id of the node's replica, or null if it has none or it is corrupt. */
+const statusResponseSchema = z.object({ hosted: z.boolean(), sound: z.number().nullable() });
+type Status = z.infer<typeof statusResponseSchema>;
+
+const statusMethod = defineMethod(Method.NodeStatus, statusRequestSchema, statusResponseSchema);
+
+export interface ShardPortOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly shardClient: ShardClient;
+  readonly diskGuard: Pick<DiskSpaceGuard, 'acceptsWrites'>;
+  readonly isDown: (node: NodeId) => boolean;
+}
+
+export class ShardPortAdapter implements ShardPort {
+  readonly #options: ShardPortOptions;
+
+  constructor(options: ShardPortOptions) {
+    this.#options = options;
+    options.rpc.serve(statusMethod, ({ group }) => this.#localStatus(group));
+  }
+
+  slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotResponse> {
+    const request = { shard, command };
+    return this.#options.shardClient.call(shard, shardMethods.slotCommand, request, timeoutMs, ATTEMPT_MS);
+  }
+
+  copy(request: CopyRequest, timeoutMs: number): Promise<CopyResponse> {
+    // A copy throttles itself to fit its timeout, so a leader found late must be given only the remaining time.
+    const withTimeout = (remainingMs: number) => ({ ...request, timeout_ms: Math.round(remainingMs) });
+    return this.#options.shardClient.call(request.from, shardMethods.copy, withTimeout, timeoutMs);
+  }
+
+  cutOver(request: CutoverRequest, timeoutMs: number): Promise<CutoverResponse> {
+    // Leave time to try a new leader, since the slots may already be frozen.
+    return this.#options.shardClient.call(request.from, shardMethods.cutOver, request, timeoutMs, timeoutMs / 2);
+  }
+
+  split(request: SplitRequest, timeoutMs: number): Promise<SplitResponse> {
+    return this.#options.shardClient.call(request.from, shardMethods.split, request, timeoutMs, timeoutMs / 2);
+  }
+
+  slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]> {
+    return this.#options.shardClient.call(shard, shardMethods.stats, { kind: 'stats', shard, slots }, timeoutMs);
+  }
+
+  purged(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<boolean> {
+    return this.#options.shardClient.call(shard, shardMethods.purged, { kind: 'purged', shard, slots }, timeoutMs);
+  }
+
+  async ready(shard: GroupId, timeoutMs: number, level = 0): Promise<void> {
+    await this.#options.shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard, level }, timeoutMs);
+  }
+
+  async probeCommit(shard: GroupId, timeoutMs: number): Promise<void> {
+    await this.#options.shardClient.call(
+      shard,
+      shardMethods.mark,
+      { kind: 'mark', shard, token: PROBE_TOKEN },
+      timeoutMs,
+    );
+  }
+
+  async probeWritable(shard: GroupId, timeoutMs: number): Promise<void> {
+    if (!this.#options.diskGuard.acceptsWrites(shard))
+      throw new ShardUnavailable(`the disks of s${shard} are nearly full`);
+    await this.probeCommit(shard, timeoutMs);
+  }
+
+  expediteCleanup(shard: GroupId, slots: SlotRanges): Promise<UnownedRowHolders> {
+    return expediteCleanup(this.#options, shard, slots);
+  }
+
+  membership(group: GroupId, timeoutMs: number): Promise<Membership> {
+    const request = { kind: 'membership', group } as const;
+    return this.#options.shardClient.call(group, membersMethods.membership, request, timeoutMs, ATTEMPT_MS);
+  }
+
+  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<MemberStepResponse> {
+    const request = { kind: 'step', group, seenAt, step } as const;
+    return this.#options.shardClient.call(group, membersMethods.step, request, timeoutMs, ATTEMPT_MS);
+  }
+
+  async isReplicaHealthy(group: GroupId, { node, replica }: ShardMember, timeoutMs: number): Promise<boolean | null> {
+    const status = await this.#status(node, group, timeoutMs);
+    return status === null ? null : status.sound === replica;
+  }
+
+  #localStatus(group: GroupId): Status {
+    const { host } = this.#options;
+    const replica = host.get(group);
+    return { hosted: host.has(group), sound: replica?.damage === null ? replica.id : null };
+  }
+
+  async leftoverReplicas(
+    shard: GroupId,
+    members: readonly ShardMember[],
+    timeoutMs: number,
+  ): Promise<LeftoverReplicas> {
+    const hosting: NodeId[] = [];
+    const silent: NodeId[] = [];
+    const check = async ({ node }: ShardMember): Promise<void> => {
+      const status = await this.#status(node, shard, timeoutMs);
+      if (status?.hosted !== false) (status === null ? silent : hosting).push(node);
+    };
+    await Promise.all(members.map(check));
+    return { hosting, silent };
+  }
+
+  /** Returns null if the node does not respond. */
+  async #status(node: NodeId, group: GroupId, timeoutMs: number): Promise<Status | null> {
+    const { rpc, self, isDown } = this.#options;
+    if (node === self) return this.#localStatus(group);
+    if (isDown(node)) return null;
+    const result = await rpc.request(node, statusMethod, { group }, timeoutMs);
+    return result.kind === 'reply' ? result.value : null;
+  }
+}

@@ -1,0 +1,28 @@
+/**
+ * Caches the latest operation of each shard, in flight or completed, so that a retried request with the same key gets
+ * the same result. Failures and "not the leader" responses are not cached.
+ */
+import type { GroupId } from '../../../raft/index.js';
+import type { LeaderResponse } from '../../cluster/map/leader-call.js';
+
+export class SingleFlight<T> {
+  readonly #last = new Map<GroupId, { readonly key: string; readonly result: Promise<LeaderResponse<T>> }>();
+  readonly #isFinal: (value: T) => boolean;
+
+  /** @param isFinal false for a result that a retry could change, which is then not cached either */
+  constructor(isFinal: (value: T) => boolean = () => true) {
+    this.#isFinal = isFinal;
+  }
+
+  run(shard: GroupId, key: string, start: () => Promise<LeaderResponse<T>>): Promise<LeaderResponse<T>> {
+    const cached = this.#last.get(shard);
+    if (cached?.key === key) return cached.result;
+    const result = start();
+    this.#last.set(shard, { key, result });
+    const evict = (): void => {
+      if (this.#last.get(shard)?.result === result) this.#last.delete(shard);
+    };
+    result.then((response) => (response.ok && this.#isFinal(response.value) ? undefined : evict()), evict);
+    return result;
+  }
+}

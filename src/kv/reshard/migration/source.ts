@@ -1,0 +1,201 @@
+/**
+ * The source leader's side of a move: runs the copies and cutovers that the controller's driver requests.
+ * See docs/design/migration.md.
+ */
+
+import type { Clock, NodeId, ReplicaHost, Work } from '../../../raft/index.js';
+import {
+  type CopyResponse,
+  type CutoverRequest,
+  type CutoverResponse,
+  ShardUnavailable,
+  type SlotResponse,
+  SlotState,
+} from '../../../shardctrl/index.js';
+import type { LeaderResponse } from '../../cluster/map/leader-call.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { LockQueues } from '../../cluster/replica/lock-queue.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { CopyRequest } from '../../cluster/replica/shard-methods.js';
+import { readState } from '../../cluster/replica/state-access.js';
+import type { Throttle } from '../../cluster/throttle/throttle.js';
+import { encodeCommand } from '../../storage/store/index.js';
+import { type Copied, type CopyJob, copyAndInstall, copyChanges, copyRecords } from './copy-slots.js';
+import type { LocalShards } from './local-shards.js';
+import type { OrphanedMoves } from './orphaned-moves.js';
+import type { OwnershipHints } from './ownership-hints.js';
+import { PageSender } from './page-sender.js';
+import { PageStream } from './page-stream.js';
+import { SingleFlight } from './single-flight.js';
+
+/** Upper bound on the duration of a healthy commit. */
+const MAX_COMMIT_MS = 500;
+/** How long one call sends pages. */
+const SLICE_MS = 1_000;
+/** Other requests wait while a page is applied. Several of these fit into the window of a page stream. */
+const MAX_PAGE: Work = { rows: 256, bytes: 128 * 1024 };
+
+interface MigrationSourceOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly maps: Pick<ShardMapCache, 'epoch'>;
+  readonly shards: LocalShards;
+  readonly shardClient: ShardClient;
+  readonly throttle: Throttle;
+  readonly hints: Pick<OwnershipHints, 'broadcast'>;
+  readonly lockQueues: LockQueues;
+  readonly orphans: OrphanedMoves;
+}
+
+type InstallSent = { readonly kind: 'install_sent'; readonly answer: SlotResponse };
+/** `since` is a sequence number of the job's state machine. */
+type CopyWork = (job: CopyJob, since: number) => Promise<Copied | SlotResponse>;
+
+const smallerOf = (a: Work, b: Work): Work => ({ rows: Math.min(a.rows, b.rows), bytes: Math.min(a.bytes, b.bytes) });
+
+export class MigrationSource {
+  readonly #options: MigrationSourceOptions;
+  readonly #cutovers = new SingleFlight<CutoverResponse>();
+
+  constructor(options: MigrationSourceOptions) {
+    this.#options = options;
+  }
+
+  /** Copies the next records of the slots or, given `since`, the next changes. */
+  async copy(request: CopyRequest): Promise<LeaderResponse<CopyResponse>> {
+    const { slots, since, cursor, notesMax } = request;
+    this.#options.orphans.watchCopy(request);
+    this.#delayWrites(request, request.write_delay_ms ?? 0);
+    const response = await this.#copy(request, Math.min(SLICE_MS, request.timeout_ms / 2), (job, sequence) => {
+      if (since !== null) return copyChanges(job, sequence);
+      if (cursor !== undefined) return copyRecords(job, cursor);
+      // An older driver cannot resume a bulk copy.
+      const shouldStop = () => notesMax !== null && job.machine.changesAfter(slots, 0) > notesMax;
+      return copyRecords({ ...job, shouldStop }, null);
+    });
+    if (!response.ok) return response;
+    if (response.value.kind === 'install_sent') throw new Error('invariant: a plain copy sent an install');
+    return { ok: true, value: response.value };
+  }
+
+  /** Freezes the slots, sends the last changes and installs them at the destination. Retries share one attempt. */
+  cutOver(request: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
+    return this.#cutovers.run(request.from, `${request.move}/${request.round}`, () =>
+      this.#options.orphans.watchCutover(request, () => this.#cutOverWithoutLocks(request)),
+    );
+  }
+
+  #delayWrites({ from, move, slots }: CopyRequest | CutoverRequest, delayMs: number): void {
+    const source = this.#options.shards.leader(from);
+    if (source !== null) this.#options.lockQueues.of(source).brake.set(move, slots, delayMs);
+  }
+
+  /** Runs `work`, which reads no further page after `sliceMs`. */
+  async #copy(
+    request: CopyRequest,
+    sliceMs: number,
+    work: CopyWork,
+  ): Promise<LeaderResponse<CopyResponse | InstallSent>> {
+    const { self, clock, host, shards, shardClient, throttle } = this.#options;
+    const { from, to: destination, move, slots, since, throttled = since === null } = request;
+    const source = shards.leader(from);
+    if (source === null) return shards.redirect(from);
+    const startedMs = clock.monotonicMs();
+    const throttledJob = throttle.start('copy', request.maxRate);
+    // Change sequence numbers are local to a leader and term. Any other cursor restarts from the first dirty key.
+    const issuer = `${self}/${source.term}`;
+    const isOwnCursor = since?.by === issuer;
+    // Without the barrier, a deposed leader could copy stale state.
+    if (!isOwnCursor && !(await shards.readBarrier(source))) return shards.redirect(from);
+    const sender = new PageSender({
+      clock,
+      shardClient,
+      source,
+      destination,
+      deadlineMs: startedMs + request.timeout_ms,
+    });
+    const pacing = {
+      pageSize: () => smallerOf(throttledJob.step, MAX_PAGE),
+      pace: async (page: Work) => (throttled ? sender.pace(throttledJob, page) : throttle.charge('copy', page)),
+      shouldStop: () => clock.monotonicMs() > startedMs + sliceMs,
+    };
+    try {
+      const value = await readState(host, source, async (machine): Promise<CopyResponse | InstallSent> => {
+        if (since === null) await source.settled();
+        const stream = new PageStream({
+          clock,
+          move,
+          slots,
+          mayCompress: machine.level > 0,
+          send: (commands) => sender.send(commands),
+        });
+        const result = await work({ slots, machine, stream, ...pacing }, isOwnCursor ? since.note : 0);
+        if ('kind' in result) return { kind: 'install_sent', answer: result };
+        if (stream.rejection !== null) return { kind: 'refused', answer: stream.rejection };
+        const { upTo, ...scan } = result;
+        const left = machine.changesAfter(slots, upTo);
+        return { kind: 'copied', ...stream.sent, ...scan, mark: { by: issuer, note: upTo }, left };
+      });
+      // An install is final, even if this replica has lost leadership since.
+      const isInstalled = value?.kind === 'install_sent' && value.answer.kind === 'installed';
+      return value !== null && (isInstalled || source.isReadyLeader) ? { ok: true, value } : shards.redirect(from);
+    } catch (error) {
+      if (error instanceof ShardUnavailable) return shards.redirect(from);
+      throw error;
+    } finally {
+      throttledJob.cancel();
+    }
+  }
+
+  /** Locked slots do not freeze, so transactions on a hot key would otherwise postpone the move forever. */
+  async #cutOverWithoutLocks(request: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
+    const { shards, lockQueues } = this.#options;
+    const source = shards.leader(request.from);
+    if (source === null) return shards.redirect(request.from);
+    return lockQueues.of(source).withoutLocks(request.slots, () => this.#cutOver(request));
+  }
+
+  async #cutOver(request: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
+    const { clock, maps, shards, hints } = this.#options;
+    const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = request;
+    const respond = (value: CutoverResponse) => ({ ok: true, value }) as const;
+    // If a previous leader froze the slots, the length of the pause is unknown.
+    const startsPause = shards.leaderMachine(from)?.stateOf(slots[0]![0]) === SlotState.Exporting;
+    // Read before the freeze, so that no map up to this epoch can reflect the cutover.
+    const { epoch } = maps;
+    const startedMs = clock.monotonicMs();
+    const elapsedMs = (): number => clock.monotonicMs() - startedMs;
+
+    const freeze = await shards.slotCommand(from, { kind: 'freeze', move, round, slots });
+    this.#delayWrites(request, 0);
+    if (!freeze.ok) return freeze;
+    if (freeze.value.kind !== 'frozen') return respond({ kind: 'refused', shard: from, answer: freeze.value });
+    const frozen = freeze.value.receipt;
+    const machine = shards.leaderMachine(from);
+    if (machine === null) return shards.redirect(from);
+
+    // Estimate the next commit from this one, capped in case an outage delayed it.
+    const commitMs = Math.min(elapsedMs(), maxPauseMs, MAX_COMMIT_MS);
+    const budgetMs = Math.max(maxPauseMs - elapsedMs(), commitMs);
+    const { digest, revision, clock_ms } = frozen;
+    const install = { kind: 'install', move, round, slots, digest, revision, clock_ms } as const;
+    const handoff = { freeze: [from, frozen.index], inherited: [...machine.handoffs] } as const;
+    const command = encodeCommand(machine.level === 0 ? install : { ...install, handoff }, 0);
+    const copy = await this.#copy(
+      // Backing out takes two commits, so it is worth waiting that much longer for the install.
+      { from, to, move, slots, since, maxRate: null, notesMax: null, timeout_ms: budgetMs + 2 * commitMs },
+      budgetMs,
+      (job, sequence) => copyAndInstall(job, sequence, command),
+    );
+    // The install may still commit. The driver finds out when it fences the round.
+    if (!copy.ok) return shards.leader(from) === null ? copy : respond({ kind: 'late', frozen, mark: since });
+    if (copy.value.kind === 'copied') return respond({ kind: 'late', frozen, mark: copy.value.mark });
+
+    const outcome = copy.value.answer;
+    if (outcome.kind === 'mismatch') return respond({ kind: 'mismatch', frozen, sums: outcome.sums });
+    if (outcome.kind !== 'installed') return respond({ kind: 'refused', shard: to, answer: outcome });
+    hints.broadcast({ slots, shard: to, epoch });
+    return respond({ kind: 'installed', frozen, installed: outcome, pause_ms: startsPause ? elapsedMs() : null });
+  }
+}

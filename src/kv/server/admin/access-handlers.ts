@@ -1,0 +1,114 @@
+/** Handles the routes for roles and tokens. They also work on an open node, so that tokens can be issued in advance. */
+import { type ControllerCommand, isExpiredToken, type StoredToken, tokenId } from '../../../shardctrl/index.js';
+import { ANONYMOUS, type Principal } from '../../api/access.js';
+import { parseDuration } from '../../api/duration.js';
+import type { AccessSnapshot, accessRoutes, Handlers, IdentityView, RoleView, TokenView } from '../../api/index.js';
+import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import { formatToken, TOKEN_BYTES } from '../../api/token.js';
+import { announceChange, readAccess } from '../../auth/access-sync.js';
+import { hashToken } from '../../auth/authenticator.js';
+import { BUILT_IN_ROLES } from '../../auth/principal.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import { type AdminContext, controllerTimeout, propose, rejectedCommand } from './admin-context.js';
+
+const noRole = (name: string): Failure => fail('not_found', `there is no role ${name}`);
+/** Does not repeat the id, in case it is a secret. */
+const NO_TOKEN = fail('not_found', 'there is no token with this id');
+
+export function accessHandlers(context: AdminContext): Handlers<typeof accessRoutes> {
+  async function read<T>(timeoutMs: number, select: (snapshot: AccessSnapshot) => Result<T>): Promise<Result<T>> {
+    const table = await readAccess(context, null, timeoutMs);
+    if (table === null) return controllerTimeout(context, 'unavailable');
+    const nowMs = context.nowMs();
+    return select({ roles: table.roles, tokens: table.tokens.filter((token) => !isExpiredToken(token, nowMs)) });
+  }
+
+  async function change<const T>(command: ControllerCommand, timeoutMs: number, response: T): Promise<Result<T>> {
+    const deadline = new Deadline(context.clock, timeoutMs);
+    const applied = await propose(context, command, timeoutMs, '/v1/admin/roles or /v1/admin/tokens');
+    if (!applied.ok) return applied;
+    const { result } = applied.value;
+    if (result.kind === 'unknown_token') return NO_TOKEN;
+    if (result.kind === 'unknown_role') {
+      const { role } = result;
+      return command.kind === 'delete_role' ? noRole(role) : fail('invalid_body', `roles: there is no role ${role}`);
+    }
+    if (result.kind !== 'ok') return rejectedCommand(context, result);
+    await announceChange(context, deadline.remainingMs);
+    return ok(response);
+  }
+
+  return {
+    whoami: async (_input, _timeoutMs, principal = ANONYMOUS) => ok(identityView(principal)),
+
+    roles: (_, timeoutMs) => read(timeoutMs, (snapshot) => ok({ roles: roleViews(snapshot) })),
+    role: ({ name }, timeoutMs) =>
+      read(timeoutMs, (snapshot) => {
+        const role = roleViews(snapshot).find((each) => each.name === name);
+        return role === undefined ? noRole(name) : ok(role);
+      }),
+    putRole: (role, timeoutMs) =>
+      change({ kind: 'put_access', roles: [role], tokens: [] }, timeoutMs, { ...role, built_in: false }),
+    deleteRole: ({ name }, timeoutMs) => change({ kind: 'delete_role', name }, timeoutMs, { name, deleted: true }),
+
+    tokens: (_, timeoutMs) =>
+      read(timeoutMs, ({ tokens }) =>
+        ok({ tokens: tokens.toSorted((a, b) => a.created_ms - b.created_ms).map(tokenView) }),
+      ),
+    token: ({ id }, timeoutMs) =>
+      read(timeoutMs, ({ tokens }) => {
+        const token = tokens.find(({ hash }) => tokenId(hash) === id);
+        return token === undefined ? NO_TOKEN : ok(tokenView(token));
+      }),
+    createToken({ name, roles, ttl }, timeoutMs) {
+      const token = formatToken(context.secretBytes(TOKEN_BYTES));
+      const nowMs = context.nowMs();
+      const stored = {
+        hash: hashToken(token),
+        name,
+        roles: [...new Set(roles)],
+        created_ms: nowMs,
+        expires_ms: ttl === undefined ? null : nowMs + parseDuration(ttl)!,
+      };
+      return change({ kind: 'put_access', roles: [], tokens: [stored] }, timeoutMs, { ...tokenView(stored), token });
+    },
+    async revokeToken({ id }, timeoutMs) {
+      // A longer text may be a secret sent by mistake, which must not reach the controller's log.
+      if (id !== tokenId(id)) return NO_TOKEN;
+      return change({ kind: 'revoke_token', id }, timeoutMs, { id, deleted: true });
+    },
+
+    exportAccess: (_, timeoutMs) => read(timeoutMs, ok),
+    importAccess: ({ roles, tokens }, timeoutMs) =>
+      change({ kind: 'put_access', roles, tokens }, timeoutMs, { roles: roles.length, tokens: tokens.length }),
+  };
+}
+
+const timeText = (unixMs: number): string => new Date(unixMs).toISOString();
+
+const roleViews = ({ roles }: AccessSnapshot): RoleView[] => [
+  ...[...BUILT_IN_ROLES].map(([name, grants]) => ({ name, grants, built_in: true })),
+  ...roles.map((role) => ({ ...role, built_in: false })),
+];
+
+const tokenView = ({ hash, name, roles, created_ms, expires_ms }: StoredToken): TokenView => ({
+  id: tokenId(hash),
+  name,
+  roles,
+  created: timeText(created_ms),
+  expires: expires_ms === null ? null : timeText(expires_ms),
+});
+
+function identityView(principal: Principal): IdentityView {
+  const { id, name, roles, expiresMs, grants } = principal;
+  return {
+    auth_enabled: principal !== ANONYMOUS,
+    id,
+    name,
+    roles,
+    expires: expiresMs === null ? null : timeText(expiresMs),
+    grants,
+    admin: principal.allows('admin'),
+    monitor: principal.allows('monitor'),
+  };
+}

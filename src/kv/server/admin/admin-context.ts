@@ -1,0 +1,138 @@
+/** The parts of a node that admin handlers use, and helpers that several handlers share. */
+
+import type { Clock, NodeId, ReplicaHost, Transport } from '../../../raft/index.js';
+import {
+  type ControllerCommand,
+  type ControllerResult,
+  controllerCommandSchema,
+  requiredLevel,
+  type ShardPort,
+  shardName,
+} from '../../../shardctrl/index.js';
+import type { AdminService } from '../../api/index.js';
+import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
+import type { ControllerClient, ControllerOutcome } from '../../cluster/map/controller-client.js';
+import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { LeaderCache } from '../../cluster/map/leader-cache.js';
+import type { LevelPledge } from '../../cluster/map/level-pledge.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { AddressBook } from '../../cluster/peers/address-book.js';
+import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
+import type { LossReports } from '../../cluster/peers/loss-reports.js';
+import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
+import type { Readmission } from '../../cluster/peers/readmission.js';
+import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { Throttle } from '../../cluster/throttle/throttle.js';
+import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
+import type { CutCoordinator } from '../../maintenance/backup/cut-coordinator.js';
+import type { VerifyService } from '../../maintenance/verify/verify-service.js';
+import type { BalanceService } from '../../reshard/load/balance-service.js';
+import type { LoadMeter } from '../../reshard/load/load-meter.js';
+import type { LoadService } from '../../reshard/load/load-service.js';
+import type { Monitor } from '../../telemetry/monitor/monitor.js';
+import type { SplitSpace } from './plans/split-space.js';
+
+export interface AdminContext {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  /** Cluster time, which plan timestamps use. This node's wall clock may be far off. */
+  readonly nowMs: () => number;
+  readonly secretBytes: (length: number) => Buffer;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly pledge: LevelPledge;
+  readonly leaders: LeaderCache;
+  readonly controller: ControllerClient;
+  readonly liveness: NodeLiveness;
+  readonly losses: LossReports;
+  readonly diskSpace: DiskSpaceGuard;
+  readonly capacity: ClusterCapacity;
+  readonly splitSpace: SplitSpace;
+  readonly rpc: Rpc;
+  readonly transport: Transport;
+  readonly shards: ShardPort;
+  readonly shardClient: ShardClient;
+  readonly throttle: Throttle;
+  readonly addressBook: AddressBook;
+  readonly registrar: JoinRegistrar;
+  readonly readmission: Readmission;
+  readonly meter: LoadMeter;
+  readonly monitor: Monitor;
+  readonly loads: LoadService;
+  readonly backups: CutCoordinator;
+  readonly balance: BalanceService;
+  readonly controllerNodes: () => readonly NodeId[];
+  readonly verifier: VerifyService;
+  readonly recover: AdminService['recover'];
+}
+
+/** Returns the nodes known to be down. A node that has only just joined is not among them. */
+export function downNodes({ self, maps, liveness }: AdminContext): NodeId[] {
+  const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
+  return nodes.filter((id) => id !== self && (liveness.downForMs(id) ?? 0) > 0);
+}
+
+export function noMap({ liveness, controllerNodes, readmission }: AdminContext): Failure {
+  if (readmission.reason !== null) return fail('unavailable', readmission.reason);
+  const unreachable = liveness.describeUnhealthy(controllerNodes());
+  const detail = 'this node has no shard map yet: the cluster is bootstrapping or the controller is unreachable';
+  return fail('unavailable', unreachable === '' ? detail : `${detail} (${unreachable})`);
+}
+
+export function controllerTimeout(context: AdminContext, code: 'no_leader' | 'unavailable'): Failure {
+  const members = context.controllerNodes().join(', ');
+  return fail(code, `the controller (${members}) did not respond in time: a majority of its members may be down`);
+}
+
+/** @param statusPath the path that shows whether the command took effect */
+export const unconfirmed = (statusPath: string): Failure =>
+  fail('outcome_unknown', `the controller did not confirm the command: check GET ${statusPath} before retrying`);
+
+/**
+ * Proposes a command to the controller. Succeeds if the command was applied, even if its result is a rejection.
+ * @param statusPath the path that shows whether the command took effect, for the `outcome_unknown` error
+ */
+export async function propose(
+  context: AdminContext,
+  command: ControllerCommand,
+  timeoutMs: number,
+  statusPath: string,
+): Promise<Result<Extract<ControllerOutcome, { kind: 'result' }>>> {
+  // The leader checks the level too, unless it runs an older build, which would log new fields and then ignore them.
+  const checked = controllerCommandSchema.safeParse(command);
+  const error = checked.success ? context.maps.requireLevel(requiredLevel(checked.data), 'this operation') : null;
+  if (error !== null) return { ok: false, error };
+  const outcome = await context.controller.propose(command, timeoutMs);
+  if (outcome.kind === 'unavailable') return controllerTimeout(context, 'no_leader');
+  return outcome.kind === 'unknown' ? unconfirmed(statusPath) : ok(outcome);
+}
+
+export const noPlan = (id: string): Failure => fail('not_found', `there is no plan ${id}`);
+
+/** Converts the controller's rejection of a command to an API error. */
+export function rejectedCommand(context: AdminContext, result: ControllerResult): Failure {
+  switch (result.kind) {
+    case 'conflict':
+    case 'change_conflict':
+    case 'upgrade_blocked':
+    case 'nothing':
+      return fail('conflict', result.detail);
+    case 'plan_impossible':
+      return fail('plan_impossible', result.missing);
+    case 'unknown_plan':
+      return noPlan(result.plan);
+    case 'unknown_node':
+      return fail('not_found', `there is no node ${result.node} in the cluster`);
+    case 'unknown_group':
+      return fail('not_found', `there is no shard ${shardName(result.group)}`);
+    case 'malformed':
+      return fail('invalid_argument', result.detail);
+    case 'upgrade_required':
+      return upgradeRequired('this operation');
+    case 'not_initialised':
+      return noMap(context);
+    default:
+      return fail('internal', `unexpected controller result: ${result.kind}`);
+  }
+}

@@ -1,0 +1,41 @@
+/** Handlers that start compactions on the nodes and collect their progress. */
+import type { GroupId, NodeId } from '../../../raft/index.js';
+import { shardName } from '../../../shardctrl/index.js';
+import type { CompactionView, compactionRoutes } from '../../api/admin/compaction.js';
+import type { Handlers } from '../../api/admin/route.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { compactionMethod } from '../../maintenance/compaction/compactor.js';
+import { type AdminContext, noMap } from './admin-context.js';
+
+export function compactionHandlers(context: AdminContext): Handlers<typeof compactionRoutes> {
+  const { maps, rpc } = context;
+  const allNodes = (): NodeId[] => maps.map?.nodes.map(({ id }) => id) ?? [];
+
+  async function ask(
+    nodes: readonly NodeId[],
+    start: GroupId | 'all' | null,
+    timeoutMs: number,
+  ): Promise<Result<CompactionView>> {
+    const error = maps.requireLevel(1, 'manual compaction');
+    if (error !== null) return { ok: false, error };
+    // Leave time to report a node that does not respond.
+    const results = await Promise.all(nodes.map((id) => rpc.request(id, compactionMethod, { start }, timeoutMs / 2)));
+    return ok({
+      nodes: results.flatMap((result) => (result.kind === 'reply' ? [result.value] : [])),
+      unreachable: nodes.filter((_, i) => results[i]!.kind !== 'reply'),
+    });
+  }
+
+  return {
+    async compact({ node, shard }, timeoutMs) {
+      if (maps.map === null) return noMap(context);
+      const start = shard === undefined ? 'all' : maps.map.shards.find(({ id }) => shardName(id) === shard)?.id;
+      if (start === undefined) return fail('not_found', `there is no shard ${shard}`);
+      const nodes = start === 'all' ? allNodes() : maps.membersOf(start);
+      if (node === undefined) return ask(nodes, start, timeoutMs);
+      if (!nodes.includes(node)) return fail('not_found', `there is no node ${node} in ${shard ?? 'the cluster'}`);
+      return ask([node], start, timeoutMs);
+    },
+    compaction: (_, timeoutMs) => ask(allNodes(), null, timeoutMs),
+  };
+}

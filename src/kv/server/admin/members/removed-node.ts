@@ -1,0 +1,53 @@
+/** Makes a node reject all client requests once it has been removed from the cluster. */
+import type { NodeId } from '../../../../raft/index.js';
+import type { AdminService, KvService } from '../../../api/index.js';
+import { fail } from '../../../api/result.js';
+import { type AdminMiddleware, withMiddleware } from '../middleware.js';
+
+interface Services {
+  readonly kv: KvService;
+  readonly admin: AdminService;
+}
+
+interface Removal {
+  /** The explanation for clients, or null while the node is a member. */
+  readonly reason: string | null;
+}
+
+export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal: Removal): Services {
+  const middleware: AdminMiddleware = async (call, next) => {
+    if (removal.reason === null) return next();
+    // A client may be polling this very node for the end of its drain; respond as any other node would.
+    if (call.name === 'removeNode' && call.input.id === self) return fail('not_found', `${self} has left the cluster`);
+    return fail('unavailable', removal.reason);
+  };
+  const failed = (detail: string) => ({ kind: 'failed', error: { code: 'unavailable', detail } }) as const;
+  return {
+    kv: {
+      epoch: () => kv.epoch(),
+      shardOf: (key) => kv.shardOf(key),
+      openSession: (token) => kv.openSession(token),
+      execute: (request, context, done) =>
+        removal.reason === null ? kv.execute(request, context, done) : done(failed(removal.reason)),
+      batch: async (requests, context) => {
+        const { reason } = removal;
+        return reason === null ? kv.batch(requests, context) : requests.map(() => failed(reason));
+      },
+      transact: async (request, context) =>
+        removal.reason === null ? kv.transact(request, context) : failed(removal.reason),
+      deleteRange: async (range, context) =>
+        removal.reason === null ? kv.deleteRange(range, context) : failed(removal.reason),
+      watch: async (request, context) =>
+        removal.reason === null ? kv.watch(request, context) : fail('unavailable', removal.reason),
+      list: (request, context) =>
+        removal.reason === null ? kv.list(request, context) : Promise.resolve(failed(removal.reason)),
+    },
+    admin: {
+      ...withMiddleware(admin, middleware),
+      readiness: () =>
+        removal.reason === null
+          ? admin.readiness()
+          : { ready: false, checks: [{ name: 'cluster', ok: false, detail: removal.reason }] },
+    },
+  };
+}

@@ -1,0 +1,62 @@
+/** Handles the request to replace a node. It checks the preconditions; the controller's leader does the rest. */
+import type { NodeId } from '../../../../raft/index.js';
+import { checkReplaceable, isReplacing, type ShardMap } from '../../../../shardctrl/index.js';
+import type { ReplacementView } from '../../../api/index.js';
+import { type Failure, fail, ok, type Result } from '../../../api/result.js';
+import { Deadline } from '../../../cluster/rpc/deadline.js';
+import { delay } from '../../../cluster/rpc/waiting.js';
+import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from '../admin-context.js';
+import { nodeView } from '../status/node-view.js';
+
+const POLL_MS = 100;
+/** Long enough for a heartbeat that was sent before the node stopped to arrive. */
+const LATE_HEARTBEAT_MS = 500;
+
+export async function replaceNode(
+  context: AdminContext,
+  id: NodeId,
+  timeoutMs: number,
+): Promise<Result<ReplacementView>> {
+  const { self, clock, maps, controller, liveness } = context;
+  if (maps.map === null) return noMap(context);
+  const error = maps.requireLevel(1, 'node replacement');
+  if (error !== null) return { ok: false, error };
+  const deadline = new Deadline(clock, timeoutMs);
+  const latest = await controller.members(deadline.remainingMs);
+  if (latest === null) return controllerTimeout(context, 'no_leader');
+  const { map } = latest;
+  const node = map.nodes.find((entry) => entry.id === id);
+  if (node === undefined) return rejectedCommand(context, { kind: 'unknown_node', node: id });
+  const started = (epoch: number) => ok({ ...nodeView(node, map, liveness, self), state: 'replacing' as const, epoch });
+  if (isReplacing(map, id)) return started(map.epoch);
+  const rejection = await checkPreconditions(context, map, id, deadline);
+  if (rejection !== null) return rejection;
+  const command = { kind: 'replace_node', node: id, incarnation: node.incarnation, automatic: false } as const;
+  const applied = await propose(context, command, deadline.remainingMs, '/v1/cluster');
+  if (!applied.ok) return applied;
+  const { result } = applied.value;
+  return result.kind === 'registered' ? started(result.epoch) : rejectedCommand(context, result);
+}
+
+async function checkPreconditions(
+  context: AdminContext,
+  map: ShardMap,
+  id: NodeId,
+  deadline: Deadline,
+): Promise<Failure | null> {
+  const { self, clock, liveness, shards } = context;
+  const healthy = (node: NodeId): boolean => node === self || liveness.isReachable(node);
+  // A node that has just stopped appears healthy for a few seconds. Only a new heartbeat shows that it is running.
+  await delay(clock, Math.min(LATE_HEARTBEAT_MS, deadline.remainingMs / 2));
+  const heartbeat = liveness.lastHeartbeat(id);
+  while (healthy(id)) {
+    if (id === self || liveness.lastHeartbeat(id) !== heartbeat) {
+      return fail('conflict', `${id} is running with its data: stop it before replacing it`);
+    }
+    if (deadline.isExpired(POLL_MS)) return fail('unavailable', `${id} may still be running: nothing changed`);
+    await delay(clock, POLL_MS);
+  }
+  const reason = await checkReplaceable({ map, shards, healthy }, id);
+  if (reason !== null) return fail('plan_impossible', `cannot replace ${id}: ${reason}`);
+  return deadline.isExpired() ? fail('unavailable', `timed out checking the groups of ${id}: nothing changed`) : null;
+}

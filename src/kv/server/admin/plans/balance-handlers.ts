@@ -1,0 +1,64 @@
+/** Handles the routes that report load and rebalance overloaded shards. */
+import { type BalanceStatus, type PlanLimits, shardName } from '../../../../shardctrl/index.js';
+import type { balanceRoutes, Handlers, PlanView } from '../../../api/index.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+import { balanceView, describeBalance } from '../../../reshard/load/balance-view.js';
+import { hotReport } from '../../../reshard/load/hot-view.js';
+import { type AdminContext, controllerTimeout, downNodes, noMap, propose, rejectedCommand } from '../admin-context.js';
+import { dryRunBalance } from './dry-run.js';
+import { planLimits, proposePlanCommand } from './plan-handlers.js';
+
+/** Nodes that take longer to report their load are left out. */
+const GATHER_MS = 1_000;
+/** Reserved for sending the response. */
+const RESPONSE_MARGIN_MS = 100;
+
+export function balanceHandlers(context: AdminContext): Handlers<typeof balanceRoutes> {
+  const { maps, loads, balance } = context;
+
+  async function preview(status: BalanceStatus, limits: PlanLimits, timeoutMs: number): Promise<Result<PlanView>> {
+    const moves = status.assessment?.moves ?? [];
+    const plan = await dryRunBalance(context, moves, limits, timeoutMs);
+    if (!plan.ok || moves.length > 0) return plan;
+    const warnings = [`nothing to move: ${describeBalance(status)}`, ...(plan.value.warnings ?? [])];
+    return ok({ ...plan.value, warnings });
+  }
+
+  return {
+    async hot({ limit }, timeoutMs) {
+      const { map } = maps;
+      if (map === null) return noMap(context);
+      const gatherMs = Math.max(1, Math.min(GATHER_MS, timeoutMs - RESPONSE_MARGIN_MS));
+      return ok(hotReport(map, await loads.gather(map, { sizes: false }, gatherMs), limit));
+    },
+
+    async balance(_, timeoutMs) {
+      const status = await balance.fetchStatus(timeoutMs);
+      if (status === null) return controllerTimeout(context, 'unavailable');
+      const plan = await preview(status, planLimits(context, {}), timeoutMs);
+      return plan.ok ? ok(balanceView(status, plan.value)) : plan;
+    },
+
+    async startBalance(request, timeoutMs) {
+      const status = await balance.fetchStatus(timeoutMs);
+      if (status === null) return controllerTimeout(context, 'unavailable');
+      if (status.assessment === null) return fail('unavailable', `${describeBalance(status)}: try again`);
+      const { moves, worst } = status.assessment;
+      const limits = planLimits(context, request);
+      if (request.dry_run || moves.length === 0) return preview(status, limits, timeoutMs);
+      const cause = worst === null ? '' : `requested by an operator: ${shardName(worst.shard)} was overloaded`;
+      return proposePlanCommand(
+        context,
+        { kind: 'balance', moves: [...moves], auto: false, cause, downNodes: downNodes(context), ...limits },
+        timeoutMs,
+      );
+    },
+
+    async setBalance(settings, timeoutMs) {
+      const applied = await propose(context, { kind: 'balance_settings', ...settings }, timeoutMs, '/v1/admin/balance');
+      if (!applied.ok) return applied;
+      const { result } = applied.value;
+      return result.kind === 'balance_settings' ? ok(result.settings) : rejectedCommand(context, result);
+    },
+  };
+}

@@ -1,0 +1,165 @@
+/** Computes a plan without starting it, using the controller's planner on the latest map and slot statistics. */
+
+import {
+  type DraftResult,
+  draftBalance,
+  draftMove,
+  draftReshard,
+  forecastDraft,
+  intersectSlots,
+  mapDuringReshard,
+  nextShardId,
+  type PlanLimits,
+  type ReshardSpec,
+  type ShardMap,
+  type ShareBy,
+  type SlotMove,
+  type SlotRanges,
+  SlotSizes,
+  type SlotStatsSnapshot,
+  shardName,
+  THROUGHPUT_DEFAULT,
+} from '../../../../shardctrl/index.js';
+import type { PlanView, ReshardRequest } from '../../../api/index.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+import type { MapResponse } from '../../../cluster/map/controller-methods.js';
+import { noShard } from '../../../cluster/map/no-shard.js';
+import { Deadline } from '../../../cluster/rpc/deadline.js';
+import { type AdminContext, controllerTimeout, downNodes, noMap } from '../admin-context.js';
+import { draftView } from './plan-view.js';
+import { collectSlotStats } from './slot-stats-collector.js';
+import { NO_SPLIT_SOURCES } from './split-space.js';
+
+/** Timeout for data that only improves the estimates. */
+const OPTIONAL_DATA_MS = 2_000;
+
+/** A reshard request together with the inputs that the controller's log does not have. */
+interface PreparedReshard {
+  readonly map: ShardMap;
+  readonly nextShard: number;
+  readonly spec: ReshardSpec;
+  readonly warnings: readonly string[];
+}
+
+/** Adds node liveness, the shards that may be split and, for a dry run or a reshard by size, slot statistics. */
+export async function prepareReshard(
+  context: AdminContext,
+  requested: ReshardSpec,
+  { method, dry_run: dryRun }: ReshardRequest,
+  deadline: Deadline,
+): Promise<Result<PreparedReshard>> {
+  const latest = await latestMap(context, Math.max(1, deadline.remainingMs), dryRun ? 'unavailable' : 'no_leader');
+  if (!latest.ok) return latest;
+  const { map, retired } = latest.value;
+  const stats = dryRun || requested.by !== 'slots' ? await requiredStats(context, map, requested, deadline) : ok(null);
+  if (!stats.ok) return stats;
+  const nextShard = nextShardId(map, retired);
+  const spec = { ...requested, downNodes: downNodes(context), figures: stats.value };
+  const { splitSources, warnings } =
+    method === 'copy' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec, halfOf(deadline));
+  return ok({ map, nextShard, spec: { ...spec, splitSources }, warnings });
+}
+
+export function draftWithinCapacity(
+  { capacity }: AdminContext,
+  { map, nextShard, spec }: PreparedReshard,
+): DraftResult {
+  const result = draftReshard(map, nextShard, spec);
+  const missing = result.ok ? capacity.checkChange(map, mapDuringReshard(map, result.draft, spec.replicas)) : null;
+  return missing === null ? result : { ok: false, missing };
+}
+
+export async function dryRunReshard(
+  context: AdminContext,
+  prepared: PreparedReshard,
+  limits: PlanLimits,
+  deadline: Deadline,
+): Promise<Result<PlanView>> {
+  const { map, spec } = prepared;
+  const draft = draftWithinCapacity(context, prepared);
+  return withForecast(context, draft, { map, stats: spec.figures!, limits }, deadline);
+}
+
+export async function dryRunMove(
+  context: AdminContext,
+  slots: SlotRanges,
+  to: number,
+  limits: PlanLimits,
+  timeoutMs: number,
+): Promise<Result<PlanView>> {
+  const deadline = new Deadline(context.clock, timeoutMs);
+  const latest = await latestMap(context, timeoutMs);
+  if (!latest.ok) return latest;
+  const { map } = latest.value;
+  if (!map.shards.some((shard) => shard.id === to)) return noShard(shardName(to), map);
+  const stats = await collectStats(context, map, 'slots', deadline);
+  return withForecast(context, draftMove(map, slots, to, downNodes(context), stats), { map, stats, limits }, deadline);
+}
+
+/** Previews the moves proposed by the balancer, except for slots that have changed owner since. */
+export async function dryRunBalance(
+  context: AdminContext,
+  moves: readonly SlotMove[],
+  limits: PlanLimits,
+  timeoutMs: number,
+): Promise<Result<PlanView>> {
+  const deadline = new Deadline(context.clock, timeoutMs);
+  const latest = await latestMap(context, timeoutMs);
+  if (!latest.ok) return latest;
+  const { map } = latest.value;
+  const stats = await collectStats(context, map, 'slots', deadline);
+  const owned = new Map(map.shards.map(({ id, slots }) => [id, slots]));
+  const valid = moves
+    .map((move) => ({ ...move, slots: intersectSlots(move.slots, owned.get(move.from) ?? []) }))
+    .filter(({ to, slots }) => owned.has(to) && slots.length > 0);
+  return withForecast(context, draftBalance(map, valid, downNodes(context), stats), { map, stats, limits }, deadline);
+}
+
+async function latestMap(
+  context: AdminContext,
+  timeoutMs: number,
+  code: 'unavailable' | 'no_leader' = 'unavailable',
+): Promise<Result<MapResponse>> {
+  const response = await context.controller.map(null, timeoutMs);
+  if (response === 'missing') return noMap(context);
+  return response === null ? controllerTimeout(context, code) : ok(response);
+}
+
+/** A step's timeout, which leaves time for the later steps. */
+const halfOf = (deadline: Deadline): number => Math.max(1, deadline.remainingMs) / 2;
+
+function collectStats(context: AdminContext, map: ShardMap, by: ShareBy, deadline: Deadline) {
+  const halfMs = halfOf(deadline);
+  return collectSlotStats(context, map, by === 'slots' ? Math.min(halfMs, OPTIONAL_DATA_MS) : halfMs);
+}
+
+/** Like `collectStats`, but fails if the reshard depends on a shard that did not report. */
+async function requiredStats(
+  context: AdminContext,
+  map: ShardMap,
+  { by = 'slots', excludeShards = [] }: ReshardSpec,
+  deadline: Deadline,
+): Promise<Result<SlotStatsSnapshot>> {
+  const stats = await collectStats(context, map, by, deadline);
+  const missing = map.shards
+    .filter(({ id, slots }) => !excludeShards.includes(id) && intersectSlots(slots, stats.unknown).length > 0)
+    .map(({ id }) => shardName(id));
+  if (by === 'slots' || missing[0] === undefined) return ok(stats);
+  const advice = `retry, exclude ${missing.length === 1 ? 'it' : 'them'}, or reshard by slots`;
+  const detail = `${missing.join(', ')} did not report ${by} per slot in time: ${advice}`;
+  return { ok: false, error: { code: 'unavailable', detail, shard: missing[0] } };
+}
+
+async function withForecast(
+  { controller, clock, throttle }: AdminContext,
+  result: DraftResult,
+  { map, stats, limits }: { map: ShardMap; stats: SlotStatsSnapshot; limits: PlanLimits },
+  deadline: Deadline,
+): Promise<Result<PlanView>> {
+  if (!result.ok) return fail('plan_impossible', result.missing);
+  const sizes = new SlotSizes(stats);
+  const timeoutMs = Math.min(OPTIONAL_DATA_MS, Math.max(1, deadline.remainingMs));
+  const throughput = (await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT;
+  const forecast = forecastDraft(result.draft, { map, sizes, throughput, limits, throttle });
+  return ok(draftView(result.draft, { map, sizes, throughput, limits, forecast, nowMs: clock.wallMs() }));
+}

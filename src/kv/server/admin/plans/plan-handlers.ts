@@ -1,0 +1,134 @@
+/** Handles the routes that start, inspect and control plans. The controller's leader executes the plans. */
+import {
+  type ControllerCommand,
+  isFinished,
+  MAX_PAUSE_DEFAULT_MS,
+  type PlanLimits,
+  type PlanState,
+  parseShardName,
+  parseSlots,
+  type ReshardSpec,
+} from '../../../../shardctrl/index.js';
+import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../../../api/index.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+import type { PlanReport } from '../../../cluster/map/controller-methods.js';
+import { noShard } from '../../../cluster/map/no-shard.js';
+import { Deadline } from '../../../cluster/rpc/deadline.js';
+import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.js';
+import { type AdminContext, controllerTimeout, downNodes, noPlan, propose, rejectedCommand } from '../admin-context.js';
+import { dryRunMove, dryRunReshard, prepareReshard } from './dry-run.js';
+import { planView, receiptsView } from './plan-view.js';
+
+export function planHandlers(context: AdminContext): Handlers<typeof planRoutes> {
+  const { clock, controller, maps } = context;
+  const control = (plan: string, action: PlanAction, timeoutMs: number) =>
+    proposePlanCommand(context, { kind: 'plan_control', plan, action }, timeoutMs);
+  return {
+    async reshard(request, timeoutMs) {
+      const deadline = new Deadline(clock, timeoutMs);
+      const spec = reshardSpec(request);
+      if (!spec.ok) return spec;
+      const { replicas } = spec.value;
+      const resizes = replicas !== null && maps.map?.shards.some(({ members }) => members.length !== replicas);
+      const error = resizes ? maps.requireLevel(1, 'a different replication factor') : null;
+      if (error !== null) return { ok: false, error };
+      const limits = planLimits(context, request);
+      const prepared = await prepareReshard(context, spec.value, request, deadline);
+      if (!prepared.ok) return prepared;
+      const command = { kind: 'reshard', ...prepared.value.spec, ...limits } as const;
+      const plan = request.dry_run
+        ? await dryRunReshard(context, prepared.value, limits, deadline)
+        : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
+      if (!plan.ok) return plan;
+      return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), ...prepared.value.warnings] });
+    },
+
+    async move(request, timeoutMs) {
+      const parsed = parseSlots(request.slots);
+      if (!parsed.ok) return fail('invalid_argument', `slots: ${parsed.detail}`);
+      const to = parseShardName(request.to);
+      if (to === null) return fail('invalid_argument', `to: "${request.to}" is not a shard id such as s1`);
+      const limits = planLimits(context, request);
+      if (request.dry_run) return dryRunMove(context, parsed.slots, to, limits, timeoutMs);
+      const command = { kind: 'move', slots: parsed.slots, to, downNodes: downNodes(context), ...limits } as const;
+      const started = await proposePlanCommand(context, command, timeoutMs);
+      if (started.ok || started.error.code !== 'plan_impossible' || maps.map === null) return started;
+      return maps.map.shards.some(({ id }) => id === to) ? started : noShard(request.to, maps.map);
+    },
+
+    async plans(_, timeoutMs) {
+      const report = await controller.plan(null, timeoutMs);
+      return report === null ? controllerTimeout(context, 'unavailable') : ok({ plans: historyOf(report) });
+    },
+
+    async latestPlan(_, timeoutMs) {
+      const report = await controller.plan(null, timeoutMs);
+      if (report === null) return controllerTimeout(context, 'unavailable');
+      if (report.plan === null) return fail('not_found', 'there has been no plan yet');
+      return ok({ ...(await statusOf(context, report.plan, report)), history: historyOf(report) });
+    },
+
+    async plan({ id }, timeoutMs) {
+      const report = await controller.plan(id, timeoutMs);
+      if (report === null) return controllerTimeout(context, 'unavailable');
+      return report.plan === null ? noPlan(id) : ok(await statusOf(context, report.plan, report));
+    },
+
+    async receipts({ id, after, limit }, timeoutMs) {
+      const response = await controller.receipts(id, after, limit, timeoutMs);
+      if (response === null) return controllerTimeout(context, 'unavailable');
+      if (response.plan === null) return noPlan(id);
+      if (response.plan.forgotten) return fail('not_found', `the receipts of plan ${id} are no longer kept`);
+      return ok(receiptsView(response.plan, response.receipts, after));
+    },
+
+    pausePlan: ({ id }, timeoutMs) => control(id, 'pause', timeoutMs),
+    resumePlan: ({ id }, timeoutMs) => control(id, 'resume', timeoutMs),
+    cancelPlan: ({ id }, timeoutMs) => control(id, 'cancel', timeoutMs),
+  };
+}
+
+/** Cleanup is not tracked per plan, so only the latest plan reports it. */
+async function statusOf(context: AdminContext, plan: PlanState, { batches, latest }: PlanReport): Promise<PlanView> {
+  const { rpc, maps, liveness, nowMs } = context;
+  const view = planView(plan, batches, nowMs());
+  if (maps.level === 0 || !isFinished(plan) || plan.id !== latest) return view;
+  return { ...view, cleanup: await cleanupStatus({ rpc, maps, isDown: (node) => liveness.isDown(node) }) };
+}
+
+const historyOf = ({ history }: PlanReport) =>
+  history.map(({ id, state, created_ms }) => ({ id, state, created: new Date(created_ms).toISOString() }));
+
+/** Proposes a command that starts or controls a plan, and returns the plan. */
+export async function proposePlanCommand(
+  context: AdminContext,
+  command: ControllerCommand,
+  timeoutMs: number,
+): Promise<Result<PlanView>> {
+  const applied = await propose(context, command, timeoutMs, '/v1/admin/reshard');
+  if (!applied.ok) return applied;
+  const { result, report } = applied.value;
+  if (result.kind !== 'plan_started' && result.kind !== 'ok') return rejectedCommand(context, result);
+  if (report === null || report.plan === null) throw new Error('invariant: a plan command must return its plan');
+  return ok(planView(report.plan, report.batches, context.nowMs()));
+}
+
+export const planLimits = ({ maps }: AdminContext, request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
+  max_pause_ms: request.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
+  ...(request.max_pause_ms === undefined && maps.level > 0 && { adaptivePause: true }),
+  maxRate: request.max_rate_bytes ?? null,
+});
+
+function reshardSpec(request: ReshardRequest): Result<ReshardSpec> {
+  const { shards, replicas = null, by = 'slots', weights = {}, exclude_shards: excluded = [] } = request;
+  const invalid = [...excluded, ...Object.keys(weights)].find((name) => parseShardName(name) === null);
+  if (invalid !== undefined) return fail('invalid_argument', `"${invalid}" is not a shard id such as s1`);
+  return ok({
+    shards,
+    replicas,
+    by,
+    weights: Object.entries(weights).map(([name, weight]) => [parseShardName(name)!, weight] as const),
+    excludeShards: excluded.map((name) => parseShardName(name)!),
+    excludeNodes: request.exclude_nodes ?? [],
+  });
+}

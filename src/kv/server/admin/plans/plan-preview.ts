@@ -1,0 +1,102 @@
+/** Converts a plan's expected results to their API form: shard sizes, replica placement and duration. */
+import {
+  type GroupMembers,
+  type PlacedShard,
+  type PlanForecast,
+  type PlanLimits,
+  type PlanThroughput,
+  type ShardBalance,
+  type ShardMap,
+  type SlotMove,
+  SPLIT_COST_DEFAULT,
+  type SplitCost,
+  shardName,
+} from '../../../../shardctrl/index.js';
+import type { NewShardView, PredictedView, ShardBalanceView } from '../../../api/index.js';
+
+export function balanceView(balance: readonly ShardBalance[], excluded: readonly number[]): ShardBalanceView[] {
+  return balance.map(({ shard, weight, slots, keys, bytes }) => ({
+    shard: shardName(shard),
+    weight,
+    excluded: excluded.includes(shard),
+    slots_before: slots[0],
+    slots_after: slots[1],
+    keys_before: keys?.[0] ?? null,
+    keys_after: keys?.[1] ?? null,
+    bytes_before: bytes?.[0] ?? null,
+    bytes_after: bytes?.[1] ?? null,
+  }));
+}
+
+const membersOf = ({ members }: Pick<GroupMembers, 'members'>): string[] => members.map((member) => member.node);
+
+export const newShardView = (shard: Pick<PlacedShard, 'id' | 'members'>): NewShardView => ({
+  id: shardName(shard.id),
+  members: membersOf(shard),
+});
+
+/** Includes the zone and host of each member. The first member is the preferred leader. */
+export function placedShardView(shard: PlacedShard, map: ShardMap): NewShardView {
+  const placement = membersOf(shard).map((node, i) => {
+    const labels = map.nodes.find(({ id }) => id === node)?.labels;
+    return { node, zone: labels?.['zone'] ?? null, host: labels?.['host'] ?? null, leads: i === 0 };
+  });
+  return { ...newShardView(shard), placement };
+}
+
+const MIB = 1024 * 1024;
+
+/** @param forecast null if slot statistics are unavailable */
+export function predictedView(
+  moves: readonly SlotMove[],
+  forecast: PlanForecast | null,
+  throughput: PlanThroughput,
+  { maxRate }: Pick<PlanLimits, 'maxRate'>,
+): PredictedView {
+  const rateLimit = maxRate === null ? '' : `; copying is limited to ${(maxRate / MIB).toFixed(1)} MiB/s`;
+  const splitCost = throughput.split ?? SPLIT_COST_DEFAULT;
+  const splits = moves.filter(({ split }) => split).length;
+  const onlySplits = splits > 0 && splits === moves.length;
+  const source = [
+    ...(splits > 0 ? [splitSourceOf(splitCost)] : []),
+    ...(onlySplits ? [] : [`${sourceOf(throughput)}${rateLimit}`]),
+  ].join('; ');
+  const basis = (onlySplits ? splitCost : throughput).plan === null ? 'defaults' : 'measured';
+  if (forecast === null) {
+    const from = `unknown: some shards did not report slot statistics; ${source}`;
+    return { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis, from };
+  }
+  const { durationMs, medianPauseMs, maxPauseMs, batches } = forecast;
+  return {
+    time_ms: durationMs,
+    pause_ms: Math.round(medianPauseMs),
+    pause_ms_max: Math.round(maxPauseMs),
+    batches,
+    basis,
+    from: source,
+  };
+}
+
+const splitSourceOf = ({ plan, duration_ms: durationMs }: SplitCost): string =>
+  `a whole split takes ${Math.round(durationMs)} ms (${plan === null ? 'default' : `as in plan ${plan}`})`;
+
+function sourceOf({
+  plan,
+  batches,
+  around_ms: overheadMs,
+  batch_ms: batchMs,
+  keys_per_s: keysPerSecond,
+  bytes_per_s: bytesPerSecond,
+}: PlanThroughput): string {
+  const rates = [
+    `${Math.round(batchMs)} ms per batch`,
+    `${Math.round(keysPerSecond)} keys/s`,
+    `${(bytesPerSecond / MIB).toFixed(1)} MiB/s`,
+    `${(overheadMs / 1_000).toFixed(1)} s for setup`,
+  ];
+  const origin =
+    plan === null
+      ? 'defaults: no plan has moved enough yet to measure'
+      : `measured from the ${batches} receipts of plan ${plan}`;
+  return `copies run at ${rates.join(', ')} (${origin})`;
+}

@@ -1,0 +1,195 @@
+/** Converts plans, dry runs and receipts to their API form. */
+
+import {
+  type Batch,
+  countSlots,
+  formatSlots,
+  isMoved,
+  type PlanDraft,
+  type PlanForecast,
+  type PlanLimits,
+  type PlanMove,
+  type PlanState,
+  type PlanThroughput,
+  type ShardMap,
+  type SlotSizes,
+  type StoredReceipt,
+  shardName,
+} from '../../../../shardctrl/index.js';
+import type { PlanMoveView, PlanView, ReceiptsView } from '../../../api/index.js';
+import { endingOf } from './plan-ending.js';
+import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
+
+export function planView(plan: PlanState, batches: readonly Batch[], nowMs: number): PlanView {
+  // A plan that is still stopping has its reason in `ending`.
+  const reason = plan.reason ?? plan.ending?.reason ?? null;
+  return {
+    id: plan.id,
+    state: plan.status,
+    ...(reason === null ? {} : { reason }),
+    ...(plan.cause === undefined ? {} : { cause: plan.cause }),
+    created: new Date(plan.created_ms).toISOString(),
+    max_pause_ms: plan.max_pause_ms,
+    ...(plan.adaptivePause && { adaptive_pause: true }),
+    ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
+    moves: plan.moves.map((move) => moveView(plan, move, batches, nowMs)),
+    batches_in_flight: batches.filter((batch) => batch.plan === plan.id).length,
+    serving: plan.forgotten ? plan.status === 'done' : plan.moves.every(isMoved),
+    shares: sharesOf(plan.shares),
+    new_shards: plan.newShards.map(newShardView),
+    retired_shards: plan.retiring.map(shardName),
+    warnings: plan.forgotten ? ['the moves and receipts of this old plan are no longer kept'] : plan.warnings,
+    ...commonFields(plan),
+    ...replicaChanges(plan, plan.status),
+  };
+}
+
+interface DraftContext {
+  readonly map: ShardMap;
+  readonly sizes: SlotSizes;
+  readonly throughput: PlanThroughput;
+  readonly limits: PlanLimits;
+  /** Null if slot statistics are unavailable. */
+  readonly forecast: PlanForecast | null;
+  readonly nowMs: number;
+}
+
+/** Converts the result of a dry run. */
+export function draftView(
+  draft: PlanDraft,
+  { map, sizes, throughput, limits, forecast, nowMs }: DraftContext,
+): PlanView {
+  return {
+    id: 'dry-run',
+    state: 'planned',
+    created: new Date(nowMs).toISOString(),
+    moves: draft.moves.map(({ from, to, slots, split }, i) => ({
+      id: `m${i + 1}`,
+      slots: formatSlots(slots),
+      slot_count: countSlots(slots),
+      from: shardName(from),
+      to: shardName(to),
+      method: methodOf(split),
+      phase: 'planned',
+      keys: sizes.sum(slots)?.keys ?? null,
+      bytes: sizes.sum(slots)?.bytes ?? null,
+      rate: null,
+      eta_ms: null,
+      pause_ms: null,
+      checksum: null,
+    })),
+    shares: sharesOf(draft.shares),
+    new_shards: draft.newShards.map((shard) => placedShardView(shard, map)),
+    retired_shards: draft.retiring.map(shardName),
+    warnings: draft.warnings,
+    ...commonFields(draft),
+    ...replicaChanges(draft, 'planned'),
+    predicted: predictedView(draft.moves, forecast, throughput, limits),
+  };
+}
+
+const commonFields = ({ by, excludedShards, excludedNodes, balance }: PlanState | PlanDraft) => ({
+  by,
+  excluded_shards: excludedShards.map(shardName),
+  excluded_nodes: excludedNodes,
+  balance: balanceView(balance, excludedShards),
+});
+
+function replicaChanges(
+  { resizes = [] }: PlanState | PlanDraft,
+  state: PlanView['state'],
+): Pick<PlanView, 'replica_changes'> {
+  const changes = resizes.map(({ shard, before, after, phase }) => ({
+    shard: shardName(shard),
+    before,
+    after,
+    phase: phase === 'done' || state === 'running' || state === 'paused' ? phase : state,
+  }));
+  return changes.length === 0 ? {} : { replica_changes: changes };
+}
+
+const methodOf = (split: boolean | undefined): PlanMoveView['method'] => (split ? 'split' : 'copy');
+
+const sharesOf = (shares: readonly (readonly [number, number])[]): Record<string, number> =>
+  Object.fromEntries(shares.map(([shard, slots]) => [shardName(shard), slots]));
+
+function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], nowMs: number): PlanMoveView {
+  const moveBatches = batches.filter((batch) => batch.plan === plan.id && batch.planMove === move.id);
+  const phase = phaseOf(plan, move, moveBatches);
+  const slotCount = countSlots(move.slots);
+  const movedCount = countSlots(move.moved);
+  const running = !isMoved(move) && move.started_ms !== null && plan.status === 'running';
+  const elapsedMs = move.started_ms === null ? 0 : (running ? nowMs : (move.published_ms ?? nowMs)) - move.started_ms;
+  const { keys, bytes, share } = progressOf(move, moveBatches);
+  const timed = running && elapsedMs > 0 && share > 0;
+  const ending = endingOf(plan, move, moveBatches);
+  return {
+    id: move.id,
+    slots: formatSlots(move.slots),
+    slot_count: slotCount,
+    from: shardName(move.from),
+    to: shardName(move.to),
+    method: methodOf(move.split),
+    phase,
+    keys,
+    bytes,
+    rate: timed ? Math.round((keys * 1000) / elapsedMs) : null,
+    // A plan that is stopping will not move the remaining slots.
+    eta_ms: timed && plan.ending === null ? Math.round((elapsedMs * (1 - share)) / share) : null,
+    pause_ms: move.pause_ms === null ? null : Math.round(move.pause_ms),
+    checksum: movedCount === 0 ? null : move.digest,
+    ...(ending === null ? {} : { ending }),
+  };
+}
+
+/** Includes batches that are being copied. Their `share` goes by bytes, since one slot may hold most of the data. */
+function progressOf(move: PlanMove, batches: readonly Batch[]): { keys: number; bytes: number; share: number } {
+  const copying = batches.flatMap(({ phase, progress }) => (phase === 'running' && progress ? [progress] : []));
+  const keys = copying.reduce((sum, progress) => sum + progress.keys, move.keys);
+  const bytes = copying.reduce((sum, progress) => sum + progress.bytes, move.bytes);
+  const total = copying.at(-1)?.moveBytes;
+  return { keys, bytes, share: total ? Math.min(1, bytes / total) : countSlots(move.moved) / countSlots(move.slots) };
+}
+
+/** Converts one page of receipts. `after` is the number of receipts before the page. */
+export function receiptsView(plan: PlanState, receipts: readonly StoredReceipt[], after: number): ReceiptsView {
+  const moves = new Map(plan.moves.map((move) => [move.id, move]));
+  const last = after + receipts.length;
+  return {
+    id: plan.id,
+    receipts: receipts.map((receipt, i) => {
+      const move = moves.get(receipt.planMove);
+      if (move === undefined)
+        throw new Error(`invariant: plan ${plan.id} has a receipt for unknown move ${receipt.planMove}`);
+      return {
+        number: after + i + 1,
+        move: receipt.planMove,
+        from: shardName(move.from),
+        to: shardName(move.to),
+        method: methodOf(move.split),
+        slots: formatSlots(receipt.slots),
+        slot_count: countSlots(receipt.slots),
+        keys: receipt.keys,
+        bytes: receipt.bytes,
+        idempotency_records: receipt.idempotencyRecords,
+        source_checksum: receipt.sourceDigest,
+        destination_checksum: receipt.destinationDigest,
+        freeze_index: receipt.freezeIndex,
+        install_index: receipt.installIndex,
+        revision: String(receipt.revision),
+        epoch: receipt.epoch,
+        pause_ms: receipt.pause_ms,
+      };
+    }),
+    ...(last < plan.receipts ? { next: last } : {}),
+  };
+}
+
+function phaseOf(plan: PlanState, move: PlanMove, batches: readonly Batch[]): string {
+  if (batches.some((batch) => batch.phase === 'cancelling')) return 'undoing';
+  if (batches.some((batch) => batch.phase === 'running')) return 'moving';
+  if (batches.some((batch) => batch.phase === 'published')) return isMoved(move) ? 'purging' : 'moving';
+  if (isMoved(move)) return 'done';
+  if (plan.status === 'running' || plan.status === 'paused') return move.started_ms === null ? 'waiting' : 'moving';
+  return plan.status;
+}

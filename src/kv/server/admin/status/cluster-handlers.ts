@@ -1,0 +1,111 @@
+/** Handles the routes that read the cluster status and the shard map, and locate a key. */
+
+import {
+  CONTROLLER_GROUP,
+  EPOCHS_KEPT,
+  formatSlots,
+  type ShardMap,
+  shardName,
+  slotOfKey,
+} from '../../../../shardctrl/index.js';
+import type { clusterRoutes, Handlers, MapView } from '../../../api/index.js';
+import { encodedKey } from '../../../api/key-json.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
+import { type AdminContext, controllerTimeout, noMap } from '../admin-context.js';
+import { ClusterReporter } from './cluster-reporter.js';
+
+export function clusterHandlers(context: AdminContext): Handlers<typeof clusterRoutes> {
+  const { maps, leaders } = context;
+  const reporter = new ClusterReporter(context);
+  return {
+    async cluster(_, timeoutMs) {
+      return maps.map === null ? noMap(context) : ok(await reporter.report(maps.map, timeoutMs));
+    },
+
+    async map({ epoch, wait_epoch: waitEpoch }, timeoutMs) {
+      if (epoch !== undefined) return mapAt(context, epoch, timeoutMs);
+      if (waitEpoch !== undefined && maps.epoch < waitEpoch) await waitForEpoch(context, waitEpoch, timeoutMs);
+      return maps.map === null ? noMap(context) : ok(mapView(maps.map));
+    },
+
+    async routing(_, timeoutMs) {
+      if (maps.map === null) return noMap(context);
+      const { cluster_id, epoch, nodes, shards } = await reporter.report(maps.map, timeoutMs);
+      return ok({
+        cluster_id,
+        epoch,
+        nodes: nodes.map(({ id, http }) => ({ id, http })),
+        shards: shards.map(({ id, slots, leader }) => ({ id, slots, leader })),
+      });
+    },
+
+    async locate({ key }) {
+      if (maps.map === null) return noMap(context);
+      const slot = slotOfKey(key);
+      const shard = maps.ownerOf(slot);
+      return ok({
+        ...encodedKey(key),
+        slot,
+        shard: shardName(shard),
+        leader: leaders.leaderOf(shard),
+        members: maps.membersOf(shard),
+        epoch: maps.epoch,
+      });
+    },
+  };
+}
+
+async function mapAt(context: AdminContext, epoch: number, timeoutMs: number): Promise<Result<MapView>> {
+  const local = localMapAt(context, epoch);
+  if (local !== null) return ok(mapView(local));
+  const existed = epoch > 0 && epoch <= context.maps.epoch;
+  const response = await context.controller.map(epoch, timeoutMs);
+  if (response === null) return controllerTimeout(context, 'unavailable');
+  if (response !== 'missing') return ok(mapView(response.map));
+  if (existed) return fail('epoch_pruned', `epoch ${epoch} was pruned; the newest ${EPOCHS_KEPT} epochs are kept`);
+  return fail('not_found', `there is no epoch ${epoch}; the newest is ${context.maps.epoch}`);
+}
+
+/** The map of an epoch never changes, so any local copy is authoritative. */
+function localMapAt({ maps, host }: AdminContext, epoch: number): ShardMap | null {
+  if (maps.map?.epoch === epoch) return maps.map;
+  const replica = host.get(CONTROLLER_GROUP);
+  if (replica === undefined || replica.damage !== null) return null;
+  return controllerMachineOf(replica).mapAt(epoch);
+}
+
+/** Resolves when the cached map reaches `epoch`, or on timeout. */
+function waitForEpoch({ maps, clock }: AdminContext, epoch: number, timeoutMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = clock.after(timeoutMs, () => settle());
+    const unsubscribe = maps.onChange(() => {
+      if (maps.epoch >= epoch) settle();
+    });
+    const settle = (): void => {
+      timer.cancel();
+      unsubscribe();
+      resolve();
+    };
+  });
+}
+
+const mapViews = new WeakMap<ShardMap, MapView>();
+
+/** Cached per map, because a new epoch may complete thousands of long polls at once. */
+function mapView(map: ShardMap): MapView {
+  const view = mapViews.get(map) ?? {
+    cluster_id: map.clusterId,
+    epoch: map.epoch,
+    shards: map.shards.map((shard) => ({
+      id: shardName(shard.id),
+      slots: formatSlots(shard.slots),
+      members: shard.members.map((member) => member.node),
+      weight: shard.weight,
+      ...(shard.avoids.length === 0 ? {} : { avoids: shard.avoids }),
+    })),
+    nodes: map.nodes.map(({ id, http, peer, labels }) => ({ id, http, peer, labels })),
+  };
+  mapViews.set(map, view);
+  return view;
+}

@@ -1,0 +1,320 @@
+/**
+ * Builds the response of `GET /v1/cluster` by polling every node for the state of its replicas. Replicas of a node that
+ * does not respond in time are shown as down.
+ */
+
+import * as z from 'zod';
+import type { GroupId, NodeId, Replica } from '../../../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  countSlots,
+  formatSlots,
+  groupLabel,
+  isFormed,
+  isNewIncarnation,
+  isRecovering,
+  isRestoring,
+  rebuildsOf,
+  type ShardEntry,
+  type ShardMap,
+  shardName,
+} from '../../../../shardctrl/index.js';
+import { lastBackup } from '../../../api/admin/backup.js';
+import { balanceSummary } from '../../../api/admin/balance.js';
+import type { ClusterView, NodeView } from '../../../api/index.js';
+import type { PlanShards } from '../../../cluster/map/controller-methods.js';
+import { kvMachineOf } from '../../../cluster/replica/state-access.js';
+import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
+import { delay } from '../../../cluster/rpc/waiting.js';
+import { lastBackupOf } from '../../../maintenance/backup/last-backup.js';
+import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js';
+import type { AdminContext } from '../admin-context.js';
+import { restoreView } from '../restore-handlers.js';
+import { anyDown, missingReplicas } from './missing-replicas.js';
+import { certificateWarnings, nodeView } from './node-view.js';
+import { upgradeView } from './upgrade-view.js';
+
+const replicaSchema = z.object({
+  group: z.number(),
+  role: z.string(),
+  term: z.number(),
+  applied: z.number(),
+  last: z.number(),
+  leader: z.string().nullable(),
+  state: z.enum(['ok', 'damaged', 'snapshot']),
+  /** Qualifies `damaged`. It is not a state of its own, because older nodes reject unknown states. */
+  unsupported: z.boolean().optional(),
+  keys: z.number().nullable(),
+  bytes: z.number().nullable(),
+  /** Requests per second served by this replica. Absent in reports from older versions. */
+  reads_per_s: z.number().default(0),
+  writes_per_s: z.number().default(0),
+  /** Set only by the controller's leader. */
+  balance: balanceSummary.nullable().default(null),
+  /** Set only by controller replicas, after the first backup. */
+  last_backup: lastBackup.optional(),
+});
+type ReplicaReport = z.infer<typeof replicaSchema>;
+const reportSchema: z.ZodType<NodeReport> = z.array(replicaSchema);
+type NodeReport = readonly ReplicaReport[];
+
+/** The role of a replica that is not running. */
+const UNKNOWN = 'unknown';
+/** Reports that take longer are left out. */
+const REPORT_TIMEOUT_MS = 1_000;
+/** Reserved for sending the response. */
+const RESPONSE_MARGIN_MS = 100;
+/** Minimum interval between polls, per node in the cluster. Limits each node to about 100 reports per second. */
+const POLL_INTERVAL_MS = 10;
+
+const nodeReportMethod = defineMethod(Method.NodeReport, z.object({}), reportSchema);
+
+type ShardView = ClusterView['shards'][number];
+type MemberView = ShardView['members'][number];
+
+export class ClusterReporter {
+  readonly #context: AdminContext;
+  #lastPollMs = Number.NEGATIVE_INFINITY;
+  /** The next poll, shared by all requests that arrive before it starts. */
+  #next: Promise<ClusterView> | null = null;
+
+  constructor(context: AdminContext) {
+    this.#context = context;
+    context.rpc.serve(nodeReportMethod, () => this.#localReport());
+  }
+
+  #localReport(): NodeReport {
+    const { host } = this.#context;
+    const hosted = host.groups().flatMap((group) => {
+      const replica = host.get(group);
+      return replica === undefined ? [] : [{ ...reportOf(group, replica), ...this.#loadOf(group, replica) }];
+    });
+    const backup = lastBackupOf(host);
+    return [...hosted, ...host.unopenedGroups().map(unopenedReport)].map((report) => ({
+      ...report,
+      ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
+      unsupported: host.damaged(report.group)?.unsupported === true,
+    }));
+  }
+
+  #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
+    const { maps, meter, balance } = this.#context;
+    const status = group === CONTROLLER_GROUP && replica.isReadyLeader ? balance.lastStatus : null;
+    const { reads, writes } = meter.sum(maps.shard(group)?.slots ?? []);
+    return {
+      reads_per_s: reads,
+      writes_per_s: writes,
+      balance: status === null ? null : balanceLine(status),
+    };
+  }
+
+  /**
+   * Returns a view collected after this call. Concurrent calls share a poll: every client refreshes on each new epoch,
+   * twice a second during a plan, and one poll per client would overload the nodes.
+   */
+  report(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
+    const waitMs = this.#lastPollMs + POLL_INTERVAL_MS * map.nodes.length - this.#context.clock.monotonicMs();
+    if (waitMs <= 0 || timeoutMs < waitMs + REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS) return this.#poll(map, timeoutMs);
+    this.#next ??= this.#pollLater(map, waitMs);
+    return this.#next;
+  }
+
+  async #pollLater(map: ShardMap, waitMs: number): Promise<ClusterView> {
+    const { clock, maps } = this.#context;
+    await delay(clock, waitMs);
+    this.#next = null;
+    return this.#poll(maps.map ?? map, REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS);
+  }
+
+  async #poll(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
+    const { self, rpc, liveness, controller, clock, diskSpace } = this.#context;
+    this.#lastPollMs = clock.monotonicMs();
+    const reportTimeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, timeoutMs - RESPONSE_MARGIN_MS));
+    const reports = new Map<NodeId, NodeReport>();
+    const pendingPlan = controller.planShards(reportTimeoutMs);
+    const missing = anyDown(map, liveness, self);
+    const pendingMembers = missing ? controller.members(reportTimeoutMs) : null;
+    await Promise.all(
+      map.nodes.map(async ({ id }) => {
+        if (id === self) {
+          reports.set(id, this.#localReport());
+          return;
+        }
+        if (liveness.state(id) === 'down') return;
+        const response = await rpc.request(id, nodeReportMethod, {}, reportTimeoutMs);
+        if (response.kind === 'reply') reports.set(id, response.value);
+      }),
+    );
+    const plan = await pendingPlan;
+    const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
+    const nodes = map.nodes.map((node): NodeView => {
+      const view = nodeView(node, map, liveness, self);
+      if (reports.has(node.id) || (view.state !== 'healthy' && view.state !== 'draining')) return view;
+      // Heartbeats take seconds to reveal what this poll has just seen.
+      return { ...view, state: 'suspect', since: new Date(clock.wallMs()).toISOString() };
+    });
+    const leading = controllerLeader(reports);
+    const leader = leading?.node ?? null;
+    const upgrade = upgradeView(this.#context, map, plan !== null);
+    const expiring = certificateWarnings(nodes, clock.wallMs());
+    const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
+    return {
+      cluster_id: map.clusterId,
+      epoch: map.epoch,
+      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader),
+      nodes,
+      shards,
+      ...(expiring.length > 0 && { certificate_warnings: expiring }),
+      ...(full.length > 0 && { full_shards: full }),
+      controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
+      balance: leading?.balance ?? null,
+      ...(leading && { last_backup: leading.last_backup ?? null }),
+      ...(upgrade.state === 'finalized' ? {} : { upgrade }),
+      ...(isRestoring(map) && { restore: restoreView(map.restore!) }),
+      missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, this.#context) : [],
+      rebuilds: rebuildsOf(map).map(({ group, node, cause }) => ({ group: groupLabel(group), node, cause })),
+    };
+  }
+
+  #nodeStates(map: ShardMap, nodes: readonly NodeView[]): ReadonlyMap<NodeId, string> {
+    const { self, liveness, diskSpace, losses } = this.#context;
+    return new Map(
+      nodes.map(({ id, state }) => {
+        if (state === 'replacing') return [id, 'being replaced'];
+        if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
+          return [id, `running without its data: run 'quorate nodes replace ${id}'`];
+        }
+        if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
+        return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
+      }),
+    );
+  }
+
+  #shard(shard: ShardEntry, reports: ReadonlyMap<NodeId, NodeReport>, plan: PlanShards | null): ShardView {
+    const reportFrom = (node: NodeId): ReplicaReport | undefined =>
+      reports.get(node)?.find((report) => report.group === shard.id);
+    const all = [...shard.members, ...shard.joining];
+    const replicas = all.map((member) => ({ node: member.node, report: reportFrom(member.node) }));
+    const leading = replicas
+      .filter(({ report }) => report?.role === 'leader')
+      .sort((a, b) => b.report!.term - a.report!.term)[0];
+    const last = leading?.report?.last ?? null;
+    const members = replicas.map(({ node, report }) => memberView(node, report, last));
+    const up = members.slice(0, shard.members.length).filter((member) => member.state === 'ok').length;
+    return {
+      id: shardName(shard.id),
+      state: stateOf(shard, leading !== undefined, up, plan),
+      slots: formatSlots(shard.slots),
+      slot_count: countSlots(shard.slots),
+      members,
+      leader: leading?.node ?? null,
+      term: leading?.report?.term ?? null,
+      keys: leading?.report?.keys ?? null,
+      bytes: leading?.report?.bytes ?? null,
+      weight: shard.weight,
+      // Followers serve reads as well.
+      reads_per_s: leading === undefined ? null : sumOf(replicas, 'reads_per_s'),
+      writes_per_s: leading === undefined ? null : sumOf(replicas, 'writes_per_s'),
+    };
+  }
+}
+
+/** Returns the report of the controller leader with the highest term. */
+function controllerLeader(reports: ReadonlyMap<NodeId, NodeReport>): (ReplicaReport & { node: NodeId }) | undefined {
+  return [...reports]
+    .flatMap(([node, replicas]) => replicas.map((replica) => ({ ...replica, node })))
+    .filter(({ group, role }) => group === CONTROLLER_GROUP && role === 'leader')
+    .sort((a, b) => b.term - a.term)[0];
+}
+
+function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
+  const status = replica.status();
+  const totals = group !== CONTROLLER_GROUP && replica.isReadyLeader ? kvMachineOf(replica).servedTotals() : null;
+  return {
+    group,
+    role: status.role === 'pre_candidate' ? 'candidate' : status.role,
+    term: status.term,
+    applied: status.applied,
+    last: status.lastIndex,
+    leader: replica.leaderNode,
+    state: replica.damage !== null ? 'damaged' : replica.snapshotIncoming ? 'snapshot' : 'ok',
+    keys: totals?.keys ?? null,
+    bytes: totals?.bytes ?? null,
+  };
+}
+
+/** Reports a replica that was found corrupt at startup, like one found corrupt later. */
+const unopenedReport = (group: GroupId): ReplicaReport => ({
+  group,
+  role: UNKNOWN,
+  term: 0,
+  applied: 0,
+  last: 0,
+  leader: null,
+  state: 'damaged',
+  keys: null,
+  bytes: null,
+  reads_per_s: 0,
+  writes_per_s: 0,
+  balance: null,
+});
+
+/** Failures take precedence over `creating` and `retiring`, except that a new shard may lack a leader. */
+function stateOf(shard: ShardEntry, hasLeader: boolean, up: number, plan: PlanShards | null): string {
+  if (!isFormed(shard)) return 'creating';
+  const running = plan !== null && (plan.status === 'running' || plan.status === 'paused');
+  const creating = running && plan.newShards.some(({ id }) => id === shard.id) && shard.slots.length === 0;
+  if (!hasLeader) return creating ? 'creating' : 'no_leader';
+  if (up < shard.members.length || (shard.rebuilds?.length ?? 0) > 0) return 'degraded';
+  if (creating) return 'creating';
+  return running && plan.retiring.includes(shard.id) ? 'retiring' : 'ok';
+}
+
+type LoadField = 'reads_per_s' | 'writes_per_s';
+
+function sumOf(replicas: readonly { readonly report: ReplicaReport | undefined }[], field: LoadField): number {
+  return roundedRate(replicas.reduce((sum, { report }) => sum + (report?.[field] ?? 0), 0));
+}
+
+function memberView(node: NodeId, report: ReplicaReport | undefined, last: number | null): MemberView {
+  const state = report?.unsupported ? 'unsupported' : (report?.state ?? 'down');
+  if (report === undefined || report.role === UNKNOWN) return { node, role: UNKNOWN, applied: null, lag: null, state };
+  const lag = last === null ? null : Math.max(0, last - report.applied);
+  return { node, role: report.role, applied: report.applied, lag, state };
+}
+
+/** Summarizes the cluster's health in one line. */
+function healthOf(
+  map: ShardMap,
+  shards: readonly ShardView[],
+  fullShards: readonly string[],
+  nodes: ReadonlyMap<NodeId, string>,
+  controllerLeader: NodeId | null,
+): string {
+  const inState = (state: string): string[] => shards.filter((shard) => shard.state === state).map(({ id }) => id);
+  const leaderless = inState('no_leader');
+  const ofSize = (size: number): string[] =>
+    map.shards.filter((shard) => shard.members.length === size).map((shard) => shardName(shard.id));
+  const parts: string[] = [];
+  const add = (ids: readonly string[], singular: string, plural: string): void => {
+    if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
+  };
+  if (isRestoring(map)) parts.push(`a restore is in progress (${map.restore!.phase}): keys are not served`);
+  if (isRecovering(map)) parts.push("'quorate recover' has not finished: run it again if it was interrupted");
+  add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
+  add(fullShards, 'rejects writes other than deletions', 'reject writes other than deletions');
+  add(inState('degraded'), 'is degraded but still serving', 'are degraded but still serving');
+  if (controllerLeader === null) {
+    const served = leaderless.length === 0 && !isRestoring(map) ? 'keys are served, ' : '';
+    parts.push(`the controller has no leader: ${served}the map cannot change`);
+  }
+  for (const [node, state] of nodes) if (state !== 'healthy') parts.push(`${node} is ${state}`);
+  add([...new Set(rebuildsOf(map).map(({ node }) => node))], 'has replicas to rebuild', 'have replicas to rebuild');
+  add(ofSize(1), 'has only one replica', 'have only one replica');
+  add(ofSize(2), 'has two replicas: writes stop if one node fails', 'have two replicas: writes stop if one node fails');
+  if (parts.length === 0) {
+    const serving = shards.length === 1 ? 'the only shard serves' : `all ${shards.length} shards serve`;
+    return `${serving} on ${nodes.size} healthy nodes`;
+  }
+  return parts.join('; ');
+}

@@ -1,0 +1,34 @@
+/** Describes the state of a rolling upgrade, from the shard map and the nodes' heartbeats. */
+import type { NodeId } from '../../../../raft/index.js';
+import { activeLevel, type ShardMap, targetLevel } from '../../../../shardctrl/index.js';
+import type { UpgradeView } from '../../../api/index.js';
+import type { AdminContext } from '../admin-context.js';
+
+type NodeLevels = UpgradeView['nodes'][number];
+
+export function upgradeView(context: AdminContext, map: ShardMap, hasPlan: boolean): UpgradeView {
+  const nodes = map.nodes.map(({ id }) => levelsOf(context, id));
+  const level = activeLevel(map);
+  const newest = Math.max(targetLevel(map), ...nodes.map((node) => node.supported_level ?? 0));
+  const view = (state: UpgradeView['state'], detail: string) => ({ state, level, newest_level: newest, detail, nodes });
+  if (level === newest) return view('finalized', `the cluster is at feature level ${level}`);
+  if (level < targetLevel(map)) {
+    return view('finalizing', `waiting for every shard to log feature level ${targetLevel(map)}`);
+  }
+  const obstacles = nodes.flatMap((node) => obstacleOf(node, newest) ?? []);
+  if (hasPlan) obstacles.push('a resharding plan is not finished');
+  return obstacles.length > 0
+    ? view('blocked', `the upgrade to feature level ${newest} cannot be finalized yet: ${obstacles.join('; ')}`)
+    : view('ready', `every node supports feature level ${newest}: run 'quorate upgrade finalize' to enable it`);
+}
+
+function levelsOf({ self, pledge, liveness }: AdminContext, id: NodeId): NodeLevels {
+  if (id === self) return { id, supported_level: pledge.supported, pledged_level: pledge.level };
+  const heartbeat = liveness.isHealthy(id) ? liveness.lastHeartbeat(id) : null;
+  return { id, supported_level: heartbeat?.supportedLevel ?? null, pledged_level: heartbeat?.pledgedLevel ?? null };
+}
+
+function obstacleOf({ id, supported_level: supported }: NodeLevels, level: number): string | null {
+  if (supported === null) return `${id} is unreachable (start or drain it)`;
+  return supported < level ? `${id} runs an older build` : null;
+}

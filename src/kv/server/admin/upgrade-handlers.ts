@@ -1,0 +1,74 @@
+/** Handles the routes that show and finalize a rolling upgrade. See docs/design/upgrades.md. */
+import type { NodeId } from '../../../raft/index.js';
+import { isFinished } from '../../../shardctrl/index.js';
+import type { Handlers, UpgradeView, upgradeRoutes } from '../../api/index.js';
+import { fail, ok, type Result } from '../../api/result.js';
+import { pledgeMethod } from '../../cluster/map/level-pledge.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import { delay } from '../../cluster/rpc/waiting.js';
+import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from './admin-context.js';
+import { upgradeView } from './status/upgrade-view.js';
+
+const POLL_MS = 50;
+/** Reserved for sending the response. */
+const RESPONSE_MARGIN_MS = 200;
+
+export function upgradeHandlers(context: AdminContext): Handlers<typeof upgradeRoutes> {
+  return {
+    upgrade: (_, timeoutMs) => readStatus(context, new Deadline(context.clock, timeoutMs)),
+
+    async finalizeUpgrade(_, timeoutMs) {
+      const deadline = new Deadline(context.clock, timeoutMs);
+      const before = await readStatus(context, deadline);
+      if (!before.ok || before.value.state === 'finalized') return before;
+      if (before.value.state === 'blocked') return fail('conflict', before.value.detail);
+      const raised = before.value.state === 'ready' ? await raiseLevel(context, before.value, deadline) : before;
+      if (!raised.ok) return raised;
+      await waitUntilActive(context, raised.value.newest_level, deadline);
+      const after = upgradeView(context, context.maps.map!, false);
+      return after.state === 'finalized' ? ok(after) : raised;
+    },
+  };
+}
+
+/** Reads from the controller rather than the cache, because a pledge cannot be taken back. */
+async function readStatus(context: AdminContext, deadline: Deadline): Promise<Result<UpgradeView>> {
+  const { controller, maps } = context;
+  const { remainingMs } = deadline;
+  const [newest, report] = await Promise.all([controller.map(null, remainingMs), controller.plan(null, remainingMs)]);
+  if (newest === null || report === null) return controllerTimeout(context, 'unavailable');
+  if (newest === 'missing') return noMap(context);
+  maps.offer(newest.map, newest.retired, newest.histories);
+  return ok(upgradeView(context, newest.map, report.plan !== null && !isFinished(report.plan)));
+}
+
+/** Collects a pledge from every node, commits the level, and returns the new status. */
+async function raiseLevel(context: AdminContext, view: UpgradeView, deadline: Deadline): Promise<Result<UpgradeView>> {
+  const level = view.newest_level;
+  const pledged: string[] = [];
+  for (const { id } of view.nodes) {
+    const result = await context.rpc.request(id, pledgeMethod, { level }, deadline.remainingMs);
+    if (result.kind !== 'reply') {
+      const cause = result.kind === 'error' ? result.message : 'no response';
+      return fail('unavailable', `${id} did not pledge feature level ${level} (${cause}); finalize again`);
+    }
+    pledged.push(result.value);
+  }
+  const command = { kind: 'raise_level', level, pledged } as const;
+  const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/upgrade');
+  if (!applied.ok) return applied;
+  const { result } = applied.value;
+  return result.kind === 'ok' ? readStatus(context, deadline) : rejectedCommand(context, result);
+}
+
+/** Waits for every healthy node, so that the caller can use a new feature through any of them. */
+async function waitUntilActive(context: AdminContext, level: number, deadline: Deadline): Promise<void> {
+  const { clock, maps, liveness } = context;
+  const until = async (condition: () => boolean): Promise<void> => {
+    while (!condition() && !deadline.isExpired(RESPONSE_MARGIN_MS)) await delay(clock, POLL_MS);
+  };
+  await until(() => maps.level >= level);
+  const { epoch, nodes } = maps.map!;
+  const isBehind = (node: NodeId): boolean => liveness.isHealthy(node) && liveness.lastHeartbeat(node)!.epoch < epoch;
+  await until(() => !nodes.some(({ id }) => isBehind(id)));
+}

@@ -1,0 +1,132 @@
+/** Builds the endpoints that Express serves: one per admin route, plus the probes and the OpenAPI document. */
+import type { Caller, Permission, Principal } from '../../../api/access.js';
+import type { Route } from '../../../api/admin/route.js';
+import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../../api/admin/routes.js';
+import type { Result } from '../../../api/result.js';
+import { flagParameter, type Query, timeoutParameter } from '../server/query.js';
+import { bodyResponse, type HttpResponse, headersRecord, jsonResponse, problemResponse } from '../server/response.js';
+import { openApiDocument } from './openapi.js';
+import { parseInput, queryNames, type RawRequest } from './route-input.js';
+
+export interface Endpoint extends Pick<Route, 'method' | 'path'> {
+  readonly permission: Permission | 'public';
+  /** The accepted query parameters. If omitted, all are accepted: health checkers add their own. */
+  readonly queryNames?: ReadonlySet<string>;
+  readonly readsBody?: boolean;
+  readonly bodyBytes?: Route['bodyBytes'];
+  readonly upload?: Route['upload'];
+  readonly longPoll?: boolean;
+  handle(request: RawRequest, caller: Caller): HttpResponse | Promise<HttpResponse>;
+}
+
+type Handler = (input: object, timeoutMs: number, principal: Principal) => Promise<Result<object>>;
+
+export function createEndpoints(admin: AdminService, epoch: () => number): Endpoint[] {
+  return [
+    // The cast is safe because the input is validated against the schemas that the handler's type is derived from.
+    ...ADMIN_ROUTE_NAMES.map((name) => routeEndpoint(ADMIN_ROUTES[name], admin[name] as Handler, epoch)),
+    {
+      method: 'GET',
+      path: '/livez',
+      permission: 'public',
+      handle: () => jsonResponse(200, '{"status":"ok"}', epoch()),
+    },
+    {
+      method: 'GET',
+      path: '/readyz',
+      permission: 'public',
+      handle: ({ query }, caller) => readinessResponse(admin, query, caller, epoch()),
+    },
+    {
+      method: 'GET',
+      path: '/openapi.json',
+      permission: 'authenticated',
+      handle: () => jsonResponse(200, serialize(openApiDocument()), epoch()),
+    },
+  ];
+}
+
+function routeEndpoint(route: Route, handler: Handler, epoch: () => number): Endpoint {
+  async function run(query: Query, input: Result<object>, principal: Principal): Promise<HttpResponse> {
+    const timeout = timeoutParameter(query);
+    if (!timeout.ok) return problemResponse(timeout.error, epoch());
+    const result = input.ok ? await handler(input.value, timeout.value, principal) : input;
+    if (!result.ok) return problemResponse(result.error, epoch());
+    const redacted = principal.allows('admin') ? undefined : route.redact?.(result.value, principal);
+    return successResponse(route, redacted ?? result.value, epoch());
+  }
+  return {
+    method: route.method,
+    path: route.path,
+    permission: route.permission,
+    queryNames: queryNames(route),
+    // Also if the route declares no body, so that an option such as {"force":true} is rejected rather than ignored.
+    readsBody: route.method !== 'GET',
+    bodyBytes: route.bodyBytes,
+    upload: route.upload,
+    longPoll: route.longPoll === true,
+    async handle(request, caller) {
+      // The token may have been revoked while the body arrived.
+      const denial = caller.check([route.permission]);
+      if (denial !== null) return problemResponse(denial.error, epoch());
+      const input = parseInput(route, request);
+      let response: HttpResponse | undefined;
+      try {
+        response = await run(request.query, input, caller.principal!);
+        return response;
+      } finally {
+        audit(route, caller, input, response);
+      }
+    },
+  };
+}
+
+/** @param response undefined if the handler has thrown */
+function audit(route: Route, caller: Caller, input: Result<object>, response: HttpResponse | undefined): void {
+  if (route.permission !== 'admin' || route.audit === 'none') return;
+  caller.audit({
+    input: route.audit === 'body' && input.ok ? input.value : undefined,
+    status: response?.status ?? 500,
+    location: response && headersRecord(response)['location'],
+  });
+}
+
+function successResponse(route: Route, value: object, epoch: number): HttpResponse {
+  if (Buffer.isBuffer(value)) return bodyResponse(200, 'application/octet-stream', value, epoch);
+  const status = route.isPreview?.(value) ? 200 : (route.status ?? 200);
+  const response = jsonResponse(status, serialize(value), epoch);
+  if (status !== 200 && route.location !== undefined) response.headers.push('Location', route.location(value));
+  return response;
+}
+
+const serialized = new WeakMap<object, Buffer>();
+
+/** Serializes each response object once: thousands of long polls may complete with the same shard map. */
+function serialize(value: object): Buffer {
+  let json = serialized.get(value);
+  if (json === undefined) {
+    json = Buffer.from(JSON.stringify(value));
+    serialized.set(value, json);
+  }
+  return json;
+}
+
+/** The checks that concern no replica. A node that passes them can forward requests to every available shard. */
+const NODE_CHECKS = ['cluster', 'map'];
+
+function readinessResponse(admin: AdminService, query: Query, caller: Caller, epoch: number): HttpResponse {
+  const verbose = flagParameter(query, 'verbose');
+  if (!verbose.ok) return problemResponse(verbose.error, epoch);
+  const denial = verbose.value ? caller.check(['monitor']) : null;
+  if (denial !== null) return problemResponse(denial.error, epoch);
+  const serving = flagParameter(query, 'serving');
+  if (!serving.ok) return problemResponse(serving.error, epoch);
+  const checks = admin.readiness().checks.filter(({ name }) => !serving.value || NODE_CHECKS.includes(name));
+  const ready = checks.every(({ ok }) => ok);
+  const body = verbose.value ? { ready, checks } : { ready };
+  if (ready) return jsonResponse(200, JSON.stringify(body), epoch);
+  const failing = checks.filter((check) => !check.ok).map((check) => `${check.name}: ${check.detail}`);
+  const detail =
+    failing.length > 0 && caller.principal?.allows('monitor') ? failing.join('; ') : 'this node is not ready';
+  return problemResponse({ code: 'unavailable', detail }, epoch, { extra: body });
+}

@@ -1,0 +1,119 @@
+/** Generates the OpenAPI 3.1 document served at `/openapi.json`. */
+import * as z from 'zod';
+import type { Route } from '../../../api/admin/route.js';
+import { ADMIN_ROUTES } from '../../../api/admin/routes.js';
+import { binary, components } from '../../../api/admin/schemas.js';
+import type { ErrorCode } from '../../../api/errors.js';
+import { dataOperations } from '../data/openapi.js';
+import {
+  componentUri,
+  embedded,
+  enc,
+  json,
+  type Operation,
+  parameters,
+  problem,
+  problems,
+  SCHEMA_OPTIONS,
+  timeout,
+} from '../server/openapi-parts.js';
+import { hasKeyParameter } from './route-input.js';
+
+let document: object | undefined;
+
+/** Built on first use, to keep startup fast. */
+export function openApiDocument(): object {
+  document ??= {
+    openapi: '3.1.0',
+    info: {
+      title: 'Quorate',
+      version: '1',
+      description: 'Every response carries X-Quorate-Epoch; reads and writes also return X-Quorate-Session.',
+    },
+    paths: pathsOf([...dataOperations(), ...Object.entries(ADMIN_ROUTES).map(adminOperation), ...probeOperations()]),
+    // The empty alternative stands for a node without authentication.
+    security: [{ token: [] }, {}],
+    components: { schemas: componentSchemas(), securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
+  };
+  return document;
+}
+
+function componentSchemas(): object {
+  const { schemas } = z.toJSONSchema(components, { ...SCHEMA_OPTIONS, uri: componentUri });
+  return Object.fromEntries(Object.entries(schemas).map(([id, schema]) => [id, embedded(schema)]));
+}
+
+function pathsOf(operations: readonly Operation[]): object {
+  const paths: Record<string, object> = {};
+  for (const { method, path, ...operation } of operations) {
+    const responses = Object.entries(operation.responses).map(([status, response]) => [
+      status,
+      method === 'HEAD' ? { ...response, content: undefined } : response,
+    ]);
+    paths[path] = {
+      ...paths[path],
+      [method.toLowerCase()]: { ...operation, responses: Object.fromEntries(responses) },
+    };
+  }
+  return paths;
+}
+
+function errorCodes(route: Route): ErrorCode[] {
+  if (route.method === 'GET') return hasKeyParameter(route) ? ['invalid_key', 'key_too_large'] : ['not_found'];
+  return ['invalid_body', 'not_found', 'conflict', 'upgrade_required', 'plan_impossible', 'outcome_unknown'];
+}
+
+const bytes = (description: string): object => json(description, binary, 'application/octet-stream');
+
+function adminOperation([operationId, route]: [string, Route]): Operation {
+  const { method, path, summary, params, query, body, upload, response, status = 200, errors = {} } = route;
+  const success = response === binary ? bytes('Success') : json(status === 202 ? 'Started' : 'Success', response);
+  const responses: Record<string, object> = { [status]: success };
+  if (route.isPreview !== undefined) responses[200] = json('A preview; nothing was started', response);
+  for (const [code, description] of Object.entries(errors)) responses[code] = problem(description);
+  return {
+    method,
+    path,
+    operationId,
+    summary,
+    description: `Required permission: \`${route.permission}\``,
+    tags: ['admin'],
+    parameters: [
+      ...parameters('path', params?.shape),
+      ...parameters('query', { ...query?.shape, ...(hasKeyParameter(route) ? { enc } : {}), timeout }),
+    ],
+    requestBody: upload
+      ? bytes(`At most ${upload.maxBytes} bytes`)
+      : body && { ...json('Unknown fields are rejected', body), required: !body.safeParse({}).success },
+    responses: { ...problems(errorCodes(route)), ...responses },
+  };
+}
+
+function probeOperations(): Operation[] {
+  const probe = (operationId: string, path: string, summary: string, responses: object, query = {}): Operation => ({
+    method: 'GET',
+    path,
+    operationId,
+    summary,
+    tags: ['node'],
+    parameters: parameters('query', query),
+    responses: {
+      ...responses,
+      400: problem('`invalid_argument`'),
+      401: problem('`unauthenticated`'),
+      403: problem('`permission_denied`'),
+    },
+  });
+  const live = { 200: json('The process is running', z.object({ status: z.string() })) };
+  const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })).optional();
+  const ready = { 200: json('Ready', z.object({ ready: z.boolean(), checks })), 503: problem('Not ready') };
+  const serving = z.boolean().optional().describe('Ignore the state of the replicas');
+  const verbose = z.boolean().optional().describe('List the individual checks');
+  const metrics = { 200: { description: 'Text exposition format', content: { 'text/plain': {} } } };
+  return [
+    probe('livez', '/livez', 'Liveness probe', live),
+    probe('readyz', '/readyz', 'Readiness probe', ready, { verbose, serving }),
+    probe('metrics', '/metrics', 'Prometheus metrics', metrics),
+    probe('openapi', '/openapi.json', 'This document', { 200: json('OpenAPI 3.1', z.object({ openapi: z.string() })) }),
+  ];
+}

@@ -1,0 +1,121 @@
+/** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
+import type { Caller } from '../../../api/access.js';
+import { JSON_BODY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { KvService } from '../../../api/index.js';
+import { fail } from '../../../api/result.js';
+import { parseJson, validate } from '../server/json-input.js';
+import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.js';
+import {
+  checkBodyHeaders,
+  headerText,
+  parseNoForward,
+  type RequestHeaders,
+  requestIdOf,
+} from '../server/request-headers.js';
+import { type HttpResponse, methodNotAllowed, type Rejection, rejectionResponse } from '../server/response.js';
+import { guardStream } from './guarded-stream.js';
+import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead } from './route.js';
+import { DATA_ROUTES } from './routes.js';
+
+/** The routes of one path, by method. */
+export type Resource = Map<string, { readonly route: DataRoute; readonly parameters: ReadonlySet<string> }>;
+
+const RESOURCES = new Map<string, Resource>();
+for (const route of DATA_ROUTES) {
+  const parameters = new Set([...Object.keys(route.query), 'timeout']);
+  const resource: Resource = RESOURCES.get(route.path) ?? new Map();
+  RESOURCES.set(route.path, resource.set(route.method, { route, parameters }));
+}
+
+/** Returns undefined if no data route has the target's path. */
+export const resourceOf = (target: string): Resource | undefined =>
+  RESOURCES.get(target.startsWith(KEY_PREFIX) ? KEY_PATH : target.slice(0, pathEnd(target)));
+
+/** A request that is valid apart from its body. */
+export interface Accepted {
+  readonly ok: true;
+  readonly route: DataRoute;
+  readonly caller: Caller;
+  readonly head: RequestHead;
+  /** Undefined if the route takes a JSON body. */
+  readonly input: unknown;
+}
+
+/** Checks what can be checked before the body is read. */
+export function accept(
+  kv: KvService,
+  caller: Caller,
+  resource: Resource,
+  method: string,
+  target: string,
+  headers: RequestHeaders,
+  valueBytes: number,
+): Accepted | Rejection {
+  const denial = caller.check(['keys']);
+  if (denial !== null) return denial;
+  const match = resource.get(method);
+  if (match === undefined) return methodNotAllowed(method, [...resource.keys()].join(', '));
+  const { route, parameters } = match;
+  const query = parseQuery(target, pathEnd(target), parameters);
+  if (!query.ok) return query;
+  const timeout = timeoutParameter(query.value);
+  if (!timeout.ok) return timeout;
+  const noForward = parseNoForward(headers);
+  if (!noForward.ok) return noForward;
+  const rejection = route.body === undefined ? null : checkBodyHeaders(headers);
+  if (rejection !== null) return rejection;
+  const session = kv.openSession(headerText(headers, 'x-quorate-session'));
+  if (!session.ok) return session;
+  const context = {
+    timeoutMs: timeout.value,
+    noForward: noForward.value,
+    requestId: requestIdOf(headers),
+    session: session.value,
+    span: undefined,
+  };
+  const head = { target, query: query.value, headers, context, valueBytes };
+  if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };
+  const input = route.parse(head, undefined);
+  if (!input.ok) return input;
+  // `dispatch` checks every request. This spares the upload of a value that would be denied.
+  const early = route.body === 'value' ? caller.check(route.permission(input.value)) : null;
+  return early ?? { ok: true, route, caller, head, input: input.value };
+}
+
+/** A JSON body beyond the node's budget for all bodies would never fit, so it is too large rather than retryable. */
+export const bodyBytesMax = ({ route, head }: Accepted, budgetBytes = JSON_BODY_BYTES_MAX): number =>
+  route.body === 'value' ? head.valueBytes : Math.min(JSON_BODY_BYTES_MAX, budgetBytes);
+
+export const bodyTooLarge = ({ route }: Accepted, maxBytes: number): Rejection =>
+  fail('value_too_large', `the ${route.body === 'value' ? 'value' : 'body'} must be at most ${maxBytes} bytes`);
+
+/** Calls `respond` exactly once, possibly synchronously, unless it throws or rejects. */
+export function dispatch(
+  kv: KvService,
+  request: Accepted,
+  body: Buffer,
+  respond: (response: HttpResponse) => void,
+): void | Promise<void> {
+  const input = inputOf(request, body);
+  if (!input.ok) return respond(rejectionResponse(input, kv.epoch()));
+  const { route, caller } = request;
+  const requirements = route.permission(input.value);
+  const denial = caller.check(requirements);
+  if (denial !== null) return respond(rejectionResponse(denial, kv.epoch()));
+  const { context } = request.head;
+  const respondWithToken = (response: HttpResponse): void => {
+    const { stream } = response;
+    // A stream's headers are sent before it has read anything.
+    const token = stream === undefined ? context.session?.token() : null;
+    if (token) response.headers.push('X-Quorate-Session', token);
+    respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);
+  };
+  return route.run(kv, input.value, { caller, context, value: body, respond: respondWithToken });
+}
+
+function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {
+  if (typeof route.body !== 'object') return { ok: true, value: input };
+  const json = parseJson(body);
+  const valid = json.ok ? validate(route.body, json.value, 'invalid_body') : json;
+  return valid.ok ? route.parse(head, valid.value) : valid;
+}

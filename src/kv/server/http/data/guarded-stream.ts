@@ -1,0 +1,35 @@
+/** Ends a streamed response when its caller loses access: by revocation, expiry or a change of a role. */
+import type { Caller, Requirement } from '../../../api/access.js';
+import type { ApiError } from '../../../api/index.js';
+import type { ResponseStream } from '../server/response.js';
+
+/** @param describe returns the last chunk, which tells the client why the stream has ended */
+export function guardStream(
+  source: ResponseStream,
+  caller: Caller,
+  requirements: readonly Requirement[],
+  describe?: (error: ApiError) => string,
+): ResponseStream {
+  let open = true;
+  const lastChunks: string[] = [];
+  const close = (): void => {
+    open = false;
+    stopChecking();
+    source.close();
+  };
+  const deny = (error: ApiError): void => {
+    if (describe !== undefined) lastChunks.push(describe(error));
+    close();
+  };
+  const stopChecking = caller.keepChecking(requirements, deny);
+  return {
+    close,
+    async next() {
+      const chunk = open ? await source.next() : null;
+      // The periodic check serves idle streams. This one lets nothing through in between.
+      const denial = open ? caller.check(requirements) : null;
+      if (denial !== null) deny(denial.error);
+      return open ? chunk : (lastChunks.pop() ?? null);
+    },
+  };
+}

@@ -1,0 +1,44 @@
+/** Describes the data routes in the OpenAPI document. */
+import * as z from 'zod';
+import { KEY_CHARS_MAX } from '../../../api/cluster-limits.js';
+import { SESSION_TOKEN } from '../../../api/session-token.js';
+import { json, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
+import { type DataRoute, KEY_PATH } from './route.js';
+import { DATA_ROUTES } from './routes.js';
+
+const key = z.string().min(1).max(KEY_CHARS_MAX).describe('1 to 1,024 bytes, percent-encoded; `/` needs no escape');
+const session = z.string().regex(SESSION_TOKEN).optional().describe('The same header of an earlier response');
+
+function requestBody({ body }: DataRoute): object | undefined {
+  if (body !== 'value') return body && { ...json('At most 4 MiB', body), required: !body.safeParse({}).success };
+  const bytes = { schema: { type: 'string', format: 'binary' } };
+  return {
+    description: 'The value, at most limits.value_bytes (default 1 MiB). Its Content-Type is stored with it',
+    content: { 'application/octet-stream': bytes, '*/*': bytes },
+  };
+}
+
+function errorResponses({ body, errors }: DataRoute): object {
+  const codes = [...errors, 'slot_moving'] as const;
+  if (body === undefined) return problems(codes);
+  return {
+    ...problems([...codes, 'invalid_body', 'value_too_large']),
+    415: problem('`invalid_argument`: the body has a Content-Encoding'),
+  };
+}
+
+export const dataOperations = (): Operation[] =>
+  DATA_ROUTES.map((route) => ({
+    method: route.method,
+    path: route.path,
+    operationId: route.name,
+    summary: route.summary,
+    tags: ['data'],
+    parameters: [
+      ...parameters('path', route.path === KEY_PATH ? { key } : {}),
+      ...parameters('query', { ...route.query, timeout }),
+      ...parameters('header', { ...route.headers, 'X-Quorate-Session': session }),
+    ],
+    requestBody: requestBody(route),
+    responses: { ...route.responses(), ...errorResponses(route) },
+  }));

@@ -1,0 +1,123 @@
+/** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
+import { decodeText } from '../../../api/base64.js';
+import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { parseInt64 } from '../../../api/counter.js';
+import { formatDuration, parseDuration } from '../../../api/duration.js';
+import { ERRORS } from '../../../api/errors.js';
+import type { BatchOp, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+import { withIdempotency } from '../keys/fingerprint.js';
+import { errorOf } from '../keys/key-response.js';
+import { keyMembers, recordMembers, revisionMembers } from '../keys/key-text.js';
+import { LINEARIZABLE } from '../keys/request.js';
+import { CONTENT_TYPE_DEFAULT, revisionCondition } from '../server/request-headers.js';
+import { problemJson } from '../server/response.js';
+
+type Encoding = 'utf8' | 'base64' | undefined;
+type WriteOp = Exclude<BatchOp, { op: 'get' }>;
+
+/** @param at the position of the object in the body, such as `ops[3]` */
+export function parseKey(fields: { key: string; key_encoding?: Encoding }, at: string): Result<Buffer> {
+  const key = decodeText(fields.key, fields.key_encoding);
+  if (key === null) return fail('invalid_key', `${at}.key: is not valid ${fields.key_encoding ?? 'utf8'}`);
+  if (key.length >= 1 && key.length <= KEY_BYTES_MAX) return ok(key);
+  return fail(key.length === 0 ? 'invalid_key' : 'key_too_large', `${at}.key: must be 1 to ${KEY_BYTES_MAX} bytes`);
+}
+
+export function parseValue(
+  fields: { value: string; encoding?: Encoding },
+  at: string,
+  maxBytes: number,
+): Result<Buffer> {
+  const value = decodeText(fields.value, fields.encoding);
+  if (value === null) return fail('invalid_body', `${at}.value: is not valid ${fields.encoding ?? 'utf8'}`);
+  if (value.length > maxBytes) return fail('value_too_large', `${at}.value: must be at most ${maxBytes} bytes`);
+  return ok(value);
+}
+
+/**
+ * Converts operations that have passed their schema, and checks the limits that a schema cannot express.
+ * @param field the name of the array in the body
+ */
+export function parseOps(
+  ops: readonly BatchOp[],
+  field: string,
+  valueBytes: number,
+  mode: ReadMode = LINEARIZABLE,
+): Result<KvRequest[]> {
+  const requests: KvRequest[] = [];
+  for (const op of ops) {
+    const at = `${field}[${requests.length}]`;
+    const key = parseKey(op, at);
+    if (!key.ok) return key;
+    if (op.op === 'get') {
+      requests.push({ kind: 'get', key: key.value, ...mode });
+    } else {
+      const write = parseWrite(op, key.value, at, valueBytes);
+      if (!write.ok) return write;
+      requests.push(withIdempotency(write.value, op.idempotency_key ?? null));
+    }
+  }
+  return ok(requests);
+}
+
+function parseWrite(op: WriteOp, key: Buffer, at: string, valueBytes: number): Result<KvWrite> {
+  if (op.if_match !== undefined && op.if_none_match !== undefined) {
+    return fail('invalid_body', `${at}.if_match: cannot be combined with if_none_match`);
+  }
+  const condition = conditionOf(op);
+  if (op.op === 'delete') return ok({ kind: 'delete', key, condition, idempotency: null });
+  const ttlMs = op.ttl === undefined ? 0 : parseDuration(op.ttl);
+  if (ttlMs === null || ttlMs > DURATION_MS_MAX) {
+    return fail('invalid_body', `${at}.ttl: must be at most ${formatDuration(DURATION_MS_MAX)}`);
+  }
+  switch (op.op) {
+    case 'touch':
+      return ok({ kind: 'touch', key, ttlMs, condition, idempotency: null });
+    case 'incr': {
+      const by = parseInt64(String(op.by ?? 1));
+      if (by === null) return fail('invalid_body', `${at}.by: must be a 64-bit integer`);
+      return ok({ kind: 'incr', key, by, ttlMs, condition, idempotency: null });
+    }
+    case 'put': {
+      const value = parseValue(op, at, valueBytes);
+      if (!value.ok) return value;
+      // HTTP strips the spaces around a header value.
+      const contentType = op.content_type?.trim() || CONTENT_TYPE_DEFAULT;
+      return ok({ kind: 'put', key, value: value.value, contentType, ttlMs, condition, idempotency: null });
+    }
+  }
+}
+
+const revisionOfTag = (tag: string | number): number => Number(String(tag).replaceAll('"', ''));
+
+function conditionOf(op: WriteOp): Condition {
+  if (op.if_match === undefined) return { kind: op.if_none_match === undefined ? 'none' : 'absent' };
+  return op.if_match === '*' ? { kind: 'exists' } : revisionCondition(revisionOfTag(op.if_match));
+}
+
+/** Returns a JSON object with everything that the status, headers and body of a single response would hold. */
+export function renderResult(key: Buffer, outcome: KvOutcome, ifNoneMatch?: string | number): string {
+  const shard = outcome.kind === 'failed' ? '' : `,"shard":"${outcome.shard}"`;
+  const result = (status: number, members: string) => `{"status":${status},${keyMembers(key)},${members}${shard}}`;
+  switch (outcome.kind) {
+    case 'found': {
+      const matches =
+        ifNoneMatch !== undefined && (ifNoneMatch === '*' || revisionOfTag(ifNoneMatch) === outcome.revision);
+      return result(matches ? 304 : 200, recordMembers(outcome, !matches));
+    }
+    case 'stored':
+      return result(outcome.created ? 201 : 200, revisionMembers(outcome));
+    case 'touched':
+      return result(200, revisionMembers(outcome));
+    case 'incremented':
+      return result(200, `"value":"${outcome.value}","encoding":"utf8",${revisionMembers(outcome)}`);
+    case 'deleted':
+      return result(200, `"revision":"${outcome.revision}","deleted":true`);
+    default: {
+      const error = errorOf(outcome);
+      const revision = 'revision' in outcome && outcome.revision !== null ? `"revision":"${outcome.revision}",` : '';
+      return result(ERRORS[error.code].status, `${revision}"error":${problemJson(error)}`);
+    }
+  }
+}

@@ -1,0 +1,63 @@
+/** Defines what a data route declares. The routes are listed in routes.ts. */
+import type * as z from 'zod';
+import type { Caller, Requirement } from '../../../api/access.js';
+import type { ApiError, ErrorCode, KvService, RequestContext } from '../../../api/index.js';
+import type { Parsed, Query } from '../server/query.js';
+import type { RequestHeaders } from '../server/request-headers.js';
+import type { HttpResponse } from '../server/response.js';
+
+export const KEY_PREFIX = '/v1/kv/';
+/** The only path with a parameter. */
+export const KEY_PATH = `${KEY_PREFIX}{key}`;
+
+/** A request without its body. */
+export interface RequestHead {
+  /** The path and query exactly as received. */
+  readonly target: string;
+  /** Holds only parameters that the route declares. */
+  readonly query: Query;
+  readonly headers: RequestHeaders;
+  readonly context: RequestContext;
+  /** The maximum size of a value on this node. */
+  readonly valueBytes: number;
+}
+
+export interface RouteCall {
+  readonly caller: Caller;
+  readonly context: RequestContext;
+  /** The request body if the route declares `body: 'value'`. The route may keep it. */
+  readonly value: Buffer;
+  /** Must be called exactly once, unless `run` throws or rejects. A callback avoids a promise on the hot path. */
+  readonly respond: (response: HttpResponse) => void;
+}
+
+export interface DataRoute<Input = unknown, Body = unknown> {
+  /** The OpenAPI operation id, and the `operation` label of request metrics. */
+  readonly name: string;
+  readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
+  readonly path: string;
+  readonly summary: string;
+  /** The accepted parameters besides `timeout`. The schemas serve only OpenAPI: for speed, `parse` works by hand. */
+  readonly query: Readonly<Record<string, z.ZodType>>;
+  /** The request headers, for OpenAPI. */
+  readonly headers?: Readonly<Record<string, z.ZodType>>;
+  /** A raw value, or JSON that is validated against a schema. If omitted, a body is ignored. */
+  readonly body?: 'value' | z.ZodType<Body>;
+  /** The OpenAPI responses other than errors, by status. */
+  responses(): Record<number, object>;
+  /** The error codes besides those that every route can return. */
+  readonly errors: readonly ErrorCode[];
+  /** Validates the request. Runs after a JSON body has been read, but before a raw value is. */
+  parse(head: RequestHead, body: Body): Parsed<Input>;
+  /** Returns the access that the request needs. It is checked before `run`, and for as long as a response streams. */
+  permission(input: NoInfer<Input>): readonly Requirement[];
+  /** Returns the last chunk of a stream whose caller has lost that access. */
+  streamError?(error: ApiError): string;
+  /** Returns the key to whose shard the upload of a raw value is charged. */
+  keyOf?(input: Input): Buffer;
+  /** Executes the request. An exception or rejection results in status 500. */
+  run(kv: KvService, input: Input, call: RouteCall): void | Promise<void>;
+}
+
+/** Infers the types that connect a route's `body`, `parse` and `run`. */
+export const defineRoute = <Input, Body = undefined>(route: DataRoute<Input, Body>): DataRoute => route;

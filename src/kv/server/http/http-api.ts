@@ -1,0 +1,227 @@
+/**
+ * Creates the HTTP server. Requests for data routes go straight to their listener, because Express is too slow for the
+ * hot path; all others go to Express. The caller starts listening.
+ */
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { AuthService, Caller } from '../../api/access.js';
+import type { AdminService, ApiError, KvService } from '../../api/index.js';
+import type { ApiMetrics, RequestLog } from '../../api/request-observers.js';
+import type { Tracer } from '../../api/tracing.js';
+import { createExpressApp } from './admin/express-app.js';
+import { resourceOf } from './data/dispatch.js';
+import { DataListener } from './data/listener.js';
+import { AnonymousConnections } from './server/anonymous-connections.js';
+import { BrowserGuard } from './server/browser-guard.js';
+import { handleClientError, rawResponse, rejectConnect } from './server/client-error.js';
+import { ConnectionLimit } from './server/connection-limit.js';
+import { Connections } from './server/connections.js';
+import { CorsPolicy } from './server/cors.js';
+import { type ApiCertificate, createHttpsServer } from './server/https-server.js';
+import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
+import { requestIdOf } from './server/request-headers.js';
+import { traceRequest } from './server/request-span.js';
+import { type Call, Responder } from './server/responder.js';
+import { problemResponse } from './server/response.js';
+import { UnreadResponses } from './server/unread-responses.js';
+
+export interface HttpApiOptions {
+  readonly kv: KvService;
+  readonly admin: AdminService;
+  readonly auth: AuthService;
+  readonly config: {
+    /** Maximum size of a value. */
+    readonly valueBytes: number;
+    /** Maximum total size of the bodies of writes in flight. */
+    readonly inflightBytes: number;
+    /** Maximum total size of the responses that clients have not read. */
+    readonly responseBytes: number;
+    readonly cors: { readonly origins: readonly string[] } | null;
+    /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
+    readonly hosts: readonly string[] | null;
+    /** True with TLS or tokens. Limits connections until they have passed both. */
+    readonly secure?: boolean;
+  };
+  /** Enables TLS. */
+  readonly certificate?: ApiCertificate | undefined;
+  readonly log: RequestLog;
+  readonly metrics: ApiMetrics;
+  readonly tracer?: Tracer | undefined;
+  /** Serves `/metrics`. If omitted, that path returns 404. */
+  readonly prometheus?: (req: IncomingMessage, res: ServerResponse) => void;
+}
+
+export interface HttpApi {
+  readonly server: Server;
+  /** Unlimited until `setLimit` is called. */
+  readonly connections: Pick<ConnectionLimit, 'open' | 'setLimit'>;
+  /** Applies to later connections. */
+  setCertificate(certificate: ApiCertificate): void;
+  /** Returns the total size of the bodies of writes in flight. */
+  inflightBytes(): number;
+  /**
+   * Stops accepting connections and lets requests in flight finish. Connections still open after `graceMs` are
+   * destroyed. Resolves when all are closed.
+   */
+  close(graceMs?: number): Promise<void>;
+}
+
+/** Longer than the idle timeout of common load balancers and client pools (60 s), so that they close first. */
+const KEEP_ALIVE_MS = 75_000;
+/** Time allowed for the headers, and for the whole request, to arrive. Protects against slow senders. */
+const HEADERS_MS = 20_000;
+const REQUEST_MS = 120_000;
+/** Socket inactivity timeout, longer than any request timeout. Frees responses that are never read. */
+const SOCKET_TIMEOUT_MS = 120_000;
+/** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
+const HEADER_BYTES_MAX = 32_768;
+const GRACE_MS = 10_000;
+const SERVER_OPTIONS = {
+  keepAliveTimeout: KEEP_ALIVE_MS,
+  headersTimeout: HEADERS_MS,
+  requestTimeout: REQUEST_MS,
+  maxHeaderSize: HEADER_BYTES_MAX,
+  // Checked for each request, so that the response is a problem document.
+  requireHostHeader: false,
+};
+
+/** Served even by an overloaded node, which must not be restarted or lose its monitoring for that. */
+const PROBE = /^\/(?:livez|readyz|metrics)(?:\?|$)/;
+const TLS_REQUIRED: ApiError = {
+  code: 'invalid_argument',
+  detail: 'this node requires TLS; use https:// instead of http://',
+};
+const TOO_MANY_CONNECTIONS: ApiError = {
+  code: 'overloaded',
+  detail: "too many client connections; use fewer, or raise the node's open file limit (ulimit -n) or memory",
+};
+const TOO_MANY_RESPONSES: ApiError = {
+  code: 'overloaded',
+  detail: 'responses that clients have not read yet exhaust the memory reserved for them; retry later',
+};
+
+/** A server property missing from `@types/node`. */
+interface HalfOpenServer {
+  httpAllowHalfOpen: boolean;
+}
+
+export function createHttpApi(options: HttpApiOptions): HttpApi {
+  const { kv, config, certificate } = options;
+  const cors = config.cors && new CorsPolicy(config.cors.origins);
+  const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
+  const unread = new UnreadResponses(config.responseBytes);
+  const responder = new Responder(options.log, options.metrics, cors, unread);
+  const listener = new DataListener(kv, responder, config);
+  const app = createExpressApp({ ...options, responder });
+  const rawProblem = (error: ApiError): string => rawResponse(problemResponse(error, kv.epoch()));
+  const https = certificate && createHttpsServer({ ...SERVER_OPTIONS, ...certificate }, () => rawProblem(TLS_REQUIRED));
+  const server = https ?? createServer(SERVER_OPTIONS);
+  // Limit headers by size only. Node.js silently drops those beyond its default count.
+  server.maxHeadersCount = 0;
+  server.timeout = SOCKET_TIMEOUT_MS;
+  // A client may half-close after sending its requests (`nc -N`) and still expect the responses.
+  const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
+  Object.assign(server, halfOpen);
+  const connections = new Connections(server);
+  const limit = new ConnectionLimit((socket) => {
+    if (https === undefined || 'encrypted' in socket) socket.write(rawProblem(TOO_MANY_CONNECTIONS));
+  });
+  const anonymous = config.secure ? new AnonymousConnections() : null;
+
+  const route = (req: IncomingMessage, res: ServerResponse): void => {
+    if (!isFirstInPipeline(res)) {
+      queueRequest(req, res, () => route(req, res));
+      return;
+    }
+    if (req.headers.host === undefined && req.httpVersion === '1.1') {
+      rejectRequest(req, res, 'Host is missing');
+      return;
+    }
+    const coding = req.headers['transfer-encoding'];
+    if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
+      // Node.js decodes only `chunked`.
+      const detail = `Transfer-Encoding: ${coding} is not supported; use chunked`;
+      rejectUnread(req, res, { code: 'invalid_argument', detail });
+      return;
+    }
+    const target = originForm(req.url ?? '');
+    if (options.tracer !== undefined && target.startsWith('/v1/')) {
+      traceRequest(options.tracer, req, res, resourceOf(target)?.get(req.method ?? '')?.route.path);
+    }
+    const denial = guard.check(req.headers, target);
+    if (denial !== null) {
+      rejectUnread(req, res, { code: 'permission_denied', detail: denial });
+      return;
+    }
+    if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
+    const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
+    const caller = options.auth.authenticate(req.headers.authorization, origin);
+    if (caller instanceof Promise) void caller.then((found) => req.destroyed || serve(req, res, target, found));
+    else serve(req, res, target, caller);
+  };
+  const serve = (req: IncomingMessage, res: ServerResponse, target: string, caller: Caller): void => {
+    const overload = checkCapacity(req, res, caller);
+    if (overload !== null && !PROBE.test(target)) {
+      rejectUnread(req, res, overload);
+      return;
+    }
+    const resource = resourceOf(target);
+    if (resource !== undefined) {
+      listener.serve(req, res, resource, target, caller);
+    } else {
+      req.url = target;
+      app(req, res, caller);
+    }
+  };
+  const checkCapacity = (req: IncomingMessage, res: ServerResponse, { principal }: Caller): ApiError | null => {
+    if (principal === null) {
+      // Never admitted, so that it cannot take the place of a client that has a token.
+      res.shouldKeepAlive = false;
+    } else if (limit.admit(req.socket)) {
+      anonymous?.release(req.socket);
+    } else {
+      res.shouldKeepAlive = false;
+      return TOO_MANY_CONNECTIONS;
+    }
+    return unread.isFull() ? TOO_MANY_RESPONSES : null;
+  };
+  const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
+    responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
+  };
+  const rejectUnread = (req: IncomingMessage, res: ServerResponse, error: ApiError): void => {
+    responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), 0);
+  };
+
+  server.on('connection', (socket) => anonymous?.add(socket));
+  server.on('connection', (socket) => limit.add(socket));
+  https?.on('secureConnection', (socket) => limit.add(socket));
+  server.on('request', route);
+  // The code that reads the body decides whether to send `100 Continue`.
+  server.on('checkContinue', route);
+  server.on('checkExpectation', (req, res) => rejectRequest(req, res, 'Expect must be 100-continue'));
+  server.on('connect', (req, socket) => rejectConnect(req, socket, () => kv.epoch()));
+  server.on('clientError', (error, socket) => handleClientError(error, socket, () => kv.epoch()));
+
+  return {
+    server,
+    connections: limit,
+    setCertificate: (next) => https?.setSecureContext(next),
+    inflightBytes: () => listener.inflightBytes,
+    close: (graceMs = GRACE_MS) => {
+      responder.beginClosing();
+      return connections.close(graceMs);
+    },
+  };
+}
+
+function invalidCall(req: IncomingMessage, res: ServerResponse): Call {
+  return { req, res, operation: 'invalid', requestId: requestIdOf(req.headers), startMs: performance.now() };
+}
+
+/** Strips the scheme and authority from a target in absolute form (RFC 9112 section 3.2.2). */
+function originForm(target: string): string {
+  if (target.charCodeAt(0) === 0x2f) return target;
+  const match = /^https?:\/\/[^/?#]*/i.exec(target);
+  if (match === null) return target;
+  const rest = target.slice(match[0].length);
+  return rest.startsWith('/') ? rest : `/${rest}`;
+}

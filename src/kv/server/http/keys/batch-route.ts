@@ -1,0 +1,54 @@
+/** The route `/v1/batch`: independent operations, each with its own result. */
+import * as z from 'zod';
+import { toRun } from '../../../api/access.js';
+import { component, components } from '../../../api/admin/schemas.js';
+import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import type { KvOutcome } from '../../../api/index.js';
+import { batchOpSchema, boundedArray, opResultSchema } from '../../../api/ops.js';
+import { fail, ok } from '../../../api/result.js';
+import { parseOps, renderResult } from '../data/ops.js';
+import { defineRoute } from '../data/route.js';
+import { json, READ_QUERY } from '../server/openapi-parts.js';
+import { jsonResponse } from '../server/response.js';
+import { parseReadMode } from './request.js';
+
+const batch = z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }).register(components, { id: 'Batch' });
+const batchResults = component('BatchResults', { results: z.array(opResultSchema) });
+
+/** Ignoring one of these would silently drop the protection that the client asked for. */
+const PER_OPERATION_HEADERS = ['idempotency-key', 'if-match', 'if-none-match'];
+
+export const batchRoute = defineRoute({
+  name: 'batch',
+  method: 'POST',
+  path: '/v1/batch',
+  summary: 'Run independent operations; those on one key run in order',
+  query: READ_QUERY,
+  body: batch,
+  responses: () => ({ 200: json('One result per operation, in order', batchResults) }),
+  errors: ['invalid_key', 'key_too_large'],
+  parse({ query, headers, valueBytes }, { ops }) {
+    const header = PER_OPERATION_HEADERS.find((name) => headers[name] !== undefined);
+    if (header !== undefined) {
+      const field = header.replaceAll('-', '_');
+      return fail('invalid_argument', `a batch takes no ${header} header; set ${field} on each operation`);
+    }
+    const mode = parseReadMode(query);
+    if (!mode.ok) return mode;
+    const requests = parseOps(ops, 'ops', valueBytes, mode.value);
+    return requests.ok ? ok({ requests: requests.value, tags: ops.map((op) => op.if_none_match) }) : requests;
+  },
+  // Operations are independent, so `run` checks each one and a denial becomes its result.
+  permission: () => ['keys'],
+  async run(kv, { requests, tags }, { caller, context, respond }) {
+    const denials = requests.map((request) => caller.check([toRun(request)]));
+    const allowed = requests.filter((_, i) => denials[i] === null);
+    const executed = await kv.batch(allowed, context);
+    let next = 0;
+    const outcomes = denials.map(
+      (denial): KvOutcome => (denial ? { kind: 'failed', error: denial.error } : executed[next++]!),
+    );
+    const results = outcomes.map((outcome, i) => renderResult(requests[i]!.key, outcome, tags[i]));
+    respond(jsonResponse(200, `{"results":[${results.join(',')}]}`, kv.epoch()));
+  },
+});

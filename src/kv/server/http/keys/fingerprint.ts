@@ -1,0 +1,34 @@
+/**
+ * Fingerprints a write, so that a shard can tell a retry from another request with the same idempotency key. The
+ * fingerprint is the same whether the write arrives alone or in a batch. It is stored, so its input must not change.
+ */
+import { hash } from 'node:crypto';
+import type { KvWrite } from '../../../api/index.js';
+import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
+
+/**
+ * Returns the write with the idempotency key and its fingerprint, or unchanged if the key is null.
+ * @param headerType the `Content-Type` header of a DELETE, which is part of its fingerprint
+ */
+export function withIdempotency(write: KvWrite, key: string | null, headerType = CONTENT_TYPE_DEFAULT): KvWrite {
+  if (key === null) return write;
+  const { kind, condition } = write;
+  // JSON keeps the boundaries between the fields unambiguous.
+  const fields = JSON.stringify([
+    kind.toUpperCase(),
+    kind === 'delete' ? 0 : write.ttlMs,
+    condition.kind,
+    condition.kind === 'revision' ? condition.revision : '',
+    kind === 'put' ? write.contentType : headerType,
+  ]);
+  const input =
+    kind === 'put' ? Buffer.concat([Buffer.from(fields), write.value]) : fields + (kind === 'incr' ? write.by : '');
+  return { ...write, idempotency: { key, fingerprint: digest(input) } };
+}
+
+/** @param body the validated body, whose fields are in the order of its schema */
+export const txnFingerprint = (body: object): Uint8Array => digest(JSON.stringify(['TXN', body]));
+
+/** The first 16 bytes of the SHA-256. A hash object or a binary result would each cost a native allocation. */
+const digest = (input: string | Buffer): Uint8Array =>
+  new Uint8Array(Buffer.from(hash('sha256', input).slice(0, 32), 'hex'));

@@ -1,0 +1,129 @@
+/** The routes of `/v1/kv/{key}`. */
+import * as z from 'zod';
+import { toRead, toWrite } from '../../../api/access.js';
+import { component } from '../../../api/admin/schemas.js';
+import { INT64_PATTERN } from '../../../api/counter.js';
+import type { KvRequest, KvService, KvWrite } from '../../../api/index.js';
+import { itemSchema, revision } from '../../../api/ops.js';
+import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.js';
+import { duration, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
+import { withIdempotency } from './fingerprint.js';
+import { renderKvOutcome } from './key-response.js';
+import { parseRead, parseUpdate, parseWrite } from './request.js';
+
+const written = itemSchema.pick({ key: true, key_encoding: true, revision: true }).shape;
+const stored = component('Stored', { ...written, version: z.int(), shard: z.string() });
+const deleted = component('Deleted', { ...written, deleted: z.literal(true) });
+const int64 = z.string().regex(INT64_PATTERN).optional();
+const updated = component('Updated', { value: int64.describe('The sum, for op=incr'), revision, version: z.int() });
+
+const ETAG = { ETag: z.string().describe('The revision, in quotes') };
+const RECORD_HEADERS = {
+  ...ETAG,
+  'X-Quorate-Version': z.int(),
+  'X-Quorate-Shard': z.string(),
+  'X-Quorate-Expires-In': z.int().optional().describe('Milliseconds'),
+};
+const NO_FORWARD = {
+  'X-Quorate-No-Forward': z.enum(['0', '1']).optional().describe('`1`: fail with wrong_shard instead of forwarding'),
+};
+const WRITE_HEADERS = {
+  'If-Match': z
+    .string()
+    .regex(/^(\*|"(0|[1-9][0-9]*)")$/)
+    .optional()
+    .describe('The required revision; `*`: any'),
+  'If-None-Match': z.literal('*').optional().describe('The key must not exist'),
+  ...IDEMPOTENCY_HEADER,
+  ...NO_FORWARD,
+};
+const KEY_ERRORS = ['invalid_key', 'key_too_large', 'wrong_shard'] as const;
+const WRITE_ERRORS = [...KEY_ERRORS, 'precondition_failed', 'conflict', 'outcome_unknown'] as const;
+
+const tagged = (response: object): object => ({ ...response, headers: responseHeaders(ETAG) });
+
+function execute(kv: KvService, request: KvRequest, call: RouteCall, ifNoneMatch?: string): void {
+  kv.execute(request, call.context, (outcome) => {
+    call.respond(renderKvOutcome(request.key, outcome, kv.epoch(), ifNoneMatch));
+  });
+}
+
+const get = defineRoute({
+  name: 'get',
+  method: 'GET',
+  path: KEY_PATH,
+  summary: 'Read a key',
+  query: { enc, ...READ_QUERY },
+  headers: { 'If-None-Match': z.string().optional().describe('Respond with 304 if the ETag matches'), ...NO_FORWARD },
+  responses() {
+    const headers = responseHeaders(RECORD_HEADERS);
+    return {
+      200: { description: 'The value, with its stored Content-Type', headers, content: { '*/*': {} } },
+      304: { description: 'If-None-Match matches', headers },
+    };
+  },
+  errors: [...KEY_ERRORS, 'key_not_found'],
+  parse: parseRead,
+  permission: ({ request }) => [toRead(request.key)],
+  run: (kv, { request, ifNoneMatch }, call) => execute(kv, request, call, ifNoneMatch),
+});
+
+const head: DataRoute = { ...get, name: 'head', method: 'HEAD', summary: "Read a key's metadata" };
+
+const put = defineRoute({
+  name: 'put',
+  method: 'PUT',
+  path: KEY_PATH,
+  summary: 'Store a value',
+  query: { enc, ttl: duration.describe('Time to live, at most 36500d; default: no expiry') },
+  headers: WRITE_HEADERS,
+  body: 'value',
+  responses: () => ({ 200: tagged(json('Replaced', stored)), 201: tagged(json('Created', stored)) }),
+  errors: WRITE_ERRORS,
+  parse: parseWrite,
+  permission: ({ key }) => [toWrite(key)],
+  keyOf: ({ key }) => key,
+  run(kv, { key, contentType, ttlMs, condition, idempotencyKey }, call) {
+    const write: KvWrite = { kind: 'put', key, value: call.value, contentType, ttlMs, condition, idempotency: null };
+    execute(kv, withIdempotency(write, idempotencyKey), call);
+  },
+});
+
+const update = defineRoute({
+  name: 'update',
+  method: 'POST',
+  path: KEY_PATH,
+  summary: 'Increment a counter, or set a new expiry',
+  query: {
+    enc,
+    op: z.enum(['incr', 'touch']),
+    by: int64.describe('For incr: a 64-bit integer; default 1'),
+    ttl: duration.describe('At most 36500d. Required for touch; incr applies it only when it creates the key'),
+  },
+  headers: WRITE_HEADERS,
+  body: z.strictObject({}, 'the body must be empty; op, by and ttl are query parameters'),
+  responses: () => ({ 200: tagged(json('Updated', updated)) }),
+  errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'upgrade_required'],
+  parse: parseUpdate,
+  permission: ({ key }) => [toWrite(key)],
+  run: execute,
+});
+
+const deleteKey = defineRoute({
+  name: 'delete',
+  method: 'DELETE',
+  path: KEY_PATH,
+  summary: 'Delete a key',
+  query: { enc },
+  headers: WRITE_HEADERS,
+  responses: () => ({ 200: json('Deleted', deleted) }),
+  errors: [...WRITE_ERRORS, 'key_not_found'],
+  parse: parseWrite,
+  permission: ({ key }) => [toWrite(key)],
+  run(kv, { key, contentType, condition, idempotencyKey }, call) {
+    const write: KvWrite = { kind: 'delete', key, condition, idempotency: null };
+    execute(kv, withIdempotency(write, idempotencyKey, contentType), call);
+  },
+});
+
+export const keyRoutes = [get, head, put, update, deleteKey];

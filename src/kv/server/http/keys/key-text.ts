@@ -1,0 +1,73 @@
+/** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
+import { isUtf8 } from 'node:buffer';
+import { decodeBase64 } from '../../../api/base64.js';
+import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { ListedItem } from '../../../api/index.js';
+import { fail } from '../../../api/result.js';
+import { decodePercent } from '../server/percent.js';
+import type { Query } from '../server/query.js';
+import type { Rejection } from '../server/response.js';
+
+/** The successor of the longest key is one byte longer and a legal bound of a range. */
+export const BOUND_BYTES_MAX = KEY_BYTES_MAX + 1;
+
+export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
+
+/** Percent-decodes `text[from..to)`, then base64url-decodes it if requested. `what` names the input in errors. */
+export function decodeKey(
+  text: string,
+  from: number,
+  to: number,
+  source: {
+    readonly plusIsSpace: boolean;
+    readonly base64url: boolean;
+    readonly what: string;
+    readonly bytesMax: number;
+  },
+): KeyDecoding {
+  // The longest encoding, fully escaped base64url, takes four characters per byte plus padding.
+  if (to - from > source.bytesMax * 4 + 8) return tooLarge(source.what, source.bytesMax);
+  let key = decodePercent(text, from, to, source.plusIsSpace);
+  if (key === null) {
+    return fail('invalid_key', `${source.what} has a malformed percent-escape, or a raw # (write %23)`);
+  }
+  if (source.base64url) {
+    key = decodeBase64(key.toString('latin1'));
+    if (key === null) return fail('invalid_key', `${source.what} is not base64url or base64 (RFC 4648)`);
+  }
+  if (key.length > source.bytesMax) return tooLarge(source.what, source.bytesMax);
+  return { ok: true, key };
+}
+
+function tooLarge(what: string, bytesMax: number): Rejection {
+  return fail('key_too_large', `${what} is longer than ${bytesMax} bytes`);
+}
+
+/** Returns `"key":…,"key_encoding":…` without braces. */
+export function keyMembers(key: Buffer): string {
+  if (isUtf8(key)) return `"key":${JSON.stringify(key.toString('utf8'))},"key_encoding":"utf8"`;
+  return `"key":"${key.toString('base64')}","key_encoding":"base64"`;
+}
+
+/** Returns `"value":…,"encoding":…` without braces. */
+function valueMembers(value: Buffer): string {
+  if (isUtf8(value)) return `"value":${JSON.stringify(value.toString('utf8'))},"encoding":"utf8"`;
+  return `"value":"${value.toString('base64')}","encoding":"base64"`;
+}
+
+export const revisionMembers = ({ revision, version }: Pick<ListedItem, 'revision' | 'version'>): string =>
+  `"revision":"${revision}","version":${version}`;
+
+/** Returns the members of a list item other than its key, without braces. */
+export function recordMembers(record: Omit<ListedItem, 'key' | 'expires_ms'>, withValue: boolean): string {
+  const value = withValue ? `${valueMembers(record.value)},` : '';
+  const expiry = record.expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(record.expiresInMs))}`;
+  return `${value}${revisionMembers(record)},"content_type":${JSON.stringify(record.contentType)}${expiry}`;
+}
+
+/** Decodes a key in a query parameter. Returns null if the parameter is absent or empty. */
+export function keyParameter(query: Query, name: string, base64url: boolean, bytesMax: number): KeyDecoding | null {
+  const raw = query.get(name) ?? '';
+  if (raw === '') return null;
+  return decodeKey(raw, 0, raw.length, { plusIsSpace: !base64url, base64url, what: name, bytesMax });
+}

@@ -1,0 +1,91 @@
+/** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
+
+import type { KeyRange, ListRangeRequest } from '../../../api/index.js';
+import { prefixSuccessor } from '../../../api/key-range.js';
+import { fail } from '../../../api/result.js';
+import type { RequestHead } from '../data/route.js';
+import {
+  encodingParameter,
+  flagParameter,
+  integerParameter,
+  type Parsed,
+  type Query,
+  textParameter,
+  withoutEmpty,
+} from '../server/query.js';
+import { BOUND_BYTES_MAX, keyParameter } from './key-text.js';
+import { decodeCursor } from './list-cursor.js';
+import { parseReadMode } from './request.js';
+
+export const LIMIT_DEFAULT = 100;
+export const LIMIT_MAX = 1_000;
+/** An empty value counts as absent, so that a client's paging loop needs no special first request. */
+const MAY_BE_EMPTY: ReadonlySet<string> = new Set(['prefix', 'start', 'end', 'limit', 'cursor', 'keys_only']);
+const NOTHING = Buffer.alloc(0);
+
+export interface ListHead {
+  readonly bounds: KeyRange;
+  /** Null if the range is empty. */
+  readonly request: ListRangeRequest | null;
+}
+
+export function parseList(head: RequestHead): Parsed<ListHead> {
+  const query = withoutEmpty(head.query, MAY_BE_EMPTY);
+  const bounds = parseBounds(query);
+  if (!bounds.ok) return bounds;
+  const mode = parseReadMode(query);
+  if (!mode.ok) return mode;
+  const limit = integerParameter(query, 'limit', 1, LIMIT_MAX);
+  if (!limit.ok) return limit;
+  const keysOnly = flagParameter(query, 'keys_only');
+  if (!keysOnly.ok) return keysOnly;
+  const start = parseStart(query, bounds.value);
+  if (!start.ok) return start;
+  const { end } = bounds.value;
+  const empty = end !== null && start.value.compare(end) >= 0;
+  const request: ListRangeRequest = {
+    kind: 'list',
+    start: start.value,
+    end,
+    limit: limit.value ?? LIMIT_DEFAULT,
+    keysOnly: keysOnly.value,
+    consistency: mode.value.consistency,
+    maxStalenessMs: mode.value.maxStalenessMs,
+  };
+  return { ok: true, value: { bounds: bounds.value, request: empty ? null : request } };
+}
+
+function parseStart(query: Query, bounds: KeyRange): Parsed<Buffer> {
+  const cursor = textParameter(query, 'cursor');
+  if (!cursor.ok) return cursor;
+  if (cursor.value === null || cursor.value === '') return { ok: true, value: bounds.start };
+  const decoded = decodeCursor(cursor.value, bounds);
+  return decoded.ok ? { ok: true, value: decoded.next } : fail('invalid_argument', decoded.detail);
+}
+
+export function parseBounds(query: Query): Parsed<KeyRange> {
+  const base64url = encodingParameter(query);
+  if (!base64url.ok) return base64url;
+  const prefix = keyParameter(query, 'prefix', base64url.value, BOUND_BYTES_MAX);
+  if (prefix?.ok === false) return prefix;
+  const start = keyParameter(query, 'start', base64url.value, BOUND_BYTES_MAX);
+  if (start?.ok === false) return start;
+  const end = keyParameter(query, 'end', base64url.value, BOUND_BYTES_MAX);
+  if (end?.ok === false) return end;
+  const prefixEnd = prefix === null ? null : prefixSuccessor(prefix.key);
+  return {
+    ok: true,
+    value: {
+      start: larger(prefix?.key ?? NOTHING, start?.key ?? NOTHING),
+      end: end === null || prefixEnd === null ? (end?.key ?? prefixEnd) : smaller(end.key, prefixEnd),
+    },
+  };
+}
+
+function larger(a: Buffer, b: Buffer): Buffer {
+  return a.compare(b) >= 0 ? a : b;
+}
+
+function smaller(a: Buffer, b: Buffer): Buffer {
+  return a.compare(b) <= 0 ? a : b;
+}

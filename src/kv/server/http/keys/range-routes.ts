@@ -1,0 +1,74 @@
+/** The routes of `/v1/kv`, which list and delete ranges of keys. */
+import * as z from 'zod';
+import { toRead, toWrite } from '../../../api/access.js';
+import { component, integerIn } from '../../../api/admin/schemas.js';
+import type { ListOutcome } from '../../../api/index.js';
+import { itemSchema } from '../../../api/ops.js';
+import { fail } from '../../../api/result.js';
+import { type DataRoute, defineRoute } from '../data/route.js';
+import { enc, json, READ_QUERY } from '../server/openapi-parts.js';
+import { jsonResponse, problemResponse } from '../server/response.js';
+import { LIMIT_DEFAULT, LIMIT_MAX, parseBounds, parseList } from './list-request.js';
+import { renderListOutcome } from './list-response.js';
+
+const text = (description: string) => z.string().optional().describe(description);
+
+const page = component('Page', { items: z.array(itemSchema), cursor: text('Absent on the last page') });
+const deletedKeys = component('DeletedKeys', { deleted: z.int(), more: z.boolean().describe('Repeat the request') });
+
+const EMPTY_PAGE: ListOutcome = { kind: 'page', items: [], next: null };
+
+const list = defineRoute({
+  name: 'list',
+  method: 'GET',
+  path: '/v1/kv',
+  summary: 'List keys in byte order, across all shards',
+  query: {
+    prefix: text('Only keys with this prefix'),
+    start: text('Inclusive lower bound'),
+    end: text('Exclusive upper bound'),
+    limit: integerIn(1, LIMIT_MAX).default(LIMIT_DEFAULT),
+    cursor: text('The cursor of the previous page'),
+    keys_only: z.boolean().optional().describe('Omit the values'),
+    enc,
+    ...READ_QUERY,
+  },
+  responses: () => ({ 200: json('A page of keys', page) }),
+  errors: ['invalid_key', 'key_too_large'],
+  parse: parseList,
+  // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.
+  permission: ({ bounds }) => [toRead(bounds)],
+  async run(kv, input, { context, respond }) {
+    const outcome = input.request === null ? EMPTY_PAGE : await kv.list(input.request, context);
+    respond(renderListOutcome(input, outcome, kv.epoch()));
+  },
+});
+
+const headList: DataRoute = { ...list, name: 'headList', method: 'HEAD', summary: 'Read the headers of a list' };
+
+const deletePrefix = defineRoute({
+  name: 'deletePrefix',
+  method: 'DELETE',
+  path: '/v1/kv',
+  summary: 'Delete up to 1,000 keys with a prefix; not atomic',
+  query: { prefix: z.string().min(1), enc },
+  responses: () => ({ 200: json('The number of keys deleted', deletedKeys) }),
+  errors: ['invalid_key', 'key_too_large', 'outcome_unknown'],
+  parse({ query, headers }) {
+    if (headers['if-match'] !== undefined || headers['if-none-match'] !== undefined) {
+      return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');
+    }
+    const bounds = parseBounds(query);
+    return bounds.ok && bounds.value.start.length === 0
+      ? fail('invalid_argument', 'prefix is missing or empty')
+      : bounds;
+  },
+  permission: (range) => [toWrite(range)],
+  async run(kv, range, { context, respond }) {
+    const outcome = await kv.deleteRange(range, context);
+    if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
+    respond(jsonResponse(200, `{"deleted":${outcome.count},"more":${outcome.more}}`, kv.epoch()));
+  },
+});
+
+export const rangeRoutes = [list, headList, deletePrefix];

@@ -1,0 +1,111 @@
+/** Parses the URL and headers of requests to `/v1/kv/{key}`. */
+import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { parseInt64 } from '../../../api/counter.js';
+import type { Condition, GetRequest, KvWrite, ReadMode } from '../../../api/index.js';
+import { fail, ok } from '../../../api/result.js';
+import { KEY_PREFIX, type RequestHead } from '../data/route.js';
+import {
+  durationParameter,
+  encodingParameter,
+  type Parsed,
+  pathEnd,
+  type Query,
+  textParameter,
+} from '../server/query.js';
+import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.js';
+import { withIdempotency } from './fingerprint.js';
+import { decodeKey, type KeyDecoding } from './key-text.js';
+
+const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', bytesMax: KEY_BYTES_MAX };
+const KEY_BASE64URL = { ...KEY_LITERAL, base64url: true };
+
+function parsePathKey({ target, query }: RequestHead): KeyDecoding {
+  const base64url = encodingParameter(query);
+  if (!base64url.ok) return base64url;
+  const decoded = decodeKey(target, KEY_PREFIX.length, pathEnd(target), base64url.value ? KEY_BASE64URL : KEY_LITERAL);
+  if (decoded.ok && decoded.key.length === 0)
+    return fail('invalid_key', 'the key is empty; it must be 1 to 1,024 bytes');
+  return decoded;
+}
+
+export const LINEARIZABLE: ReadMode = { consistency: 'linearizable', maxStalenessMs: null };
+
+export function parseReadMode(query: Query): Parsed<ReadMode> {
+  if (query.size === 0) return ok(LINEARIZABLE);
+  const level = textParameter(query, 'consistency');
+  if (!level.ok) return level;
+  const staleness = durationParameter(query, 'max_staleness', DURATION_MS_MAX, '36500d');
+  if (!staleness.ok) return staleness;
+  const consistency = level.value ?? 'linearizable';
+  if (consistency !== 'linearizable' && consistency !== 'session' && consistency !== 'stale') {
+    return fail('invalid_argument', 'consistency must be linearizable, session or stale');
+  }
+  if (staleness.value !== null && consistency !== 'stale') {
+    return fail('invalid_argument', 'max_staleness requires consistency=stale');
+  }
+  return ok({ consistency, maxStalenessMs: staleness.value });
+}
+
+export function parseRead(head: RequestHead): Parsed<{ request: GetRequest; ifNoneMatch: string | undefined }> {
+  const decoded = parsePathKey(head);
+  if (!decoded.ok) return decoded;
+  const mode = parseReadMode(head.query);
+  if (!mode.ok) return mode;
+  if (head.headers['if-match'] !== undefined) {
+    return fail('invalid_argument', 'If-Match applies only to writes; use If-None-Match for reads');
+  }
+  const { consistency, maxStalenessMs } = mode.value;
+  const request: GetRequest = { kind: 'get', key: decoded.key, consistency, maxStalenessMs };
+  return ok({ request, ifNoneMatch: headerText(head.headers, 'if-none-match') });
+}
+
+interface WriteHead {
+  readonly key: Buffer;
+  readonly condition: Condition;
+  readonly idempotencyKey: string | null;
+  readonly contentType: string;
+  /** 0 if no `ttl` was given. */
+  readonly ttlMs: number;
+}
+
+export function parseWrite(head: RequestHead): Parsed<WriteHead> {
+  const decoded = parsePathKey(head);
+  if (!decoded.ok) return decoded;
+  const ttl = durationParameter(head.query, 'ttl', DURATION_MS_MAX, '36500d');
+  if (!ttl.ok) return ttl;
+  const condition = parseCondition(head.headers);
+  if (!condition.ok) return condition;
+  const idempotencyKey = parseIdempotencyKey(head.headers);
+  if (!idempotencyKey.ok) return idempotencyKey;
+  const contentType = parseContentType(head.headers);
+  if (!contentType.ok) return contentType;
+  return ok({
+    key: decoded.key,
+    condition: condition.value,
+    idempotencyKey: idempotencyKey.value,
+    contentType: contentType.value,
+    ttlMs: ttl.value ?? 0,
+  });
+}
+
+/** Parses a POST, whose `op` parameter selects the kind of write. */
+export function parseUpdate(head: RequestHead): Parsed<KvWrite> {
+  const parsed = parseWrite(head);
+  if (!parsed.ok) return parsed;
+  const byText = textParameter(head.query, 'by');
+  if (!byText.ok) return byText;
+  const { key, ttlMs, condition, idempotencyKey } = parsed.value;
+  switch (head.query.get('op')) {
+    case 'incr': {
+      const by = parseInt64(byText.value ?? '1');
+      if (by === null) return fail('invalid_argument', 'by must be a 64-bit integer');
+      return ok(withIdempotency({ kind: 'incr', key, by, ttlMs, condition, idempotency: null }, idempotencyKey));
+    }
+    case 'touch':
+      if (ttlMs === 0) return fail('invalid_argument', 'op=touch requires ttl');
+      if (byText.value !== null) return fail('invalid_argument', 'by requires op=incr');
+      return ok(withIdempotency({ kind: 'touch', key, ttlMs, condition, idempotency: null }, idempotencyKey));
+    default:
+      return fail('invalid_argument', 'op must be incr or touch; use PUT to store a value');
+  }
+}

@@ -1,0 +1,125 @@
+/** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
+import * as z from 'zod';
+import { type Caller, toRead, toRun, toWrite } from '../../../api/access.js';
+import { component, components } from '../../../api/admin/schemas.js';
+import { IDEMPOTENCY_KEY, TXN_KEYS_MAX, TXN_LIST_MAX } from '../../../api/cluster-limits.js';
+import type { Compare, KvRequest, Op, TxnRequest } from '../../../api/index.js';
+import { boundedArray, keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
+import { defineRoute } from '../data/route.js';
+import { json } from '../server/openapi-parts.js';
+import { parseIdempotencyKey } from '../server/request-headers.js';
+import { jsonResponse, problemResponse } from '../server/response.js';
+import { txnFingerprint } from './fingerprint.js';
+
+const compareSchema = z
+  .union(
+    [
+      z.strictObject({ ...keyFields, revision: revisionInput.describe('A missing key has revision 0') }),
+      z.strictObject({ ...keyFields, exists: z.boolean() }),
+      z.strictObject({ ...keyFields, ...valueFields }),
+    ],
+    'must have a key and exactly one of revision, exists and value',
+  )
+  .register(components, { id: 'Compare' });
+
+const branchSchema = boundedArray(opSchema, TXN_LIST_MAX).optional();
+const txnResults = component('TxnResults', { succeeded: z.boolean(), results: z.array(opResultSchema) });
+
+export const txnRoute = defineRoute({
+  name: 'txn',
+  method: 'POST',
+  path: '/v1/txn',
+  summary: `Compare, then run one of two branches atomically, on up to ${TXN_KEYS_MAX} keys of any shards`,
+  query: {},
+  headers: { 'Idempotency-Key': z.string().regex(IDEMPOTENCY_KEY) },
+  body: z.strictObject({
+    compare: boundedArray(compareSchema, TXN_LIST_MAX).optional(),
+    success: branchSchema,
+    failure: branchSchema,
+  }),
+  responses: () => ({ 200: json('Whether all comparisons held, and the results of the branch taken', txnResults) }),
+  errors: [
+    'invalid_key',
+    'key_too_large',
+    'conflict',
+    'not_a_number',
+    'upgrade_required',
+    'wrong_shard',
+    'outcome_unknown',
+  ],
+  parse({ headers, valueBytes }, body) {
+    const header = ['if-match', 'if-none-match'].find((name) => headers[name] !== undefined);
+    if (header !== undefined) return fail('invalid_argument', `a transaction takes no ${header} header; use compare`);
+    const token = parseIdempotencyKey(headers);
+    if (!token.ok) return token;
+    const compare = parseCompares(body.compare ?? [], valueBytes);
+    if (!compare.ok) return compare;
+    const success = parseBranch(body.success ?? [], 'success', valueBytes);
+    if (!success.ok) return success;
+    const failure = parseBranch(body.failure ?? [], 'failure', valueBytes);
+    if (!failure.ok) return failure;
+    const { size } = new Set([...compare.value, ...success.value, ...failure.value].map(nameOf));
+    if (size > TXN_KEYS_MAX) {
+      return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${TXN_KEYS_MAX}`);
+    }
+    const idempotency = token.value === null ? null : { key: token.value, fingerprint: txnFingerprint(body) };
+    return ok({ compare: compare.value, success: success.value, failure: failure.value, idempotency });
+  },
+  // This also covers a replay: the fingerprint ties a recorded response to exactly these keys.
+  permission: ({ compare, success, failure }) => [
+    ...compare.map(({ key }) => toRead(key)),
+    ...[...success, ...failure].map(toRun),
+  ],
+  async run(kv, txn, { caller, context, respond }) {
+    // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
+    const mayRecord = writesOrCould(txn, caller);
+    const outcome = await kv.transact(mayRecord ? txn : { ...txn, idempotency: null }, context);
+    if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
+    const ops = outcome.succeeded ? txn.success : txn.failure;
+    const results = outcome.results.map((result, i) => renderResult(ops[i]!.key, result));
+    respond(jsonResponse(200, `{"succeeded":${outcome.succeeded},"results":[${results.join(',')}]}`, kv.epoch()));
+  },
+});
+
+/** A write has just been authorized, possibly by a grant that is newer than `principal`. */
+function writesOrCould({ compare, success, failure }: TxnRequest, { principal }: Caller): boolean {
+  const ops = [...success, ...failure];
+  return (
+    ops.some(({ kind }) => kind !== 'get') ||
+    [...compare, ...ops].some(({ key }) => principal?.allows(toWrite(Buffer.from(key))))
+  );
+}
+
+const nameOf = ({ key }: { readonly key: Buffer }): string => key.toString('latin1');
+
+function parseCompares(inputs: readonly z.output<typeof compareSchema>[], valueBytes: number): Result<Compare[]> {
+  const compares: Compare[] = [];
+  for (const [i, input] of inputs.entries()) {
+    const key = parseKey(input, `compare[${i}]`);
+    if (!key.ok) return key;
+    if ('exists' in input) {
+      compares.push({ key: key.value, exists: input.exists });
+    } else if ('revision' in input) {
+      compares.push({ key: key.value, revision: Math.min(Number(input.revision), Number.MAX_SAFE_INTEGER) });
+    } else {
+      const value = parseValue(input, `compare[${i}]`, valueBytes);
+      if (!value.ok) return value;
+      compares.push({ key: key.value, value: value.value });
+    }
+  }
+  return ok(compares);
+}
+
+function parseBranch(inputs: readonly Op[], field: string, valueBytes: number): Result<KvRequest[]> {
+  const ops = parseOps(inputs, field, valueBytes);
+  if (!ops.ok) return ops;
+  const written = new Set<string>();
+  for (const [i, op] of ops.value.entries()) {
+    if (op.kind === 'get') continue;
+    if (written.has(nameOf(op))) return fail('invalid_body', `${field}[${i}].key: is written twice in this branch`);
+    written.add(nameOf(op));
+  }
+  return ops;
+}

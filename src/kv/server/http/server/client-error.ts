@@ -1,0 +1,135 @@
+/** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
+import type { IncomingMessage } from 'node:http';
+import type { Duplex } from 'node:stream';
+import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { ServerSocket } from './connections.js';
+import { hasQueuedRequests } from './pipeline.js';
+import {
+  type HttpResponse,
+  methodNotAllowed,
+  type ProblemOptions,
+  problemResponse,
+  rejectionResponse,
+} from './response.js';
+
+/** The error passed to the server's `clientError` event. */
+interface ParserError extends Error {
+  readonly code?: string;
+  readonly rawPacket?: Buffer;
+}
+
+/** Connections whose error is already being handled. */
+const broken = new WeakSet<Duplex>();
+
+export function handleClientError(error: ParserError, socket: ServerSocket, epoch: () => number): void {
+  if (error.code === 'ECONNRESET') {
+    socket.destroy();
+    return;
+  }
+  if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT' && !isLate(socket)) return;
+  // Node.js emits another error, holding a copy of the data, for every further read. Keep only the first.
+  if (broken.has(socket)) return;
+  broken.add(socket);
+  afterEarlierResponses(socket, () => respondAndClose(socket, responseTo(error, epoch())));
+}
+
+/**
+ * True if a request is really overdue. Node.js also times out connections that have sent nothing; a pooling client
+ * would mistake that 408 for the response to its first request. `server.timeout` closes those silently.
+ */
+function isLate(socket: ServerSocket): boolean {
+  // On a paused socket, the rest of the request may have arrived without being read.
+  return socket.bytesRead !== 0 && !hasQueuedRequests(socket);
+}
+
+/** Rejects CONNECT, for which Node.js provides only the raw socket. */
+export function rejectConnect(req: IncomingMessage, socket: ServerSocket, epoch: () => number): void {
+  // Node.js has removed its own listeners.
+  socket.on('error', () => socket.destroy());
+  socket.on('timeout', () => socket.destroy());
+  const rejection = methodNotAllowed(req.method ?? '', 'GET, HEAD, PUT, POST, DELETE');
+  afterEarlierResponses(socket, () => respondAndClose(socket, rejectionResponse(rejection, epoch())));
+}
+
+/** Waits for the responses to earlier pipelined requests, so that the error is not mistaken for one of them. */
+function afterEarlierResponses(socket: ServerSocket, respond: () => void): void {
+  const pending = socket._httpMessage;
+  if (pending?.req.complete === true) pending.once('close', () => afterEarlierResponses(socket, respond));
+  else respond();
+}
+
+function respondAndClose(socket: ServerSocket, response: HttpResponse): void {
+  if (!socket.writable || socket._httpMessage?.headersSent === true) {
+    socket.destroy();
+    return;
+  }
+  socket.end(rawResponse(response));
+  // Do not wait for the client to close its side.
+  socket.once('finish', () => socket.destroy());
+}
+
+function responseTo(error: ParserError, epoch: number): HttpResponse {
+  const problem = (detail: string, options: ProblemOptions = {}): HttpResponse =>
+    problemResponse({ code: 'invalid_argument', detail }, epoch, options);
+  switch (error.code) {
+    case 'HPE_HEADER_OVERFLOW':
+      if (isOverlongKey(error.rawPacket)) {
+        return problemResponse(
+          { code: 'key_too_large', detail: `the key is longer than ${KEY_BYTES_MAX} bytes` },
+          epoch,
+        );
+      }
+      return problem('the request headers are too large', {
+        status: 431,
+        title: 'Request header fields too large',
+      });
+    case 'HPE_INVALID_URL': {
+      // Node.js rejects bytes above 0x7f (RFC 3986), and curl does not escape them.
+      const detail = 'the path or query has a byte that must be percent-encoded, such as é as %C3%A9';
+      return problemResponse(
+        { code: isKeyRequest(error.rawPacket) ? 'invalid_key' : 'invalid_argument', detail },
+        epoch,
+      );
+    }
+    case 'ERR_HTTP_REQUEST_TIMEOUT':
+      return problem('the request did not arrive in time', { status: 408, title: 'Request timeout' });
+    case 'HPE_CHUNK_EXTENSIONS_OVERFLOW':
+      return problem('the chunk extensions are too large', {
+        status: 413,
+        title: 'Content too large',
+      });
+    default:
+      return problem(`malformed HTTP/1.1 request: ${error.message}`);
+  }
+}
+
+/** True if the packet starts with a request line for a key, longer than any valid key could make it. */
+function isOverlongKey(packet: Buffer | undefined): boolean {
+  if (packet === undefined) return false;
+  const lineEnd = packet.indexOf('\n');
+  if (lineEnd >= 0 && lineEnd < KEY_BYTES_MAX * 8) return false;
+  return isKeyRequest(packet);
+}
+
+function isKeyRequest(packet: Buffer | undefined): boolean {
+  return packet !== undefined && /^[A-Z]+ \/v1\/kv\//.test(packet.toString('latin1', 0, 64));
+}
+
+const REASONS: Readonly<Record<number, string>> = {
+  400: 'Bad Request',
+  405: 'Method Not Allowed',
+  408: 'Request Timeout',
+  413: 'Content Too Large',
+  414: 'URI Too Long',
+  429: 'Too Many Requests',
+  431: 'Request Header Fields Too Large',
+};
+
+/** Serializes a final response for a socket that has no `ServerResponse`. */
+export function rawResponse(response: HttpResponse): string {
+  const { status, headers, body } = response;
+  let text = `HTTP/1.1 ${status} ${REASONS[status] ?? ''}\r\nConnection: close\r\n`;
+  text += `Date: ${new Date().toUTCString()}\r\n`;
+  for (let i = 0; i < headers.length; i += 2) text += `${headers[i]}: ${headers[i + 1]}\r\n`;
+  return `${text}\r\n${body.toString()}`;
+}

@@ -1,0 +1,35 @@
+/** Parses JSON request bodies and validates input against schemas, with errors that name the field. */
+import * as z from 'zod';
+import type { ErrorCode } from '../../../api/errors.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+
+/** Messages quote the input, such as the names of unknown fields. */
+const DETAIL_CHARS_MAX = 1_000;
+/** Unlike `Buffer.toString`, this skips a byte order mark and does not silently replace invalid bytes. */
+const UTF8 = new TextDecoder('utf-8', { fatal: true });
+
+/** An empty body counts as `{}`, so that validation names the missing fields. */
+export function parseJson(body: Buffer): Result<unknown> {
+  try {
+    return ok(body.length === 0 ? {} : JSON.parse(UTF8.decode(body)));
+  } catch {
+    return fail('invalid_body', 'the body is not JSON');
+  }
+}
+
+/** Replaces zod's messages where they would mention JavaScript types such as `undefined`. */
+const plainMessages: z.core.$ZodErrorMap = (issue) => {
+  if (issue.code !== 'invalid_type') return undefined;
+  if (issue.path === undefined || issue.path.length === 0) return 'the body must be a JSON object';
+  return issue.input === undefined ? 'is missing' : undefined;
+};
+
+/** An error reads like `ops[3].ttl: is missing`. */
+export function validate<T>(schema: z.ZodType<T>, value: unknown, code: ErrorCode): Result<T> {
+  const result = schema.safeParse(value, { error: plainMessages });
+  if (result.success) return ok(result.data);
+  const issues = result.error.issues.map(({ path, message }) =>
+    path.length === 0 ? message : `${z.core.toDotPath(path)}: ${message}`,
+  );
+  return fail(code, issues.join('; ').slice(0, DETAIL_CHARS_MAX));
+}

@@ -1,0 +1,90 @@
+/** Builders for the parameters and responses of the OpenAPI document. */
+import * as z from 'zod';
+import { components } from '../../../api/admin/schemas.js';
+import { IDEMPOTENCY_KEY } from '../../../api/cluster-limits.js';
+import { DURATION_PATTERN } from '../../../api/duration.js';
+import { ERRORS, type ErrorCode } from '../../../api/errors.js';
+import { problemSchema } from '../../../api/ops.js';
+
+/** An OpenAPI operation object, with its place in the document. */
+export interface Operation {
+  readonly method: string;
+  readonly path: string;
+  readonly operationId: string;
+  readonly summary: string;
+  readonly description?: string;
+  readonly tags: readonly string[];
+  readonly parameters: readonly object[];
+  readonly requestBody?: object | undefined;
+  readonly responses: Readonly<Record<number, object>>;
+}
+
+/** Input mode leaves response objects open, so that adding a field does not break generated clients. */
+export const SCHEMA_OPTIONS = { io: 'input', unrepresentable: 'any' } as const;
+
+export const componentUri = (id: string): string => `#/components/schemas/${id}`;
+
+/** Removes the keywords that belong only at the root of a standalone schema. */
+export const embedded = ({ $schema, $id, ...schema }: z.core.JSONSchema.BaseSchema): object => schema;
+
+/** Converts a schema to JSON Schema, or to a reference if it is a component. */
+function jsonSchema(schema: z.ZodType): object {
+  const id = components.get(schema)?.id;
+  return id === undefined ? embedded(z.toJSONSchema(schema, SCHEMA_OPTIONS)) : { $ref: componentUri(id) };
+}
+
+const field = (schema: z.ZodType): object => ({
+  required: !schema.safeParse(undefined).success,
+  description: schema.description,
+  schema: jsonSchema(schema),
+});
+
+export function parameters(location: 'path' | 'query' | 'header', shape: Record<string, z.ZodType> = {}): object[] {
+  return Object.entries(shape).map(([name, schema]) => ({ name, in: location, ...field(schema) }));
+}
+
+export function responseHeaders(shape: Record<string, z.ZodType>): object {
+  return Object.fromEntries(Object.entries(shape).map(([name, schema]) => [name, field(schema)]));
+}
+
+export function json(description: string, schema: z.ZodType, mediaType = 'application/json'): object {
+  return { description, content: { [mediaType]: { schema: jsonSchema(schema) } } };
+}
+
+export const duration = z.string().regex(DURATION_PATTERN).optional();
+export const timeout = z
+  .string()
+  .regex(/^(([1-9][0-9]{0,3}|[1-5][0-9]{4}|60000)ms|([1-9]|[1-5][0-9]|60)s|1m)$/)
+  .optional()
+  .describe('How long the request may wait; default 8s, at most 60s');
+export const enc = z.literal('b64url').optional().describe('Keys in the path and query are base64url');
+
+export const READ_QUERY = {
+  consistency: z.enum(['linearizable', 'session', 'stale']).default('linearizable'),
+  max_staleness: duration.describe('Maximum staleness, with consistency=stale'),
+};
+export const IDEMPOTENCY_HEADER = {
+  'Idempotency-Key': z.string().regex(IDEMPOTENCY_KEY).optional().describe('Makes retries safe for 10 minutes'),
+};
+
+export const problem = (description: string): object => json(description, problemSchema, 'application/problem+json');
+
+const COMMON_ERRORS: readonly ErrorCode[] = [
+  'invalid_argument',
+  'unauthenticated',
+  'permission_denied',
+  'overloaded',
+  'internal',
+  'no_leader',
+  'unavailable',
+];
+
+/** Returns the responses, by status, for these error codes and those that every route can return. */
+export function problems(codes: readonly ErrorCode[]): Record<number, object> {
+  const names = new Map<number, string[]>();
+  for (const code of new Set([...COMMON_ERRORS, ...codes])) {
+    const { status } = ERRORS[code];
+    names.set(status, [...(names.get(status) ?? []), `\`${code}\``]);
+  }
+  return Object.fromEntries([...names].map(([status, list]) => [status, problem(list.join(', '))]));
+}

@@ -1,0 +1,196 @@
+/**
+ * Writes responses to sockets, adds the common headers, and records each request in metrics and the log.
+ *
+ * Requests are logged at debug level, and status 500 at error. Other 5xx statuses and slow requests reflect the state
+ * of the cluster and would flood the log during an outage, so only one slow request a minute is logged at info.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/request-observers.js';
+import { withoutTokens } from '../../../api/token.js';
+import { declaredLength, expectsContinue } from './body-reader.js';
+import type { CorsPolicy } from './cors.js';
+import { requestIdOf } from './request-headers.js';
+import { traceIdOf } from './request-span.js';
+import type { HttpResponse, ResponseStream } from './response.js';
+import { writeStream } from './response-stream.js';
+import { LARGE_BYTES, type UnreadResponses } from './unread-responses.js';
+
+const SLOW_MS = 1_000;
+const SLOW_LOG_INTERVAL_MS = 60_000;
+/** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
+const LINGER_BYTES_MAX = 64 * 1_048_576;
+const LINGER_MS_MAX = 5_000;
+
+/** A request being served. */
+export interface Call {
+  readonly req: IncomingMessage;
+  readonly res: ServerResponse;
+  readonly operation: ApiOperation;
+  readonly requestId: string;
+  /** `performance.now()` on arrival. */
+  readonly startMs: number;
+  /** Long polls are never logged as slow. */
+  readonly longPoll?: boolean;
+}
+
+const loggedUrl = ({ req }: Call): string => withoutTokens(req.url ?? '');
+
+export class Responder {
+  readonly #log: RequestLog;
+  readonly #metrics: ApiMetrics;
+  readonly #cors: CorsPolicy | null;
+  readonly #unread: UnreadResponses;
+  readonly #streams = new Set<ResponseStream>();
+  #closing = false;
+  #slowLoggedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null, unread: UnreadResponses) {
+    this.#log = log;
+    this.#metrics = metrics;
+    this.#cors = cors;
+    this.#unread = unread;
+  }
+
+  /** Ends all streams and makes every further response close its connection. */
+  beginClosing(): void {
+    this.#closing = true;
+    for (const stream of this.#streams) stream.close();
+  }
+
+  /** Responds to a CORS preflight. Returns false if `req` is not an allowed preflight. */
+  sendPreflight(req: IncomingMessage, res: ServerResponse, epoch: number): boolean {
+    const response = this.#cors?.preflight(req, epoch) ?? null;
+    if (response === null) return false;
+    this.send(
+      { req, res, operation: 'probe', requestId: requestIdOf(req.headers), startMs: performance.now() },
+      response,
+    );
+    return true;
+  }
+
+  send(call: Call, response: HttpResponse): void {
+    const { res } = call;
+    const { body, stream } = response;
+    this.#writeHead(call, response, this.#closing || stream !== undefined);
+    if (stream !== undefined) {
+      this.#startStream(call, stream);
+    } else if (body.length < LARGE_BYTES) {
+      res.end(body);
+    } else {
+      // Node.js would keep both the string, on the limited JavaScript heap, and an encoded copy.
+      const bytes = typeof body === 'string' ? Buffer.from(body) : body;
+      res.end(bytes);
+      this.#unread.add(res, bytes.length);
+    }
+    this.#account(call, response.status);
+  }
+
+  /** Responds and closes the connection without reading the body. */
+  sendAndClose(call: Call, response: HttpResponse): void {
+    this.#writeHead(call, response, true);
+    call.res.end(response.body);
+    this.#account(call, response.status);
+  }
+
+  /** Responds without reading the body. Keeps the connection only if the declared length is at most `keepBytes`. */
+  sendBeforeBody(call: Call, response: HttpResponse, keepBytes: number): void {
+    const declaredBytes = declaredLength(call.req);
+    const maxBytes = call.res.shouldKeepAlive ? keepBytes : 0;
+    if (expectsContinue(call.req)) this.sendAndClose(call, response);
+    else if (declaredBytes === null || declaredBytes > maxBytes) this.sendAndLinger(call, response);
+    else this.send(call, response);
+  }
+
+  /**
+   * Responds while the body is still arriving, discards a bounded amount of it, then closes. Closing with unread data
+   * makes the kernel send a reset, which can destroy the response (RFC 9112 section 9.6).
+   */
+  sendAndLinger(call: Call, response: HttpResponse): void {
+    const { req, res } = call;
+    this.#writeHead(call, response, true);
+    res.write(response.body);
+    let droppedBytes = 0;
+    const finish = (): void => {
+      clearTimeout(timer);
+      req.removeAllListeners('data');
+      res.end();
+    };
+    const timer = setTimeout(finish, LINGER_MS_MAX);
+    req.on('data', (chunk: Buffer) => {
+      droppedBytes += chunk.length;
+      if (droppedBytes > LINGER_BYTES_MAX) finish();
+    });
+    req.once('end', finish);
+    req.once('close', finish);
+    this.#account(call, response.status);
+  }
+
+  /** Sets the connection headers and accounting for a response that another handler writes. */
+  prepare(call: Call): void {
+    const headers: string[] = [];
+    this.#cors?.decorate(call.req, headers);
+    if (this.#closing) headers.push('Connection', 'close');
+    for (let i = 0; i < headers.length; i += 2) call.res.setHeader(headers[i]!, headers[i + 1]!);
+    call.res.once('close', () => this.#account(call, call.res.statusCode));
+  }
+
+  logFailure(call: Call, error: unknown): void {
+    this.#log.error(
+      {
+        err: error,
+        request_id: call.requestId,
+        trace_id: traceIdOf(call.req),
+        method: call.req.method,
+        url: loggedUrl(call),
+      },
+      'request failed',
+    );
+  }
+
+  #startStream(call: Call, stream: ResponseStream): void {
+    if (this.#closing) stream.close();
+    this.#streams.add(stream);
+    writeStream(call.res, stream)
+      .catch((error: unknown) => this.logFailure(call, error))
+      .finally(() => this.#streams.delete(stream));
+  }
+
+  #writeHead(call: Call, response: HttpResponse, close: boolean): void {
+    const { headers } = response;
+    // Without this, a caching proxy may reuse a 200 or 404 for minutes (RFC 9111 section 4.2.2).
+    headers.push('Cache-Control', 'no-cache');
+    // Stops foreign pages from embedding a value or probing for a key where the browser sends no `Sec-Fetch-Site`.
+    headers.push('Cross-Origin-Resource-Policy', 'same-origin');
+    if (close) headers.push('Connection', 'close');
+    // Return the id if the client sent one, or may need it to report an error.
+    if (response.status >= 400 || call.req.headers['x-request-id'] !== undefined)
+      headers.push('X-Request-Id', call.requestId);
+    this.#cors?.decorate(call.req, headers);
+    call.res.writeHead(response.status, headers);
+  }
+
+  #mayLogSlow(): boolean {
+    const nowMs = performance.now();
+    if (nowMs - this.#slowLoggedMs < SLOW_LOG_INTERVAL_MS) return false;
+    this.#slowLoggedMs = nowMs;
+    return true;
+  }
+
+  #account(call: Call, status: number): void {
+    const tookMs = performance.now() - call.startMs;
+    this.#metrics.recordRequest(call.operation, status, tookMs);
+    const slow = tookMs > SLOW_MS && call.longPoll !== true && this.#mayLogSlow();
+    if (!slow && status !== 500 && !this.#log.isLevelEnabled('debug')) return;
+    const fields = {
+      request_id: call.requestId,
+      trace_id: traceIdOf(call.req),
+      method: call.req.method,
+      url: loggedUrl(call),
+      status,
+      took_ms: Math.round(tookMs * 1_000) / 1_000,
+    };
+    if (status === 500) this.#log.error(fields, 'responded with status 500');
+    else if (slow) this.#log.info(fields, 'request took over 1 s; further slow requests are not logged for a minute');
+    else this.#log.debug(fields, 'request completed');
+  }
+}

@@ -1,0 +1,80 @@
+/** Encodes, decodes and inspects log commands through their definitions in the registry. */
+
+import { asBuffer, DecodeError, wholeNumber } from '../../api/format/byte-reader.js';
+import type { Idempotency } from '../../api/keys.js';
+import { COMMAND_HEAD_BYTES, COMMAND_VERSION, malformed, STAMP_AT, TAG_AT, Trait } from './format/command-fields.js';
+import type { Malformed } from './format/types.js';
+import { writeHasToken, writeHasTtl } from './format/write-codec.js';
+import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
+
+interface StampedCommand {
+  /** The leader's Unix time when it proposed the command. */
+  readonly stampMs: number;
+  readonly command: KvCommand;
+}
+
+/** Encodes a command. Throws on input that the API layer must reject, such as an oversized key. */
+export function encodeCommand(command: KvCommand, stampMs: number): Buffer {
+  const definition = definitionOf(command);
+  const bytes = definition.encode(command);
+  bytes[0] = COMMAND_VERSION;
+  bytes[TAG_AT] = definition.tag;
+  stampCommand(bytes, stampMs);
+  return bytes;
+}
+
+/** Overwrites the timestamp of an encoded command. */
+export function stampCommand(command: Buffer, stampMs: number): void {
+  command.writeDoubleLE(stampMs, STAMP_AT);
+}
+
+export const stampOf = (command: Buffer): number => wholeNumber(command.readDoubleLE(STAMP_AT), 'stamp');
+
+/** Validates the header of an encoded command and returns its definition. Throws `DecodeError`. */
+export function decodeHeader(bytes: Buffer): AnyDefinition {
+  if (bytes.length < COMMAND_HEAD_BYTES) throw new DecodeError('is truncated in its header');
+  if (bytes[0] !== COMMAND_VERSION) throw new DecodeError(`has format ${bytes[0]}, expected ${COMMAND_VERSION}`);
+  stampOf(bytes);
+  const definition = traitsOf(bytes);
+  if (definition === undefined) throw new DecodeError(`has unknown kind ${bytes[TAG_AT]}`);
+  return definition;
+}
+
+/** Decodes arbitrary bytes without throwing. The command's byte fields are views into `data`. */
+export function decodeCommand(data: Uint8Array): StampedCommand | Malformed {
+  const bytes = asBuffer(data);
+  try {
+    const command = decodeHeader(bytes).decode(bytes);
+    return { stampMs: stampOf(bytes), command };
+  } catch (error) {
+    return malformed(error);
+  }
+}
+
+const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionOfTag(command[TAG_AT] ?? 0);
+
+/** The feature level that the command needs. */
+export const levelOf = (command: Uint8Array): number => traitsOf(command)?.level ?? 0;
+
+const hasTrait = (command: Uint8Array, trait: number): boolean =>
+  traitsOf(command)?.hasTraits === true && ((command[COMMAND_HEAD_BYTES] ?? 0) & trait) !== 0;
+
+export const isTxn = (command: Uint8Array): boolean => traitsOf(command)?.kind === 'txn';
+
+/** True if the command can grow the shard. */
+export const addsData = (command: Uint8Array): boolean =>
+  traitsOf(command)?.addsData === true || hasTrait(command, Trait.AddsData);
+
+/** True for a write with a TTL, whose effect depends on an accurate timestamp. */
+export const hasTtl = (command: Buffer): boolean =>
+  (traitsOf(command)?.takesTtl === true && writeHasTtl(command)) || hasTrait(command, Trait.HasTtl);
+
+export const hasIdempotencyKey = (command: Buffer): boolean =>
+  (traitsOf(command)?.isWrite === true && writeHasToken(command)) || hasTrait(command, Trait.HasToken);
+
+/** Returns the key and idempotency key of an encoded write, or null for any other bytes. */
+export function writeTarget(data: Uint8Array): { readonly key: Buffer; readonly token: Idempotency | null } | null {
+  const decoded = decodeCommand(data);
+  if (!('command' in decoded) || !isWrite(decoded.command)) return null;
+  return { key: asBuffer(decoded.command.key), token: decoded.command.idempotency };
+}

@@ -1,0 +1,18 @@
+/** Evaluates any kind of write against a key, so that transactions run the same code as single writes. */
+import type { WriteCommand, WriteResult } from '../../../api/keys.js';
+import { deleteKey } from './delete.js';
+import { incr } from './incr.js';
+import { put } from './put.js';
+import { touch } from './touch.js';
+import type { KeyAccess, WriteDefinition } from './write.js';
+
+export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>> = {
+  put,
+  delete: deleteKey,
+  incr,
+  touch,
+};
+
+/** Ignores the command's condition and idempotency key. */
+export const applyWrite = (key: KeyAccess, command: WriteCommand): WriteResult =>
+  WRITES[command.kind].applyTo(key, command);

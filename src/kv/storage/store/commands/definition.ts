@@ -1,0 +1,74 @@
+/** The interface that every log command implements. Definitions are listed in ../registry.ts. */
+
+import type { RowHold } from '../../../../raft/index.js';
+import type { SlotRanges } from '../../../../shardctrl/index.js';
+import { ByteReader } from '../../../api/format/byte-reader.js';
+import { ByteWriter } from '../../../api/format/byte-writer.js';
+import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
+import type { StoreState } from '../state/store-state.js';
+
+export interface Tagged {
+  readonly kind: string;
+}
+
+export interface CommandDefinition<Command extends Tagged, Result extends Tagged> {
+  readonly kind: Command['kind'];
+  /** Identifies the command in the log. Never change or reuse a tag. */
+  readonly tag: number;
+  /** The kinds of result that `apply` returns. */
+  readonly results: readonly Result['kind'][];
+  /** The feature level that introduced the command. It has no effect on a shard below that level. Default: 0. */
+  readonly level?: number;
+  /** The command can grow the shard, so the leader rejects it while disk space is low. */
+  readonly addsData?: boolean;
+  /** The command's timestamp does not advance the replicated clock. */
+  readonly ignoresStamp?: boolean;
+  /** The command is a client's write to one key. Set by `defineWrite`. */
+  readonly isWrite?: boolean;
+  /** The write has a `ttlMs` field. The leader holds back a non-zero TTL until it can trust its clock. */
+  readonly takesTtl?: boolean;
+  /** The body starts with a `traits` byte, which takes the place of `addsData` and `takesTtl`. */
+  readonly hasTraits?: boolean;
+  /** Encodes the command, leaving the first `COMMAND_HEAD_BYTES` for the caller to fill. */
+  encode(command: Command): Buffer;
+  /** Decodes a command whose header has been checked. Throws `DecodeError`. */
+  decode(bytes: Buffer): Command;
+  /** Returns the slots that `apply` may take out of state `None`. The replica first deletes their unowned rows. */
+  claims?(state: StoreState, command: Command): SlotRanges;
+  /**
+   * Lists the keys of the rows that `apply` may read, so that it does not block on the disk. Also called when the entry
+   * is appended, on an earlier state. Must not throw.
+   */
+  reads?(state: StoreState, command: Command): Buffer[];
+  /** Loads rows that depend on the exact state into `hold`. Called right before `apply`, until it returns null. */
+  load?(state: StoreState, command: Command, hold: RowHold): Promise<void> | null;
+  /** Applies the command at log position `index`. Must be deterministic, and may throw only `CorruptStateError`. */
+  apply(state: StoreState, command: Command, index: number): Result;
+}
+
+export interface BodyCodec<Command> {
+  write(writer: ByteWriter, command: Command): void;
+  read(reader: ByteReader): Omit<Command, 'kind'>;
+}
+
+const BLANK_HEADER = new Uint8Array(COMMAND_HEAD_BYTES);
+
+/** Defines an internal command. For a client's write to a key, use `defineWrite`. */
+export function defineCommand<Command extends Tagged, Result extends Tagged>(
+  spec: Omit<CommandDefinition<Command, Result>, 'encode' | 'decode'> & BodyCodec<Command>,
+): CommandDefinition<Command, Result> {
+  return {
+    ...spec,
+    encode(command) {
+      const writer = new ByteWriter().raw(BLANK_HEADER);
+      spec.write(writer, command);
+      return writer.done();
+    },
+    decode(bytes) {
+      const reader = new ByteReader(bytes, COMMAND_HEAD_BYTES);
+      const command = { kind: spec.kind, ...spec.read(reader) } as Command;
+      reader.end();
+      return command;
+    },
+  };
+}

@@ -1,0 +1,155 @@
+/**
+ * The `expire` command, and the scan with which the leader builds it. A key is removed only if, at apply time, it has
+ * the same revision and is due. Frozen and importing slots are skipped until a shard serves them again, and
+ * locked keys until their transaction ends.
+ *
+ *   body := list(key revision:f64) list(key token)
+ */
+import { slotOfKey } from '../../../../shardctrl/index.js';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { parseIdempotencyId } from '../../../api/format/idempotency-codec.js';
+import { readKey, readList, readToken, writeList, writeToken } from '../format/command-fields.js';
+import {
+  decodeKeyExpiry,
+  idempotencyExpiryKey,
+  keyAfter,
+  keyExpiryKey,
+  recordKey,
+  subjectOfExpiry,
+  tableStart,
+  timeOfExpiry,
+} from '../format/key-layout.js';
+import type { DueHint } from '../state/due-hint.js';
+import type { StoreState } from '../state/store-state.js';
+import { defineCommand } from './definition.js';
+import { IdempotencyHandle, tokenRowKey } from './idempotency.js';
+import { KeyHandle } from './key-handle.js';
+
+const SCAN_ROWS = 1_000;
+
+export interface ExpireCommand {
+  readonly kind: 'expire';
+  readonly keys: readonly { readonly key: Uint8Array; readonly revision: number }[];
+  readonly idempotency: readonly { readonly key: Uint8Array; readonly idempotencyKey: string }[];
+}
+
+/** The result's `keys` counts the keys and idempotency records that were removed. */
+export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; readonly keys: number }>({
+  kind: 'expire',
+  tag: 3,
+  results: ['expired'],
+  write(writer, { keys, idempotency }) {
+    writeList(writer, keys, ({ key, revision }) => writer.bytes16(key).f64(revision));
+    writeList(writer, idempotency, ({ key, idempotencyKey }) => writeToken(writer.bytes16(key), idempotencyKey));
+  },
+  read: (reader) => ({
+    keys: readList(reader, () => ({ key: readKey(reader), revision: reader.count('revision') })),
+    idempotency: readList(reader, () => ({ key: readKey(reader), idempotencyKey: readToken(reader) })),
+  }),
+  reads: (_, { keys, idempotency }) => [
+    ...keys.map(({ key }) => recordKey(key)),
+    ...idempotency.map(({ key, idempotencyKey }) => tokenRowKey(key, idempotencyKey)),
+  ],
+  apply(state, { keys, idempotency }) {
+    const { control } = state.slots;
+    let removed = 0;
+    for (const { key, revision } of keys) {
+      const slot = slotOfKey(key);
+      if (state.txns.isLocked(key)) continue;
+      if (control.serves(slot) && new KeyHandle(state, slot, key).removeIfExpired(revision)) removed++;
+    }
+    for (const { key, idempotencyKey } of idempotency) {
+      const slot = slotOfKey(key);
+      if (control.serves(slot) && new IdempotencyHandle(state, slot, key, idempotencyKey).removeIfExpired()) removed++;
+    }
+    return { kind: 'expired', keys: removed };
+  },
+});
+
+/** False if `nextExpireCommand` would find nothing. */
+export const mayBeDue = ({ due }: StoreState, nowMs: number): boolean =>
+  due.keys.mayBeDue(nowMs) || due.idempotency.mayBeDue(nowMs);
+
+/**
+ * Collects up to `limit` keys and idempotency records of served slots that are due at `nowMs`. Returns null if there
+ * are none or an earlier call is still scanning. Rows that have not reached the engine yet are found by the next call.
+ */
+export async function nextExpireCommand(
+  state: StoreState,
+  nowMs: number,
+  limit: number,
+): Promise<ExpireCommand | null> {
+  const keys: { key: Buffer; revision: number }[] = [];
+  const idempotency: { key: Buffer; idempotencyKey: string }[] = [];
+  const hasCapacity = (): boolean => keys.length + idempotency.length < limit;
+  await scanDue(state, state.due.keys, keyExpiryKey, nowMs, (row, value) => {
+    const entry = decodeKeyExpiry(value);
+    if (entry === null) throw new CorruptStateError('corrupt expiry index row');
+    if (!state.slots.control.serves(entry.slot)) return 'skipped';
+    const key = subjectOfExpiry(row);
+    // A locked key counts as taken, so that the next scan returns to it.
+    if (!state.txns.isLocked(key)) keys.push({ key, revision: entry.revision });
+    return hasCapacity() ? 'taken' : 'last';
+  });
+  if (hasCapacity()) {
+    await scanDue(state, state.due.idempotency, idempotencyExpiryKey, nowMs, (row) => {
+      const { slot, key, token } = parseIdempotencyId(subjectOfExpiry(row));
+      if (!state.slots.control.serves(slot)) return 'skipped';
+      idempotency.push({ key, idempotencyKey: token });
+      return hasCapacity() ? 'taken' : 'last';
+    });
+  }
+  return keys.length + idempotency.length === 0 ? null : { kind: 'expire', keys, idempotency };
+}
+
+/** `skipped`: the row's slot is not served. `last`: the row was taken and the command is full. */
+type ScanAction = 'taken' | 'skipped' | 'last';
+
+/** Passes the due rows of one expiry index to `take`, earliest first. `startOf` maps a time to its first row key. */
+async function scanDue(
+  state: StoreState,
+  hint: DueHint,
+  startOf: (timeMs: number) => Buffer,
+  nowMs: number,
+  take: (row: Buffer, value: Buffer) => ScanAction,
+): Promise<void> {
+  const fromMs = hint.begin(nowMs);
+  if (fromMs === null) return;
+  const recentMs = hint.takeRecent();
+  let nextMs = fromMs;
+  try {
+    let takenMs = Number.POSITIVE_INFINITY;
+    await scan(state, startOf(fromMs), startOf(nowMs + 1), (row, value) => {
+      const action = take(row, value);
+      if (action === 'skipped') hint.rowSkipped(timeOfExpiry(row));
+      else takenMs = Math.min(takenMs, timeOfExpiry(row));
+      return action !== 'last';
+    });
+    // The proposal may fail, so the next scan starts at the first row taken.
+    const earliestMs = takenMs <= nowMs ? takenMs : await firstFrom(state, startOf(nowMs + 1));
+    nextMs = Math.min(recentMs, earliestMs);
+  } finally {
+    hint.end(nextMs);
+  }
+}
+
+/** Returns the expiry time of the first row from `gte` on, or Infinity. */
+async function firstFrom(state: StoreState, gte: Buffer): Promise<number> {
+  const [first] = await state.engine.range({ gte, lt: tableStart(gte[0]! + 1), limit: 1 });
+  return first === undefined ? Number.POSITIVE_INFINITY : timeOfExpiry(first.key);
+}
+
+/** Calls `visit` for the rows in order, until it returns false. */
+async function scan(
+  state: StoreState,
+  from: Buffer,
+  to: Buffer,
+  visit: (row: Buffer, value: Buffer) => boolean,
+): Promise<void> {
+  for (let gte = from; ; ) {
+    const rows = await state.engine.range({ gte, lt: to, limit: SCAN_ROWS });
+    for (const { key, value } of rows) if (!visit(key, value)) return;
+    if (rows.length < SCAN_ROWS) return;
+    gte = keyAfter(rows[rows.length - 1]!.key);
+  }
+}

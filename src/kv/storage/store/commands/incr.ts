@@ -1,0 +1,35 @@
+/** The `incr` command: adds to a counter. A missing key counts as 0; an existing one keeps its type and expiry. */
+import { isInt64, parseInt64 } from '../../../api/counter.js';
+import { DecodeError } from '../../../api/format/byte-reader.js';
+import type { IncrCommand } from '../../../api/keys.js';
+import { defineWrite } from './write.js';
+
+/** One more than the longest counter, so that a large value is rejected without decoding all of it. */
+const EXAMINED_BYTES = 21;
+
+export const incr = defineWrite<IncrCommand>({
+  kind: 'incr',
+  tag: 20,
+  level: 1,
+  results: ['incremented', 'not_a_number'],
+  addsData: true,
+  takesTtl: true,
+  payload({ by }) {
+    const bytes = Buffer.allocUnsafe(8);
+    bytes.writeBigInt64LE(by);
+    return bytes;
+  },
+  build(key, condition, idempotency, payload, ttlMs) {
+    if (payload.length !== 8) throw new DecodeError(`has an increment of ${payload.length} bytes`);
+    return { kind: 'incr', key, by: payload.readBigInt64LE(), ttlMs, condition, idempotency };
+  },
+  apply(key, { by, ttlMs }) {
+    const old = key.read();
+    const count = old === null ? 0n : parseInt64(old.value.toString('latin1', 0, EXAMINED_BYTES));
+    if (count === null || !isInt64(count + by)) return { kind: 'not_a_number' };
+    const value = String(count + by);
+    const expiresMs = old?.expires_ms ?? key.expiryFor(ttlMs);
+    const revision = key.put(Buffer.from(value), old?.contentType ?? 'text/plain', expiresMs);
+    return { kind: 'incremented', value, revision, version: key.version };
+  },
+});

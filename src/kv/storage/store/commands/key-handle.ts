@@ -1,0 +1,101 @@
+/**
+ * Reads and changes one key while a command is applied. Every put, delete and expiry goes through this class, which
+ * assigns the revision, tracks the change for a running migration and appends it to the history.
+ */
+
+import { decodeCheckedRecord, encodeRecord, revisionOf, versionOf } from '../../../api/format/record-codec.js';
+import type { KvRecord } from '../../../api/keys.js';
+import { recordKey } from '../format/key-layout.js';
+import { keySubject } from '../state/change-table.js';
+import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
+import { type StoreState, timeAfter } from '../state/store-state.js';
+
+export class KeyHandle {
+  readonly #state: StoreState;
+  readonly #slot: number;
+  readonly #key: Uint8Array;
+  readonly #rowKey: Buffer;
+  readonly #clockMs: number;
+  readonly #fixedRevision: number | undefined;
+  /** The stored row, which may have expired. */
+  #stored: Buffer | undefined;
+  /** The stored row unless it has expired. */
+  #live: Buffer | undefined;
+
+  /**
+   * `slot` must be served by this shard.
+   * @param clockMs the time against which the key expires and from which a TTL counts
+   * @param revision the revision of a transaction's write. Default: the shard's next
+   */
+  constructor(state: StoreState, slot: number, key: Uint8Array, clockMs = state.clockMs, revision?: number) {
+    this.#state = state;
+    this.#slot = slot;
+    this.#key = key;
+    this.#clockMs = clockMs;
+    this.#fixedRevision = revision;
+    this.#rowKey = recordKey(key);
+    this.#stored = readRecord(state, key, this.#rowKey);
+    this.#live = this.#stored !== undefined && isDue(clockMs, this.#stored) ? undefined : this.#stored;
+  }
+
+  /** Null if the key does not exist. */
+  get revision(): number | null {
+    return this.#live === undefined ? null : revisionOf(this.#live);
+  }
+
+  /** 0 if the key does not exist. */
+  get version(): number {
+    return this.#live === undefined ? 0 : versionOf(this.#live);
+  }
+
+  /** Returns the record after verifying its value's checksum, or null if the key does not exist. */
+  read(): KvRecord | null {
+    return this.#live === undefined ? null : decodeCheckedRecord(this.#key, this.#live);
+  }
+
+  /** Converts a TTL to an expiry time for `put`. In both, 0 means no expiry. */
+  expiryFor(ttlMs: number): number {
+    return ttlMs === 0 ? 0 : timeAfter(ttlMs, this.#clockMs);
+  }
+
+  /** Stores a value and returns its revision. */
+  put(value: Uint8Array, contentType: string, expiresMs: number): number {
+    const revision = this.#state.nextRevision(this.#fixedRevision);
+    const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs };
+    const row = encodeRecord(this.#key, fields, value);
+    putRecord(this.#state, this.#slot, this.#key, this.#rowKey, this.#stored, row);
+    this.#changed('put', revision, row);
+    return revision;
+  }
+
+  /** Deletes the key. Returns the revision of the deletion, or null if the key does not exist. */
+  delete(): number | null {
+    return this.#live === undefined ? null : this.#remove('delete', this.#live);
+  }
+
+  /** Removes the stored row if it has expired and, if `revision` is given, has that revision. Returns true if so. */
+  removeIfExpired(revision?: number): boolean {
+    if (this.#stored === undefined || this.#live !== undefined) return false;
+    if (revision !== undefined && revisionOf(this.#stored) !== revision) return false;
+    this.#remove('expire', this.#stored);
+    return true;
+  }
+
+  /** A removal takes a revision too, so that revisions order all events of a key. */
+  #remove(kind: 'delete' | 'expire', row: Buffer): number {
+    const revision = this.#state.nextRevision(this.#fixedRevision);
+    removeRecord(this.#state, this.#slot, this.#key, this.#rowKey, row);
+    this.#changed(kind, revision, undefined);
+    return revision;
+  }
+
+  #changed(kind: 'put' | 'delete' | 'expire', revision: number, row: Buffer | undefined): void {
+    const state = this.#state;
+    const slot = this.#slot;
+    const key = this.#key;
+    this.#stored = row;
+    this.#live = row;
+    if (state.exporting(slot)) state.dirtyKeys.record(state.rows, slot, keySubject(key), revision);
+    if (state.level > 0) state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
+  }
+}

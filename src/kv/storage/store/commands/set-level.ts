@@ -1,0 +1,25 @@
+/**
+ * The `set_level` command: raises the shard's feature level. It is proposed only once every node supports that level.
+ *
+ *   body := level:u8
+ */
+import { NEWEST_LEVEL } from '../../../../shardctrl/index.js';
+import { DecodeError } from '../../../api/format/byte-reader.js';
+import { defineCommand } from './definition.js';
+
+export const setLevel = defineCommand<{ readonly kind: 'set_level'; readonly level: number }, { readonly kind: 'ok' }>({
+  kind: 'set_level',
+  tag: 18,
+  results: ['ok'],
+  ignoresStamp: true,
+  write: (writer, { level }) => writer.u8(level),
+  read(reader) {
+    const level = reader.u8('level');
+    if (level > NEWEST_LEVEL) throw new DecodeError(`sets feature level ${level}`);
+    return { level };
+  },
+  apply(state, { level }) {
+    state.level = Math.max(state.level, level);
+    return { kind: 'ok' };
+  },
+});

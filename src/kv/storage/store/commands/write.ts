@@ -1,0 +1,83 @@
+/**
+ * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, and lazy expiry.
+ * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
+ */
+import { slotOfKey } from '../../../../shardctrl/index.js';
+import type { Condition, WriteResult } from '../../../api/keys.js';
+import { recordKey } from '../format/key-layout.js';
+import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
+import { decodeWrite, encodeWrite, type WriteCodec, type WriteFields } from '../format/write-codec.js';
+import type { StoreState } from '../state/store-state.js';
+import type { CommandDefinition, Tagged } from './definition.js';
+import { type Conflict, IdempotencyHandle, tokenRowKey } from './idempotency.js';
+import { KeyHandle } from './key-handle.js';
+
+/** What a write may do to its key. */
+export type KeyAccess = Pick<KeyHandle, 'revision' | 'version' | 'read' | 'expiryFor' | 'put' | 'delete'>;
+
+interface WriteSpec<Command extends Tagged>
+  extends WriteCodec<Command>,
+    Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'> {
+  /** Performs the write. Called only if the slot is served, the request is not a replay and its condition holds. */
+  apply(key: KeyAccess, command: Command): WriteResult;
+}
+
+export interface WriteDefinition<Command extends Tagged>
+  extends CommandDefinition<Command, WriteResult | Conflict | NotServing | Blocked> {
+  /** Performs the write without the shared steps. */
+  applyTo(key: KeyAccess, command: Command): WriteResult;
+}
+
+/** Defines a client's write to one key. */
+export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpec<Command>): WriteDefinition<Command> {
+  function execute(state: StoreState, slot: number, command: Command): WriteResult {
+    const key = new KeyHandle(state, slot, command.key);
+    const { revision } = key;
+    const result: WriteResult = holds(command.condition, revision)
+      ? spec.apply(key, command)
+      : { kind: 'precondition_failed', revision };
+    key.removeIfExpired();
+    return result;
+  }
+
+  return {
+    kind: spec.kind,
+    tag: spec.tag,
+    results: [...spec.results, 'precondition_failed', 'conflict', 'not_serving', 'blocked'],
+    level: spec.level ?? 0,
+    isWrite: true,
+    addsData: spec.addsData ?? false,
+    takesTtl: spec.takesTtl ?? false,
+    encode: (command) => encodeWrite(spec, command),
+    decode: (bytes) => decodeWrite(spec, bytes),
+    applyTo: spec.apply,
+    reads: (_, { key, idempotency }) =>
+      idempotency === null ? [recordKey(key)] : [recordKey(key), tokenRowKey(key, idempotency.key)],
+    apply(state, command) {
+      const { key, idempotency } = command;
+      const slot = slotOfKey(key);
+      if (!state.slots.control.serves(slot)) return state.notServing(slot);
+      if (state.txns.isLocked(key)) return LOCKED;
+      if (idempotency === null) return execute(state, slot, command);
+      const record = new IdempotencyHandle(state, slot, key, idempotency.key);
+      const replayed = record.replay(idempotency.fingerprint);
+      if (replayed !== null) return replayed;
+      const result = execute(state, slot, command);
+      if (result.kind !== 'not_a_number') record.save(idempotency.fingerprint, result);
+      return result;
+    },
+  };
+}
+
+function holds(condition: Condition, revision: number | null): boolean {
+  switch (condition.kind) {
+    case 'none':
+      return true;
+    case 'exists':
+      return revision !== null;
+    case 'absent':
+      return revision === null;
+    case 'revision':
+      return revision === condition.revision;
+  }
+}

@@ -1,0 +1,112 @@
+/** Gets log entries ready to apply: decodes each command once, and loads the rows that it reads. */
+import { type Entry, type RowHold, UnsupportedFormatError } from '../../../raft/index.js';
+import { asBuffer } from '../../api/format/byte-reader.js';
+import { decodeHeader } from './command-codec.js';
+import { malformed } from './format/command-fields.js';
+import type { Malformed } from './format/types.js';
+import type { RowSweeper } from './migration/row-sweeper.js';
+import type { AnyDefinition, KvCommand } from './registry.js';
+import type { StoreState } from './state/store-state.js';
+
+/** Further commands are decoded again when they are needed. */
+const DECODED_MAX = 1_024;
+/** Bounds what rejected proposals retain until the next append. */
+const SCREENED_BYTES_MAX = 1024 * 1024;
+const NO_ROWS: readonly Buffer[] = [];
+
+interface Decoded {
+  readonly data: Uint8Array;
+  readonly definition: AnyDefinition;
+  readonly command: KvCommand;
+}
+
+export class EntryLoader {
+  readonly #state: StoreState;
+  readonly #sweeper: RowSweeper;
+  /** The rows that the next entry reads. */
+  readonly #hold: RowHold | undefined;
+  /** Proposals that have no index yet, oldest first. */
+  readonly #screened: Decoded[] = [];
+  #screenedBytes = 0;
+  /** By log index, modulo the length. */
+  readonly #decoded = new Array<Decoded | undefined>(DECODED_MAX).fill(undefined);
+
+  constructor(state: StoreState, sweeper: RowSweeper) {
+    this.#sweeper = sweeper;
+    this.#hold = state.rows.loader?.hold();
+    this.#state = state;
+  }
+
+  screen(data: Uint8Array): Malformed | null {
+    const decoded = decode(data);
+    if (!('command' in decoded)) return decoded;
+    this.#screenedBytes = data.length + (this.#screened.length === 0 ? 0 : this.#screenedBytes);
+    if (this.#screened.length < DECODED_MAX && this.#screenedBytes <= SCREENED_BYTES_MAX) this.#screened.push(decoded);
+    return null;
+  }
+
+  prefetch(entry: Entry): void {
+    const decoded = this.#decode(entry);
+    if ('command' in decoded) for (const key of this.#rowsOf(decoded)) this.#state.rows.loader?.prefetch(key);
+  }
+
+  /** Clears the slots that the entry claims, then holds its rows. Throws `UnsupportedFormatError`. */
+  prepare(entry: Entry): Promise<void> | null {
+    const state = this.#state;
+    const decoded = this.#require(entry);
+    const { definition, command } = decoded;
+    if (definition.claims !== undefined && !state.unowned.marked.isEmpty) {
+      const sweep = this.#sweeper.stepIfMarked(definition.claims(state, command));
+      if (sweep !== null) return sweep;
+    }
+    if (this.#hold === undefined) return null;
+    if (definition.load !== undefined) return definition.load(state, command, this.#hold);
+    const keys = this.#rowsOf(decoded);
+    // A command's only row needs no hold, because nothing can evict it before it is read.
+    if (keys.length === 1 && state.rows.loader?.isCached(keys[0]!)) return null;
+    return this.#hold.add(keys);
+  }
+
+  /** Call once the entry is applied. */
+  release(): void {
+    this.#hold?.release();
+  }
+
+  /** Returns the entry's command and forgets it. Throws `UnsupportedFormatError`. */
+  take(entry: Entry): Decoded {
+    const decoded = this.#require(entry);
+    this.#decoded[entry.index % DECODED_MAX] = undefined;
+    return decoded;
+  }
+
+  #rowsOf({ definition, command }: Decoded): readonly Buffer[] {
+    return definition.reads?.(this.#state, command) ?? NO_ROWS;
+  }
+
+  #require(entry: Entry): Decoded {
+    const decoded = this.#decode(entry);
+    if ('command' in decoded) return decoded;
+    throw new UnsupportedFormatError(`log entry ${entry.index} (${decoded.detail})`);
+  }
+
+  #decode({ index, data }: Entry): Decoded | Malformed {
+    const known = this.#decoded[index % DECODED_MAX];
+    if (known?.data === data) return known;
+    // Proposals that were rejected are skipped.
+    let screened = this.#screened.shift();
+    while (screened !== undefined && screened.data !== data) screened = this.#screened.shift();
+    const decoded = screened ?? decode(data);
+    if ('command' in decoded) this.#decoded[index % DECODED_MAX] = decoded;
+    return decoded;
+  }
+}
+
+function decode(data: Uint8Array): Decoded | Malformed {
+  const bytes = asBuffer(data);
+  try {
+    const definition = decodeHeader(bytes);
+    return { data, definition, command: definition.decode(bytes) };
+  } catch (error) {
+    return malformed(error);
+  }
+}

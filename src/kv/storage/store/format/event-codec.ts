@@ -1,0 +1,103 @@
+/**
+ * Encodes the events of a shard's change history. They are stored and sent between nodes in the same form.
+ *
+ *   event          := kind:u8 index:f64 body
+ *   put, large put := key length:u32 record    -- see record-codec.ts; a large put has an empty value
+ *   delete, expire := key revision:f64
+ *   arrived        := freeze:position
+ *   departed       := slots install:position
+ */
+import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
+import { ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
+import type { ByteWriter } from '../../../api/format/byte-writer.js';
+import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.js';
+import type { KvRecord } from '../../../api/keys.js';
+import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.js';
+
+const Kind = { put: 1, largePut: 2, delete: 3, expire: 4, arrived: 5, departed: 6 } as const;
+const VALUE_BYTES_MAX = 4_096;
+const NO_VALUE = Buffer.alloc(0);
+
+/** Links the histories of the two shards of a move. */
+type Marker =
+  /** Slots were installed here. Their earlier changes end at `freeze`. */
+  | { readonly kind: 'arrived'; readonly freeze: LogPosition }
+  /** The slots were given away. Their later changes follow `install`. */
+  | { readonly kind: 'departed'; readonly slots: SlotRanges; readonly install: LogPosition };
+
+interface Removal<Key> {
+  readonly kind: 'delete' | 'expire';
+  readonly key: Key;
+  readonly revision: number;
+}
+
+/** An event as a command reports it. `row` is the encoded record. */
+export type NewEvent =
+  | { readonly kind: 'put'; readonly key: Uint8Array; readonly row: Buffer }
+  | Removal<Uint8Array>
+  | Marker;
+
+/** `index` is the log entry that caused the event. */
+export type HistoryEvent = { readonly index: number } & (
+  | { readonly kind: 'put'; readonly key: Buffer; readonly record: KvRecord; readonly valueOmitted: boolean }
+  | Removal<Buffer>
+  | Marker
+);
+
+export function writeEvent(writer: ByteWriter, index: number, event: NewEvent): void {
+  const stripped = event.kind === 'put' ? withoutLargeValue(event.key, event.row) : null;
+  writer.u8(stripped === null ? Kind[event.kind] : Kind.largePut).f64(index);
+  switch (event.kind) {
+    case 'put':
+      writer.bytes16(event.key).bytes32(stripped ?? event.row);
+      break;
+    case 'arrived':
+      writePosition(writer, event.freeze);
+      break;
+    case 'departed':
+      writeSlots(writer, event.slots);
+      writePosition(writer, event.install);
+      break;
+    default:
+      writer.bytes16(event.key).f64(event.revision);
+  }
+}
+
+/** Returns null if the value is small enough to keep. */
+function withoutLargeValue(key: Uint8Array, row: Buffer): Buffer | null {
+  if (row.length <= VALUE_BYTES_MAX) return null;
+  const { value, expires_ms: expiresMs, ...fields } = decodeRecord(row);
+  if (value.length <= VALUE_BYTES_MAX) return null;
+  return encodeRecord(key, { ...fields, expiresMs, slot: slotOf(row) }, NO_VALUE);
+}
+
+/** Decodes a sequence of events, whose keys and values are views into `bytes`. Throws `DecodeError`. */
+export function decodeEvents(bytes: Uint8Array): HistoryEvent[] {
+  const reader = new ByteReader(bytes);
+  const events: HistoryEvent[] = [];
+  while (reader.remaining > 0) events.push(readEvent(reader));
+  return events;
+}
+
+function readEvent(reader: ByteReader): HistoryEvent {
+  const code = reader.u8('kind');
+  const index = reader.count('index');
+  switch (code) {
+    case Kind.put:
+    case Kind.largePut: {
+      const key = readKey(reader);
+      const record = decodeRecord(reader.bytes32('record'));
+      return { kind: 'put', index, key, record, valueOmitted: code === Kind.largePut };
+    }
+    case Kind.delete:
+      return { kind: 'delete', index, key: readKey(reader), revision: reader.count('revision') };
+    case Kind.expire:
+      return { kind: 'expire', index, key: readKey(reader), revision: reader.count('revision') };
+    case Kind.arrived:
+      return { kind: 'arrived', index, freeze: readPosition(reader) };
+    case Kind.departed:
+      return { kind: 'departed', index, slots: readSlots(reader), install: readPosition(reader) };
+    default:
+      throw new DecodeError(`has unknown kind ${code}`);
+  }
+}

@@ -1,0 +1,28 @@
+/** The keys that a transaction declares, all of which it locks. */
+import { slotOfKey } from '../../../../shardctrl/index.js';
+import { asBuffer } from '../../../api/format/byte-reader.js';
+import type { TxnRequest } from '../../../api/keys.js';
+
+export interface LockKey {
+  readonly key: Buffer;
+  /** The key as a string, for use in maps. */
+  readonly name: string;
+  readonly slot: number;
+}
+
+export const lockName = (key: Uint8Array): string => asBuffer(key).toString('latin1');
+
+export const lockKey = (key: Uint8Array): LockKey => ({
+  key: asBuffer(key),
+  name: lockName(key),
+  slot: slotOfKey(key),
+});
+
+/** Returns the distinct keys of the comparisons and both branches in byte order. The first is the anchor. */
+export function keysOf({ compare, success, failure }: TxnRequest): LockKey[] {
+  const keys = [...compare, ...success, ...failure].map(({ key }) => key).sort(Buffer.compare);
+  return keys.filter((key, i) => i === 0 || Buffer.compare(key, keys[i - 1]!) !== 0).map(lockKey);
+}
+
+export const isEmpty = ({ compare, success, failure }: TxnRequest): boolean =>
+  compare.length + success.length + failure.length === 0;

@@ -1,0 +1,69 @@
+/** Types shared by the transaction commands. Results travel as JSON, so their property names are part of the format. */
+
+import type { GroupId } from '../../../../raft/index.js';
+import type { LogPosition } from '../../../../shardctrl/index.js';
+import type { KvRecord, TxnRequest, WriteResult } from '../../../api/keys.js';
+
+/** A transaction, or the part of one that concerns one shard. Only the home's part has the idempotency key. */
+export interface TxnPart extends TxnRequest {
+  /** The cluster time at which the request arrived. Older transactions get contended locks first. */
+  readonly startedMs: number;
+}
+
+/** Identifies one attempt to commit across shards: the home shard and the log index of its `txn_begin`. */
+export interface TxnId {
+  readonly home: GroupId;
+  readonly index: number;
+}
+
+/** The decision to commit. An abort is never stored. */
+export interface Decision {
+  /** Selects the branch. */
+  readonly succeeded: boolean;
+  /** The revision of all writes. */
+  readonly revision: number;
+  /** The shards other than the home, each with the index of the prepare whose vote counted. */
+  readonly participants: readonly LogPosition[];
+}
+
+interface Read extends Omit<KvRecord, 'value' | 'expires_ms'> {
+  readonly kind: 'found';
+  readonly base64: string;
+  readonly expiresInMs: number | null;
+}
+
+export type StepResult = WriteResult | Read;
+
+/** What a part would return in each branch. A branch is null if its results are too large or it cannot be taken. */
+export interface Evaluation {
+  /** All of the part's comparisons hold. */
+  readonly holds: boolean;
+  readonly success: readonly StepResult[] | null;
+  readonly failure: readonly StepResult[] | null;
+  /** The shard's revision counter. */
+  readonly revision: number;
+}
+
+/** The part's keys are locked. */
+export interface Vote extends Evaluation {
+  readonly kind: 'voted';
+  /** The log index of the entry that took the locks. */
+  readonly index: number;
+  /** The shard's handoff vector. */
+  readonly handoff: readonly LogPosition[];
+}
+
+export interface Committed {
+  readonly kind: 'committed';
+  readonly succeeded: boolean;
+  readonly results: readonly (StepResult & { readonly shard: string })[];
+  /** What a session must have seen of the shards other than the home. */
+  readonly positions: readonly LogPosition[];
+}
+
+/** The chosen branch cannot run. Nothing was applied, and nothing is recorded for a retry. */
+export interface Invalid {
+  readonly kind: 'txn_invalid';
+  readonly code: 'not_a_number' | 'value_too_large';
+  readonly detail: string;
+}

@@ -1,0 +1,53 @@
+/** Query and result types shared by the store's modules. Their property names are serialized between nodes. */
+import type { MoveId, SlotRanges, SlotState } from '../../../../shardctrl/index.js';
+import type { KvRecord, ListItem } from '../../../api/keys.js';
+
+/** This shard does not serve the slot. The request had no effect and may be sent to the slot's owner. */
+export interface NotServing {
+  readonly kind: 'not_serving';
+  readonly slot: number;
+  readonly state: SlotState;
+  readonly move: MoveId;
+}
+
+/** This build cannot decode the command. */
+export interface Malformed {
+  readonly kind: 'malformed';
+  readonly detail: string;
+}
+
+/** A write or transaction met a temporary obstacle. It had no effect and may be retried. */
+export interface Blocked {
+  readonly kind: 'blocked';
+  readonly cause: 'locked' | 'slot_moving' | 'unreachable' | 'overloaded' | 'disk_full' | 'clock_unsynced';
+  /** Where the obstacle is. Default: the shard that returned this result. */
+  readonly shard?: number;
+  /** The slot that the shard does not serve. */
+  readonly slot?: number;
+}
+
+export const LOCKED: Blocked = { kind: 'blocked', cause: 'locked' };
+
+export type LookupResult =
+  | { readonly kind: 'found'; readonly record: KvRecord }
+  | { readonly kind: 'missing' }
+  | NotServing;
+
+export interface ListRequest {
+  /** Inclusive. */
+  readonly start: Uint8Array;
+  /** Exclusive, or null for no upper bound. */
+  readonly end: Uint8Array | null;
+  readonly limit: number;
+  readonly maxBytes: number;
+  readonly keysOnly: boolean;
+}
+
+/** One shard's page of a list, in key order. */
+export interface ListPage {
+  readonly items: readonly ListItem[];
+  /** The slots this page covers. Pages of several shards may be merged only if they cover each slot exactly once. */
+  readonly served: SlotRanges;
+  /** The inclusive start of this shard's next page, or null at the end of the range. */
+  readonly next: Buffer | null;
+}

@@ -1,0 +1,159 @@
+/**
+ * The log encoding shared by all writes to a key. It uses fixed offsets and a single buffer because every write passes
+ * through it on every replica.
+ *
+ *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [text] [token] payload
+ *   flags := bits 0-1: the condition (none, exists, absent, revision); bit 2: a token follows
+ *   text  := length:u16 utf8                  -- the content type, if `type` is 255 (see content-type.ts)
+ *   token := length:u8 ascii fingerprint:16   -- the idempotency key
+ *
+ * Fields that a command does not use are zero.
+ */
+import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { DecodeError, wholeNumber } from '../../../api/format/byte-reader.js';
+import {
+  CONTENT_TYPE_MAX_BYTES,
+  contentTypeCode,
+  contentTypeOfCode,
+  EXPLICIT_TYPE,
+} from '../../../api/format/content-type.js';
+import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
+import { checkKeyLength } from '../../../api/format/page-codec.js';
+import type { Condition, Idempotency, KeyWrite } from '../../../api/keys.js';
+import { COMMAND_HEAD_BYTES } from './command-fields.js';
+
+const FLAGS_AT = COMMAND_HEAD_BYTES;
+const TYPE_AT = 11;
+const KEY_LENGTH_AT = 12;
+const TTL_AT = 14;
+const REVISION_AT = 22;
+const KEY_AT = 30;
+const HAS_TOKEN = 4;
+
+const CONDITIONS = ['none', 'exists', 'absent', 'revision'] as const;
+const NONE: Condition = { kind: 'none' };
+const EXISTS: Condition = { kind: 'exists' };
+const ABSENT: Condition = { kind: 'absent' };
+const EMPTY = Buffer.alloc(0);
+
+export interface WriteFields extends KeyWrite {
+  readonly ttlMs?: number;
+  readonly contentType?: string;
+}
+
+/** Maps one kind of write to the shared encoding. */
+export interface WriteCodec<Command> {
+  /** The command has a `ttlMs` field. */
+  readonly takesTtl?: boolean;
+  /** The command has a `contentType` field. */
+  readonly takesContentType?: boolean;
+  /** Encodes the command's remaining fields, if it has any. */
+  payload?(command: Command): Uint8Array;
+  /** Builds the command from its decoded fields. Throws `DecodeError` if the payload is invalid. */
+  build(
+    key: Buffer,
+    condition: Condition,
+    idempotency: Idempotency | null,
+    payload: Buffer,
+    ttlMs: number,
+    contentType: string,
+  ): Command;
+}
+
+export const writeHasTtl = (bytes: Buffer): boolean => bytes.length >= KEY_AT && bytes.readDoubleLE(TTL_AT) > 0;
+
+export const writeHasToken = (bytes: Buffer): boolean => bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_TOKEN) !== 0;
+
+/** Encodes a write, leaving the command header unset. */
+export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Command>, command: Command): Buffer {
+  const { key, condition, idempotency, contentType = '', ttlMs = 0 } = command;
+  const type = codec.takesContentType ? contentTypeCode(contentType) : 0;
+  const textLength = type === EXPLICIT_TYPE ? 2 + Buffer.byteLength(contentType) : 0;
+  const payload = codec.payload?.(command) ?? EMPTY;
+  checkWrite(command, textLength);
+  const tokenLength = idempotency === null ? 0 : 1 + idempotency.key.length + FINGERPRINT_BYTES;
+  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + textLength + tokenLength + payload.length);
+  bytes[FLAGS_AT] = CONDITIONS.indexOf(condition.kind) | (idempotency === null ? 0 : HAS_TOKEN);
+  bytes[TYPE_AT] = type;
+  bytes.writeUInt16LE(key.length, KEY_LENGTH_AT);
+  bytes.writeDoubleLE(codec.takesTtl ? ttlMs : 0, TTL_AT);
+  bytes.writeDoubleLE(condition.kind === 'revision' ? condition.revision : 0, REVISION_AT);
+  bytes.set(key, KEY_AT);
+  let at = KEY_AT + key.length;
+  if (textLength > 0) {
+    bytes.writeUInt16LE(textLength - 2, at);
+    bytes.write(contentType, at + 2);
+    at += textLength;
+  }
+  if (idempotency !== null) {
+    bytes[at] = idempotency.key.length;
+    bytes.write(idempotency.key, at + 1, 'latin1');
+    bytes.set(idempotency.fingerprint, at + 1 + idempotency.key.length);
+    at += tokenLength;
+  }
+  bytes.set(payload, at);
+  return bytes;
+}
+
+function checkWrite(command: KeyWrite, textLength: number): void {
+  const { key, idempotency } = command;
+  if (key.length < 1 || key.length > KEY_BYTES_MAX) throw new Error(`invariant: a key of ${key.length} bytes`);
+  if (textLength > CONTENT_TYPE_MAX_BYTES) throw new Error('invariant: an overlong content type');
+  if (idempotency === null) return;
+  if (!isIdempotencyKey(idempotency.key)) throw new Error('invariant: an invalid idempotency key');
+  if (idempotency.fingerprint.length !== FINGERPRINT_BYTES)
+    throw new Error('invariant: a fingerprint must have 16 bytes');
+}
+
+/** Decodes a write. Its byte fields are views into `bytes`. Throws `DecodeError`. */
+export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer): Command {
+  if (bytes.length < KEY_AT) throw new DecodeError('is truncated in its header');
+  const flags = bytes[FLAGS_AT]!;
+  if (flags >= HAS_TOKEN * 2) throw new DecodeError(`has unknown flags ${flags}`);
+  const keyLength = bytes.readUInt16LE(KEY_LENGTH_AT);
+  checkKeyLength(keyLength);
+  const keyEnd = KEY_AT + keyLength;
+  if (keyEnd > bytes.length) throw new DecodeError('is truncated in its key');
+  const condition = decodeCondition(flags & 3, bytes);
+  const typeEnd = codec.takesContentType && bytes[TYPE_AT] === EXPLICIT_TYPE ? textEnd(bytes, keyEnd) : keyEnd;
+  const idempotency = (flags & HAS_TOKEN) === 0 ? null : decodeToken(bytes, typeEnd);
+  const end = idempotency === null ? typeEnd : typeEnd + 1 + idempotency.key.length + FINGERPRINT_BYTES;
+  const payload = end === bytes.length ? EMPTY : bytes.subarray(end);
+  if (codec.payload === undefined && payload.length > 0) throw new DecodeError(`has ${payload.length} trailing bytes`);
+  const contentType = codec.takesContentType ? decodeType(bytes, keyEnd, typeEnd) : '';
+  const ttlMs = codec.takesTtl ? wholeNumber(bytes.readDoubleLE(TTL_AT), 'ttl') : 0;
+  return codec.build(bytes.subarray(KEY_AT, keyEnd), condition, idempotency, payload, ttlMs, contentType);
+}
+
+function decodeCondition(code: number, bytes: Buffer): Condition {
+  if (code === 0) return NONE;
+  if (code === 1) return EXISTS;
+  if (code === 2) return ABSENT;
+  return { kind: 'revision', revision: wholeNumber(bytes.readDoubleLE(REVISION_AT), 'revision') };
+}
+
+function textEnd(bytes: Buffer, at: number): number {
+  if (at + 2 > bytes.length) throw new DecodeError('is truncated in its content type');
+  const length = bytes.readUInt16LE(at);
+  if (length > CONTENT_TYPE_MAX_BYTES) throw new DecodeError(`has a content type of ${length} bytes`);
+  if (at + 2 + length > bytes.length) throw new DecodeError('is truncated in its content type');
+  return at + 2 + length;
+}
+
+function decodeType(bytes: Buffer, from: number, to: number): string {
+  const code = bytes[TYPE_AT]!;
+  if (code === EXPLICIT_TYPE) return bytes.toString('utf8', from + 2, to);
+  const type = contentTypeOfCode(code);
+  if (type === undefined) throw new DecodeError(`has unknown content type ${code}`);
+  return type;
+}
+
+function decodeToken(bytes: Buffer, at: number): Idempotency {
+  const length = bytes[at];
+  if (length === undefined || at + 1 + length + FINGERPRINT_BYTES > bytes.length) {
+    throw new DecodeError('is truncated in its idempotency key');
+  }
+  const key = bytes.toString('latin1', at + 1, at + 1 + length);
+  if (!isIdempotencyKey(key)) throw new DecodeError('has an invalid idempotency key');
+  return { key, fingerprint: bytes.subarray(at + 1 + length, at + 1 + length + FINGERPRINT_BYTES) };
+}

@@ -1,0 +1,51 @@
+/** Public interface of the shard state machine. See docs/design/storage.md. */
+export type {
+  Condition,
+  DeleteCommand,
+  Idempotency,
+  KvRecord,
+  ListItem,
+  PutCommand,
+  WriteCommand,
+  WriteResult,
+} from '../../api/keys.js';
+export type { BackupView } from './backup/backup-view.js';
+export {
+  addsData,
+  decodeCommand,
+  encodeCommand,
+  hasIdempotencyKey,
+  hasTtl,
+  isTxn,
+  levelOf,
+  stampCommand,
+  writeTarget,
+} from './command-codec.js';
+export type { ExpireCommand } from './commands/expire.js';
+export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
+export type { PinnedRecords } from './commands/list.js';
+export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
+export { decodeEvents, type HistoryEvent } from './format/event-codec.js';
+export { keysOf, type LockKey, lockKey } from './format/txn-keys.js';
+export type { Committed, Decision, TxnId, TxnPart, Vote } from './format/txn-types.js';
+export type { ListPage, ListRequest, LookupResult, NotServing } from './format/types.js';
+export { type Blocked, LOCKED } from './format/types.js';
+export { KvStateMachine } from './kv-state-machine.js';
+export type { ForgetCommand } from './migration/forget-command.js';
+export type { PageCommand } from './migration/page-command.js';
+export type { PurgeCommand, SlotPurge } from './migration/purge-command.js';
+export type { Export } from './migration/record-export.js';
+export { SLOT_RESULTS } from './migration/slot-transitions.js';
+export type { SplitCommand } from './migration/split-command.js';
+export type { SlotCopy } from './recovery/slot-copies.js';
+export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
+export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';
+export type { HistoryLimits } from './state/history.js';
+export type { JournalSize } from './state/totals-table.js';
+export type { Prepared, TxnView } from './state/txn-table.js';
+export { commitRevision, conclude } from './txn/conclude.js';
+export type { Commit } from './txn/participant-commands.js';
+export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
+export type { AfterPage } from './verify/each-row.js';
+export type { Finding } from './verify/findings.js';
+export type { ListedRecord, RecordListing } from './verify/record-listing.js';

@@ -1,0 +1,372 @@
+/**
+ * The replicated state machine of a shard. Applies the commands in registry.ts and serves queries on the result. It is
+ * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
+ */
+
+import type { EngineRow, Entry, Fork, StateEngine, StateMachine, ViewableRows } from '../../../raft/index.js';
+import {
+  type MoveId,
+  NO_SLOTS,
+  SLOT_COUNT,
+  type SlotRanges,
+  SlotState,
+  type SlotStats,
+  type SlotTotals,
+  slotOfKey,
+  slotsOf,
+} from '../../../shardctrl/index.js';
+import { asBuffer } from '../../api/format/byte-reader.js';
+import { decodeCheckedRecord } from '../../api/format/record-codec.js';
+import { BackupView } from './backup/backup-view.js';
+import { stampOf } from './command-codec.js';
+import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
+import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
+import { EntryLoader } from './entry-loader.js';
+import { recordKey } from './format/key-layout.js';
+import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
+import { ChangeExport } from './migration/change-export.js';
+import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
+import { PurgeScan } from './migration/purge-scan.js';
+import { RecordExport } from './migration/record-export.js';
+import { RowSweeper } from './migration/row-sweeper.js';
+import { forksOf } from './migration/split-fork.js';
+import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
+import type { KvResult } from './registry.js';
+import { rowFault } from './row-faults.js';
+import type { History } from './state/history.js';
+import type { PendingSplit } from './state/pending-splits.js';
+import { isDue } from './state/record-table.js';
+import { loadRow, queryRows } from './state/row-queries.js';
+import { slotsWhere } from './state/slot-sets.js';
+import { StoreState } from './state/store-state.js';
+import type { JournalSize } from './state/totals-table.js';
+import type { TxnView } from './state/txn-table.js';
+import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
+import { Checkpoint } from './verify/checkpoint.js';
+import { copyMemoryState } from './verify/memory-state.js';
+
+type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
+
+const NO_FORKS: readonly Fork[] = [];
+const MISSING: LookupResult = { kind: 'missing' };
+
+export class KvStateMachine implements StateMachine {
+  #state: StoreState | null = null;
+  #sweeper!: RowSweeper;
+  #entries!: EntryLoader;
+  /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
+  #served: SlotRanges = NO_SLOTS;
+  readonly #servedStates = new Uint8Array(SLOT_COUNT);
+  /** By checkpoint token. Local to this process. */
+  readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
+  readonly #journal: JournalSize | undefined;
+
+  /** A longer totals `journal` rewrites the totals blocks less often but takes longer to read at open. */
+  constructor(journal?: JournalSize) {
+    this.#journal = journal;
+  }
+
+  /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
+  async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
+    this.#state = await StoreState.open(engine, rows, this.#journal);
+    this.#sweeper = new RowSweeper(this.#state, rows);
+    this.#entries = new EntryLoader(this.#state, this.#sweeper);
+    this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
+  }
+
+  get #opened(): StoreState {
+    if (this.#state === null) throw new Error('invariant: the state machine is not open');
+    return this.#state;
+  }
+
+  screen(data: Uint8Array): Malformed | null {
+    return this.#entries.screen(data);
+  }
+
+  prefetch(entry: Entry): void {
+    this.#entries.prefetch(entry);
+  }
+
+  prepare(entry: Entry): Promise<void> | null {
+    return this.#entries.prepare(entry);
+  }
+
+  /** Applies a committed entry. Throws `UnsupportedFormatError` or `CorruptStateError`. */
+  apply(entry: Entry): KvResult {
+    const { definition, command } = this.#entries.take(entry);
+    const state = this.#opened;
+    if ((definition.level ?? 0) > state.level) {
+      return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
+    }
+    state.history.beginEntry(entry.index, state.clockMs);
+    if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(asBuffer(entry.data)));
+    const result = definition.apply(state, command, entry.index);
+    this.#entries.release();
+    return result;
+  }
+
+  /** Only the first `mark` with a token counts, so all replicas that expect it use the same index. */
+  #takeCheckpoint(rows: ViewableRows, token: string, index: number): void {
+    const callback = this.#checkpointCallbacks.get(token);
+    if (callback === undefined) return;
+    this.#checkpointCallbacks.delete(token);
+    const memory = copyMemoryState(this.#opened, index);
+    rows.view((snapshot) => callback(snapshot === null ? null : new Checkpoint(snapshot, memory)));
+  }
+
+  /**
+   * Requests a checkpoint at the next `mark` command with this token, and returns a function that cancels the request.
+   * `callback` must close the checkpoint. It receives null if the state is closed first.
+   */
+  expectCheckpoint(token: string, callback: CheckpointCallback): () => void {
+    this.#checkpointCallbacks.set(token, callback);
+    return () => this.#checkpointCallbacks.delete(token);
+  }
+
+  /** True until the `mark` command with this token is applied. */
+  expectsCheckpoint(token: string): boolean {
+    return this.#checkpointCallbacks.has(token);
+  }
+
+  endRound(): void {
+    this.#opened.history.endRound(this.clockMs);
+  }
+
+  endBatch(): void {
+    this.#opened.endBatch();
+  }
+
+  checkRow(key: Buffer, value: Buffer): string | null {
+    return rowFault(key, value);
+  }
+
+  forks(): readonly Fork[] {
+    return this.#opened.splits.bytes === 0 ? NO_FORKS : forksOf(this.#opened);
+  }
+
+  snapshotFilter(): (row: EngineRow) => boolean {
+    return replicatedRowFilter();
+  }
+
+  stateHash(): string {
+    return this.#opened.stateHash();
+  }
+
+  // Synchronous queries on the applied state.
+
+  /** Reads a key, checking ownership and expiry against the applied state. Throws `CorruptStateError`. */
+  lookup(key: Uint8Array): LookupResult {
+    const state = this.#opened;
+    const slot = slotOfKey(key);
+    if (!state.slots.control.serves(slot)) return state.notServing(slot);
+    const row = state.rows.get(recordKey(key));
+    if (row === undefined) return MISSING;
+    const record = decodeCheckedRecord(key, row);
+    // A locked key does not expire, because its transaction has seen it and may still renew it.
+    return isDue(state.clockMs, row) && !state.txns.isLocked(key) ? MISSING : { kind: 'found', record };
+  }
+
+  /** Loads the record for `lookup`. See `loadRow`. */
+  load(key: Uint8Array, loaded: (error?: Error) => void): boolean {
+    return loadRow(this.#opened.rows, recordKey(key), loaded);
+  }
+
+  /** See `queryRows`. */
+  query<T>(query: () => T): Promise<T> {
+    return queryRows(this.#opened.rows, query);
+  }
+
+  /** The replicated clock: the highest timestamp applied, in Unix time. */
+  get clockMs(): number {
+    return this.#opened.clockMs;
+  }
+
+  /** The feature level that the shard has logged. */
+  get level(): number {
+    return this.#opened.level;
+  }
+
+  /** The highest revision of a change to any key. */
+  get revision(): number {
+    return this.#opened.revision;
+  }
+
+  /** The handoff vector, by shard (see state/handoffs.ts). The same object until the next install. */
+  get handoffs(): ReadonlyMap<number, number> {
+    return this.#opened.handoffs.vector;
+  }
+
+  /** The locks and records of unfinished transactions. */
+  get txns(): TxnView {
+    return this.#opened.txns;
+  }
+
+  get history(): Omit<
+    History,
+    'open' | 'beginEntry' | 'append' | 'endRound' | 'writeRow' | 'trim' | 'expire' | 'startAfter'
+  > {
+    return this.#opened.history;
+  }
+
+  /** The splits whose slots are still frozen here. */
+  pendingSplits(): readonly PendingSplit[] {
+    return this.#opened.splits.values();
+  }
+
+  servedSlots(): SlotRanges {
+    const { control } = this.#opened.slots;
+    if (Buffer.compare(this.#servedStates, control.state) !== 0) {
+      this.#servedStates.set(control.state);
+      this.#served = control.served();
+    }
+    return this.#served;
+  }
+
+  serves(slot: number): boolean {
+    return this.#opened.slots.control.serves(slot);
+  }
+
+  stateOf(slot: number): SlotState {
+    return this.#opened.slots.control.state[slot] as SlotState;
+  }
+
+  /** Returns the slot's current move, or 0. */
+  moveOf(slot: number): MoveId {
+    return this.#opened.slots.control.move[slot]!;
+  }
+
+  /** Returns the round of the latest freeze in the slot's current move. */
+  freezeRoundOf(slot: number): number {
+    return this.#opened.slots.control.freezeRound[slot]!;
+  }
+
+  /** Returns the highest move id seen for the slot, or 0. */
+  highestMoveOf(slot: number): MoveId {
+    return this.#opened.slots.control.highestMove[slot]!;
+  }
+
+  /** Counts the slots in a state, in constant time. */
+  countIn(state: SlotState): number {
+    return this.#opened.slots.countIn(state);
+  }
+
+  slotsInState(wanted: SlotState): SlotRanges {
+    const { slots } = this.#opened;
+    if (slots.countIn(wanted) === 0) return NO_SLOTS;
+    return slotsWhere(slots.control.state, (state) => state === wanted);
+  }
+
+  /** Returns the unowned slots that still hold records from an import that was aborted at feature level 0. */
+  slotsWithLeftovers(): SlotRanges {
+    const { leftovers } = this.#opened.slots;
+    return leftovers.size === 0 ? NO_SLOTS : slotsOf(leftovers);
+  }
+
+  /** Returns the key and byte counts of the non-empty slots, in ascending order. */
+  slotStats(ranges: SlotRanges): SlotStats[] {
+    const { slots } = this.#opened;
+    const stats: SlotStats[] = [];
+    for (const [first, last] of ranges) {
+      for (let slot = first; slot <= last; slot++) {
+        if (!slots.isEmpty(slot)) stats.push({ slot, keys: slots.keys[slot]!, bytes: slots.bytes[slot]! });
+      }
+    }
+    return stats;
+  }
+
+  slotCopies(): SlotCopy[] {
+    return slotCopies(this.#opened);
+  }
+
+  slotTotals(ranges: SlotRanges): SlotTotals {
+    return this.#opened.slots.rangeTotals(ranges);
+  }
+
+  /**
+   * True if the slots are unowned and have no records, dirty keys, tombstones or transaction decisions. A move waits
+   * for this, so a shard never retires with a decision that a participant still needs.
+   */
+  purged(ranges: SlotRanges): boolean {
+    const state = this.#opened;
+    const { slots } = state;
+    for (const [first, last] of ranges) {
+      for (let slot = first; slot <= last; slot++) {
+        if (slots.control.state[slot] !== SlotState.None || !slots.isEmpty(slot) || hasTrackedChanges(state, slot))
+          return false;
+      }
+    }
+    return !state.txns.hasDecisionsIn(ranges);
+  }
+
+  servedTotals(): { readonly keys: number; readonly bytes: number } {
+    const { slots } = this.#opened;
+    let keys = 0;
+    let bytes = 0;
+    for (const [first, last] of this.servedSlots()) {
+      for (let slot = first; slot <= last; slot++) {
+        keys += slots.keys[slot]!;
+        bytes += slots.bytes[slot]!;
+      }
+    }
+    return { keys, bytes };
+  }
+
+  // Background queries. Those that scan the engine see only rows written to it, so callers first wait for the applied
+  // index to settle.
+
+  listPage(request: ListRequest): Promise<ListPage> {
+    return listPage(this.#opened, request);
+  }
+
+  pinRecords(): Promise<PinnedRecords> {
+    return pinRecords(this.#opened);
+  }
+
+  openBackupView(): Promise<BackupView> {
+    return BackupView.open(this.#opened.engine.snapshot());
+  }
+
+  exportRecords(slots: SlotRanges, from: Buffer | null): RecordExport {
+    return new RecordExport(this.#opened, slots, from);
+  }
+
+  exportChanges(slots: SlotRanges, since: number): ChangeExport {
+    return new ChangeExport(this.#opened, slots, since);
+  }
+
+  /** The sequence number of the latest change to an exporting slot. Local to this process. */
+  get changeSequence(): number {
+    return this.#opened.dirtyKeys.sequence;
+  }
+
+  /** Counts the keys and idempotency records in `slots` that changed after `sequence`. */
+  changesAfter(slots: SlotRanges, sequence: number): number {
+    return this.#opened.dirtyKeys.countAfter(slots, sequence);
+  }
+
+  nextForgetCommand(limit: number): ForgetCommand | null {
+    return nextForgetCommand(this.#opened, limit);
+  }
+
+  /** The rows that this replica still has to delete. Not replicated. */
+  get unowned(): Pick<UnownedRows, 'marked' | 'bytes' | 'phase'> {
+    return this.#opened.unowned;
+  }
+
+  get sweeper(): RowSweeper {
+    return this.#sweeper;
+  }
+
+  scanForPurge(move: MoveId, slots: SlotRanges): PurgeScan {
+    return new PurgeScan(this.#opened, move, slots);
+  }
+
+  /** False if `nextExpireCommand` would find nothing. Does not read the engine. */
+  mayBeDue(nowMs: number): boolean {
+    return mayBeDue(this.#opened, nowMs);
+  }
+
+  nextExpireCommand(nowMs: number, limit: number): Promise<ExpireCommand | null> {
+    return nextExpireCommand(this.#opened, nowMs, limit);
+  }
+}

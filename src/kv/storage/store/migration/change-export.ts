@@ -1,0 +1,66 @@
+/** Reads the dirty keys and idempotency records of a set of slots on the source of a move, oldest change first. */
+import type { Work } from '../../../../raft/index.js';
+import { type SlotRanges, slotOfKey } from '../../../../shardctrl/index.js';
+import { idempotencyId } from '../../../api/format/idempotency-codec.js';
+import type { PageRecord } from '../../../api/format/page-codec.js';
+import { encodeIdempotencyRecord, encodeKeyRecord, encodeRemoval } from '../../../api/format/page-codec.js';
+import { tokenRowKey } from '../commands/idempotency.js';
+import { recordKey } from '../format/key-layout.js';
+import { SubjectKind, type TrackedChange } from '../state/change-table.js';
+import { queryRows } from '../state/row-queries.js';
+import type { StoreState } from '../state/store-state.js';
+import type { Export } from './record-export.js';
+
+const READ_AHEAD_ROWS = 32;
+
+/** Returns the current record, or a removal, of each subject that changed between `since` and the export's creation. */
+export class ChangeExport implements Export {
+  readonly #state: StoreState;
+  readonly #changes: readonly TrackedChange[];
+  /** Copied, because a subject is renumbered when it changes again. */
+  readonly #sequences: readonly number[];
+  readonly #end: number;
+  #next = 0;
+
+  /** @param since the `position` of an earlier export from this state machine, or 0 for all changes */
+  constructor(state: StoreState, slots: SlotRanges, since: number) {
+    this.#state = state;
+    this.#changes = state.dirtyKeys.after(slots, since).sort((a, b) => a.sequence - b.sequence);
+    this.#sequences = this.#changes.map(({ sequence }) => sequence);
+    this.#end = state.dirtyKeys.sequence;
+  }
+
+  /** All changes up to this sequence number have been returned or superseded. */
+  get position(): number {
+    return this.isDone ? this.#end : this.#sequences[this.#next]! - 1;
+  }
+
+  get isDone(): boolean {
+    return this.#next === this.#changes.length;
+  }
+
+  async next(size: Work): Promise<PageRecord[]> {
+    const records: PageRecord[] = [];
+    const { rows } = this.#state;
+    let bytes = 0;
+    const readAhead = (): Buffer[] => this.#changes.slice(this.#next, this.#next + READ_AHEAD_ROWS).map(rowKeyOf);
+    await queryRows(rows, () => {
+      for (; !this.isDone && records.length < size.rows && bytes < size.bytes; this.#next++) {
+        const change = this.#changes[this.#next]!;
+        const record = recordOf(change, rows.peek(rowKeyOf(change), readAhead));
+        records.push(record);
+        bytes += record.length;
+      }
+    });
+    return records;
+  }
+}
+
+const rowKeyOf = ({ kind, key, token }: TrackedChange): Buffer =>
+  kind === SubjectKind.Key ? recordKey(key) : tokenRowKey(key, token);
+
+function recordOf({ kind, key, token, revision }: TrackedChange, row: Buffer | undefined): PageRecord {
+  const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, token);
+  if (row === undefined) return encodeRemoval(key, token, revision);
+  return id === null ? encodeKeyRecord(key, row) : encodeIdempotencyRecord(id, row);
+}

@@ -1,0 +1,95 @@
+/**
+ * The `forget` command: deletes the dirty keys and tombstones of finished moves.
+ *
+ * A busy slot can leave hundreds of thousands of these rows, and deleting them at once would stall heartbeats on all
+ * replicas for seconds. The step that ends a move therefore deletes only a few, and the leader proposes the rest in
+ * batches. Leftovers are harmless, even in the slot's next move: a dirty key only causes an extra copy, and any later
+ * record of a key has a higher revision than its tombstone.
+ *
+ * Older builds deleted all rows in the final step, so a follower may hold rows that the leader cannot name. After
+ * opening its state, a leader therefore proposes one `forget` without rows, which deletes every unneeded row.
+ *
+ *   body := list(length:u16 row_key)
+ */
+import { eachSlot, SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.js';
+import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
+import { defineCommand } from '../commands/definition.js';
+import { readList, writeList } from '../format/command-fields.js';
+import { Table } from '../format/key-layout.js';
+import type { ChangeTable } from '../state/change-table.js';
+import type { StoreState } from '../state/store-state.js';
+
+export interface ForgetCommand {
+  readonly kind: 'forget';
+  /** The row keys to delete. Empty means all rows that no move needs. */
+  readonly rows: readonly Uint8Array[];
+}
+
+export const forget = defineCommand<ForgetCommand, { readonly kind: 'ok' }>({
+  kind: 'forget',
+  tag: 9,
+  results: ['ok'],
+  // Older builds skip this command and must end up with the same clock.
+  ignoresStamp: true,
+  write: (writer, { rows }) => writeList(writer, rows, (row) => writer.bytes16(row)),
+  read: (reader) => ({ rows: readList(reader, () => readRowKey(reader)) }),
+  apply(state, { rows }) {
+    if (rows.length === 0) forgetAll(state);
+    for (const bytes of rows) {
+      const row = Buffer.from(bytes);
+      const slot = row.readUInt16BE(1);
+      // A new move may have started since the leader chose the rows.
+      if (row[0] === Table.DirtyKey && !needsDirtyKeys(state, slot)) state.dirtyKeys.remove(state.rows, slot, row);
+      if (row[0] === Table.Tombstone && !needsTombstones(state, slot)) state.tombstones.remove(state.rows, slot, row);
+    }
+    return { kind: 'ok' };
+  },
+});
+
+function readRowKey(reader: ByteReader): Buffer {
+  const row = reader.bytes16('row key');
+  const inChangeTable = row.length > 3 && (row[0] === Table.DirtyKey || row[0] === Table.Tombstone);
+  if (!inChangeTable || row.readUInt16BE(1) >= SLOT_COUNT)
+    throw new DecodeError('has a row that is not a dirty key or tombstone');
+  return row;
+}
+
+function forgetAll(state: StoreState): void {
+  state.dirtyKeys.clearWhere(state.rows, (slot) => !needsDirtyKeys(state, slot));
+  state.tombstones.clearWhere(state.rows, (slot) => !needsTombstones(state, slot));
+  if (!isMigrating(state)) state.changeTablesReset = true;
+}
+
+/** Takes a few milliseconds. */
+const CLEAR_ROWS_MAX = 1_000;
+
+/** Deletes the rows of as many whole slots as fit the limit. Deterministic, because the row counts are replicated. */
+export function clearChanges({ rows }: StoreState, table: ChangeTable, slots: SlotRanges): void {
+  let budget = CLEAR_ROWS_MAX;
+  for (const slot of eachSlot(slots)) {
+    const count = table.count(slot);
+    if (count === 0 || count > budget) continue;
+    budget -= count;
+    table.clear(rows, slot);
+  }
+}
+
+/** Returns the next command to propose, with up to `limit` rows, or null if there is nothing to delete. */
+export function nextForgetCommand(state: StoreState, limit: number): ForgetCommand | null {
+  const dirtyKeys = state.dirtyKeys.rowsWhere((slot) => !needsDirtyKeys(state, slot), limit);
+  const tombstones = state.tombstones.rowsWhere((slot) => !needsTombstones(state, slot), limit - dirtyKeys.length);
+  const rows = [...dirtyKeys, ...tombstones];
+  return rows.length === 0 && (state.changeTablesReset || isMigrating(state)) ? null : { kind: 'forget', rows };
+}
+
+export const hasTrackedChanges = ({ dirtyKeys, tombstones }: StoreState, slot: number): boolean =>
+  dirtyKeys.count(slot) + tombstones.count(slot) > 0;
+
+const needsDirtyKeys = ({ slots }: StoreState, slot: number): boolean =>
+  slots.control.state[slot] === SlotState.Exporting || slots.control.state[slot] === SlotState.Frozen;
+
+const needsTombstones = ({ slots }: StoreState, slot: number): boolean =>
+  slots.control.state[slot] === SlotState.Importing;
+
+const isMigrating = ({ slots }: StoreState): boolean =>
+  slots.countIn(SlotState.Exporting) + slots.countIn(SlotState.Frozen) + slots.countIn(SlotState.Importing) > 0;

@@ -1,0 +1,116 @@
+/**
+ * The preconditions of migration commands, as pure functions of one slot's state. They implement the guards table in
+ * docs/design/migration.md and are tested against the model in test/model/move.pml.
+ *
+ * Move ids are fencing tokens: a command whose id is below the slot's `highestMove` belongs to a finished move and
+ * changes nothing. Rounds fence the cutover attempts within a move in the same way.
+ */
+import { MoveOutcome, SlotState } from '../../../../shardctrl/index.js';
+import type { SlotControl } from '../state/slot-control.js';
+import type { Verdict } from './slot-transitions.js';
+
+const { None, Own, Exporting, Frozen, Purging, Importing } = SlotState;
+
+const inMove = (control: SlotControl, slot: number, move: number): boolean => control.move[slot] === move;
+const ended = (control: SlotControl, slot: number, move: number, outcome: MoveOutcome): boolean =>
+  control.highestMove[slot] === move && control.outcome[slot] === outcome;
+/** Unlike a cutover, a split gives its slots away as it freezes them. */
+const isSplit = (control: SlotControl, slot: number, move: number): boolean =>
+  control.state[slot] === Frozen && ended(control, slot, move, MoveOutcome.Given);
+
+/** On `do`, the caller must still check for locks. An owned slot has a current move only during a recovery. */
+export function checkSplit(control: SlotControl, slot: number, move: number): Verdict {
+  if (isSplit(control, slot, move)) return 'frozen';
+  if (ended(control, slot, move, MoveOutcome.Undone)) return 'undone';
+  if (move <= control.highestMove[slot]!) return 'stale';
+  return control.state[slot] === Own && control.move[slot] === 0 ? 'do' : 'busy';
+}
+
+export function checkBeginExport(control: SlotControl, slot: number, move: number): Verdict {
+  const state = control.state[slot];
+  if ((state === Exporting || state === Frozen) && inMove(control, slot, move)) return 'ok';
+  if (ended(control, slot, move, MoveOutcome.Undone)) return 'undone';
+  if (move <= control.highestMove[slot]!) return 'stale';
+  return state === Own ? 'do' : 'busy';
+}
+
+/**
+ * `purged` means the slot holds no records. A page that arrives after `install` is `ok`: the digests matched, so its
+ * records are present.
+ */
+export function checkPage(control: SlotControl, slot: number, move: number, purged: boolean): Verdict {
+  const state = control.state[slot];
+  if (state === Importing && inMove(control, slot, move)) return 'do';
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'ok';
+  if (move <= control.highestMove[slot]!) return 'stale';
+  return state === None && purged ? 'do' : 'busy';
+}
+
+export function checkFreeze(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  const state = control.state[slot];
+  if (!inMove(control, slot, move)) return 'stale';
+  const last = control.freezeRound[slot]!;
+  if (state === Exporting) return round > last ? 'do' : 'round_over';
+  if (state !== Frozen) return 'stale';
+  if (round === last) return 'frozen';
+  return round < last ? 'round_over' : 'stale';
+}
+
+/** On `do`, the caller must still compare the digests. */
+export function checkInstall(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (control.state[slot] !== Importing || !inMove(control, slot, move)) return 'stale';
+  return round > control.fencedRound[slot]! ? 'do' : 'round_over';
+}
+
+export function checkBar(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (control.state[slot] !== Importing || !inMove(control, slot, move)) return 'stale';
+  return round > control.fencedRound[slot]! ? 'do' : 'ok';
+}
+
+export function checkThaw(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  const state = control.state[slot];
+  if (!inMove(control, slot, move) || isSplit(control, slot, move)) return 'stale';
+  const last = control.freezeRound[slot]!;
+  if (state === Frozen) {
+    if (round === last) return 'do';
+    return round < last ? 'thawed' : 'stale';
+  }
+  return state === Exporting && round <= last && round > 0 ? 'thawed' : 'stale';
+}
+
+export function checkAbortImport(control: SlotControl, slot: number, move: number): Verdict {
+  const state = control.state[slot];
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
+  if (state === Importing && inMove(control, slot, move)) return 'do';
+  if (move < control.highestMove[slot]!) return 'ended';
+  if (move === control.highestMove[slot]!) return 'stale';
+  return state === None ? 'do' : 'busy';
+}
+
+export function checkUnfreeze(control: SlotControl, slot: number, move: number): Verdict {
+  const state = control.state[slot];
+  if (isSplit(control, slot, move)) return 'frozen';
+  if ((state === Exporting || state === Frozen) && inMove(control, slot, move)) return 'do';
+  if (ended(control, slot, move, MoveOutcome.Undone)) return 'ok';
+  if (move < control.highestMove[slot]!) return 'ended';
+  if (move === control.highestMove[slot]!) return 'stale';
+  return state === Own ? 'do' : 'busy';
+}
+
+export function checkDelete(control: SlotControl, slot: number, move: number): Verdict {
+  if (control.state[slot] === Frozen && inMove(control, slot, move)) return 'do';
+  if (ended(control, slot, move, MoveOutcome.Given) || move < control.highestMove[slot]!) return 'ok';
+  return 'stale';
+}
+
+/** True if a `purge` command of `move` may delete the slot's records. */
+export function mayPurge(control: SlotControl, slot: number, move: number): boolean {
+  const state = control.state[slot];
+  return state === None || (state === Purging && inMove(control, slot, move));
+}

@@ -1,0 +1,164 @@
+/**
+ * The `page` command: imports a batch of records on the destination of a move. The first page starts the import.
+ *
+ * The higher revision wins, and a removal leaves a tombstone until the move ends. Pages can therefore arrive late,
+ * twice or out of order and still produce the same slot.
+ *
+ *   body := move:f64 slots records    -- see ../format/record-list.ts
+ */
+import {
+  containsSlot,
+  type MoveId,
+  NO_SLOTS,
+  type SlotRanges,
+  type SlotResponse,
+  SlotState,
+} from '../../../../shardctrl/index.js';
+import { DecodeError } from '../../../api/format/byte-reader.js';
+import { idempotencyExpires, idempotencyId } from '../../../api/format/idempotency-codec.js';
+import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.js';
+import { revisionOf } from '../../../api/format/record-codec.js';
+import { defineCommand } from '../commands/definition.js';
+import { tokenRowKey } from '../commands/idempotency.js';
+import { malformed, readSlots, writeSlots } from '../format/command-fields.js';
+import { idempotencyRowKey, recordKey } from '../format/key-layout.js';
+import { type RecordList, readRecords, writeRecords } from '../format/record-list.js';
+import type { Malformed } from '../format/types.js';
+import { idempotencySubject, keySubject } from '../state/change-table.js';
+import {
+  peekRecord,
+  putIdempotency,
+  putRecord,
+  readIdempotency,
+  removeIdempotency,
+  removeRecord,
+} from '../state/record-table.js';
+import type { StoreState } from '../state/store-state.js';
+import { checkPage } from './move-guards.js';
+import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlots, type Verdict } from './slot-transitions.js';
+
+export interface PageCommand extends RecordList {
+  readonly kind: 'page';
+  readonly move: MoveId;
+  /** All slots of the move, including those without a record in this page. */
+  readonly slots: SlotRanges;
+}
+
+export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
+  kind: 'page',
+  tag: 4,
+  results: SLOT_RESULTS,
+  addsData: true,
+  write(writer, { move, slots, ...list }) {
+    writeSlots(writer.f64(move), slots);
+    writeRecords(writer, list);
+  },
+  read: (reader) => ({
+    move: reader.count('move'),
+    slots: readSlots(reader),
+    ...readRecords(reader),
+  }),
+  claims: (state, command) => (verdictOf(state, command) === 'do' ? command.slots : NO_SLOTS),
+  load: (state, command, hold) => hold.add(rowsToMerge(state, command)),
+  apply(state, command) {
+    const items = itemsOf(command);
+    if (!Array.isArray(items)) return items;
+    const { move, slots } = command;
+    const verdict = verdictOf(state, command);
+    if (verdict !== 'do') return resultOf(state, move, verdict);
+    openImport(state, move, slots);
+    for (const item of items) merge(state, item);
+    return { kind: 'ok' };
+  },
+});
+
+const verdictOf = (state: StoreState, { move, slots }: PageCommand): Verdict =>
+  checkSlots(slots, (slot) => checkPage(state.slots.control, slot, move, state.slots.isEmpty(slot)));
+
+/** Validates all records up front, so that a malformed page imports nothing. */
+function decodeItems({ records, slots }: PageCommand): PageItem[] | Malformed {
+  try {
+    return records.map((record) => {
+      const item = decodePageRecord(record);
+      if (!containsSlot(slots, item.slot)) throw new DecodeError('has a page record of a slot that is not in the move');
+      return item;
+    });
+  } catch (error) {
+    return malformed(error);
+  }
+}
+
+const decodedItems = new WeakMap<PageCommand, PageItem[] | Malformed>();
+
+function itemsOf(command: PageCommand): PageItem[] | Malformed {
+  if (!decodedItems.has(command)) decodedItems.set(command, decodeItems(command));
+  return decodedItems.get(command)!;
+}
+
+/** Lists the rows that `merge` will read. */
+function rowsToMerge({ importMarks, slots }: StoreState, command: PageCommand): Buffer[] {
+  const items = itemsOf(command);
+  const isNew = importMarks.rehearse((slot) => slots.control.state[slot] === SlotState.None);
+  const rows: Buffer[] = [];
+  for (const item of Array.isArray(items) ? items : []) {
+    const row = item.kind === 'key' || item.token === '' ? recordKey(item.key) : tokenRowKey(item.key, item.token);
+    if (item.kind === 'removed' || !isNew(item.slot, row)) rows.push(row);
+  }
+  return rows;
+}
+
+function openImport(state: StoreState, move: MoveId, slots: SlotRanges): void {
+  const { control } = state.slots;
+  for (const [first, last] of slots) {
+    control.eachRun(first, last + 1, (start, end) => {
+      if (control.state[start] !== SlotState.None) return;
+      stepSlots(state, [[start, end - 1]], startMove(SlotState.Importing, move));
+      for (let slot = start; slot < end; slot++) state.importMarks.open(slot);
+    });
+  }
+}
+
+function merge(state: StoreState, item: PageItem): void {
+  switch (item.kind) {
+    case 'key':
+      return mergeKey(state, item);
+    case 'idempotency':
+      return mergeIdempotency(state, item);
+    case 'removed':
+      return mergeRemoval(state, item);
+  }
+}
+
+function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): void {
+  const { slot, key, row } = item;
+  const rowKey = recordKey(key);
+  const old = state.importMarks.isNew(slot, rowKey) ? undefined : peekRecord(state, key, rowKey);
+  const revision = revisionOf(row);
+  if (old !== undefined && revisionOf(old) >= revision) return;
+  if (state.tombstones.revisionOf(slot, keySubject(key)) >= revision) return;
+  putRecord(state, slot, key, rowKey, old, Buffer.from(row));
+}
+
+function mergeIdempotency(state: StoreState, item: Extract<PageItem, { kind: 'idempotency' }>): void {
+  const { slot, key, token, id, row } = item;
+  const old = state.importMarks.isNew(slot, idempotencyRowKey(id)) ? undefined : readIdempotency(state, id);
+  const expiresMs = idempotencyExpires(row);
+  if (old !== undefined && idempotencyExpires(old) >= expiresMs) return;
+  if (state.tombstones.revisionOf(slot, idempotencySubject(key, token)) >= expiresMs) return;
+  putIdempotency(state, slot, id, old, Buffer.from(row));
+}
+
+function mergeRemoval(state: StoreState, item: Extract<PageItem, { kind: 'removed' }>): void {
+  const { slot, key, token, revision } = item;
+  if (token === '') {
+    const rowKey = recordKey(key);
+    const old = peekRecord(state, key, rowKey);
+    if (old !== undefined && revisionOf(old) <= revision) removeRecord(state, slot, key, rowKey, old);
+    state.tombstones.record(state.rows, slot, keySubject(key), revision);
+    return;
+  }
+  const id = idempotencyId(slot, key, token);
+  const old = readIdempotency(state, id);
+  if (old !== undefined && idempotencyExpires(old) <= revision) removeIdempotency(state, slot, id, old);
+  state.tombstones.record(state.rows, slot, idempotencySubject(key, token), revision);
+}

@@ -1,0 +1,259 @@
+/**
+ * The commands that change slot ownership (see docs/design/migration.md). Each checks its guard on all of its slots
+ * first, then applies to all of them or to none.
+ *
+ *   begin_export, abort_import, unfreeze := move:f64 slots
+ *   delete            := move:f64 slots [install:position]
+ *   freeze, bar, thaw := move:f64 round:f64 slots
+ *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 [freeze:position list(position)]
+ *   init              := slots
+ */
+import {
+  eachSlot,
+  type MoveId,
+  MoveOutcome,
+  type SlotCommand,
+  type SlotRanges,
+  type SlotResponse,
+  SlotState,
+} from '../../../../shardctrl/index.js';
+import { DecodeError } from '../../../api/format/byte-reader.js';
+import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.js';
+import {
+  POSITION_BYTES,
+  readList,
+  readPosition,
+  readSlots,
+  writeList,
+  writePosition,
+  writeSlots,
+} from '../format/command-fields.js';
+import { splitKey } from '../format/key-layout.js';
+import type { SlotControl } from '../state/slot-control.js';
+import type { StoreState } from '../state/store-state.js';
+import { clearChanges } from './forget-command.js';
+import * as guards from './move-guards.js';
+import {
+  checkSlots,
+  disownSlots,
+  endPurge,
+  recordArrival,
+  recordFreeze,
+  resultOf,
+  SLOT_RESULTS,
+  startMove,
+  stepSlots,
+  type Verdict,
+} from './slot-transitions.js';
+
+type Step<Kind> = Extract<SlotCommand, { kind: Kind }>;
+
+interface StepSpec<Command extends SlotCommand>
+  extends Pick<CommandDefinition<Command, SlotResponse>, 'kind' | 'tag' | 'apply'> {
+  readonly codec: BodyCodec<Command>;
+  guard(control: SlotControl, slot: number, move: MoveId, round: number): Verdict;
+}
+
+/** Defines a migration step whose `apply` runs only if `guard` allows it on every slot. */
+function defineStep<Command extends SlotCommand>(spec: StepSpec<Command>): CommandDefinition<Command, SlotResponse> {
+  return defineCommand<Command, SlotResponse>({
+    kind: spec.kind,
+    tag: spec.tag,
+    results: SLOT_RESULTS,
+    ...spec.codec,
+    apply(state, command, index) {
+      const round = 'round' in command ? command.round : 0;
+      const verdict = checkSlots(command.slots, (slot) => spec.guard(state.slots.control, slot, command.move, round));
+      return verdict === 'do' ? spec.apply(state, command, index) : resultOf(state, command.move, verdict);
+    },
+  });
+}
+
+export const MOVE_CODEC: BodyCodec<{ move: MoveId; slots: SlotRanges }> = {
+  write: (writer, { move, slots }) => writeSlots(writer.f64(move), slots),
+  read: (reader) => ({ move: reader.count('move'), slots: readSlots(reader) }),
+};
+
+const ROUND_CODEC: BodyCodec<{ move: MoveId; round: number; slots: SlotRanges }> = {
+  write: (writer, { move, round, slots }) => writeSlots(writer.f64(move).f64(round), slots),
+  read: (reader) => ({ move: reader.count('move'), round: reader.count('round'), slots: readSlots(reader) }),
+};
+
+/** Half the safe integer range, so that an installed revision cannot exhaust the counter. */
+const REVISION_MAX = 2 ** 52;
+
+/** Source: keeps serving the slots and starts tracking their changes. */
+export const beginExport = defineStep<Step<'begin_export'>>({
+  kind: 'begin_export',
+  tag: 10,
+  codec: MOVE_CODEC,
+  guard: guards.checkBeginExport,
+  apply(state, { move, slots }) {
+    clearChanges(state, state.dirtyKeys, slots);
+    state.dirtyKeys.begin(slots);
+    stepSlots(state, slots, startMove(SlotState.Exporting, move));
+    return { kind: 'ok' };
+  },
+});
+
+/** Source: stops serving the slots and returns a receipt with their digest. Locked slots do not freeze. */
+export const freeze = defineStep<Step<'freeze'>>({
+  kind: 'freeze',
+  tag: 11,
+  codec: ROUND_CODEC,
+  guard: guards.checkFreeze,
+  apply(state, { move, round, slots }, index) {
+    if (state.txns.hasLocksIn(slots)) {
+      // The round is used up: the driver concludes that it was never frozen, so a delayed repeat must not freeze it.
+      stepSlots(state, slots, { freezeRound: round });
+      return { kind: 'busy' };
+    }
+    stepSlots(state, slots, { state: SlotState.Frozen, freezeRound: round });
+    return recordFreeze(state, { move, round, slots }, index);
+  },
+});
+
+/** Destination: takes ownership if its digest equals the source's. */
+export const install = defineStep<Step<'install'>>({
+  kind: 'install',
+  tag: 12,
+  codec: {
+    write(writer, command) {
+      ROUND_CODEC.write(writer, command);
+      const digest = Buffer.from(command.digest, 'hex');
+      if (digest.length !== 16) throw new Error('invariant: a digest must have 32 hexadecimal digits');
+      writer.raw(digest).f64(command.revision).f64(command.clock_ms);
+      if (command.handoff === undefined) return;
+      writePosition(writer, command.handoff.freeze);
+      writeList(writer, command.handoff.inherited, (position) => writePosition(writer, position));
+    },
+    read(reader) {
+      const common = ROUND_CODEC.read(reader);
+      const digest = reader.raw(16, 'digest').toString('hex');
+      const revision = reader.count('revision');
+      if (revision > REVISION_MAX) throw new DecodeError('has a revision out of range');
+      const fields = { ...common, digest, revision, clock_ms: reader.count('clock') };
+      if (reader.remaining < POSITION_BYTES) return fields;
+      const freeze = readPosition(reader);
+      return { ...fields, handoff: { freeze, inherited: readList(reader, () => readPosition(reader)) } };
+    },
+  },
+  guard: guards.checkInstall,
+  apply(state, command, index) {
+    const { move, round, slots, handoff } = command;
+    const sums = state.slots.rangeTotals(slots);
+    if (sums.digest !== command.digest) return { kind: 'mismatch', sums };
+    endImport(state, slots);
+    stepSlots(state, slots, { state: SlotState.Own, outcome: MoveOutcome.Installed, move: 0 });
+    // Revisions and time must not go backwards for the moved keys.
+    state.revision = Math.max(state.revision, command.revision);
+    state.clockMs = Math.max(state.clockMs, command.clock_ms);
+    if (handoff !== undefined) recordArrival(state, handoff);
+    const { revision, clockMs } = state;
+    state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
+    return { kind: 'installed', index, sums };
+  },
+});
+
+/** Destination: fences a cutover round, so that a delayed `install` of that round fails. */
+export const bar = defineStep<Step<'bar'>>({
+  kind: 'bar',
+  tag: 13,
+  codec: ROUND_CODEC,
+  guard: guards.checkBar,
+  apply(state, { round, slots }) {
+    stepSlots(state, slots, { fencedRound: round });
+    return { kind: 'ok' };
+  },
+});
+
+/** Source: resumes serving after the destination has fenced the round. The export continues. */
+export const thaw = defineStep<Step<'thaw'>>({
+  kind: 'thaw',
+  tag: 14,
+  codec: ROUND_CODEC,
+  guard: guards.checkThaw,
+  apply(state, { slots }) {
+    stepSlots(state, slots, { state: SlotState.Exporting });
+    return { kind: 'thawed' };
+  },
+});
+
+/** Destination: aborts the move. At feature level 0, imported records stay in the totals until they are purged. */
+export const abortImport = defineStep<Step<'abort_import'>>({
+  kind: 'abort_import',
+  tag: 15,
+  codec: MOVE_CODEC,
+  guard: guards.checkAbortImport,
+  apply(state, { move, slots }) {
+    endImport(state, slots);
+    if (state.level > 0) disownSlots(state, slots, move, MoveOutcome.Aborted);
+    else stepSlots(state, slots, { state: SlotState.None, outcome: MoveOutcome.Aborted, move: 0, highestMove: move });
+    return { kind: 'aborted' };
+  },
+});
+
+/** Source: aborts the export, or fences a split that has not happened, and keeps the slots. */
+export const unfreeze = defineStep<Step<'unfreeze'>>({
+  kind: 'unfreeze',
+  tag: 16,
+  codec: MOVE_CODEC,
+  guard: guards.checkUnfreeze,
+  apply(state, { move, slots }) {
+    clearChanges(state, state.dirtyKeys, slots);
+    stepSlots(state, slots, { state: SlotState.Own, outcome: MoveOutcome.Undone, move: 0, highestMove: move });
+    return { kind: 'ok' };
+  },
+});
+
+/** Source: releases slots that the destination has installed, which allows their rows to be deleted. */
+export const deleteSlots = defineStep<Step<'delete'>>({
+  kind: 'delete',
+  tag: 17,
+  codec: {
+    write(writer, command) {
+      MOVE_CODEC.write(writer, command);
+      if (command.install !== undefined) writePosition(writer, command.install);
+    },
+    read(reader) {
+      const common = MOVE_CODEC.read(reader);
+      return reader.remaining < POSITION_BYTES ? common : { ...common, install: readPosition(reader) };
+    },
+  },
+  guard: guards.checkDelete,
+  apply(state, { move, slots, install }) {
+    if (install !== undefined) state.history.append({ kind: 'departed', slots, install });
+    state.splits.delete(state.rows, splitKey(move));
+    clearChanges(state, state.dirtyKeys, slots);
+    if (state.level > 0) {
+      disownSlots(state, slots, move, MoveOutcome.Given);
+    } else {
+      stepSlots(state, slots, { state: SlotState.Purging, outcome: MoveOutcome.Given });
+      endPurge(state, move, slots);
+    }
+    return { kind: 'ok' };
+  },
+});
+
+/** Assigns a new cluster's slots to their first owner. Idempotent, and rejected once a move has touched a slot. */
+export const init = defineCommand<{ readonly kind: 'init'; readonly slots: SlotRanges }, SlotResponse>({
+  kind: 'init',
+  tag: 6,
+  results: ['ok', 'stale'],
+  write: (writer, { slots }) => writeSlots(writer, slots),
+  read: (reader) => ({ slots: readSlots(reader) }),
+  apply(state, { slots }) {
+    const { control } = state.slots;
+    const verdict = checkSlots(slots, (slot) => {
+      if (control.highestMove[slot] !== 0) return 'stale';
+      return control.state[slot] === SlotState.None ? 'do' : 'ok';
+    });
+    if (verdict === 'do') stepSlots(state, slots, { state: SlotState.Own });
+    return { kind: verdict === 'stale' ? 'stale' : 'ok' };
+  },
+});
+
+export function endImport(state: StoreState, slots: SlotRanges): void {
+  clearChanges(state, state.tombstones, slots);
+  for (const slot of eachSlot(slots)) state.importMarks.close(slot);
+}

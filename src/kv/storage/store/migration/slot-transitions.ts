@@ -1,0 +1,126 @@
+/** Helpers for migration commands: evaluate a guard over a set of slots, build the result and change slot states. */
+import {
+  eachSlot,
+  type InstallCommand,
+  type MoveId,
+  MoveOutcome,
+  type SlotRanges,
+  type SlotResponse,
+  SlotState,
+  slotsOf,
+} from '../../../../shardctrl/index.js';
+import type { Receipt } from '../state/receipts.js';
+import type { SlotStep } from '../state/slot-table.js';
+import type { StoreState } from '../state/store-state.js';
+
+export const SLOT_RESULTS: readonly SlotResponse['kind'][] = [
+  'ok',
+  'frozen',
+  'installed',
+  'aborted',
+  'undone',
+  'thawed',
+  'ended',
+  'stale',
+  'round_over',
+  'mismatch',
+  'busy',
+];
+
+/** `do` means apply the step. Any other verdict is the command's result, and nothing changes. */
+export type Verdict = 'do' | Exclude<SlotResponse['kind'], 'mismatch'>;
+
+/** In order of precedence. */
+const REJECTIONS: readonly Verdict[] = ['stale', 'busy', 'round_over'];
+
+/**
+ * Returns the verdict for a set of slots. They normally agree, because all commands of a move name the same slots. If
+ * they disagree, the verdict is a rejection.
+ */
+export function checkSlots(slots: SlotRanges, guard: (slot: number) => Verdict): Verdict {
+  let common: Verdict | null = null;
+  for (const [first, last] of slots) {
+    for (let slot = first; slot <= last; slot++) {
+      const verdict = guard(slot);
+      common = common === null || verdict === common ? verdict : rejectionFor(common, verdict);
+    }
+  }
+  return common ?? 'stale';
+}
+
+const rejectionFor = (a: Verdict, b: Verdict): Verdict =>
+  REJECTIONS.find((kind) => kind === a || kind === b) ?? 'stale';
+
+/** Returns the result of a command that was rejected or had already been applied. */
+export function resultOf(state: StoreState, move: MoveId, verdict: Exclude<Verdict, 'do'>): SlotResponse {
+  if (verdict !== 'frozen' && verdict !== 'installed') return { kind: verdict };
+  const receipt = state.receipts.get(move);
+  if (receipt === null) throw new Error(`invariant: no receipt of move ${move}`);
+  return verdict === 'frozen' ? frozenResult(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
+}
+
+/** Stores and returns the receipt of slots that the entry at `index` has frozen. */
+export function recordFreeze(
+  state: StoreState,
+  { move, round, slots }: { readonly move: MoveId; readonly round: number; readonly slots: SlotRanges },
+  index: number,
+): SlotResponse {
+  const { revision, clockMs } = state;
+  const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };
+  state.receipts.put(state.rows, move, receipt);
+  return frozenResult(receipt);
+}
+
+/** Links slots that have arrived to the log of their source, for session tokens and watches. */
+export function recordArrival(state: StoreState, { freeze, inherited }: NonNullable<InstallCommand['handoff']>): void {
+  state.handoffs.merge(state.rows, [freeze, ...inherited]);
+  state.history.append({ kind: 'arrived', freeze });
+}
+
+const frozenResult = ({ sums, revision, clockMs, index }: Receipt): SlotResponse => ({
+  kind: 'frozen',
+  receipt: { ...sums, revision, clock_ms: clockMs, index },
+});
+
+/** Returns the step that starts an export or an import. */
+export function startMove(state: SlotState, move: MoveId): SlotStep {
+  return { state, outcome: MoveOutcome.Open, move, highestMove: move, freezeRound: 0, fencedRound: 0 };
+}
+
+export function stepSlots(state: StoreState, slots: SlotRanges, step: SlotStep): void {
+  const { control } = state.slots;
+  for (const [first, last] of slots) control.eachRun(first, last + 1, (slot, end) => stepRun(state, slot, end, step));
+}
+
+/** Changes the state of the equal slots `[slot, end)` and updates what depends on it: expiry hints and receipts. */
+function stepRun(state: StoreState, slot: number, end: number, step: SlotStep): void {
+  const { control } = state.slots;
+  const wasServed = control.serves(slot);
+  const obsoleteMove = state.slots.step(slot, step, end);
+  if (control.state[slot] !== SlotState.None && state.unowned.marked.hasAnySlot([[slot, end - 1]]))
+    throw new Error(`invariant: slot ${slot} was claimed before its unowned rows were deleted`);
+  if (!wasServed && control.serves(slot)) {
+    state.due.keys.slotServed();
+    state.due.idempotency.slotServed();
+  }
+  if (obsoleteMove !== 0) state.receipts.drop(state.rows, obsoleteMove);
+}
+
+/** Sets the slots that `move` released to `None` once they are empty. */
+export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): void {
+  const { control } = state.slots;
+  const purged = [...eachSlot(slots)].filter(
+    (slot) => control.state[slot] === SlotState.Purging && control.move[slot] === move && state.slots.isEmpty(slot),
+  );
+  stepSlots(state, slotsOf(purged), { state: SlotState.None, move: 0 });
+}
+
+/**
+ * Gives up slots, whatever their state, in time proportional to their number. Their records leave the replicated state
+ * at once, and each replica deletes the rows later (see docs/design/cleanup.md). Needs feature level 1.
+ */
+export function disownSlots(state: StoreState, slots: SlotRanges, move: MoveId, outcome: MoveOutcome): void {
+  const { filled, bytes } = state.slots.clearTotals(slots);
+  if (filled.length > 0) state.unowned.markSlots(filled, bytes);
+  stepSlots(state, slots, { state: SlotState.None, outcome, move: 0, highestMove: move });
+}

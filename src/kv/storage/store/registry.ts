@@ -1,0 +1,104 @@
+/** Lists every command that a shard's log can contain. Encoding, dispatch and the union types derive from this list. */
+
+import type { WriteCommand, WriteResult } from '../../api/keys.js';
+import type { CommandDefinition } from './commands/definition.js';
+import { deleteKey } from './commands/delete.js';
+import { expire } from './commands/expire.js';
+import { incr } from './commands/incr.js';
+import { put } from './commands/put.js';
+import { setLevel } from './commands/set-level.js';
+import { touch } from './commands/touch.js';
+import { trim } from './commands/trim.js';
+import type { Malformed } from './format/types.js';
+import { forget } from './migration/forget-command.js';
+import { page } from './migration/page-command.js';
+import { purge } from './migration/purge-command.js';
+import { restoreCancel, restoreClose, restoreOpen } from './migration/restore-commands.js';
+import {
+  abortImport,
+  bar,
+  beginExport,
+  deleteSlots,
+  freeze,
+  init,
+  install,
+  thaw,
+  unfreeze,
+} from './migration/slot-commands.js';
+import { split } from './migration/split-command.js';
+import { fenceMoves, reassign } from './recovery/recovery-commands.js';
+import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.js';
+import { txnFinish, txnPrepare } from './txn/participant-commands.js';
+import { txn } from './txn/txn-command.js';
+import { mark } from './verify/mark-command.js';
+
+/** In order of tag. Tag 5 is retired. */
+const COMMANDS = [
+  put,
+  deleteKey,
+  expire,
+  page,
+  init,
+  mark,
+  purge,
+  forget,
+  beginExport,
+  freeze,
+  install,
+  bar,
+  thaw,
+  abortImport,
+  unfreeze,
+  deleteSlots,
+  setLevel,
+  incr,
+  touch,
+  txn,
+  txnBegin,
+  txnPrepare,
+  txnDecide,
+  txnResolve,
+  txnFinish,
+  txnForget,
+  trim,
+  restoreClose,
+  restoreOpen,
+  restoreCancel,
+  fenceMoves,
+  reassign,
+  split,
+] as const;
+
+type Registered = (typeof COMMANDS)[number];
+export type KvCommand = ReturnType<Registered['decode']>;
+export type KvResult = ReturnType<Registered['apply']> | Malformed;
+export type AnyDefinition = CommandDefinition<KvCommand, KvResult>;
+
+const byTag: (AnyDefinition | undefined)[] = [];
+// Two maps, because the commands that delete a key and that delete slots both have the kind `delete`.
+const writes = new Map<string, AnyDefinition>();
+const internal = new Map<string, AnyDefinition>();
+for (const definition of COMMANDS) {
+  const { tag, kind } = definition;
+  const byKind = definition.isWrite ? writes : internal;
+  if (byTag[tag] !== undefined || byKind.has(kind)) throw new Error(`invariant: duplicate command ${kind}, tag ${tag}`);
+  byTag[tag] = definition;
+  byKind.set(kind, definition);
+}
+
+export const RESULT_KINDS: ReadonlySet<unknown> = new Set(COMMANDS.flatMap(({ results }) => results));
+const WRITE_RESULT_KINDS: ReadonlySet<string> = new Set([...writes.values()].flatMap(({ results }) => results));
+
+export const isWrite = (command: KvCommand): command is WriteCommand => 'key' in command;
+
+/** True for the result of a write that was evaluated against its key, as opposed to rejected beforehand. */
+export const isWriteResult = (result: KvResult): result is WriteResult =>
+  result.kind !== 'conflict' &&
+  result.kind !== 'not_serving' &&
+  result.kind !== 'blocked' &&
+  WRITE_RESULT_KINDS.has(result.kind);
+
+export const definitionOf = (command: KvCommand): AnyDefinition =>
+  (isWrite(command) ? writes : internal).get(command.kind)!;
+
+export const definitionOfTag = (tag: number): AnyDefinition | undefined => byTag[tag];

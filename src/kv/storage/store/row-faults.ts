@@ -1,0 +1,66 @@
+/**
+ * Verifies the checksum of any row, so that a snapshot's sender detects corruption instead of spreading it. Index rows
+ * have no checksum; they are compared with their record when used.
+ */
+
+import { CorruptStateError } from '../../api/format/corrupt-state-error.js';
+import { idempotencyFault } from '../../api/format/idempotency-codec.js';
+import { recordFault } from '../../api/format/record-codec.js';
+import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.js';
+import { changeRowFault } from './state/change-table.js';
+import { decodeHandoffs } from './state/handoffs.js';
+import { readHistoryRow } from './state/history.js';
+import { decodeRow } from './state/memory-table.js';
+import { SPLIT_ROW } from './state/pending-splits.js';
+import { decodeReceipt } from './state/receipts.js';
+import { servedInBlock } from './state/slot-control.js';
+import { decodeMeta } from './state/store-state.js';
+import { totalsFault } from './state/totals-table.js';
+import { PREPARED_ROW, RECORD_ROW } from './state/txn-table.js';
+import { decodeMarker } from './state/unowned-rows.js';
+
+/** Describes the corruption in a row, or returns null if it is intact. */
+export function rowFault(key: Buffer, value: Buffer): string | null {
+  switch (key[0]) {
+    case Table.Meta:
+      return faultThrownBy(() => decodeMeta(value));
+    case Table.Control:
+      return servedInBlock(key[1]!, value, () => {});
+    case Table.Totals:
+    case Table.TotalsJournal:
+      return totalsFault(key, value);
+    case Table.Receipt:
+      return faultThrownBy(() => decodeReceipt(key, value));
+    case Table.Split:
+      return faultThrownBy(() => decodeRow(SPLIT_ROW, key, value));
+    case Table.Handoffs:
+      return faultThrownBy(() => decodeHandoffs(value));
+    case Table.Unowned:
+      return faultThrownBy(() => decodeMarker(value));
+    case Table.TxnPrepared:
+      return faultThrownBy(() => decodeRow(PREPARED_ROW, key, value));
+    case Table.TxnRecord:
+      return faultThrownBy(() => decodeRow(RECORD_ROW, key, value));
+    case Table.Record:
+      return recordFault(keyOfRecord(key), value);
+    case Table.Idempotency:
+      return idempotencyFault(idOfIdempotencyRow(key), value);
+    case Table.DirtyKey:
+    case Table.Tombstone:
+      return changeRowFault(key, value);
+    case Table.History:
+      return faultThrownBy(() => readHistoryRow(key, value));
+    default:
+      return null;
+  }
+}
+
+function faultThrownBy(decode: () => unknown): string | null {
+  try {
+    decode();
+    return null;
+  } catch (error) {
+    if (error instanceof CorruptStateError) return error.message;
+    throw error;
+  }
+}

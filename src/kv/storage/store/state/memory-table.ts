@@ -1,0 +1,92 @@
+/** A small table of checked rows that are all held in memory in decoded form, and count towards the state hash. */
+import type { StateRows } from '../../../../raft/index.js';
+import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
+import type { ByteWriter } from '../../../api/format/byte-writer.js';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
+import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
+import type { Table } from '../format/key-layout.js';
+import { type RowReader, tableRows } from './slot-table.js';
+
+const HASH_SEED = 0x3c6ef372;
+
+export interface RowFormat<T> {
+  readonly table: Table;
+  /** Names a row in error messages, such as "a receipt". */
+  readonly name: string;
+  write(writer: ByteWriter, value: T): void;
+  read(reader: ByteReader): T;
+}
+
+export class MemoryTable<T> {
+  readonly #format: RowFormat<T>;
+  readonly #hash: Uint32Array;
+  readonly #entries = new Map<string, { readonly value: T; readonly row: Buffer }>();
+  #bytes = 0;
+
+  /** The hashes of all rows are summed into `hash`. */
+  constructor(format: RowFormat<T>, hash: Uint32Array) {
+    this.#format = format;
+    this.#hash = hash;
+  }
+
+  /** Rejects with `CorruptStateError`. */
+  async open(engine: RowReader): Promise<void> {
+    for (const { key, value } of await tableRows(engine, this.#format.table)) this.#add(key, value);
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The order differs between replicas. */
+  values(): T[] {
+    return Array.from(this.#entries.values(), ({ value }) => value);
+  }
+
+  get(key: Buffer): T | undefined {
+    return this.#entries.get(key.toString('latin1'))?.value;
+  }
+
+  /** Returns the stored copy, which shares no memory with `value`. */
+  put(rows: StateRows, key: Buffer, value: T): T {
+    this.delete(rows, key);
+    const row = writeCheckedRow(key, (writer) => this.#format.write(writer, value));
+    rows.put(key, row);
+    return this.#add(key, row);
+  }
+
+  delete(rows: StateRows, key: Buffer): void {
+    const name = key.toString('latin1');
+    const row = this.#entries.get(name)?.row;
+    if (row === undefined) return;
+    this.#entries.delete(name);
+    this.#bytes -= row.length;
+    hashPair(HASH_SEED, key, row);
+    subtractHash(this.#hash, 0);
+    rows.delete(key);
+  }
+
+  #add(key: Buffer, row: Buffer): T {
+    const value = decodeRow(this.#format, key, row);
+    this.#entries.set(key.toString('latin1'), { value, row });
+    this.#bytes += row.length;
+    hashPair(HASH_SEED, key, row);
+    addHash(this.#hash, 0);
+    return value;
+  }
+}
+
+/** Throws `CorruptStateError`. */
+export function decodeRow<T>(format: RowFormat<T>, key: Buffer, row: Buffer): T {
+  const { name } = format;
+  try {
+    const reader = readCheckedRow(key, row, name);
+    const value = format.read(reader);
+    reader.end();
+    return value;
+  } catch (error) {
+    if (error instanceof DecodeError) throw new CorruptStateError(`${name} ${error.message}`);
+    throw error;
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * Stores the results of `freeze` and `install`, so that a repeated command returns the same result. A receipt is
+ * dropped when its move is no longer any slot's `highestMove`.
+ *
+ *   row := version:u8=1 crc:u32 kind:u8 round:f64 index:f64 revision:f64 clock_ms:f64
+ *          keys:f64 bytes:f64 idempotency:f64 digest:16
+ */
+import type { StateRows } from '../../../../raft/index.js';
+import type { MoveId, SlotTotals } from '../../../../shardctrl/index.js';
+import { receiptKey, Table } from '../format/key-layout.js';
+import { decodeRow, MemoryTable, type RowFormat } from './memory-table.js';
+import type { RowReader } from './slot-table.js';
+
+export interface Receipt {
+  readonly kind: 'freeze' | 'install';
+  readonly round: number;
+  /** The log index of the command. */
+  readonly index: number;
+  /** The shard's revision and clock at that index. */
+  readonly revision: number;
+  readonly clockMs: number;
+  readonly sums: SlotTotals;
+}
+
+const RECEIPT_ROW: RowFormat<Receipt> = {
+  table: Table.Receipt,
+  name: 'a receipt',
+  write(writer, { kind, round, index, revision, clockMs, sums }) {
+    writer.u8(kind === 'freeze' ? 1 : 2);
+    writer.f64(round).f64(index).f64(revision).f64(clockMs);
+    writer.f64(sums.keys).f64(sums.bytes).f64(sums.idempotencyRecords).raw(Buffer.from(sums.digest, 'hex'));
+  },
+  read(reader) {
+    const kind = reader.u8('kind') === 1 ? 'freeze' : 'install';
+    const round = reader.count('round');
+    const index = reader.count('index');
+    const revision = reader.count('revision');
+    const clockMs = reader.count('clock');
+    const keys = reader.count('keys');
+    const bytes = reader.count('bytes');
+    const idempotencyRecords = reader.count('idempotency records');
+    const digest = reader.raw(16, 'digest').toString('hex');
+    return { kind, round, index, revision, clockMs, sums: { keys, bytes, digest, idempotencyRecords } };
+  },
+};
+
+export class Receipts {
+  readonly #table: MemoryTable<Receipt>;
+
+  /** The hashes of all rows are summed into `hash`. */
+  constructor(hash: Uint32Array) {
+    this.#table = new MemoryTable(RECEIPT_ROW, hash);
+  }
+
+  open(engine: RowReader): Promise<void> {
+    return this.#table.open(engine);
+  }
+
+  get(move: MoveId): Receipt | null {
+    return this.#table.get(receiptKey(move)) ?? null;
+  }
+
+  put(rows: StateRows, move: MoveId, receipt: Receipt): void {
+    this.#table.put(rows, receiptKey(move), receipt);
+  }
+
+  drop(rows: StateRows, move: MoveId): void {
+    this.#table.delete(rows, receiptKey(move));
+  }
+}
+
+/** Throws `CorruptStateError`. */
+export const decodeReceipt = (key: Buffer, row: Buffer): Receipt => decodeRow(RECEIPT_ROW, key, row);

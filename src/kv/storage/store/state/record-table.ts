@@ -1,0 +1,125 @@
+/**
+ * Reads, writes and removes records and idempotency records, keeping the slot index, expiry indexes and slot totals
+ * consistent with them. A parameter `old` is the row currently stored.
+ */
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../../../api/format/idempotency-codec.js';
+import { expiresOf, hashRecord, headFault, revisionOf } from '../../../api/format/record-codec.js';
+import {
+  encodeKeyExpiry,
+  idempotencyExpiryKey,
+  idempotencyRowKey,
+  keyExpiryKey,
+  slotIndexKey,
+} from '../format/key-layout.js';
+import type { StoreState } from './store-state.js';
+
+const EMPTY = Buffer.alloc(0);
+const PADDING = Buffer.alloc(1);
+const READ_BYTES = 1024 * 1024;
+const LARGE_RECORDS_PER_READ = 32;
+
+/**
+ * Returns how many records to fetch at once from slots holding `bytes` in total. The average size is no guide to memory
+ * use, because a few large values may be adjacent among many small ones.
+ */
+export const recordsPerRead = (bytes: number): number =>
+  bytes <= READ_BYTES ? Number.POSITIVE_INFINITY : LARGE_RECORDS_PER_READ;
+
+/**
+ * The value of an index row whose key says everything. The LevelDB binding leaks 32 bytes for each empty value that it
+ * writes (`DisposeSliceBuffer` in classic-level 3.0.0), but version 0.1.0 would report any other as corrupt.
+ */
+const indexValue = ({ level }: StoreState): Buffer => (level === 0 ? EMPTY : PADDING);
+
+/** Reads a record and verifies its header. Throws `CorruptStateError`. */
+export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
+  return checked(key, state.rows.get(rowKey));
+}
+
+/** Like `readRecord`, but does not fill the row cache. For bulk operations. */
+export function peekRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
+  return checked(key, state.rows.peek(rowKey));
+}
+
+function checked(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {
+  if (row === undefined) return undefined;
+  const fault = headFault(key, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  return row;
+}
+
+/** True if the record has expired by `clockMs`. */
+export function isDue(clockMs: number, row: Buffer): boolean {
+  const expiresMs = expiresOf(row);
+  return expiresMs !== 0 && expiresMs <= clockMs;
+}
+
+export function putRecord(
+  state: StoreState,
+  slot: number,
+  key: Uint8Array,
+  rowKey: Buffer,
+  old: Buffer | undefined,
+  row: Buffer,
+): void {
+  const { rows, slots } = state;
+  const expiresMs = expiresOf(row);
+  if (old === undefined) {
+    rows.put(slotIndexKey(slot, key), indexValue(state));
+  } else {
+    const beforeMs = expiresOf(old);
+    if (beforeMs !== 0 && beforeMs !== expiresMs) rows.delete(keyExpiryKey(beforeMs, key));
+    hashRecord(key, old);
+    slots.subtract(slot, key.length + old.length, true);
+  }
+  rows.put(rowKey, row);
+  if (expiresMs !== 0) {
+    rows.put(keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
+    state.due.keys.rowAdded(expiresMs);
+  }
+  hashRecord(key, row);
+  slots.add(slot, key.length + row.length, true);
+}
+
+export function removeRecord(state: StoreState, slot: number, key: Uint8Array, rowKey: Buffer, old: Buffer): void {
+  const { rows, slots } = state;
+  rows.delete(rowKey);
+  rows.delete(slotIndexKey(slot, key));
+  const expiresMs = expiresOf(old);
+  if (expiresMs !== 0) rows.delete(keyExpiryKey(expiresMs, key));
+  hashRecord(key, old);
+  slots.subtract(slot, key.length + old.length, true);
+}
+
+/** Reads and verifies an idempotency record. Throws `CorruptStateError`. */
+export function readIdempotency(state: StoreState, id: Uint8Array): Buffer | undefined {
+  const row = state.rows.get(idempotencyRowKey(id));
+  if (row === undefined) return undefined;
+  const fault = idempotencyFault(id, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  return row;
+}
+
+export function putIdempotency(
+  state: StoreState,
+  slot: number,
+  id: Uint8Array,
+  old: Buffer | undefined,
+  row: Buffer,
+): void {
+  if (old !== undefined) removeIdempotency(state, slot, id, old);
+  const expiresMs = idempotencyExpires(row);
+  state.rows.put(idempotencyRowKey(id), row);
+  state.rows.put(idempotencyExpiryKey(expiresMs, id), indexValue(state));
+  state.due.idempotency.rowAdded(expiresMs);
+  hashIdempotency(id, row);
+  state.slots.add(slot, id.length + row.length, false);
+}
+
+export function removeIdempotency(state: StoreState, slot: number, id: Uint8Array, old: Buffer): void {
+  state.rows.delete(idempotencyRowKey(id));
+  state.rows.delete(idempotencyExpiryKey(idempotencyExpires(old), id));
+  hashIdempotency(id, old);
+  state.slots.subtract(slot, id.length + old.length, false);
+}

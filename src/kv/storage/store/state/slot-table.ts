@@ -1,0 +1,224 @@
+/**
+ * Combines each slot's migration state (`SlotControl`) with its record totals (`TotalsTable`). Both are flat arrays in
+ * memory, and changes are written once per engine batch.
+ */
+import type { StateEngine, StateRows } from '../../../../raft/index.js';
+import {
+  type MoveId,
+  type MoveOutcome,
+  SLOT_COUNT,
+  type SlotRanges,
+  SlotState,
+  type SlotTotals,
+} from '../../../../shardctrl/index.js';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { addHash, addSum, digestText, subtractHash, subtractSum } from '../../../api/format/digest.js';
+import { controlKey, Table, tableStart } from '../format/key-layout.js';
+import { type RecordTotals, totalsOf } from '../format/slot-totals.js';
+import { DirtySlots } from './dirty-slots.js';
+import { blockOf, FIELDS, SlotControl } from './slot-control.js';
+import { hashSlot, isBlank } from './slot-hash.js';
+import { type JournalSize, TotalsTable } from './totals-table.js';
+
+/** The fields of a slot that a migration step changes. */
+export interface SlotStep {
+  readonly state?: SlotState;
+  readonly outcome?: MoveOutcome;
+  readonly move?: MoveId;
+  readonly highestMove?: MoveId;
+  readonly freezeRound?: number;
+  readonly fencedRound?: number;
+}
+
+export class SlotTable {
+  readonly control: SlotControl = new SlotControl();
+  readonly #totals: TotalsTable;
+  readonly keys: Float64Array;
+  readonly bytes: Float64Array;
+  readonly idempotency: Float64Array;
+  /** Four 32-bit words per slot, least significant first. */
+  readonly digest: Uint32Array;
+  readonly #dirtyBlocks = new Set<number>();
+  readonly #dirtyHashes = new DirtySlots();
+  /** Set by `open`, which leaves it to `stateHash` to find the slots to hash. */
+  #isUnhashed = false;
+  readonly #hashes = new Uint32Array(SLOT_COUNT * 4);
+  readonly #hash = new Uint32Array(4);
+  /** Unowned slots that still hold records from an aborted import. Maintained incrementally because it is polled. */
+  readonly leftovers: Set<number> = new Set();
+  readonly #slotsInState = new Int32Array(6);
+  /** The number of slots that have each move as their `highestMove`. */
+  readonly #moveRefCounts = new Map<MoveId, number>();
+
+  constructor(journal?: JournalSize) {
+    this.#totals = new TotalsTable(journal);
+    this.keys = this.#totals.keys;
+    this.bytes = this.#totals.bytes;
+    this.idempotency = this.#totals.idempotency;
+    this.digest = this.#totals.digest;
+    this.#slotsInState[SlotState.None] = SLOT_COUNT;
+    this.#moveRefCounts.set(0, SLOT_COUNT);
+  }
+
+  /** Loads the table. Rejects with `CorruptStateError`. */
+  async open(engine: RowReader): Promise<void> {
+    const [control, blocks, journal] = await Promise.all([
+      tableRows(engine, Table.Control),
+      tableRows(engine, Table.Totals),
+      tableRows(engine, Table.TotalsJournal),
+    ]);
+    for (const { key, value } of control) {
+      const fault = this.control.decodeBlock(key[1]!, value);
+      if (fault !== null) throw new CorruptStateError(`${fault} (block ${key[1]})`);
+    }
+    this.#totals.open(blocks, journal);
+    this.#slotsInState.fill(0);
+    this.#moveRefCounts.clear();
+    this.control.eachRun(0, SLOT_COUNT, (first, end) => this.#countRun(first, end, 1));
+    this.#isUnhashed = true;
+  }
+
+  /** Adds a record to the totals. Its hash must be in `hash` (see digest.ts). */
+  add(slot: number, bytes: number, isKey: boolean): void {
+    addHash(this.digest, slot);
+    this.#count(slot, bytes, isKey, 1);
+  }
+
+  /** Subtracts a record from the totals. Its hash must be in `hash`. */
+  subtract(slot: number, bytes: number, isKey: boolean): void {
+    subtractHash(this.digest, slot);
+    this.#count(slot, -bytes, isKey, -1);
+  }
+
+  #count(slot: number, bytes: number, isKey: boolean, delta: 1 | -1): void {
+    const counts = isKey ? this.keys : this.idempotency;
+    counts[slot] = counts[slot]! + delta;
+    this.bytes[slot] = this.bytes[slot]! + bytes;
+    if (counts[slot]! < 0 || this.bytes[slot]! < 0)
+      throw new CorruptStateError(`totals of slot ${slot} fell below zero`);
+    this.#changed(slot);
+  }
+
+  #changed(slot: number): void {
+    if (this.control.state[slot] === SlotState.None) this.#updateLeftovers(slot);
+    this.#totals.changed(slot);
+    this.#dirtyHashes.add(slot);
+  }
+
+  /** Adds a run of equal slots to what is derived from `control`, or subtracts it. */
+  #countRun(first: number, end: number, sign: 1 | -1): void {
+    const state = this.control.state[first]!;
+    const move = this.control.highestMove[first]!;
+    const delta = sign * (end - first);
+    this.#slotsInState[state]! += delta;
+    const uses = (this.#moveRefCounts.get(move) ?? 0) + delta;
+    if (uses > 0) this.#moveRefCounts.set(move, uses);
+    else this.#moveRefCounts.delete(move);
+    if (state !== SlotState.None) return;
+    for (const slot of this.#totals.filledIn(first, end)) {
+      if (sign > 0) this.leftovers.add(slot);
+      else this.leftovers.delete(slot);
+    }
+  }
+
+  #updateLeftovers(slot: number): void {
+    if (this.control.state[slot] === SlotState.None && !this.isEmpty(slot)) this.leftovers.add(slot);
+    else this.leftovers.delete(slot);
+  }
+
+  countIn(state: SlotState): number {
+    return this.#slotsInState[state]!;
+  }
+
+  isEmpty(slot: number): boolean {
+    return this.#totals.isEmpty(slot);
+  }
+
+  /**
+   * Applies a step to the slots `[first, end)`, which must be one run of `SlotControl.eachRun`. Returns the move that
+   * thereby stopped being any slot's `highestMove`, or 0.
+   */
+  step(first: number, step: SlotStep, end: number = first + 1): MoveId {
+    const before = this.control.highestMove[first]!;
+    if ((step.highestMove ?? before) < before)
+      throw new Error(`invariant: the highest move of slot ${first} fell from ${before} to ${step.highestMove}`);
+    this.#countRun(first, end, -1);
+    for (const name of FIELDS) if (step[name] !== undefined) this.control[name].fill(step[name], first, end);
+    this.#countRun(first, end, 1);
+    this.#dirtyBlocks.add(blockOf(first));
+    for (let slot = first; slot < end; slot++) this.#dirtyHashes.add(slot);
+    return this.#moveRefCounts.has(before) ? 0 : before;
+  }
+
+  /** Returns a copy of the slot's totals. */
+  totalsOf(slot: number): RecordTotals {
+    const { keys, bytes, idempotency, digest } = this;
+    return {
+      keys: keys[slot]!,
+      bytes: bytes[slot]!,
+      idempotency: idempotency[slot]!,
+      digest: digest.slice(slot * 4, slot * 4 + 4),
+    };
+  }
+
+  hasDigest(slot: number, digest: Uint32Array): boolean {
+    for (let i = 0; i < 4; i++) if (this.digest[slot * 4 + i] !== digest[i]) return false;
+    return true;
+  }
+
+  setTotals(slot: number, { keys, bytes, idempotency, digest }: RecordTotals): void {
+    this.keys[slot] = keys;
+    this.bytes[slot] = bytes;
+    this.idempotency[slot] = idempotency;
+    this.digest.set(digest, slot * 4);
+    this.#changed(slot);
+  }
+
+  /** Zeroes the totals of `slots`. Returns those that had records, and the size of these. */
+  clearTotals(slots: SlotRanges): { readonly filled: number[]; readonly bytes: number } {
+    const filled = slots.flatMap(([first, last]) => this.#totals.filledIn(first, last + 1));
+    const bytes = filled.reduce((sum, slot) => sum + this.bytes[slot]!, 0);
+    for (const [first, last] of slots) this.#totals.zero(first, last + 1);
+    for (const slot of filled) this.#changed(slot);
+    return { filled, bytes };
+  }
+
+  /** Writes the totals without a journal, the form that is fastest to open. */
+  writeMergedTotals(rows: StateRows): void {
+    this.#totals.mergeJournal(rows);
+  }
+
+  rangeTotals(slots: SlotRanges): SlotTotals {
+    return totalsOf(this, slots);
+  }
+
+  /** Writes the rows of all slots that changed since the last call. */
+  write(rows: StateRows): void {
+    this.#totals.write(rows);
+    for (const block of this.#dirtyBlocks) rows.put(controlKey(block), this.control.encodeBlock(block));
+    // V8 allocates a new table in the old generation even when it clears an empty set.
+    if (this.#dirtyBlocks.size > 0) this.#dirtyBlocks.clear();
+  }
+
+  /** Returns the hash of all slots, rehashing only those that changed since the last call. */
+  stateHash(): string {
+    if (this.#isUnhashed) {
+      for (let slot = 0; slot < SLOT_COUNT; slot++)
+        if (!isBlank(this.control, this.#totals, slot)) this.#dirtyHashes.add(slot);
+      this.#isUnhashed = false;
+    }
+    for (const slot of this.#dirtyHashes.list) {
+      subtractSum(this.#hash, this.#hashes, slot);
+      hashSlot(this.control, this.#totals, slot, this.#hashes);
+      addSum(this.#hash, this.#hashes, slot);
+    }
+    this.#dirtyHashes.clear();
+    return digestText(this.#hash);
+  }
+}
+
+/** An engine or an engine snapshot. */
+export type RowReader = Pick<StateEngine, 'range'>;
+
+export const tableRows = (engine: RowReader, table: number): ReturnType<StateEngine['range']> =>
+  engine.range({ gte: tableStart(table), lt: tableStart(table + 1) });

@@ -1,0 +1,177 @@
+/**
+ * The state that commands operate on: rows, slot tables, the revision counter and the clock. The in-memory part equals
+ * the stored rows plus the changes of the current engine batch.
+ *
+ *   meta row := version:u8=1 crc:u32 layout:u8 ever_owned:u8 revision:f64 clock_ms:f64 [level:u8]
+ *
+ * At feature level 0, the level is left out of the meta row and the state hash.
+ */
+
+import { type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
+import { NEWEST_LEVEL, SlotState } from '../../../../shardctrl/index.js';
+import { crc32cOf } from '../../../api/format/checksum.js';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { digestText } from '../../../api/format/digest.js';
+import { LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
+import type { NotServing } from '../format/types.js';
+import { ChangeTable } from './change-table.js';
+import { DueHint } from './due-hint.js';
+import { Handoffs } from './handoffs.js';
+import { History } from './history.js';
+import { ImportHighWaterMarks } from './import-high-water-marks.js';
+import { MemoryTable } from './memory-table.js';
+import { type PendingSplit, SPLIT_ROW } from './pending-splits.js';
+import { Receipts } from './receipts.js';
+import { SlotTable } from './slot-table.js';
+import type { JournalSize } from './totals-table.js';
+import { TxnTable } from './txn-table.js';
+import { UnownedRows } from './unowned-rows.js';
+
+const FORMAT = 1;
+const LEVEL_AT = 23;
+
+export class StoreState {
+  readonly engine: StateEngine;
+  readonly rows: StateRows;
+  readonly slots: SlotTable;
+  /** Keys that changed while their slot was exporting. */
+  readonly dirtyKeys: ChangeTable;
+  /** Keys that were removed while their slot was importing. */
+  readonly tombstones: ChangeTable;
+  /** True once a `forget` without rows has made the change tables equal on all replicas. Not replicated. */
+  changeTablesReset = false;
+  readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
+  readonly receipts: Receipts;
+  readonly splits: MemoryTable<PendingSplit>;
+  readonly txns: TxnTable;
+  readonly handoffs: Handoffs;
+  readonly history: History;
+  /** Not replicated. */
+  readonly unowned: UnownedRows;
+  /** The highest revision of a change to any key. */
+  revision = 0;
+  /** The highest timestamp applied, in Unix time. */
+  clockMs = 0;
+  /** The feature level that the shard has logged. Commands branch on this, never on the build. */
+  level = 0;
+  readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
+  onMark: ((token: string, index: number) => void) | undefined;
+  readonly #migrationHash = new Uint32Array(4);
+  #writtenMeta: Buffer | null = null;
+
+  constructor(engine: StateEngine, rows: StateRows, journal?: JournalSize) {
+    this.engine = engine;
+    this.slots = new SlotTable(journal);
+    this.rows = rows;
+    this.history = new History(rows);
+    this.unowned = new UnownedRows(rows);
+    this.dirtyKeys = new ChangeTable(Table.DirtyKey, this.#migrationHash);
+    this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
+    this.txns = new TxnTable(this.#migrationHash);
+    this.receipts = new Receipts(this.#migrationHash);
+    this.splits = new MemoryTable(SPLIT_ROW, this.#migrationHash);
+    this.handoffs = new Handoffs(this.#migrationHash);
+  }
+
+  /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
+  static async open(engine: StateEngine, rows: StateRows, journal?: JournalSize): Promise<StoreState> {
+    const state = new StoreState(engine, rows, journal);
+    const meta = engine.get(META_KEY);
+    if (meta === undefined) {
+      const found = await engine.range({ gte: META_KEY, lt: tableStart(0xff), limit: 1 });
+      if (found.length > 0) throw new CorruptStateError('the engine has rows but no meta row');
+      return state;
+    }
+    state.#readMeta(meta);
+    // Concurrently, because the slots of a split are unavailable meanwhile.
+    const { slots, dirtyKeys, tombstones, txns, receipts, splits, handoffs } = state;
+    await Promise.all(
+      [slots, dirtyKeys, tombstones, txns, receipts, splits, handoffs].map((table) => table.open(engine)),
+    );
+    state.history.open();
+    state.unowned.open();
+    return state;
+  }
+
+  #readMeta(row: Buffer): void {
+    const meta = decodeMeta(row);
+    this.revision = meta.revision;
+    this.clockMs = meta.clockMs;
+    this.level = meta.level;
+    this.#writtenMeta = row;
+  }
+
+  /** Writes the slot states, totals, history and meta row that changed in this engine batch. */
+  endBatch(): void {
+    this.slots.write(this.rows);
+    this.history.writeRow(this.clockMs);
+    const meta = encodeMeta(this);
+    if (this.#writtenMeta?.equals(meta) === true) return;
+    this.#writtenMeta = meta;
+    this.rows.put(META_KEY, meta);
+  }
+
+  /** Returns `revision` after raising the counter to it. A transaction's revision may be below the counter. */
+  nextRevision(revision = this.revision + 1): number {
+    if (revision > Number.MAX_SAFE_INTEGER) throw new Error('invariant: the revision counter is exhausted');
+    if (revision > this.revision) this.revision = revision;
+    return revision;
+  }
+
+  exporting(slot: number): boolean {
+    return this.slots.control.state[slot] === SlotState.Exporting;
+  }
+
+  notServing(slot: number): NotServing {
+    const { control } = this.slots;
+    return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
+  }
+
+  /** Returns the hash of the dirty keys, tombstones, receipts, splits, transactions and handoff vector. */
+  migrationHash(): string {
+    return digestText(this.#migrationHash);
+  }
+
+  stateHash(): string {
+    return stateHashOf(this.slots.stateHash(), this.migrationHash(), this);
+  }
+}
+
+/** Returns `fromMs` plus `durationMs`, capped to the range that rows can store. */
+export const timeAfter = (durationMs: number, fromMs: number): number =>
+  Math.min(fromMs + durationMs, Number.MAX_SAFE_INTEGER);
+
+export const stateHashOf = (slots: string, migration: string, { revision, clockMs, level }: Meta): string =>
+  `${slots}-${migration}-${revision}-${clockMs}${level === 0 ? '' : `-${level}`}`;
+
+export interface Meta {
+  readonly revision: number;
+  readonly clockMs: number;
+  readonly level: number;
+}
+
+function encodeMeta(meta: Meta): Buffer {
+  const row = Buffer.allocUnsafe(meta.level === 0 ? LEVEL_AT : LEVEL_AT + 1);
+  row[0] = FORMAT;
+  row[5] = LAYOUT_VERSION;
+  // `ever_owned` is no longer used.
+  row[6] = 0;
+  row.writeDoubleLE(meta.revision, 7);
+  row.writeDoubleLE(meta.clockMs, 15);
+  if (meta.level > 0) row[LEVEL_AT] = meta.level;
+  row.writeUInt32LE(crc32cOf(row, 5, row.length), 1);
+  return row;
+}
+
+/** Throws `CorruptStateError` or `UnsupportedFormatError`. */
+export function decodeMeta(row: Buffer): Meta {
+  if (row[0] !== FORMAT) throw new CorruptStateError(`the meta row has format ${row[0]}, expected ${FORMAT}`);
+  if (row.length < 7 || row.readUInt32LE(1) !== crc32cOf(row, 5, row.length)) {
+    throw new CorruptStateError('checksum of the meta row does not match');
+  }
+  if (row[5] !== LAYOUT_VERSION) throw new UnsupportedFormatError(`data layout ${row[5]}`);
+  const level = row[LEVEL_AT] ?? 0;
+  if (level > NEWEST_LEVEL) throw new UnsupportedFormatError(`feature level ${level}`);
+  // See `ByteReader.count` for `trunc`.
+  return { revision: Math.trunc(row.readDoubleLE(7)), clockMs: row.readDoubleLE(15), level };
+}

@@ -1,0 +1,159 @@
+/**
+ * The state of unfinished transactions: the parts prepared on this shard, whose keys are locked, and the records of the
+ * transactions whose home it is. Neither migrates. See txn-codec.ts for the fields.
+ *
+ *   prepared := id index:f64 clock_ms:f64 list(key) length:u32 part
+ *   record   := id [anchor_slot:u16 decision]
+ */
+import type { StateRows } from '../../../../raft/index.js';
+import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
+import { readKey, readList, writeList } from '../format/command-fields.js';
+import { Table, txnKey } from '../format/key-layout.js';
+import { readDecision, readId, writeDecision, writeId } from '../format/txn-codec.js';
+import { type LockKey, lockKey, lockName } from '../format/txn-keys.js';
+import type { Decision, TxnId } from '../format/txn-types.js';
+import { MemoryTable, type RowFormat } from './memory-table.js';
+import type { RowReader } from './slot-table.js';
+
+export interface Prepared {
+  readonly id: TxnId;
+  /** The log index and the replicated clock of the entry that took the locks. */
+  readonly index: number;
+  readonly clockMs: number;
+  /** In byte order. */
+  readonly keys: readonly LockKey[];
+  /** The encoded part. */
+  readonly part: Buffer;
+}
+
+/** A record without a decision is pending. */
+export type TxnRecord =
+  | { readonly id: TxnId; readonly decision: null }
+  | { readonly id: TxnId; readonly decision: Decision; readonly anchorSlot: number };
+
+export const PREPARED_ROW: RowFormat<Prepared> = {
+  table: Table.TxnPrepared,
+  name: 'a prepared transaction',
+  write(writer, { id, index, clockMs, keys, part }) {
+    writeId(writer, id).f64(index).f64(clockMs);
+    writeList(writer, keys, ({ key }) => writer.bytes16(key));
+    writer.bytes32(part);
+  },
+  read: (reader) => ({
+    id: readId(reader),
+    index: reader.count('index'),
+    clockMs: reader.count('clock'),
+    keys: readList(reader, () => lockKey(readKey(reader))),
+    part: reader.bytes32('part'),
+  }),
+};
+
+export const RECORD_ROW: RowFormat<TxnRecord> = {
+  table: Table.TxnRecord,
+  name: 'a transaction record',
+  write(writer, record) {
+    writeId(writer, record.id);
+    if (record.decision !== null) writeDecision(writer.u16(record.anchorSlot), record.decision);
+  },
+  read(reader) {
+    const id = readId(reader);
+    if (reader.remaining === 0) return { id, decision: null };
+    return { id, anchorSlot: reader.u16('slot'), decision: readDecision(reader) };
+  },
+};
+
+/** The table without the methods that only commands may call. */
+export type TxnView = Omit<TxnTable, 'open' | 'lock' | 'unlock' | 'putRecord' | 'deleteRecord'>;
+
+export class TxnTable {
+  readonly #prepared: MemoryTable<Prepared>;
+  readonly #records: MemoryTable<TxnRecord>;
+  readonly #holders = new Map<string, Prepared>();
+  /** Local to this process. */
+  readonly #unlockListeners = new WeakMap<Prepared, Set<() => void>>();
+
+  /** The hashes of all rows are summed into `hash`. */
+  constructor(hash: Uint32Array = new Uint32Array(4)) {
+    this.#prepared = new MemoryTable(PREPARED_ROW, hash);
+    this.#records = new MemoryTable(RECORD_ROW, hash);
+  }
+
+  /** Rejects with `CorruptStateError`. */
+  async open(engine: RowReader): Promise<this> {
+    await Promise.all([this.#prepared.open(engine), this.#records.open(engine)]);
+    for (const prepared of this.#prepared.values()) this.#index(prepared);
+    return this;
+  }
+
+  /** The size of all rows. 0 if no transaction is unfinished. */
+  get bytes(): number {
+    return this.#prepared.bytes + this.#records.bytes;
+  }
+
+  /** The holder of each locked key, by `LockKey.name`. */
+  get locks(): ReadonlyMap<string, Prepared> {
+    return this.#holders;
+  }
+
+  holderOf(key: Uint8Array): Prepared | undefined {
+    return this.#holders.size === 0 ? undefined : this.#holders.get(lockName(key));
+  }
+
+  isLocked(key: Uint8Array): boolean {
+    return this.holderOf(key) !== undefined;
+  }
+
+  hasLocksIn(slots: SlotRanges): boolean {
+    return this.allPrepared().some(({ keys }) => keys.some(({ slot }) => containsSlot(slots, slot)));
+  }
+
+  prepared(id: TxnId): Prepared | undefined {
+    return this.#prepared.get(txnKey(Table.TxnPrepared, id));
+  }
+
+  allPrepared(): Prepared[] {
+    return this.#prepared.values();
+  }
+
+  lock(rows: StateRows, prepared: Prepared): void {
+    this.#index(this.#prepared.put(rows, txnKey(Table.TxnPrepared, prepared.id), prepared));
+  }
+
+  #index(prepared: Prepared): void {
+    for (const { name } of prepared.keys) this.#holders.set(name, prepared);
+  }
+
+  unlock(rows: StateRows, prepared: Prepared): void {
+    this.#prepared.delete(rows, txnKey(Table.TxnPrepared, prepared.id));
+    for (const { name } of prepared.keys) this.#holders.delete(name);
+    for (const listener of this.#unlockListeners.get(prepared) ?? []) listener();
+  }
+
+  /** Returns a function that unsubscribes. `listener` runs during apply, so it must only schedule work. */
+  onUnlock(prepared: Prepared, listener: () => void): () => void {
+    const listeners = this.#unlockListeners.get(prepared) ?? new Set();
+    this.#unlockListeners.set(prepared, listeners.add(listener));
+    return () => listeners.delete(listener);
+  }
+
+  record(id: TxnId): TxnRecord | undefined {
+    return this.#records.get(txnKey(Table.TxnRecord, id));
+  }
+
+  allRecords(): TxnRecord[] {
+    return this.#records.values();
+  }
+
+  hasDecisionsIn(slots: SlotRanges): boolean {
+    return this.allRecords().some((record) => record.decision !== null && containsSlot(slots, record.anchorSlot));
+  }
+
+  /** Returns the stored copy. */
+  putRecord(rows: StateRows, record: TxnRecord): TxnRecord {
+    return this.#records.put(rows, txnKey(Table.TxnRecord, record.id), record);
+  }
+
+  deleteRecord(rows: StateRows, id: TxnId): void {
+    this.#records.delete(rows, txnKey(Table.TxnRecord, id));
+  }
+}

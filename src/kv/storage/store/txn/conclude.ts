@@ -1,0 +1,58 @@
+/** Combines the evaluations of a transaction's parts into its result. */
+import type { GroupId } from '../../../../raft/index.js';
+import { type LogPosition, shardName } from '../../../../shardctrl/index.js';
+import { TXN_RECORDED_BYTES_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { TxnOp, TxnRequest } from '../../../api/keys.js';
+import type { Committed, Evaluation, Invalid, StepResult } from '../format/txn-types.js';
+
+/** A part, made of the transaction's own operation objects, with its evaluation. */
+interface EvaluatedPart {
+  readonly shard: GroupId;
+  readonly part: TxnRequest;
+  readonly vote: Evaluation;
+}
+
+/** The size that counts towards the limits. The remaining fields are small, and their number is bounded. */
+export const resultBytes = (result: StepResult): number =>
+  result.kind === 'found' ? Buffer.byteLength(result.base64, 'base64') + result.contentType.length : 0;
+
+/** Exceeds the revision of every key involved, none of which can change while it is locked. */
+export const commitRevision = (parts: readonly EvaluatedPart[]): number =>
+  Math.max(...parts.map(({ vote }) => vote.revision)) + 1;
+
+export function conclude(
+  txn: TxnRequest,
+  parts: readonly EvaluatedPart[],
+  positions: readonly LogPosition[],
+): Committed | Invalid {
+  const succeeded = parts.every(({ vote }) => vote.holds);
+  const branch = succeeded ? 'success' : 'failure';
+  const revision = commitRevision(parts);
+  const maxBytes = txn.idempotency === null ? TXN_RESULT_BYTES_MAX : TXN_RECORDED_BYTES_MAX;
+  const byOp = new Map<TxnOp, Committed['results'][number]>();
+  for (const { shard, part, vote } of parts) {
+    const results = vote[branch];
+    if (results === null) return tooLarge(branch, maxBytes);
+    for (const [i, op] of part[branch].entries())
+      byOp.set(op, { ...atRevision(results[i]!, revision), shard: shardName(shard) });
+  }
+  const results = txn[branch].map((op) => byOp.get(op)!);
+  const failed = results.findIndex(({ kind }) => kind === 'not_a_number');
+  if (failed >= 0) return invalid('not_a_number', `${branch}[${failed}]: the value or the sum is not a decimal int64`);
+  if (results.reduce((sum, result) => sum + resultBytes(result), 0) > maxBytes) return tooLarge(branch, maxBytes);
+  return { kind: 'committed', succeeded, results, positions };
+}
+
+const atRevision = (result: StepResult, revision: number): StepResult =>
+  result.kind !== 'found' && 'revision' in result ? { ...result, revision } : result;
+
+function tooLarge(branch: string, maxBytes: number): Invalid {
+  const cause = maxBytes === TXN_RECORDED_BYTES_MAX ? ', the limit with an Idempotency-Key' : '';
+  return invalid('value_too_large', `${branch}: the values read exceed ${maxBytes} bytes${cause}`);
+}
+
+const invalid = (code: Invalid['code'], detail: string): Invalid => ({
+  kind: 'txn_invalid',
+  code,
+  detail: `${detail}; nothing was applied`,
+});

@@ -1,0 +1,110 @@
+/**
+ * The steps that one shard takes for its part of a transaction: admit, evaluate and write. The last two see the keys as
+ * of the same time, so that a key cannot expire between them.
+ */
+import { slotOfKey } from '../../../../shardctrl/index.js';
+import { TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { Compare, TxnOp } from '../../../api/keys.js';
+import { applyWrite } from '../commands/apply-write.js';
+import { type Conflict, IdempotencyHandle, tokenRowKey } from '../commands/idempotency.js';
+import { KeyHandle } from '../commands/key-handle.js';
+import type { KeyAccess } from '../commands/write.js';
+import { recordKey } from '../format/key-layout.js';
+import { keysOf, type LockKey, lockName } from '../format/txn-keys.js';
+import type { Committed, Decision, Evaluation, StepResult, TxnPart } from '../format/txn-types.js';
+import { type Blocked, LOCKED } from '../format/types.js';
+import type { StoreState } from '../state/store-state.js';
+import { resultBytes } from './conclude.js';
+
+/** The result of a part that was not evaluated. `Committed` is the replayed result of an earlier request. */
+export type NotAdmitted = Blocked | Conflict | Committed;
+
+/** Lists the rows that any step of the part may read. */
+export function rowsOfPart(part: TxnPart): Buffer[] {
+  const rows = [...part.compare, ...part.success, ...part.failure].map(({ key }) => recordKey(key));
+  if (part.idempotency !== null && rows.length > 0) rows.push(tokenRowKey(keysOf(part)[0]!.key, part.idempotency.key));
+  return rows;
+}
+
+/** Returns null if the part may run, after removing those of its keys that have expired. */
+export function admit(state: StoreState, { idempotency }: TxnPart, keys: readonly LockKey[]): NotAdmitted | null {
+  const unserved = keys.find(({ slot }) => !state.slots.control.serves(slot));
+  // A replay needs only the anchor, wherever the other keys have moved.
+  if (idempotency !== null && unserved !== keys[0]) {
+    const replayed = recordOf(state, keys[0]!, idempotency.key).replay(idempotency.fingerprint);
+    if (replayed !== null) return replayed;
+  }
+  if (unserved !== undefined) return { kind: 'blocked', cause: 'slot_moving', slot: unserved.slot };
+  if (keys.some(({ name }) => state.txns.locks.has(name))) return LOCKED;
+  for (const { slot, key } of keys) new KeyHandle(state, slot, key).removeIfExpired();
+  return null;
+}
+
+/** Records the result for retries, if the part has an idempotency key. */
+export function remember(state: StoreState, { idempotency }: TxnPart, anchor: LockKey, result: Committed): void {
+  if (idempotency !== null) recordOf(state, anchor, idempotency.key).save(idempotency.fingerprint, result);
+}
+
+const recordOf = (state: StoreState, { slot, key }: LockKey, token: string) =>
+  new IdempotencyHandle<Committed>(state, slot, key, token);
+
+/** Computes the results of both branches without changing anything. */
+export function evaluate(state: StoreState, part: TxnPart, keys: readonly LockKey[], clockMs: number): Evaluation {
+  const handles = new Map(keys.map(({ name, slot, key }) => [name, new KeyHandle(state, slot, key, clockMs)]));
+  const open = (key: Uint8Array): KeyHandle => handles.get(lockName(key))!;
+  const run = (ops: readonly TxnOp[]): StepResult[] | null => {
+    const results: StepResult[] = [];
+    let bytes = 0;
+    for (const op of ops) {
+      const result = op.kind === 'get' ? read(open(op.key), clockMs) : applyWrite(dryRun(open(op.key)), op);
+      bytes += resultBytes(result);
+      if (bytes > TXN_RESULT_BYTES_MAX) return null;
+      results.push(result);
+    }
+    return results;
+  };
+  const holds = part.compare.every((compare) => matches(open(compare.key), compare));
+  return { holds, success: holds ? run(part.success) : null, failure: run(part.failure), revision: state.revision };
+}
+
+/** Applies the writes of the chosen branch. */
+export function write(
+  state: StoreState,
+  part: TxnPart,
+  clockMs: number,
+  { succeeded, revision }: Pick<Decision, 'succeeded' | 'revision'>,
+): void {
+  for (const op of succeeded ? part.success : part.failure) {
+    if (op.kind !== 'get') applyWrite(new KeyHandle(state, slotOfKey(op.key), op.key, clockMs, revision), op);
+  }
+}
+
+function matches(key: KeyHandle, compare: Compare): boolean {
+  if ('exists' in compare) return (key.revision !== null) === compare.exists;
+  if ('revision' in compare) return (key.revision ?? 0) === compare.revision;
+  return key.read()?.value.equals(compare.value) === true;
+}
+
+function read(key: KeyHandle, clockMs: number): StepResult {
+  const record = key.read();
+  if (record === null) return { kind: 'missing' };
+  const { value, contentType, revision, version, expires_ms: expiresMs } = record;
+  const expiresInMs = expiresMs === 0 ? null : expiresMs - clockMs;
+  return { kind: 'found', base64: value.toString('base64'), contentType, revision, version, expiresInMs };
+}
+
+/** Discards one write. Its revision is 0 until `conclude` sets it. */
+function dryRun(key: KeyHandle): KeyAccess {
+  const access = {
+    revision: key.revision,
+    version: key.version,
+    read: () => key.read(),
+    expiryFor: (ttlMs: number) => key.expiryFor(ttlMs),
+    delete: () => (key.revision === null ? null : 0),
+    put() {
+      access.version++;
+      return 0;
+    },
+  };
+  return access;
+}

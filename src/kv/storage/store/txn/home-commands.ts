@@ -1,0 +1,143 @@
+/**
+ * The commands of two-phase commit that change a transaction's record on its home shard. Of `txn_decide` and
+ * `txn_resolve`, the first in the log determines the outcome. See docs/design/transactions.md.
+ *
+ *   txn_begin   := part home:u32
+ *   txn_decide  := id decision [json]    -- the result to record for retries
+ *   txn_resolve := id
+ *   txn_forget  := list(id)
+ */
+import type { GroupId } from '../../../../raft/index.js';
+import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
+import { defineCommand } from '../commands/definition.js';
+import { readList, writeList } from '../format/command-fields.js';
+import { readDecision, readId, writeDecision, writeId } from '../format/txn-codec.js';
+import { isEmpty } from '../format/txn-keys.js';
+import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
+import type { StoreState } from '../state/store-state.js';
+import { type NotAdmitted, remember, rowsOfPart, write } from './execute.js';
+import { decodePart, readPart, writePart } from './part-codec.js';
+import { prepare } from './participant-commands.js';
+
+interface BeginCommand {
+  readonly kind: 'txn_begin';
+  readonly home: GroupId;
+  /** Empty if the home's keys are to be locked later, by `txn_prepare`. */
+  readonly part: TxnPart;
+}
+
+interface Begun {
+  readonly kind: 'begun';
+  readonly id: TxnId;
+  readonly vote: Vote | null;
+}
+
+interface DecideCommand {
+  readonly kind: 'txn_decide';
+  readonly id: TxnId;
+  readonly decision: Decision;
+  /** Null without an idempotency key. */
+  readonly result: Committed | null;
+}
+
+/** The final outcome. */
+interface Resolved {
+  readonly kind: 'resolved';
+  /** Null if the transaction aborted, or if all participants have finished it. */
+  readonly decision: Decision | null;
+  /** This entry determined the outcome, so every vote's locks were still held. */
+  readonly wasPending: boolean;
+}
+
+/** Creates a pending record and prepares the home's part, or does neither. */
+export const txnBegin = defineCommand<BeginCommand, Begun | NotAdmitted>({
+  kind: 'txn_begin',
+  tag: 26,
+  level: 1,
+  results: ['begun', 'committed', 'blocked', 'conflict'],
+  hasTraits: true,
+  write: (writer, { home, part }) => writePart(writer, part).u32(home),
+  read: (reader) => ({ part: readPart(reader), home: reader.u32('home') }),
+  reads: (_, { part }) => rowsOfPart(part),
+  apply(state, { home, part }, index) {
+    const id = { home, index };
+    const vote = isEmpty(part) ? null : prepare(state, id, part, index);
+    if (vote !== null && vote.kind !== 'voted') return vote;
+    state.txns.putRecord(state.rows, { id, decision: null });
+    return { kind: 'begun', id, vote };
+  },
+});
+
+/** The commit point. Stores the decision and finishes the home's part. */
+export const txnDecide = defineCommand<DecideCommand, Resolved>({
+  kind: 'txn_decide',
+  tag: 28,
+  level: 1,
+  results: ['resolved'],
+  write(writer, { id, decision, result }) {
+    writeDecision(writeId(writer, id), decision);
+    if (result !== null) writer.raw(Buffer.from(JSON.stringify(result)));
+  },
+  read: (reader) => ({ id: readId(reader), decision: readDecision(reader), result: readResult(reader) }),
+  reads({ txns }, { id }) {
+    const prepared = txns.prepared(id);
+    return prepared === undefined ? [] : rowsOfPart(decodePart(prepared.part));
+  },
+  apply(state, { id, decision, result }) {
+    const { txns, rows } = state;
+    const prepared = txns.prepared(id);
+    if (txns.record(id)?.decision !== null || prepared === undefined) return resolve(state, id);
+    const part = decodePart(prepared.part);
+    const anchor = prepared.keys[0]!;
+    write(state, part, prepared.clockMs, decision);
+    if (result !== null) remember(state, part, anchor, result);
+    txns.unlock(rows, prepared);
+    const record = txns.putRecord(rows, { id, decision, anchorSlot: anchor.slot });
+    return { kind: 'resolved', decision: record.decision, wasPending: true };
+  },
+});
+
+/** Aborts the transaction unless it has committed. */
+export const txnResolve = defineCommand<{ readonly kind: 'txn_resolve'; readonly id: TxnId }, Resolved>({
+  kind: 'txn_resolve',
+  tag: 29,
+  level: 1,
+  results: ['resolved'],
+  write: (writer, { id }) => writeId(writer, id),
+  read: (reader) => ({ id: readId(reader) }),
+  apply: (state, { id }) => resolve(state, id),
+});
+
+/** Deletes the decisions that every participant has applied. */
+export const txnForget = defineCommand<
+  { readonly kind: 'txn_forget'; readonly ids: readonly TxnId[] },
+  { readonly kind: 'ok' }
+>({
+  kind: 'txn_forget',
+  tag: 31,
+  level: 1,
+  results: ['ok'],
+  write: (writer, { ids }) => writeList(writer, ids, (id) => writeId(writer, id)),
+  read: (reader) => ({ ids: readList(reader, () => readId(reader)) }),
+  apply({ txns, rows }, { ids }) {
+    for (const id of ids) txns.deleteRecord(rows, id);
+    return { kind: 'ok' };
+  },
+});
+
+function resolve({ txns, rows }: StoreState, id: TxnId): Resolved {
+  const decision = txns.record(id)?.decision;
+  const prepared = txns.prepared(id);
+  if (prepared !== undefined) txns.unlock(rows, prepared);
+  if (decision === null) txns.deleteRecord(rows, id);
+  return { kind: 'resolved', decision: decision ?? null, wasPending: decision === null };
+}
+
+function readResult(reader: ByteReader): Committed | null {
+  if (reader.remaining === 0) return null;
+  try {
+    return { ...JSON.parse(reader.raw(reader.remaining, 'result').toString()), kind: 'committed' };
+  } catch {
+    throw new DecodeError('has an invalid result');
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * Encodes a transaction, or one shard's part of it. See command-fields.ts for the notation. Readers throw
+ * `DecodeError`.
+ *
+ *   part    := traits:u8 started_ms:f64 [token fingerprint:16] list(compare) list(op) list(op)
+ *   compare := key (0 exists:u8 | 1 revision:f64 | 2 length:u32 value)
+ *   op      := 0 key | tag:u8 length:u32 command    -- a get, or a write encoded as on its own, with a zeroed header
+ */
+
+import { ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
+import { ByteWriter } from '../../../api/format/byte-writer.js';
+import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
+import type { Compare, TxnOp } from '../../../api/keys.js';
+import { WRITES } from '../commands/apply-write.js';
+import {
+  COMMAND_HEAD_BYTES,
+  readKey,
+  readList,
+  readToken,
+  Trait,
+  writeList,
+  writeToken,
+} from '../format/command-fields.js';
+import { isEmpty } from '../format/txn-keys.js';
+import type { TxnPart } from '../format/txn-types.js';
+
+const GET_TAG = 0;
+const WRITE_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
+
+export const encodePart = (part: TxnPart): Buffer => writePart(new ByteWriter(), part).done();
+
+export const decodePart = (bytes: Buffer): TxnPart => readPart(new ByteReader(bytes));
+
+export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
+  const { idempotency } = part;
+  writer.u8(traitsOf(part)).f64(part.startedMs);
+  if (idempotency !== null) writeToken(writer, idempotency.key).raw(idempotency.fingerprint);
+  writeList(writer, part.compare, (compare) => writeCompare(writer, compare));
+  for (const branch of [part.success, part.failure]) writeList(writer, branch, (op) => writeOp(writer, op));
+  return writer;
+}
+
+export function readPart(reader: ByteReader): TxnPart {
+  const hasToken = (reader.u8('traits') & Trait.HasToken) !== 0;
+  return {
+    startedMs: reader.count('start time'),
+    idempotency: hasToken
+      ? { key: readToken(reader), fingerprint: reader.raw(FINGERPRINT_BYTES, 'fingerprint') }
+      : null,
+    compare: readList(reader, () => readCompare(reader)),
+    success: readList(reader, () => readOp(reader)),
+    failure: readList(reader, () => readOp(reader)),
+  };
+}
+
+export function readNonEmptyPart(reader: ByteReader): TxnPart {
+  const part = readPart(reader);
+  if (isEmpty(part)) throw new DecodeError('has no keys');
+  return part;
+}
+
+function traitsOf({ success, failure, idempotency }: TxnPart): number {
+  let traits = idempotency === null ? 0 : Trait.HasToken;
+  for (const op of [...success, ...failure]) {
+    if (op.kind !== 'get' && WRITES[op.kind].addsData) traits |= Trait.AddsData;
+    if ('ttlMs' in op && op.ttlMs > 0) traits |= Trait.HasTtl;
+  }
+  return traits;
+}
+
+function writeCompare(writer: ByteWriter, compare: Compare): void {
+  writer.bytes16(compare.key);
+  if ('exists' in compare) writer.u8(0).u8(Number(compare.exists));
+  else if ('revision' in compare) writer.u8(1).f64(compare.revision);
+  else writer.u8(2).bytes32(compare.value);
+}
+
+function readCompare(reader: ByteReader): Compare {
+  const key = readKey(reader);
+  const kind = reader.u8('comparison');
+  if (kind === 0) return { key, exists: reader.u8('exists') === 1 };
+  if (kind === 1) return { key, revision: reader.count('revision') };
+  if (kind === 2) return { key, value: reader.bytes32('value') };
+  throw new DecodeError(`has unknown comparison ${kind}`);
+}
+
+function writeOp(writer: ByteWriter, op: TxnOp): void {
+  if (op.kind === 'get') writer.u8(GET_TAG).bytes16(op.key);
+  else writer.u8(WRITES[op.kind].tag).bytes32(WRITES[op.kind].encode(op).fill(0, 0, COMMAND_HEAD_BYTES));
+}
+
+function readOp(reader: ByteReader): TxnOp {
+  const tag = reader.u8('operation');
+  if (tag === GET_TAG) return { kind: 'get', key: readKey(reader) };
+  const definition = WRITE_BY_TAG.get(tag);
+  if (definition === undefined) throw new DecodeError(`has unknown operation ${tag}`);
+  return definition.decode(reader.bytes32('operation'));
+}

@@ -1,0 +1,42 @@
+/**
+ * The `txn` command: runs a transaction whose keys are all on this shard. Routers send every transaction in this form,
+ * and the leader replaces it with two-phase commit if it spans shards.
+ *
+ *   body := part shard:u32
+ */
+import type { GroupId } from '../../../../raft/index.js';
+import { defineCommand } from '../commands/definition.js';
+import { keysOf } from '../format/txn-keys.js';
+import type { Invalid, TxnPart } from '../format/txn-types.js';
+import { commitRevision, conclude } from './conclude.js';
+import { admit, evaluate, type NotAdmitted, remember, rowsOfPart, write } from './execute.js';
+import { readNonEmptyPart, writePart } from './part-codec.js';
+
+interface TxnCommand {
+  readonly kind: 'txn';
+  readonly part: TxnPart;
+  /** Named in the results. Set by the leader. */
+  readonly shard: GroupId;
+}
+
+export const txn = defineCommand<TxnCommand, NotAdmitted | Invalid>({
+  kind: 'txn',
+  tag: 25,
+  level: 1,
+  results: ['committed', 'txn_invalid', 'blocked', 'conflict'],
+  hasTraits: true,
+  write: (writer, { part, shard }) => writePart(writer, part).u32(shard),
+  read: (reader) => ({ part: readNonEmptyPart(reader), shard: reader.u32('shard') }),
+  reads: (_, { part }) => rowsOfPart(part),
+  apply(state, { part, shard }) {
+    const keys = keysOf(part);
+    const notAdmitted = admit(state, part, keys);
+    if (notAdmitted !== null) return notAdmitted;
+    const parts = [{ shard, part, vote: evaluate(state, part, keys, state.clockMs) }];
+    const result = conclude(part, parts, []);
+    if (result.kind !== 'committed') return result;
+    write(state, part, state.clockMs, { succeeded: result.succeeded, revision: commitRevision(parts) });
+    remember(state, part, keys[0]!, result);
+    return result;
+  },
+});

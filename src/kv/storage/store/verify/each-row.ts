@@ -1,0 +1,41 @@
+/** Scans a range of rows in small pages. */
+import type { EngineRow, Work } from '../../../../raft/index.js';
+import { keyAfter } from '../format/key-layout.js';
+import type { RowReader } from '../state/slot-table.js';
+import type { RowSet } from '../state/unowned-rows.js';
+
+/** Small enough that handling a page takes less than a millisecond. */
+const PAGE_ROWS = 256;
+const PAGE_BYTES = 256 * 1024;
+
+/** An engine snapshot, and the rows in it that scans skip. */
+export interface ScanSource extends RowReader {
+  readonly unowned: RowSet;
+}
+
+/** Called with the size of each page. Resolves when the next page may be read, or to false to cancel the scan. */
+export type AfterPage = (page: Work) => Promise<boolean>;
+
+/**
+ * Calls `visit` for each row in order until it returns false. Returns false only if `afterPage` cancelled the scan.
+ */
+export async function eachRow(
+  reader: ScanSource,
+  from: Buffer,
+  to: Buffer,
+  afterPage: AfterPage,
+  visit: (row: EngineRow) => boolean,
+): Promise<boolean> {
+  for (let gte = from; ; ) {
+    const page = await reader.range({ gte, lt: to, limit: PAGE_ROWS, maxBytes: PAGE_BYTES });
+    let bytes = 0;
+    for (const row of page) {
+      if (!reader.unowned.hasRow(row.key) && !visit(row)) return true;
+      bytes += row.key.length + row.value.length;
+    }
+    const last = page.at(-1);
+    if (last === undefined) return true;
+    gte = keyAfter(last.key);
+    if (!(await afterPage({ rows: page.length, bytes }))) return false;
+  }
+}

@@ -1,0 +1,119 @@
+/** Scans all records and index rows of a checkpoint, verifies their checksums and recomputes each slot's totals. */
+import { SLOT_COUNT, slotOfKey } from '../../../../shardctrl/index.js';
+import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../../../api/format/idempotency-codec.js';
+import { expiresOf, hashRecord, headFault, recordFault, revisionOf, slotOf } from '../../../api/format/record-codec.js';
+import {
+  encodeKeyExpiry,
+  idempotencyExpiryKey,
+  idOfIdempotencyRow,
+  keyExpiryKey,
+  keyOfRecord,
+  keyOfSlotIndex,
+  subjectOfExpiry,
+  Table,
+  tableStart,
+} from '../format/key-layout.js';
+import type { SlotArrays } from '../format/slot-totals.js';
+import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
+import type { Findings } from './findings.js';
+import { IndexCheck } from './index-check.js';
+import { countRecord, newSlotArrays } from './slot-arrays.js';
+
+const TIME_BYTES = 9;
+const ID_BYTES_MIN = 5;
+
+export class RecordScan {
+  readonly totals: SlotArrays = newSlotArrays();
+  readonly indexes: IndexCheck = new IndexCheck();
+  /** Slots with a record too corrupt to hash. */
+  readonly corruptSlots: Set<number> = new Set();
+  readonly #findings: Findings;
+  /** Bytes scanned, counted as in the slot totals. */
+  recordBytes = 0;
+
+  constructor(findings: Findings) {
+    this.#findings = findings;
+  }
+
+  /** Returns false if cancelled. */
+  async run(reader: ScanSource, afterPage: AfterPage): Promise<boolean> {
+    const tables: readonly (readonly [number, (key: Buffer, value: Buffer) => void])[] = [
+      [Table.Record, (key, value) => this.#record(keyOfRecord(key), value)],
+      [Table.SlotIndex, (key) => this.#indexed(key)],
+      [Table.Idempotency, (key, value) => this.#idempotency(idOfIdempotencyRow(key), value)],
+      [Table.KeyExpiry, (key, value) => this.#keyExpiry(key, value)],
+      [Table.IdempotencyExpiry, (key) => this.#idempotencyExpiry(key)],
+    ];
+    for (const [table, visit] of tables) {
+      const all = await eachRow(reader, tableStart(table), tableStart(table + 1), afterPage, (row) => {
+        visit(row.key, row.value);
+        return true;
+      });
+      if (!all) return false;
+    }
+    return true;
+  }
+
+  #record(key: Buffer, row: Buffer): void {
+    const slot = slotOfKey(key);
+    const bytes = key.length + row.length;
+    this.recordBytes += bytes;
+    this.indexes.expected('index', slot, key);
+    const inHead = headFault(key, row);
+    const fault = inHead ?? recordFault(key, row);
+    if (fault !== null) this.#findings.add('rotten', [[slot, slot]], key, fault);
+    if (inHead !== null) {
+      this.corruptSlots.add(slot);
+      countRecord(this.totals, slot, bytes, true, false);
+      return;
+    }
+    if (slotOf(row) !== slot) {
+      this.#findings.add('rotten', [[slot, slot]], key, `record header has the wrong slot ${slotOf(row)}`);
+    }
+    hashRecord(key, row);
+    countRecord(this.totals, slot, bytes, true, true);
+    const expiresMs = expiresOf(row);
+    if (expiresMs === 0) return;
+    this.indexes.expected('expiry', slot, keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
+  }
+
+  #indexed(row: Buffer): void {
+    const slot = row.length < 4 ? SLOT_COUNT : row.readUInt16BE(1);
+    if (slot >= SLOT_COUNT) return this.#invalidKey('index', row);
+    this.indexes.found('index', slot, keyOfSlotIndex(row));
+  }
+
+  #idempotency(id: Buffer, row: Buffer): void {
+    const fault = idempotencyFault(id, row);
+    const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
+    if (slot >= SLOT_COUNT)
+      return this.#findings.addWithoutSlot('rotten', fault ?? 'idempotency record has an invalid slot');
+    const bytes = id.length + row.length;
+    this.recordBytes += bytes;
+    if (fault !== null) {
+      this.#findings.add('rotten', [[slot, slot]], null, fault);
+      this.corruptSlots.add(slot);
+      countRecord(this.totals, slot, bytes, false, false);
+      return;
+    }
+    hashIdempotency(id, row);
+    countRecord(this.totals, slot, bytes, false, true);
+    this.indexes.expected('idempotencyExpiry', slot, idempotencyExpiryKey(idempotencyExpires(row), id));
+  }
+
+  #keyExpiry(row: Buffer, value: Buffer): void {
+    if (row.length <= TIME_BYTES) return this.#invalidKey('expiry', row);
+    this.indexes.found('expiry', slotOfKey(subjectOfExpiry(row)), row, value);
+  }
+
+  #idempotencyExpiry(row: Buffer): void {
+    const id = subjectOfExpiry(row);
+    const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
+    if (slot >= SLOT_COUNT) return this.#invalidKey('expiry', row);
+    this.indexes.found('idempotencyExpiry', slot, row);
+  }
+
+  #invalidKey(what: 'index' | 'expiry', row: Buffer): void {
+    this.#findings.addWithoutSlot('rotten', `${what} row has an invalid key ${row.toString('hex')}`);
+  }
+}

@@ -1,0 +1,41 @@
+/** Turns repeated observations of a state into one log line per change. */
+import type { Clock, EventSink } from '../../../raft/index.js';
+
+/** A problem is logged once it has lasted this long, which an ordinary election or a late heartbeat does not. */
+const PROBLEM_MS = 2_000;
+
+export interface Condition {
+  readonly ok: boolean;
+  /** Also identifies the condition. */
+  readonly message: string;
+  readonly fields: Readonly<Record<string, unknown>>;
+}
+
+export class ConditionLog<Subject> {
+  readonly #clock: Clock;
+  readonly #event: EventSink;
+  readonly #seen = new Map<Subject, { message: string; sinceMs: number; logged: string | undefined }>();
+
+  constructor(clock: Clock, event: EventSink) {
+    this.#clock = clock;
+    this.#event = event;
+  }
+
+  observe(subject: Subject, { ok, message, fields }: Condition): void {
+    const nowMs = this.#clock.monotonicMs();
+    let seen = this.#seen.get(subject);
+    if (seen?.message !== message) {
+      seen = { message, sinceMs: nowMs, logged: seen?.logged };
+      this.#seen.set(subject, seen);
+    }
+    if (seen.logged === message || (!ok && nowMs - seen.sinceMs < PROBLEM_MS)) return;
+    seen.logged = message;
+    this.#event(ok ? 'info' : 'warn', message, fields);
+  }
+
+  /** Forgets all other subjects. */
+  retain(subjects: readonly Subject[]): void {
+    const kept = new Set(subjects);
+    for (const subject of this.#seen.keys()) if (!kept.has(subject)) this.#seen.delete(subject);
+  }
+}

@@ -1,0 +1,94 @@
+/** Logs changes of this node's readiness, of its peers' reachability and of the leaders of its replicas. */
+import type { Clock, EventSink, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import { groupName } from '../../../shardctrl/index.js';
+import type { ReadinessView } from '../../api/index.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
+import { type Condition, ConditionLog } from './condition-log.js';
+
+const POLL_MS = 1_000;
+
+export interface HealthObserverOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly liveness: NodeLiveness;
+  readonly readiness: () => ReadinessView;
+  readonly event: EventSink;
+}
+
+export class HealthObserver {
+  readonly #options: HealthObserverOptions;
+  readonly #conditions: ConditionLog<NodeId | GroupId>;
+  readonly #leaders = new WeakMap<Replica, { readonly node: NodeId; readonly changes: number }>();
+  #timer: Timer | null = null;
+
+  constructor(options: HealthObserverOptions) {
+    this.#options = options;
+    this.#conditions = new ConditionLog(options.clock, options.event);
+  }
+
+  start(): void {
+    this.#poll();
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Returns the other members of the cluster, and whether their heartbeats arrive. */
+  peers(): { readonly peer: NodeId; readonly up: boolean }[] {
+    const { self, maps, liveness } = this.#options;
+    return (maps.map?.nodes ?? []).flatMap(({ id }) => (id === self ? [] : { peer: id, up: liveness.isHealthy(id) }));
+  }
+
+  /** Returns how often the replica has seen its leader replaced by another node. */
+  leaderChanges(replica: Replica): number {
+    return this.#leaders.get(replica)?.changes ?? 0;
+  }
+
+  /** Call when a replica's leader may have changed. Polling alone would miss short terms. */
+  observeLeader(group: GroupId): void {
+    const { self, host, maps } = this.#options;
+    const replica = host.get(group);
+    if (replica?.damage !== null || !maps.isActive(group)) return;
+    const node = replica.leaderNode;
+    // A replica that is joining or has been removed need not know the leader.
+    if (node === null && !maps.membersOf(group).includes(self)) return;
+    this.#conditions.observe(group, leaderCondition(replica));
+    const last = this.#leaders.get(replica);
+    if (node !== null && node !== last?.node)
+      this.#leaders.set(replica, { node, changes: last ? last.changes + 1 : 0 });
+  }
+
+  #poll(): void {
+    const { self, clock, host, readiness } = this.#options;
+    const peers = this.peers();
+    const groups = host.groups();
+    for (const { peer, up } of peers) this.#conditions.observe(peer, peerCondition(peer, up));
+    for (const group of groups) this.observeLeader(group);
+    this.#conditions.observe(self, readinessCondition(self, readiness()));
+    this.#conditions.retain([self, ...peers.map(({ peer }) => peer), ...groups]);
+    this.#timer = clock.after(POLL_MS, () => this.#poll());
+  }
+}
+
+function peerCondition(peer: NodeId, ok: boolean): Condition {
+  const state = ok ? 'reachable' : 'unreachable';
+  return { ok, message: `peer ${peer} is ${state}`, fields: { event: `peer_${state}`, peer } };
+}
+
+function leaderCondition({ group, leaderNode: leader, term }: Replica): Condition {
+  const name = groupName(group);
+  return leader === null
+    ? { ok: false, message: `${name} has no reachable leader`, fields: { event: 'leader_lost', group } }
+    : { ok: true, message: `${name} is led by ${leader}`, fields: { event: 'leader_changed', group, leader, term } };
+}
+
+function readinessCondition(self: NodeId, { checks }: ReadinessView): Condition {
+  const [first, ...others] = checks.filter(({ ok }) => !ok);
+  if (first === undefined) return { ok: true, message: `node ${self} is ready`, fields: { event: 'node_ready' } };
+  const reason = `${first.name}: ${first.detail}${others.length === 0 ? '' : ` (and ${others.length} more)`}`;
+  return { ok: false, message: `node ${self} is not ready`, fields: { event: 'node_not_ready', reason } };
+}

@@ -1,0 +1,141 @@
+/**
+ * Observes a node, and serves the cluster's statistics and events by asking every reachable node for its own. Nothing
+ * here is replicated, so it keeps working without a quorum.
+ */
+import * as z from 'zod';
+import { type DiskSpace, DurationHistogram, type GroupId, type LogStorage, type NodeId } from '../../../raft/index.js';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
+import { event, eventLevel, monitoringRoutes, nodeStats } from '../../api/admin/monitoring.js';
+import type { EventsView, EventView, InputOf, StatsView } from '../../api/index.js';
+import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.js';
+import { stateBytesOf } from '../../maintenance/compaction/compactor.js';
+import { mergeEvents } from './event-log.js';
+import { HealthObserver, type HealthObserverOptions } from './health-observer.js';
+import { PlanObserver, type PlanObserverOptions } from './plan-observer.js';
+import { RequestCounters } from './request-counters.js';
+import { totalTraffic, trafficSchema } from './traffic.js';
+import { INTERVAL_MS, TrafficHistory } from './traffic-history.js';
+import { warnOnTwoReplicas } from './two-replica-warning.js';
+
+/** A node that takes longer is reported as missing. */
+const GATHER_TIMEOUT_MS = 1_000;
+
+const statsMethod = defineMethod(
+  Method.Stats,
+  z.object({ first: z.int() }),
+  z.object({ node: nodeStats, intervals: z.array(z.tuple([z.int(), trafficSchema])) }),
+);
+const eventList: z.ZodType<readonly EventView[]> = z.array(event);
+const eventsMethod = defineMethod(Method.Events, monitoringRoutes.events.query, eventList);
+
+type NodeStats = StatsView['nodes'][number];
+
+interface MonitorOptions extends HealthObserverOptions, PlanObserverOptions {
+  readonly rpc: Rpc;
+  readonly log: LogStorage;
+  readonly diskGuard: DiskSpaceGuard;
+  readonly diskSpace: () => DiskSpace;
+  /** The number of key operations that this node has accepted from clients. */
+  readonly operations: () => number;
+  readonly recentEvents: () => readonly EventView[];
+}
+
+export class Monitor {
+  readonly requests = new RequestCounters();
+  /** How long slots were frozen in the cutovers that this node drove as the controller's leader. */
+  readonly migrationPauses = new DurationHistogram();
+  readonly health: HealthObserver;
+  readonly #options: MonitorOptions;
+  readonly #plans: PlanObserver;
+  readonly #history: TrafficHistory;
+
+  constructor(options: MonitorOptions) {
+    const { self, clock, clusterClock, rpc, operations, recentEvents } = options;
+    this.#options = options;
+    this.health = new HealthObserver(options);
+    this.#plans = new PlanObserver(options);
+    const total = () => totalTraffic(this.requests, operations());
+    this.#history = new TrafficHistory({ self, clock, nowMs: () => clusterClock.nowMs(), total });
+    rpc.serve(statsMethod, async ({ first }) => ({
+      node: await this.#localStats(),
+      intervals: this.#history.local(first),
+    }));
+    rpc.serve(eventsMethod, ({ level, limit }) => {
+      const levels = eventLevel.options.slice(eventLevel.options.indexOf(level));
+      const matching = recentEvents().filter((recent) => levels.includes(recent.level));
+      return matching.slice(-limit);
+    });
+  }
+
+  start(): void {
+    warnOnTwoReplicas(this.#options.self, this.#options.maps, this.#options.event);
+    this.health.start();
+    this.#plans.controllerChanged();
+    this.#history.start();
+  }
+
+  close(): void {
+    this.health.close();
+    this.#history.close();
+  }
+
+  onReplicaChange(group: GroupId): void {
+    this.health.observeLeader(group);
+    if (group === CONTROLLER_GROUP) this.#plans.controllerChanged();
+  }
+
+  /** Returns the state of this node's file system. */
+  disk(): Omit<NodeStats['disk'], 'data_bytes'> {
+    const { self, diskSpace, diskGuard } = this.#options;
+    const { totalBytes, freeBytes } = diskSpace();
+    return { total_bytes: totalBytes, free_bytes: freeBytes, low: diskGuard.isNearlyFull(self) };
+  }
+
+  async #localStats(): Promise<NodeStats> {
+    const { self, host, log, liveness } = this.#options;
+    const states = await Promise.all(host.groups().map((group) => stateBytesOf(host, group)));
+    const disk = { ...this.disk(), data_bytes: states.reduce((sum, bytes) => sum + bytes, log.stats().bytes) };
+    return { id: self, uptime_s: Math.floor(liveness.healthyForMs(self) / 1_000), disk };
+  }
+
+  /** Returns the cluster's statistics of the last `seconds`. */
+  async stats(seconds: number, timeoutMs: number): Promise<StatsView> {
+    const { first, length } = this.#history.window(seconds);
+    const { replies, missing } = await this.#gather(statsMethod, { first }, timeoutMs);
+    for (const { node, intervals } of replies) {
+      // The local history may have advanced meanwhile.
+      if (node.id === this.#options.self) continue;
+      for (const [interval, traffic] of intervals) this.#history.set(node.id, interval, traffic);
+    }
+    return {
+      interval_ms: INTERVAL_MS,
+      samples: Array.from({ length }, (_, i) => this.#history.sample(first + i)),
+      nodes: replies.map(({ node }) => node),
+      missing_nodes: missing,
+    };
+  }
+
+  /** Returns the cluster's latest events. */
+  async events(query: InputOf<typeof monitoringRoutes.events>, timeoutMs: number): Promise<EventsView> {
+    const { replies, missing } = await this.#gather(eventsMethod, query, timeoutMs);
+    return { events: mergeEvents(replies.flat()).slice(0, query.limit), missing_nodes: missing };
+  }
+
+  async #gather<Request, Response>(method: RpcMethod<Request, Response>, request: Request, timeoutMs: number) {
+    const { self, maps, liveness, rpc } = this.#options;
+    const nodes = [...new Set([...(maps.map?.nodes.map(({ id }) => id) ?? []), self])];
+    // Builds of feature level 0 lack these methods.
+    const canRespond = (node: NodeId): boolean =>
+      node === self || (liveness.isReachable(node) && liveness.lastHeartbeat(node)?.supportedLevel !== 0);
+    const limitMs = Math.min(timeoutMs, GATHER_TIMEOUT_MS);
+    const results = await Promise.all(
+      nodes.map((node) => (canRespond(node) ? rpc.request(node, method, request, limitMs) : null)),
+    );
+    return {
+      replies: results.flatMap((result) => (result?.kind === 'reply' ? [result.value] : [])),
+      missing: nodes.filter((_, i) => results[i]?.kind !== 'reply'),
+    };
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Logs the state changes of plans. It runs on every member of the controller, so that no change goes unlogged when the
+ * leader fails.
+ */
+import type { Clock, EventSink, ReplicaHost } from '../../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  type ControllerStateMachine,
+  countSlots,
+  isFinished,
+  type PlanMove,
+  type PlanState,
+  shardName,
+} from '../../../shardctrl/index.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
+import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+
+export interface PlanObserverOptions {
+  readonly clock: Clock;
+  readonly clusterClock: ClusterClock;
+  readonly host: ReplicaHost;
+  readonly event: EventSink;
+}
+
+export class PlanObserver {
+  readonly #options: PlanObserverOptions;
+  readonly #startedMs: number;
+  #machine: ControllerStateMachine | null = null;
+  #latest: PlanState | null = null;
+
+  constructor(options: PlanObserverOptions) {
+    this.#options = options;
+    this.#startedMs = options.clock.monotonicMs();
+  }
+
+  /** Call when the local controller replica is created, removed or restored from a snapshot. */
+  controllerChanged(): void {
+    const replica = this.#options.host.get(CONTROLLER_GROUP);
+    const machine = replica === undefined ? null : controllerMachineOf(replica);
+    if (machine === this.#machine) return;
+    this.#machine = machine;
+    this.#latest = machine?.latestPlan() ?? null;
+    machine?.onChange(() => this.#compare(machine));
+  }
+
+  #compare(machine: ControllerStateMachine): void {
+    const before = this.#latest;
+    const plan = machine.latestPlan();
+    this.#latest = plan;
+    if (plan === null || this.#isReplayed(machine.clockMs)) return;
+    // One apply round can both finish a plan and start the next.
+    if (before !== null) this.#logChange(stateOf(before), machine.plan(before.id) ?? before);
+    if (plan.id === before?.id) return;
+    if (!this.#isReplayed(plan.created_ms)) this.#log(plan, 'started', scopeOf(plan));
+    this.#logChange('running', plan);
+  }
+
+  /** True for a change from before this process started, which it applies again from its log. */
+  #isReplayed(stampMs: number): boolean {
+    const { clock, clusterClock } = this.#options;
+    return clusterClock.nowMs() - stampMs > clock.monotonicMs() - this.#startedMs;
+  }
+
+  #logChange(before: string, plan: PlanState): void {
+    const state = stateOf(plan);
+    if (state === before || (plan.ended_ms !== null && this.#isReplayed(plan.ended_ms))) return;
+    const { slots, movedSlots, movedKeys } = progressOf(plan);
+    this.#log(
+      plan,
+      state === 'running' ? 'resumed' : state,
+      `${movedSlots} of ${slots} slots and ${movedKeys} keys moved`,
+    );
+  }
+
+  #log({ id, reason, ending, cause }: PlanState, change: string, detail: string): void {
+    const fields = { event: `plan_${change}`, plan: id, reason: reason ?? ending?.reason, cause };
+    this.#options.event(change === 'failed' ? 'error' : 'info', `plan ${id} ${change}: ${detail}`, fields);
+  }
+}
+
+const stateOf = (plan: PlanState): string => (plan.ending !== null && !isFinished(plan) ? 'stopping' : plan.status);
+
+/** Sums the progress of a plan's moves. */
+export function progressOf({ moves }: Pick<PlanState, 'moves'>) {
+  const sum = (of: (move: PlanMove) => number): number => moves.reduce((total, move) => total + of(move), 0);
+  return {
+    slots: sum(({ slots }) => countSlots(slots)),
+    movedSlots: sum(({ moved }) => countSlots(moved)),
+    movedKeys: sum(({ keys }) => keys),
+    movedBytes: sum(({ bytes }) => bytes),
+  };
+}
+
+function scopeOf(plan: PlanState): string {
+  const shardsByVerb = {
+    creates: plan.newShards.map(({ id }) => id),
+    splits: [...new Set(plan.moves.filter(({ split }) => split).map(({ from }) => from))],
+    retires: plan.retiring,
+    'changes the replicas of': plan.resizes?.map(({ shard }) => shard) ?? [],
+  };
+  const changes = Object.entries(shardsByVerb)
+    .filter(([, shards]) => shards.length > 0)
+    .map(([verb, shards]) => `${verb} ${shards.map(shardName).join(', ')}`);
+  return [`moves ${progressOf(plan).slots} slots`, ...changes].join('; ');
+}

@@ -1,0 +1,102 @@
+/** The client's side of a restore into an empty cluster. */
+
+import { joinRecords } from '../../api/format/backup-page.js';
+import type { RestoreView } from '../../api/index.js';
+import type { AdminRequest, QuorateClient } from '../../client/index.js';
+import type { BackupReader } from './archive/backup-reader.js';
+import { BackupError } from './archive/target.js';
+
+const PAGE_BYTES = 512 * 1024;
+const PAGES_IN_FLIGHT = 4;
+/** Outlasts an election or a stalled disk, because a failure means sending every page again. */
+const PAGE_TIMEOUT_MS = 60_000;
+
+export interface RestoreOptions {
+  readonly client: QuorateClient;
+  /** Calls `fetch` repeatedly, and returns the first restore that `isDone`. */
+  readonly poll: (options: {
+    readonly initial: RestoreView;
+    readonly fetch: () => Promise<RestoreView>;
+    readonly isDone: (restore: RestoreView) => boolean;
+  }) => Promise<RestoreView>;
+  /** Receives the share of the backup that has been read, from 0 to 1. */
+  readonly onProgress?: (share: number) => void;
+  readonly pageBytes?: number;
+}
+
+/** Restores a backup that has been verified, or completes its interrupted restore. */
+export async function restoreCluster(backup: BackupReader, options: RestoreOptions): Promise<RestoreView> {
+  const { client } = options;
+  let restore = await settle(await begin(backup, options), options);
+  if (restore.phase === 'loading') {
+    await upload(backup, restore.id, options);
+    const access = backup.manifest.access as AdminRequest<'PUT /v1/admin/access'> | null;
+    if (access) await client.request('PUT /v1/admin/access', access);
+    restore = await settle(await client.request('PUT /v1/admin/restore/{id}/commit', { id: restore.id }), options);
+  }
+  if (restore.phase !== 'done') throw new BackupError(`the restore was aborted: ${restore.reason}`);
+  return restore;
+}
+
+/** Aborts the unfinished restore, and waits until the cluster is empty and open again. */
+export async function abortRestore(options: RestoreOptions): Promise<RestoreView> {
+  const restore = await latest(options);
+  if (restore === null || restore.phase === 'done') throw new BackupError('no restore is in progress');
+  return settle(await options.client.request('DELETE /v1/admin/restore/{id}', { id: restore.id }), options);
+}
+
+const latest = async ({ client }: RestoreOptions): Promise<RestoreView | null> =>
+  (await client.request('GET /v1/admin/restore', {})).restore;
+
+async function begin({ manifest: { id, shards } }: BackupReader, options: RestoreOptions): Promise<RestoreView> {
+  const previous = await latest(options);
+  if (previous?.phase === 'opening' && previous.backup === id) return previous;
+  if (previous?.phase === 'aborting') await settle(previous, options);
+  return options.client.request('PUT /v1/admin/restore', {
+    after: previous?.id ?? null,
+    backup: id,
+    keys: shards.reduce((sum, { keys }) => sum + keys, 0),
+    revision: Math.max(...shards.map(({ revision }) => revision)),
+    clock_ms: Math.max(...shards.map(({ clock_ms }) => clock_ms)),
+  });
+}
+
+/** Waits for the end of the phases that the cluster runs by itself. */
+function settle(initial: RestoreView, options: RestoreOptions): Promise<RestoreView> {
+  return options.poll({
+    initial,
+    async fetch() {
+      const restore = await latest(options);
+      if (restore?.id !== initial.id) throw new BackupError(`restore ${initial.id} was replaced by another one`);
+      return restore;
+    },
+    isDone: ({ phase }) => phase === 'loading' || phase === 'done' || phase === 'aborted',
+  });
+}
+
+async function upload(backup: BackupReader, id: string, options: RestoreOptions): Promise<void> {
+  const { client, onProgress, pageBytes = PAGE_BYTES } = options;
+  // The senders share one iterator, so the first failure ends them all.
+  const pages = pagesOf(backup.records(onProgress), pageBytes);
+  const send = async (): Promise<void> => {
+    for await (const upload of pages) {
+      await client.request('PUT /v1/admin/restore/{id}/records', { id, upload }, { timeoutMs: PAGE_TIMEOUT_MS });
+    }
+  };
+  await Promise.all(Array.from({ length: PAGES_IN_FLIGHT }, send));
+}
+
+async function* pagesOf(files: AsyncIterable<Iterable<Buffer>>, pageBytes: number): AsyncGenerator<Buffer> {
+  const pending: Buffer[] = [];
+  let bytes = 0;
+  for await (const records of files) {
+    for (const record of records) {
+      pending.push(record);
+      bytes += record.length;
+      if (bytes < pageBytes) continue;
+      yield joinRecords(pending.splice(0));
+      bytes = 0;
+    }
+  }
+  if (bytes > 0) yield joinRecords(pending);
+}

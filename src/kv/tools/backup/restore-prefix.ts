@@ -1,0 +1,50 @@
+/** Writes the keys of a backup that have a prefix to a live cluster, as ordinary puts. */
+
+import { decodeStoredItem } from '../../api/format/backup-page.js';
+import { decodeRecord } from '../../api/format/record-codec.js';
+import type { QuorateClient } from '../../client/index.js';
+import { BulkWriter } from '../import/bulk-writer.js';
+import { isCheckpointKey } from '../mirror/checkpoint.js';
+import type { BackupReader } from './archive/backup-reader.js';
+import { BackupError } from './archive/target.js';
+
+interface PrefixOptions {
+  readonly client: QuorateClient;
+  readonly prefix: Uint8Array;
+  /** Write only the keys that do not exist. */
+  readonly keepExisting: boolean;
+  /** Unix time, from which the remaining TTLs are computed. */
+  readonly nowMs: () => number;
+  /** Receives the share of the backup that has been read, from 0 to 1. */
+  readonly onProgress?: (share: number) => void;
+}
+
+/** Returns the numbers of keys that were written, were left as they are, and have expired since the backup. */
+export async function restorePrefix(
+  backup: BackupReader,
+  { client, prefix, keepExisting, nowMs, onProgress }: PrefixOptions,
+): Promise<{ readonly restored: number; readonly kept: number; readonly expired: number }> {
+  const writer = new BulkWriter(client);
+  let live = 0;
+  let expired = 0;
+  for await (const records of backup.records(onProgress)) {
+    for (const record of records) {
+      const { kind, key, row } = decodeStoredItem(record);
+      if (kind !== 'key' || !key.subarray(0, prefix.length).equals(prefix)) continue;
+      // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
+      if (isCheckpointKey(key)) continue;
+      const { value, contentType, expires_ms: expiresMs } = decodeRecord(row);
+      const expiresInMs = expiresMs === 0 ? null : Math.ceil(expiresMs - nowMs());
+      if (expiresInMs !== null && expiresInMs <= 0) {
+        expired++;
+        continue;
+      }
+      live++;
+      await writer.add({ key, value, contentType, expiresInMs, ifAbsent: keepExisting });
+    }
+    // Queued items would keep their whole file in memory, and their TTLs would start late.
+    await writer.flush();
+  }
+  if (live + expired === 0) throw new BackupError('the backup has no key with this prefix');
+  return { restored: writer.written, kept: live - writer.written, expired };
+}

@@ -1,0 +1,67 @@
+/** Stores a stream of keys as ordinary writes, with bounded memory. */
+import type { QuorateClient } from '../../client/index.js';
+
+/** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
+export interface Item {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly contentType: string | null;
+  /** Positive, or null if the key does not expire. */
+  readonly expiresInMs: number | null;
+  /** Skip the item if its key exists. */
+  readonly ifAbsent?: boolean;
+}
+
+const WINDOW_ITEMS = 1_000;
+const WINDOW_BYTES = 2 * 1024 * 1024;
+
+export const valueOptionsOf = ({ contentType, expiresInMs }: Item) => ({
+  contentType: contentType ?? undefined,
+  ttl: expiresInMs ?? undefined,
+});
+
+/** Writes of one key keep their order. After a failure, later items of the same window may have been stored. */
+export class BulkWriter<T extends Item = Item> {
+  readonly #client: QuorateClient;
+  readonly #errorOf: (error: Error, item: T) => Error;
+  #window: T[] = [];
+  #windowBytes = 0;
+  #written = 0;
+
+  /** @param errorOf returns the error to throw for the first item that could not be stored */
+  constructor(client: QuorateClient, errorOf: (error: Error, item: T) => Error = (error) => error) {
+    this.#client = client;
+    this.#errorOf = errorOf;
+  }
+
+  /** The number of acknowledged writes. */
+  get written(): number {
+    return this.#written;
+  }
+
+  /** Queues an item, and stores the queue if it is full. Await each call, and call `flush()` after the last. */
+  async add(item: T): Promise<void> {
+    this.#windowBytes += item.key.length + item.value.length;
+    if (this.#window.push(item) >= WINDOW_ITEMS || this.#windowBytes >= WINDOW_BYTES) await this.flush();
+  }
+
+  async flush(): Promise<void> {
+    const items = this.#window;
+    this.#window = [];
+    this.#windowBytes = 0;
+    const results = await this.#client.batch(
+      items.map((item) => ({
+        op: 'put',
+        key: item.key,
+        value: item.value,
+        ifNoneMatch: item.ifAbsent ? '*' : undefined,
+        ...valueOptionsOf(item),
+      })),
+    );
+    this.#written += results.filter(({ status }) => status === 'fulfilled').length;
+    for (const [index, result] of results.entries()) {
+      if (result.status === 'fulfilled' || result.reason.code === 'precondition_failed') continue;
+      throw this.#errorOf(result.reason, items[index]!);
+    }
+  }
+}

@@ -1,0 +1,125 @@
+/** Parses the inputs of `quorate import` as streams. Every error names its position in the input. */
+import { isUtf8 } from 'node:buffer';
+import { JSONParser } from '@streamparser/json';
+import * as z from 'zod';
+import { decodeText } from '../../api/base64.js';
+import { CONTENT_TYPE, DURATION_MS_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { keyFields, valueFields } from '../../api/ops.js';
+import type { Item } from './bulk-writer.js';
+
+export interface InputItem extends Item {
+  /** Such as `line 7`. */
+  readonly position: string;
+}
+
+const NEWLINE = 0x0a;
+const LINE_BYTES_MAX = 128 * 1024 * 1024;
+
+/** Strict, because ignoring a misspelled `encoding` would store the wrong bytes. */
+const lineSchema = z.strictObject({
+  ...keyFields,
+  ...valueFields,
+  content_type: z.string().trim().regex(CONTENT_TYPE, 'must be at most 256 visible ASCII characters').nullish(),
+  expires_in: z.int().min(0).max(DURATION_MS_MAX).nullish(),
+  revision: z.unknown().optional(),
+  version: z.unknown().optional(),
+});
+
+/** etcd omits empty values. */
+const etcdSchema = z.object({ key: z.string(), value: z.string().default(''), lease: z.unknown().optional() });
+
+function validate<T>(schema: z.ZodType<T>, json: unknown, position: string): T {
+  const parsed = schema.safeParse(json);
+  if (parsed.success) return parsed.data;
+  const { path, message } = parsed.error.issues[0]!;
+  throw new Error([position, ...path, message].join(': '));
+}
+
+function itemOf(fields: z.output<typeof lineSchema>, position: string): InputItem {
+  const { key_encoding: keyEncoding = 'utf8', encoding = 'utf8', expires_in: expiresInMs = null } = fields;
+  const key = decodeText(fields.key, keyEncoding);
+  const value = decodeText(fields.value, encoding);
+  if (key === null) throw new Error(`${position}: key: is not valid ${keyEncoding}`);
+  if (value === null) throw new Error(`${position}: value: is not valid ${encoding}`);
+  if (key.length === 0 || key.length > KEY_BYTES_MAX) {
+    throw new Error(`${position}: key: must be 1 to ${KEY_BYTES_MAX} bytes`);
+  }
+  const contentType = fields.content_type ?? null;
+  return { key, value, contentType, expiresInMs: expiresInMs === 0 ? 1 : expiresInMs, position };
+}
+
+/** `node:readline` would replace invalid UTF-8 silently, and has no limit on the length of a line. */
+async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<readonly [position: string, line: Buffer]> {
+  let number = 1;
+  let parts: Buffer[] = [];
+  let lineBytes = 0;
+  for await (let chunk of input) {
+    for (let end = chunk.indexOf(NEWLINE); end >= 0; end = chunk.indexOf(NEWLINE)) {
+      yield [`line ${number++}`, Buffer.concat([...parts, chunk.subarray(0, end)])];
+      chunk = chunk.subarray(end + 1);
+      parts = [];
+      lineBytes = 0;
+    }
+    parts.push(chunk);
+    lineBytes += chunk.length;
+    if (lineBytes > LINE_BYTES_MAX) throw new Error(`line ${number}: is longer than ${LINE_BYTES_MAX} bytes`);
+  }
+  yield [`line ${number}`, Buffer.concat(parts)];
+}
+
+function parseJson(text: string, position: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    // The parser's message would quote the data.
+    throw new Error(`${position}: is not valid JSON`);
+  }
+}
+
+/** Reads one list item per line, as `quorate export` writes them. Skips blank lines. */
+export async function* readJsonLines(input: AsyncIterable<Buffer>): AsyncGenerator<InputItem> {
+  for await (const [position, line] of splitLines(input)) {
+    if (!isUtf8(line)) throw new Error(`${position}: is not valid UTF-8`);
+    const text = line.toString().trim();
+    if (text.startsWith('{"header":')) throw new Error(`${position}: is the output of etcdctl; add --format etcd`);
+    if (text !== '') yield itemOf(validate(lineSchema, parseJson(text, position), position), position);
+  }
+}
+
+/** Yields the elements of `kvs` under their indexes, and the members `header` and `more` under their names. */
+async function* etcdMembers(input: AsyncIterable<Buffer>): AsyncGenerator<readonly [name: unknown, value: unknown]> {
+  const parser = new JSONParser({ paths: ['$.header', '$.kvs.*', '$.more'], keepStack: false });
+  const members: (readonly [unknown, unknown])[] = [];
+  let isMalformed = false;
+  let isFromEtcd = false;
+  let entries = 0;
+  parser.onValue = ({ key, value }) => {
+    members.push([key, value]);
+    isFromEtcd = true;
+    if (typeof key === 'number') entries++;
+  };
+  parser.onError = () => {
+    isMalformed = true;
+  };
+  for await (const chunk of input) {
+    parser.write(chunk);
+    yield* members.splice(0);
+    if (isMalformed) break;
+  }
+  if (!isFromEtcd) throw new Error("the input is not the output of 'etcdctl get -w json'");
+  if (isMalformed || !parser.isEnded) throw new Error(`entry ${entries + 1}: is truncated or not valid JSON`);
+}
+
+/** Reads the output of `etcdctl get --prefix -w json`, which is one JSON document of any size. */
+export async function* readEtcd(input: AsyncIterable<Buffer>, warn: (text: string) => void): AsyncGenerator<InputItem> {
+  let leased = 0;
+  for await (const [name, json] of etcdMembers(input)) {
+    if (name === 'more' && json === true) warn('etcd had more keys than this input holds; run etcdctl without --limit');
+    if (typeof name !== 'number') continue;
+    const position = `entry ${name + 1}`;
+    const { key, value, lease } = validate(etcdSchema, json, position);
+    if (lease) leased++;
+    yield itemOf({ key, key_encoding: 'base64', value, encoding: 'base64' }, position);
+  }
+  if (leased > 0) warn(`keys with an etcd lease do not expire, because the input has no TTLs (${leased} found)`);
+}

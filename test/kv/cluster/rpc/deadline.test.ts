@@ -1,0 +1,13 @@
+import { expect, it } from 'vitest';
+import { Deadline } from '../../../../src/kv/cluster/rpc/deadline.js';
+import { SimClock, SimScheduler } from '../../../support/clock.js';
+
+it('a deadline expires when the needed time no longer fits', async () => {
+  const scheduler = new SimScheduler();
+  const deadline = new Deadline(new SimClock(scheduler), 100);
+  expect([deadline.remainingMs, deadline.isExpired(), deadline.isExpired(100)]).toEqual([100, false, true]);
+  await scheduler.runFor(60);
+  expect([deadline.remainingMs, deadline.isExpired(39), deadline.isExpired(40)]).toEqual([40, false, true]);
+  await scheduler.runFor(60);
+  expect([deadline.remainingMs, deadline.isExpired()]).toEqual([0, true]);
+});

@@ -1,0 +1,49 @@
+/** Scaled down: 1,000 small keys at 1 KiB/s stand for a million at the minimum rate of 1 MiB/s. */
+import { expect, it } from 'vitest';
+import { ScanJob } from '../../../../src/kv/maintenance/verify/scan-job.js';
+import { ShardVerification } from '../../../../src/kv/maintenance/verify/shard-verification.js';
+import type { Replica } from '../../../../src/raft/index.js';
+import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { idleThrottle } from '../../../support/throttle.js';
+import { EVERYTHING, put } from '../../storage/store/support/commands.js';
+import { Machine } from '../../storage/store/support/machine.js';
+
+it('does not mistake a slow scan of index rows for a stall', async () => {
+  const shard = await Machine.create();
+  await shard.run({ kind: 'init', slots: EVERYTHING });
+  for (let i = 0; i < 1_000; i++)
+    await shard.run(put(`session:${i}:`.padEnd(100, 'x'), 'value', { ttlMs: 86_400_000 }));
+  const scheduler = new SimScheduler();
+  const clock = new SimClock(scheduler);
+  const replica = { machine: shard.machine, applied: 2_000 } as unknown as Replica;
+  const host = { get: () => replica, damaged: () => undefined };
+  let job: ScanJob | null = null;
+  const task = {
+    shard: 1,
+    nodes: ['n1'],
+    token: 't',
+    records: true,
+    gone: [],
+    bytesPerS: 1_024,
+    giveUpMs: 1e9,
+  };
+  const run = new ShardVerification(task, {
+    clock,
+    isDown: () => false,
+    proposeCheckpoint: async () => {
+      await shard.run({ kind: 'mark', token: 't' });
+      return 1_500;
+    },
+    send: async (_node, call) => {
+      if (call.op === 'prepare') job ??= new ScanJob({ clock, host, throttle: idleThrottle(clock), request: call });
+      if (call.op === 'release') job?.release();
+      return call.op === 'prepare' ? { kind: 'ready' } : job!.status(null);
+    },
+  });
+  let over = false;
+  void run.run().then(() => {
+    over = true;
+  });
+  await scheduler.runWhile(() => !over, 3_600_000);
+  expect(run.view().replicas[0]).toMatchObject({ state: 'read', detail: null });
+});

@@ -1,0 +1,232 @@
+import { describe, expect, it } from 'vitest';
+import type { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
+import type { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
+import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
+import { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.js';
+import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
+import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import { LocalShards } from '../../../../src/kv/reshard/migration/local-shards.js';
+import { OrphanedMoves } from '../../../../src/kv/reshard/migration/orphaned-moves.js';
+import { MigrationSource } from '../../../../src/kv/reshard/migration/source.js';
+import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
+import type { ReplicaHost } from '../../../../src/raft/index.js';
+import { ShardUnavailable, type SlotRanges, type SlotResponse, SlotState } from '../../../../src/shardctrl/index.js';
+import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { idleThrottle } from '../../../support/throttle.js';
+import { stubRpc } from '../../cluster/rpc/stub-rpc.js';
+
+const NOTHING = { isDone: true, next: async () => [] };
+
+function createSource(clock: SimClock, replica: object, shardClient: ShardClient, sentHints: object[] = []) {
+  const host = { get: () => replica, groups: () => [1] } as unknown as ReplicaHost;
+  const maps = { epoch: 3 };
+  const hints = { broadcast: (hint: object) => sentHints.push(hint) };
+  const shards = new LocalShards({ clock, host, proposalClockOf: () => ({ next: () => 6 }), onSlotsChanged: () => {} });
+  const throttle = idleThrottle(clock);
+  const failed = (error: unknown) => expect.fail(String(error));
+  const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
+  return new MigrationSource({
+    self: 'n1',
+    clock,
+    host,
+    maps,
+    shards,
+    shardClient,
+    throttle,
+    hints,
+    orphans,
+    lockQueues: new LockQueues(clock),
+  });
+}
+
+describe('copy to a slow or unreachable destination', () => {
+  /** The destination takes `pageMs` per page. Requests with a shorter timeout are lost. */
+  function setup(pageMs = Number.POSITIVE_INFINITY) {
+    const scheduler = new SimScheduler();
+    const clock = new SimClock(scheduler);
+    const rpc = stubRpc({
+      self: 'n1',
+      call: (_to: string, _method: number, _body: Uint8Array, timeoutMs: number): Promise<CallResult> =>
+        new Promise((resolve) => {
+          const late = timeoutMs < pageMs;
+          const done: CallResult = { kind: 'reply', body: pack({ ok: true, value: { kind: 'ok' } }) };
+          clock.after(late ? timeoutMs : pageMs, () => resolve(late ? { kind: 'lost' } : done));
+        }),
+    });
+    const shardClient = new ShardClient({
+      clock,
+      rpc,
+      maps: { replicasOf: () => ['n2'] } as unknown as ShardMapCache,
+      leaders: { candidate: () => 'n2', invalidate: () => undefined, hint: () => undefined } as unknown as LeaderCache,
+    });
+    const machine = {
+      txns: new TxnTable(),
+      changeSequence: 0,
+      changesAfter: () => 0,
+      countIn: () => 0,
+      slotsInState: () => [],
+      moveOf: () => 0,
+      exportRecords: () => NOTHING,
+      slotTotals: () => ({ bytes: 0 }),
+    };
+    const replica = {
+      isReadyLeader: true,
+      leaderNode: 'n1',
+      term: 1,
+      damage: null,
+      machine,
+      settled: async () => undefined,
+      read: ({ ready }: { ready: () => void }) => ready(),
+    };
+    const source = createSource(clock, replica, shardClient);
+    const responses: (readonly [object, number])[] = [];
+    void source
+      .copy({
+        from: 1,
+        to: 2,
+        move: 7,
+        slots: [[0, 9]],
+        since: null,
+        maxRate: null,
+        notesMax: null,
+        timeout_ms: 600_000,
+      })
+      .then((answer) => responses.push([answer, scheduler.nowMs]));
+    return { scheduler, replica, responses };
+  }
+
+  it('retries until its deadline', async () => {
+    const { scheduler, responses } = setup();
+    await scheduler.runFor(599_000);
+    expect(responses).toEqual([]);
+    await scheduler.runFor(2_000);
+    expect(responses).toMatchObject([[{ ok: false }, expect.any(Number)]]);
+  });
+
+  it('increases the timeout with each retry', async () => {
+    const { scheduler, responses } = setup(5_000);
+    await scheduler.runFor(60_000);
+    expect(responses).toMatchObject([[{ ok: true, value: { kind: 'copied' } }, expect.any(Number)]]);
+  });
+
+  it('redirects soon after the source loses leadership', async () => {
+    const { scheduler, replica, responses } = setup();
+    await scheduler.runFor(10_000);
+    replica.isReadyLeader = false;
+    replica.leaderNode = 'n3';
+    await scheduler.runFor(3_000);
+    expect(responses).toMatchObject([[{ ok: false, leader: 'n3' }, expect.any(Number)]]);
+  });
+});
+
+describe('cutover', () => {
+  const slots: SlotRanges = [[0, 9]];
+  const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
+  const receipt = { ...sums, revision: 1, clock_ms: 5, index: 3 };
+  const installed: SlotResponse = { kind: 'installed', index: 4, sums };
+  const since = { by: 'n1/1', note: 0 };
+
+  interface Shards {
+    readonly freeze?: SlotResponse;
+    readonly state?: SlotState;
+    /** The destination's response to the install. */
+    readonly answer?: () => Promise<SlotResponse>;
+  }
+
+  /** A commit takes 5 ms. */
+  function setup({ freeze = { kind: 'frozen', receipt }, state = SlotState.Exporting, answer }: Shards = {}) {
+    const scheduler = new SimScheduler();
+    const clock = new SimClock(scheduler);
+    const commit = <T>(what: T): Promise<T> => new Promise((resolve) => clock.after(5, () => resolve(what)));
+    let freezes = 0;
+    const replica = {
+      isReadyLeader: true,
+      leaderNode: 'n1',
+      term: 1,
+      damage: null,
+      machine: {
+        handoffs: new Map(),
+        txns: new TxnTable(),
+        clockMs: 5,
+        changeSequence: 0,
+        changesAfter: () => 0,
+        countIn: () => 0,
+        stateOf: () => state,
+        exportChanges: () => NOTHING,
+      },
+      propose: (_command: Buffer, to: { applied: (result: SlotResponse, index: number) => void }) => {
+        freezes++;
+        clock.after(5, () => to.applied(freeze, 3));
+      },
+    };
+    const hints: object[] = [];
+    const shardClient = { page: answer ?? (() => commit(installed)) } as unknown as ShardClient;
+    const source = createSource(clock, replica, shardClient, hints);
+    const cutOver = () => source.cutOver({ from: 1, to: 2, move: 7, round: 1, slots, since, max_pause_ms: 50 });
+    const timedCutover = async () => {
+      const [startedMs, response] = [scheduler.nowMs, cutOver()];
+      let tookMs = 0;
+      void response.then(() => {
+        tookMs = scheduler.nowMs - startedMs;
+      });
+      await scheduler.runFor(1_000);
+      return [await response, tookMs] as const;
+    };
+    return { scheduler, replica, hints, timedCutover, cutOver, freezes: () => freezes };
+  }
+
+  it('freezes, installs, reports the pause and broadcasts the new owner', async () => {
+    const { timedCutover, hints } = setup();
+    const value = { kind: 'installed', frozen: receipt, installed, pause_ms: 10 };
+    expect(await timedCutover()).toEqual([{ ok: true, value }, 10]);
+    expect(hints).toEqual([{ slots, shard: 2, epoch: 3 }]);
+  });
+
+  it('reports an install even after losing leadership', async () => {
+    const { timedCutover, replica } = setup({
+      answer: async () => {
+        replica.isReadyLeader = false;
+        return installed;
+      },
+    });
+    expect(await timedCutover()).toMatchObject([{ ok: true, value: { kind: 'installed' } }, 5]);
+  });
+
+  it('is late if the destination does not respond in time', async () => {
+    const { timedCutover, hints } = setup({ answer: () => Promise.reject(new ShardUnavailable('s2 is unreachable')) });
+    expect(await timedCutover()).toEqual([{ ok: true, value: { kind: 'late', frozen: receipt, mark: since } }, 5]);
+    expect(hints).toEqual([]);
+  });
+
+  it('runs once for repeated requests', async () => {
+    const { timedCutover, cutOver, freezes } = setup();
+    const first = cutOver();
+    const again = await timedCutover();
+    expect(again[0]).toEqual(await first);
+    expect((await timedCutover())[0]).toEqual(await first);
+    expect(freezes()).toBe(1);
+  });
+
+  it('reports no pause for slots frozen by a previous leader', async () => {
+    const { timedCutover } = setup({ state: SlotState.Frozen });
+    expect(await timedCutover()).toMatchObject([{ value: { kind: 'installed', pause_ms: null } }, 10]);
+  });
+
+  it.each([
+    ['a rejected freeze', { freeze: { kind: 'stale' } }, { kind: 'refused', shard: 1, answer: { kind: 'stale' } }],
+    [
+      'a rejected install',
+      { answer: async () => ({ kind: 'aborted' }) },
+      { kind: 'refused', shard: 2, answer: { kind: 'aborted' } },
+    ],
+    [
+      'a digest mismatch',
+      { answer: async () => ({ kind: 'mismatch', sums }) },
+      { kind: 'mismatch', frozen: receipt, sums },
+    ],
+  ] as [string, Shards, object][])('reports %s', async (_, shards, value) => {
+    const { timedCutover, hints } = setup(shards);
+    expect((await timedCutover())[0]).toEqual({ ok: true, value });
+    expect(hints).toEqual([]);
+  });
+});

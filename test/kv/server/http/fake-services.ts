@@ -1,0 +1,170 @@
+/** In-memory fakes of a node's key and admin services, which record the calls made by the HTTP layer. */
+import { ADMIN_ROUTE_NAMES, type AdminRouteName } from '../../../../src/kv/api/admin/routes.js';
+import type {
+  AdminService,
+  DeleteRangeOutcome,
+  KeyRange,
+  KvOutcome,
+  KvRequest,
+  KvService,
+  ListedItem,
+  ListOutcome,
+  ListRangeRequest,
+  ReadinessView,
+  RequestContext,
+  Result,
+  Session,
+  TxnOutcome,
+} from '../../../../src/kv/api/index.js';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
+import { runBatch } from '../../../../src/kv/data/routing/batch.js';
+import { deleteRange } from '../../../../src/kv/data/routing/delete-range.js';
+import { openSession } from '../../../../src/kv/data/routing/session.js';
+import type { Condition } from '../../../../src/kv/storage/store/index.js';
+
+interface Stored {
+  key: Buffer;
+  value: Buffer;
+  contentType: string;
+  revision: number;
+  version: number;
+  ttlMs: number;
+}
+
+const maps = new ShardMapCache();
+const clock = { monotonicMs: () => 0 };
+
+export class FakeKv implements KvService {
+  readonly records = new Map<string, Stored>();
+  readonly requests: { request: KvRequest; context: RequestContext }[] = [];
+  readonly lists: { request: ListRangeRequest; context: RequestContext }[] = [];
+  /** If set, the outcome of every request. */
+  scripted: KvOutcome | null = null;
+  /** If set, requests wait here until the test releases them. */
+  held: (() => void)[] | null = null;
+  throws: Error | null = null;
+  mapEpoch = 7;
+  /** If true, a key's first byte is its shard. */
+  sharded = false;
+  #revision = 0;
+
+  epoch(): number {
+    return this.mapEpoch;
+  }
+
+  shardOf(key: Buffer): number | null {
+    return this.sharded ? key[0]! : null;
+  }
+
+  openSession(token: string | undefined): Result<Session> {
+    return openSession(maps, token);
+  }
+
+  execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void {
+    this.requests.push({ request, context });
+    if (this.throws !== null) throw this.throws;
+    const respond = (): void => done(this.scripted ?? this.#apply(request));
+    if (this.held !== null) this.held.push(respond);
+    else respond();
+  }
+
+  batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]> {
+    return runBatch({ clock, router: this, rpc: { call() {} }, maps }, requests, context);
+  }
+
+  async transact(): Promise<TxnOutcome> {
+    return { kind: 'transacted', succeeded: true, results: [] };
+  }
+
+  deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome> {
+    return deleteRange(this, clock, range, context);
+  }
+
+  #apply(request: KvRequest): KvOutcome {
+    const name = Buffer.from(request.key).toString('hex');
+    const old = this.records.get(name);
+    if (request.kind === 'get') {
+      if (old === undefined) return { kind: 'missing', shard: 's1' };
+      const expiresInMs = old.ttlMs === 0 ? null : old.ttlMs;
+      return { kind: 'found', ...old, expiresInMs, shard: 's1' };
+    }
+    if (!holds(request.condition, old))
+      return { kind: 'precondition_failed', revision: old?.revision ?? null, shard: 's1' };
+    if (request.kind === 'delete') {
+      if (old === undefined) return { kind: 'missing', shard: 's1' };
+      this.records.delete(name);
+      return { kind: 'deleted', revision: ++this.#revision, shard: 's1' };
+    }
+    if (request.kind !== 'put') return { kind: 'missing', shard: 's1' };
+    const record: Stored = {
+      key: Buffer.from(request.key),
+      value: Buffer.from(request.value),
+      contentType: request.contentType,
+      revision: ++this.#revision,
+      version: (old?.version ?? 0) + 1,
+      ttlMs: request.ttlMs,
+    };
+    this.records.set(name, record);
+    return {
+      kind: 'stored',
+      created: old === undefined,
+      revision: record.revision,
+      version: record.version,
+      shard: 's1',
+    };
+  }
+
+  watch: KvService['watch'] = async () => ({ ok: false, error: { code: 'unavailable', detail: 'no watches' } });
+
+  async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
+    this.lists.push({ request, context });
+    if (this.throws !== null) throw this.throws;
+    if (this.scripted?.kind === 'failed') return this.scripted;
+    const inside = [...this.records.values()]
+      .filter(({ key }) => key.compare(request.start) >= 0 && (request.end === null || key.compare(request.end) < 0))
+      .sort((a, b) => a.key.compare(b.key));
+    const items: ListedItem[] = inside.slice(0, request.limit).map((record) => ({
+      ...record,
+      value: request.keysOnly ? Buffer.alloc(0) : record.value,
+      expires_ms: 0,
+      expiresInMs: record.ttlMs === 0 ? null : record.ttlMs,
+    }));
+    return { kind: 'page', items, next: inside[request.limit]?.key ?? null };
+  }
+}
+
+function holds(condition: Condition, old: Stored | undefined): boolean {
+  switch (condition.kind) {
+    case 'none':
+      return true;
+    case 'exists':
+      return old !== undefined;
+    case 'absent':
+      return old === undefined;
+    case 'revision':
+      return old?.revision === condition.revision;
+  }
+}
+
+export const RESPONSE = { id: 'x1', state: 'running' };
+
+/** Records every admin call as `[route, input, timeoutMs]` and returns a canned response. */
+export class FakeAdmin {
+  readonly calls: [AdminRouteName, object, number][] = [];
+  /** Returned by every route: the HTTP layer reads only `id` and `state`. */
+  result: Result<object> = { ok: true, value: RESPONSE };
+  throws: Error | null = null;
+  readiness: ReadinessView = { ready: true, checks: [{ name: 'map', ok: true, detail: 'epoch 7' }] };
+
+  readonly service: AdminService = Object.fromEntries([
+    ['readiness', () => this.readiness],
+    ...ADMIN_ROUTE_NAMES.map((name) => [
+      name,
+      async (input: object, timeoutMs: number) => {
+        this.calls.push([name, input, timeoutMs]);
+        if (this.throws !== null) throw this.throws;
+        return this.result;
+      },
+    ]),
+  ]);
+}

@@ -1,0 +1,141 @@
+/** The API under TLS and tokens: the limits on anonymous connections, and the errors that the client reports. */
+import { once } from 'node:events';
+import { connect, type Socket } from 'node:net';
+import { text } from 'node:stream/consumers';
+import { connect as connectTls } from 'node:tls';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { TRUSTED_CALLER } from '../../../../../src/kv/api/access.js';
+import { JSON_BODY_BYTES_MAX } from '../../../../../src/kv/api/cluster-limits.js';
+import { fail } from '../../../../../src/kv/api/result.js';
+import { QuorateClient, type QuorateClientOptions } from '../../../../../src/kv/client/index.js';
+import { ANONYMOUS_LIMITS } from '../../../../../src/kv/server/http/server/anonymous-connections.js';
+import { credentialsOf, newAuthority } from '../../../../support/certificates.js';
+import { ApiFixture } from '../api-fixture.js';
+
+const { ca, ...certificate } = await credentialsOf(await newAuthority(), 'n1');
+const TOKEN = 'Authorization: Bearer good\r\n';
+const get = (headers = ''): string => `GET /v1/kv/k HTTP/1.1\r\nHost: kv\r\n${headers}\r\n`;
+
+let api: ApiFixture;
+beforeEach(async () => {
+  api = await new ApiFixture({ secure: true }, { certificate }).start();
+  const callers = new Map([
+    ['Bearer good', TRUSTED_CALLER],
+    ['Bearer weak', { ...TRUSTED_CALLER, check: () => fail('permission_denied', 'no grant') }],
+  ]);
+  const stranger = { ...TRUSTED_CALLER, principal: null, check: () => fail('unauthenticated', 'no token') };
+  api.auth = { authenticate: (header = '') => callers.get(header) ?? stranger };
+});
+afterEach(() => {
+  vi.useRealTimers();
+  return api.stop();
+});
+
+/** Resolves once the server has seen the connection. */
+async function open(tls: boolean): Promise<Socket> {
+  const address = { host: '127.0.0.1', port: api.port };
+  const socket = (tls ? connectTls({ ...address, ca }) : connect(address)).on('error', () => {});
+  onTestFinished(() => void socket.destroy());
+  await once(api.api.server, tls ? 'secureConnection' : 'connection');
+  return socket;
+}
+
+async function statusOf(socket: Socket, request: string): Promise<number> {
+  socket.write(request);
+  return Number(String(await once(socket, 'data')).split(' ')[1]);
+}
+
+const closed = (): boolean[] => api.connections.map(({ destroyed }) => destroyed);
+
+describe('anonymous connections', () => {
+  it('are closed after a time, wherever they stall', async () => {
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    await open(false);
+    (await open(false)).write(Buffer.from([22, 3, 1, 60, 0]));
+    (await open(true)).write('GET /');
+    expect(await statusOf(await open(true), get(TOKEN))).toBe(404);
+    vi.advanceTimersByTime(ANONYMOUS_LIMITS.ageMs - 100);
+    expect(closed()).not.toContain(true);
+    vi.advanceTimersByTime(200);
+    expect(closed()).toEqual([true, true, true, false]);
+  });
+
+  it('are closed after too many bytes', async () => {
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    // The HTTP parser skips any number of empty lines.
+    (await open(true)).write('\r\n'.repeat(ANONYMOUS_LIMITS.bytes));
+    while (api.connections[0]!.bytesRead <= ANONYMOUS_LIMITS.bytes) await new Promise(setImmediate);
+    vi.advanceTimersByTime(100);
+    expect(closed()).toEqual([true]);
+  });
+
+  it('may send the largest batch before they read their 401', async () => {
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    const socket = await open(true);
+    socket.write(`POST /v1/batch HTTP/1.1\r\nHost: kv\r\nContent-Length: ${JSON_BODY_BYTES_MAX}\r\n\r\n`);
+    socket.write(Buffer.alloc(JSON_BODY_BYTES_MAX - 1));
+    while (api.connections[0]!.bytesRead < JSON_BODY_BYTES_MAX) await new Promise(setImmediate);
+    vi.advanceTimersByTime(100);
+    expect(closed()).toEqual([false]);
+    expect(await statusOf(socket, ' ')).toBe(401);
+  });
+
+  it.each([8, Number.POSITIVE_INFINITY])('displace only each other, with a limit of %s in total', async (limit) => {
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    api.api.connections.setLimit(limit);
+    const client = await open(true);
+    await statusOf(client, get(TOKEN));
+    for (let i = 0; i < Math.min(limit, ANONYMOUS_LIMITS.connections + 1); i++) await open(false);
+    expect(closed().slice(0, 3)).toEqual([false, true, false]);
+    expect([await statusOf(client, get(TOKEN)), await statusOf(await open(true), get(TOKEN))]).toEqual([404, 404]);
+  });
+
+  it('get one response', async () => {
+    const socket = await open(true);
+    socket.write(get() + get());
+    expect((await text(socket)).match(/HTTP\/1.1 \d+/g)).toEqual(['HTTP/1.1 401']);
+  });
+});
+
+it('rejects a page of the same host that came without TLS', async () => {
+  expect(await statusOf(await open(true), get(`${TOKEN}Origin: http://kv\r\n`))).toBe(403);
+  expect(await statusOf(await open(true), get(`${TOKEN}Origin: https://kv\r\n`))).toBe(404);
+});
+
+describe('the client', () => {
+  function clientWith(options: Partial<QuorateClientOptions>, base = 'https://127.0.0.1'): QuorateClient {
+    const endpoints = [`${base}:${api.port}`];
+    const client = new QuorateClient({ endpoints, ca, token: 'good\n', direct: false, ...options });
+    onTestFinished(() => client.close());
+    return client;
+  }
+
+  it.each([
+    ['an untrusted CA', { ca: undefined }, undefined, /certificate is not trusted/],
+    ['a name that the certificate lacks', {}, 'https://localhost', /does not match/],
+    ['plain HTTP', {}, 'http://127.0.0.1', /requires TLS; use https/],
+    ['a wrong token', { token: 'bad' }, undefined, /no token/],
+    ['a missing grant', { token: 'weak' }, undefined, /no grant/],
+  ])('reports %s without a retry', async (_, options, base, message) => {
+    const expected = { name: 'QuorateError', retryable: false, detail: expect.stringMatching(message) };
+    await expect(clientWith(options, base).put('k', Buffer.alloc(1_000_000))).rejects.toMatchObject(expected);
+    expect(api.connections).toHaveLength(1);
+    expect(api.recorded.length).toBeLessThan(2);
+    await expect(clientWith(options, base).lock('l')).rejects.toMatchObject(expected);
+  });
+
+  it('reports a node without TLS, and avoids it if there is another', async () => {
+    const plain = await new ApiFixture().start();
+    onTestFinished(() => plain.stop());
+    const endpoints = [plain, api].map(({ port }) => `https://127.0.0.1:${port}`);
+    await expect(clientWith({ endpoints: endpoints.slice(0, 1) }).get('k')).rejects.toThrow('does not use TLS');
+    const client = clientWith({ endpoints });
+    expect([await client.get('k'), await client.get('k')]).toEqual([null, null]);
+    expect(plain.connections).toHaveLength(2);
+  });
+
+  it('rejects a path as CA, and a malformed token without quoting it', () => {
+    expect(() => clientWith({ ca: 'certs/ca.crt' })).toThrow('ca: must be the contents');
+    expect(() => clientWith({ token: 'secret\nsecret' })).toThrow(/^token: (?!.*secret)/);
+  });
+});

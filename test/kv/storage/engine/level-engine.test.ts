@@ -1,0 +1,72 @@
+/** Tests that a flush succeeds while LevelDB is delaying writes or busy with compaction. */
+import { mkdtemp, readdir, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { ClassicLevel } from 'classic-level';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
+import type { StateEngine } from '../../../../src/raft/index.js';
+
+let directory = '';
+let engine: StateEngine;
+beforeEach(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'flushes-'));
+  engine = await (await openLevelEngines({ directory })).open('shard');
+});
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await engine.close();
+  await rm(directory, { recursive: true, force: true });
+});
+
+const logs = async (): Promise<string[]> =>
+  (await readdir(join(directory, 'shard'))).filter((name) => name.endsWith('.log'));
+/** LevelDB writes in order, so this also waits for any write that the engine has started. */
+async function writeBeside(level: ClassicLevel): Promise<void> {
+  for (let i = 0; i < 100; i++) await level.put('beside', `${i}`);
+}
+const write = (value: string): Promise<void> => engine.write([{ key: Buffer.from('k'), value: Buffer.from(value) }]);
+
+it('retries an ignored flush with writes paused', async () => {
+  await write('flushed');
+  const before = await logs();
+  const { compactRange } = ClassicLevel.prototype;
+  const later: Promise<void>[] = [];
+  let written = false;
+  vi.spyOn(ClassicLevel.prototype, 'compactRange')
+    .mockResolvedValueOnce(undefined)
+    .mockImplementationOnce(async function (this: ClassicLevel, start, end, options) {
+      await writeBeside(this);
+      later.push(
+        write('later').then(() => {
+          written = true;
+        }),
+      );
+      await writeBeside(this);
+      expect(written).toBe(false);
+      await compactRange.call(this, start, end, options);
+    });
+  await engine.flush();
+  const after = await logs();
+  expect(before.filter((name) => after.includes(name))).toEqual([]);
+  await Promise.all(later);
+  expect(engine.get(Buffer.from('k'))?.toString()).toBe('later');
+});
+
+it('completes a flush without waiting for other compactions', async () => {
+  await write('flushed');
+  const { compactRange } = ClassicLevel.prototype;
+  let release = (): void => undefined;
+  const others = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  vi.spyOn(ClassicLevel.prototype, 'compactRange').mockImplementationOnce(async function (
+    this: ClassicLevel,
+    ...range
+  ) {
+    await compactRange.apply(this, range);
+    await others;
+  });
+  await engine.flush();
+  release();
+});

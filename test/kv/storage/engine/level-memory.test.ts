@@ -1,0 +1,56 @@
+/** Tests how engines use memory: the budget for memtables, unmapped tables, and the compression estimate. */
+import { randomBytes } from 'node:crypto';
+import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { openLevelEngines, writeBufferBytesFor } from '../../../../src/kv/storage/engine/index.js';
+
+const MIB = 1024 * 1024;
+const GIB = 1024 * MIB;
+
+async function open() {
+  const directory = await mkdtemp(join(tmpdir(), 'level-memory-'));
+  onTestFinished(() => rm(directory, { recursive: true, force: true }));
+  const engines = await openLevelEngines({ directory, writeBufferBytes: 32 * MIB, memtableBytes: () => 4 * MIB });
+  const filled = async (name: string, rows: number, value: () => Buffer = () => randomBytes(1_024)) => {
+    const engine = await engines.open(name);
+    onTestFinished(() => engine.close());
+    await engine.write(Array.from({ length: rows }, (_, i) => ({ key: Buffer.from(`k${i}`), value: value() })));
+    return engine;
+  };
+  const hasTables = async (name: string) => (await readdir(join(directory, name))).some((file) => /ldb$/.test(file));
+  return { directory, engines, filled, hasTables };
+}
+
+it('flushes the largest memtable when all exceed their budget', async () => {
+  const { filled, hasTables } = await open();
+  await (await filled('closed', 3_500)).close();
+  await filled('large', 3_000);
+  await filled('small', 500);
+  expect(await hasTables('large')).toBe(false);
+  await filled('last', 1_000);
+  await expect.poll(() => hasTables('large'), { timeout: 10_000 }).toBe(true);
+  expect([await hasTables('small'), await hasTables('last')]).toEqual([false, false]);
+});
+
+it('limits a single memtable by the budget, the replay time and the disk', () => {
+  expect(writeBufferBytesFor(24 * MIB, 100 * GIB)).toSatisfy((bytes) => bytes >= 18 * MIB && bytes <= 24 * MIB);
+  expect(writeBufferBytesFor(GIB, 100 * GIB)).toBeLessThanOrEqual(64 * MIB);
+  expect(writeBufferBytesFor(GIB, 4 * GIB)).toBe(4 * MIB);
+});
+
+it.skipIf(process.platform !== 'linux')('reads tables without mapping them', async () => {
+  const { directory, filled } = await open();
+  const engine = await filled('shard', 100);
+  await engine.flush();
+  expect((await engine.getMany([Buffer.from('k1')]))[0]).toHaveLength(1_024);
+  expect((await readFile('/proc/self/maps', 'utf8')).includes(directory)).toBe(false);
+});
+
+it.each([1, 2])('estimates a compression ratio of %i', async (ratio) => {
+  const { engines, filled } = await open();
+  expect(await engines.compressionRatio()).toBe(1);
+  await (await filled('shard', 1_000, () => Buffer.concat([randomBytes(1_024 / ratio)], 1_024))).flush();
+  expect(Math.abs((await engines.compressionRatio()) / ratio - 1)).toBeLessThan(0.15);
+});

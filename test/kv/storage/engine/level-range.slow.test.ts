@@ -1,0 +1,214 @@
+/**
+ * Tests the workarounds in level-range.ts: concurrent reads must not resurrect old rows (google/leveldb#320), and
+ * deleted rows must not block the event loop.
+ */
+import { randomBytes } from 'node:crypto';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { performance } from 'node:perf_hooks';
+import { AbstractIterator } from 'abstract-level';
+import { ClassicLevel } from 'classic-level';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
+import type { EngineRow, StateEngine } from '../../../../src/raft/index.js';
+
+describe('row versions', () => {
+  const KEY = Buffer.from('k');
+  const MIB = 1024 * 1024;
+
+  let directory = '';
+  let engine: StateEngine;
+  let level: ClassicLevel<Uint8Array, Buffer>;
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'versions-'));
+    engine = await (await openLevelEngines({ directory })).open('shard');
+    const get = vi.spyOn(ClassicLevel.prototype, 'getSync');
+    await engine.write([{ key: KEY, value: Buffer.from('first') }]);
+    engine.get(KEY);
+    level = get.mock.contexts[0] as typeof level;
+    vi.restoreAllMocks();
+  });
+  afterEach(async () => {
+    await engine.close();
+    await rm(directory, { recursive: true, force: true });
+  });
+
+  /** Writes a table that overlaps all others. */
+  async function writeEnds(): Promise<void> {
+    await engine.write([Buffer.alloc(0), Buffer.alloc(16, 0xff)].map((key) => ({ key, value: null })));
+  }
+
+  /** Writes more versions than fit in a table, deletes the row and compacts. */
+  async function changeAndDelete(): Promise<void> {
+    for (let i = 0; i < 24; i++) await engine.write([{ key: KEY, value: randomBytes(MIB) }]);
+    await engine.write([{ key: KEY, value: null }]);
+    await engine.flush();
+    await writeEnds();
+    await level.compactRange(Buffer.from([0x00]), Buffer.from([0xff]));
+  }
+
+  async function mergeAgain(): Promise<void> {
+    await writeEnds();
+    await engine.flush();
+  }
+
+  it('keeps a row deleted that was compacted under an open snapshot', async () => {
+    const before = engine.snapshot();
+    await changeAndDelete();
+    const rows = await before.range({ gte: KEY, lt: Buffer.from('l') });
+    expect(rows.map(({ value }) => value.toString())).toEqual(['first']);
+    await before.close();
+    await mergeAgain();
+    expect(engine.get(KEY)?.length).toBeUndefined();
+  });
+
+  it('keeps a row deleted that was compacted during getMany', async () => {
+    const others = Array.from({ length: 1_000_000 }, (_, i) => Buffer.from(`other ${i}`));
+    const lookup = engine.getMany(others);
+    await changeAndDelete();
+    await lookup;
+    await mergeAgain();
+    expect(engine.get(KEY)?.length).toBeUndefined();
+  });
+
+  const ROW = Buffer.from('b');
+
+  /**
+   * Creates two level-2 tables (`a` and `k`) and one above them. It splits when `ROW` grows, and its first half can
+   * then be compacted alone.
+   */
+  async function prepareTables(): Promise<void> {
+    await engine.flush();
+    await engine.write([{ key: Buffer.from('a'), value: randomBytes(MIB) }]);
+    await engine.flush();
+    await engine.write([
+      { key: Buffer.from('a'), value: randomBytes(1.5 * MIB) },
+      { key: ROW, value: Buffer.from('first') },
+      { key: Buffer.from('z'), value: randomBytes(MIB) },
+    ]);
+    await engine.flush();
+  }
+
+  const writeSecond = (): Promise<void> => engine.write([{ key: ROW, value: randomBytes(MIB) }]);
+  const mergeRow = (): Promise<void> => level.compactRange(ROW, ROW);
+  const mergeFirstTable = (): Promise<void> => level.compactRange(Buffer.from('a'), Buffer.from('a'));
+  const blockEventLoop = (ms: number): unknown => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
+  it('keeps the newest value if compaction runs before the write resolves', async () => {
+    await prepareTables();
+    const written = writeSecond();
+    blockEventLoop(100);
+    const merged = mergeRow();
+    blockEventLoop(1000);
+    await Promise.all([written, merged]);
+    await mergeFirstTable();
+    expect(engine.get(ROW)?.length).toBe(MIB);
+  });
+
+  it('keeps the newest value if getMany spans the write and the compaction', async () => {
+    await prepareTables();
+    const lookup = engine.getMany([ROW]);
+    const written = writeSecond();
+    const longLookup = engine.getMany(Array.from({ length: 1_000_000 }, (_, i) => Buffer.from(`A ${i}`)));
+    await lookup;
+    await written;
+    await mergeRow();
+    await longLookup;
+    await mergeFirstTable();
+    expect(engine.get(ROW)?.length).toBe(MIB);
+  });
+});
+
+describe('snapshot reads over deleted rows', () => {
+  const DELETED = 300_000;
+  const BATCH = 5_000;
+  const END = Buffer.of(0xff);
+
+  let directory = '';
+  let engine: StateEngine;
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'deleted-'));
+    engine = await (await openLevelEngines({ directory })).open('shard');
+    await engine.write([{ key: Buffer.of(0), value: Buffer.from('kept') }]);
+    await engine.flush();
+  });
+  afterEach(async () => {
+    await engine.close();
+    await rm(directory, { recursive: true, force: true });
+  });
+
+  const keyOf = (table: number, i: number): Buffer => Buffer.from([table, i >>> 16, (i >>> 8) & 0xff, i & 0xff]);
+
+  async function fill(table: number, count: number, value: Buffer | null): Promise<void> {
+    for (let from = 0; from < count; from += BATCH) {
+      const length = Math.min(BATCH, count - from);
+      await engine.write(Array.from({ length }, (_, i) => ({ key: keyOf(table, from + i), value })));
+    }
+  }
+
+  async function fillAndDelete(table: number): Promise<void> {
+    await fill(table, DELETED, Buffer.alloc(0));
+    await fill(table, DELETED, null);
+  }
+
+  /** Reads a snapshot after a later write, two rows per page. Also returns the event loop time per page. */
+  async function readEarlier(): Promise<{ rows: EngineRow[]; busyMs: number }> {
+    const snapshot = engine.snapshot();
+    await fill(1, 1, Buffer.from('later'));
+    const rows: EngineRow[] = [];
+    const before = performance.eventLoopUtilization();
+    let pages = 0;
+    for (let gte: Buffer = Buffer.of(0); ; pages++) {
+      const page = await snapshot.range({ gte, lt: END, limit: 2 });
+      if (page.length === 0) break;
+      rows.push(...page);
+      gte = Buffer.concat([page.at(-1)!.key, Buffer.of(0)]);
+    }
+    const busyMs = performance.eventLoopUtilization(before).active / pages;
+    await snapshot.close();
+    return { rows, busyMs };
+  }
+
+  it('does not block on deleted rows at the end', async () => {
+    await fill(1, 20, Buffer.from('kept'));
+    await fillAndDelete(2);
+    const { rows, busyMs } = await readEarlier();
+    expect(rows.map(({ value }) => value.toString())).toEqual(Array.from({ length: 21 }, () => 'kept'));
+    expect(busyMs).toBeLessThan(30);
+  });
+
+  it('does not block on deleted rows at a page boundary', async () => {
+    await fill(1, 1, Buffer.from('kept'));
+    await fillAndDelete(2);
+    await fill(3, 2, Buffer.from('kept'));
+    const { rows, busyMs } = await readEarlier();
+    expect(rows.slice(1).map(({ key }) => key)).toEqual([keyOf(1, 0), keyOf(3, 0), keyOf(3, 1)]);
+    expect(busyMs).toBeLessThan(30);
+  });
+
+  it('does not block on deleted rows between adjacent ranges', async () => {
+    await fill(1, 2, Buffer.from('kept'));
+    await fillAndDelete(2);
+    await fill(3, 2, Buffer.from('kept'));
+    const snapshot = engine.snapshot();
+    await fill(1, 1, Buffer.from('later'));
+    const before = performance.eventLoopUtilization();
+    expect(await snapshot.range({ gte: Buffer.of(1), lt: Buffer.of(2) })).toHaveLength(2);
+    expect(await snapshot.range({ gte: Buffer.of(2), lt: Buffer.of(3) })).toHaveLength(0);
+    expect(await snapshot.range({ gte: Buffer.of(3), lt: Buffer.of(4) })).toHaveLength(2);
+    expect(performance.eventLoopUtilization(before).active).toBeLessThan(60);
+    await snapshot.close();
+  });
+
+  it('does not seek into deleted rows after a partial last page', async () => {
+    await fill(1, 2, Buffer.from('kept'));
+    await fill(2, 10, null);
+    const seek = vi.spyOn(AbstractIterator.prototype, 'seek');
+    onTestFinished(() => seek.mockRestore());
+    expect((await readEarlier()).rows).toHaveLength(3);
+    const sought = seek.mock.calls.map(([key]) => key as Buffer);
+    expect(sought).not.toEqual([]);
+    expect(sought.filter((key) => key.compare(keyOf(1, 1)) > 0 && key.compare(keyOf(2, 9)) <= 0)).toEqual([]);
+  });
+});

@@ -1,0 +1,136 @@
+/** Tests that space reclamation needs little extra disk space and does not stall writes. */
+import { randomBytes } from 'node:crypto';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ClassicLevel } from 'classic-level';
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
+import type { StateEngine } from '../../../../src/raft/index.js';
+
+const MIB = 1024 * 1024;
+const ROWS = 1_536;
+const VALUE_BYTES = MIB / 16;
+
+let directory = '';
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await rm(directory, { recursive: true, force: true });
+});
+
+const keyOf = (row: number): Buffer => Buffer.from(`k${String(row).padStart(5, '0')}`);
+
+it('needs little extra space while compacting', { timeout: 120_000 }, async () => {
+  directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
+  const engine = await (await openLevelEngines({ directory })).open('shard');
+  // Write out of order, as clients do.
+  for (let i = 0; i < ROWS; i++) await engine.write([{ key: keyOf((i * 7) % ROWS), value: randomBytes(VALUE_BYTES) }]);
+  await engine.reclaim(0);
+  const gone = Array.from({ length: ROWS / 8 }, (_, i) => keyOf(8 * i));
+  for (const key of gone) await engine.write([{ key, value: null }]);
+  const beforeBytes = await engine.sizeBytes();
+  let peakBytes = 0;
+  let done = false;
+  const watch = async (): Promise<void> => {
+    for (; !done; await sleep(2)) peakBytes = Math.max(peakBytes, await engine.sizeBytes());
+  };
+  const watching = watch();
+  await engine.reclaim(0);
+  done = true;
+  await watching;
+  const afterBytes = await engine.sizeBytes();
+  await engine.close();
+  expect(beforeBytes - afterBytes).toBeGreaterThan((ROWS / 8) * VALUE_BYTES * 0.9);
+  expect(peakBytes - beforeBytes).toBeLessThan(48 * MIB);
+});
+
+it('compacts nothing while a snapshot is open', async () => {
+  directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
+  const engine = await (await openLevelEngines({ directory })).open('shard');
+  for (let i = 0; i < 256; i++) await engine.write([{ key: keyOf(i), value: randomBytes(VALUE_BYTES) }]);
+  await engine.flush();
+  const view = engine.snapshot();
+  await engine.write([{ key: keyOf(0), value: null }]);
+  const beforeBytes = await engine.sizeBytes();
+  expect(await engine.reclaim(0)).toBe('pinned');
+  expect((await engine.sizeBytes()) - beforeBytes).toBeLessThan(MIB);
+  await view.close();
+  expect(await engine.reclaim(0)).toBe('done');
+  expect(await engine.sizeBytes()).toBeLessThan(beforeBytes);
+  await engine.close();
+});
+
+describe('with a compaction backlog', () => {
+  const VALUE_BYTES = 64 * 1024;
+
+  it.each([
+    { level: 0, tables: '4' },
+    { level: 1, tables: '17' },
+  ])('pauses while level $level has $tables tables', async ({ level, tables }) => {
+    directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
+    const engine = await (await openLevelEngines({ directory })).open('shard');
+    // Enough for several compaction ranges.
+    for (let i = 0; i < 800; i++) {
+      await engine.write([{ key: Buffer.from(`k${(i * 7) % 800}`), value: randomBytes(VALUE_BYTES) }]);
+    }
+    await engine.flush();
+    let waiting = true;
+    const polled: string[] = [];
+    const { getProperty } = ClassicLevel.prototype;
+    vi.spyOn(ClassicLevel.prototype, 'getProperty').mockImplementation(function (this: ClassicLevel, name) {
+      if (name === 'leveldb.sstables') return getProperty.call(this, name);
+      polled.push(name);
+      return waiting && name === `leveldb.num-files-at-level${level}` ? tables : '0';
+    });
+    const compact = vi.spyOn(ClassicLevel.prototype, 'compactRange');
+    const done = engine.reclaim(0);
+    await vi.waitUntil(() => polled.length > 5, { timeout: 30_000 });
+    const before = compact.mock.calls.length;
+    await vi.waitUntil(() => polled.length > 12, { timeout: 30_000 });
+    expect(compact).toHaveBeenCalledTimes(before);
+    waiting = false;
+    await done;
+    expect(compact.mock.calls.length).toBeGreaterThan(before + 1);
+    await engine.close();
+  });
+});
+
+describe('closing a long-lived snapshot', () => {
+  const ROWS = 128;
+  const VALUE_BYTES = 32 * 1024;
+  const HOUR_MS = 3_600_000;
+
+  async function writeAll(engine: StateEngine): Promise<void> {
+    for (let i = 0; i < ROWS; i++) {
+      await engine.write([{ key: Buffer.from(`k${(i * 7) % ROWS}`), value: randomBytes(VALUE_BYTES) }]);
+    }
+    await engine.flush();
+  }
+
+  /** Compacts everything, so that LevelDB writes no further table on its own. */
+  async function compactAll(engine: StateEngine): Promise<void> {
+    const get = vi.spyOn(ClassicLevel.prototype, 'getSync');
+    engine.get(Buffer.from('k0'));
+    const level = get.mock.contexts[0] as ClassicLevel<Uint8Array, Buffer>;
+    await level.compactRange(Buffer.of(0), Buffer.of(0xff));
+  }
+
+  it('frees the tables it pinned without further writes', { timeout: 60_000 }, async () => {
+    directory = await mkdtemp(join(tmpdir(), 'earlier-'));
+    const engine = await (await openLevelEngines({ directory, writeBufferBytes: 512 * 1024 })).open('shard');
+    await writeAll(engine);
+    const view = engine.snapshot();
+    for (let i = 0; i < 4; i++) await writeAll(engine);
+    await compactAll(engine);
+    const beforeBytes = await engine.sizeBytes();
+    const laterMs = performance.now() + HOUR_MS;
+    vi.spyOn(performance, 'now').mockReturnValue(laterMs);
+    await view.close();
+    await vi.waitFor(
+      async () => expect(beforeBytes - (await engine.sizeBytes())).toBeGreaterThan((ROWS * VALUE_BYTES) / 2),
+      { timeout: 10_000 },
+    );
+    await engine.close();
+  });
+});

@@ -1,0 +1,71 @@
+/** The `incr` and `touch` commands. */
+import { beforeEach, expect, it } from 'vitest';
+import { decodeCommand, encodeCommand } from '../../../../../src/kv/storage/store/index.js';
+import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { Machine } from '../support/machine.js';
+
+const MAX = 2n ** 63n - 1n;
+const incr = (by: bigint, ttlMs = 0) => ({ ...del('k'), kind: 'incr', by, ttlMs }) as const;
+const touch = (ttlMs: number) => ({ ...del('k'), kind: 'touch', ttlMs }) as const;
+
+let shard: Machine;
+const lookup = () => shard.machine.lookup(Buffer.from('k'));
+
+beforeEach(async () => {
+  shard = await Machine.create();
+  shard.apply({ kind: 'set_level', level: 1 });
+  shard.apply({ kind: 'init', slots: EVERYTHING });
+});
+
+it('covers the whole range of 64 bits and rejects overflow', () => {
+  const results = [MAX, 1n, -MAX, -MAX, -1n, -1n, 0n].map((by) => shard.apply(incr(by)));
+  const sums = results.map((result) => (result.kind === 'incremented' ? BigInt(result.value) : result.kind));
+  expect(sums).toEqual([MAX, 'not_a_number', 0n, -MAX, -MAX - 1n, 'not_a_number', -MAX - 1n]);
+});
+
+it.each(['', 'x', '1.5', ' 1', '1\n', '+1', '01', '0x1', `${MAX + 1n}`, `${-MAX}0`])(
+  'does not increment %j',
+  (value) => {
+    shard.apply(put('k', value));
+    expect(shard.apply(incr(-1n))).toEqual({ kind: 'not_a_number' });
+    expect(lookup()).toMatchObject({ record: { value: Buffer.from(value), version: 1 } });
+  },
+);
+
+it('applies the TTL of an increment only when it creates the key', () => {
+  shard.apply(incr(1n, 100));
+  shard.apply(incr(1n, 900));
+  expect(lookup()).toMatchObject({ record: { expires_ms: shard.nowMs + 100 } });
+  shard.nowMs += 100;
+  expect(shard.apply(incr(1n))).toMatchObject({ value: '1', version: 1 });
+  shard.apply(incr(1n, 900));
+  expect(lookup()).toMatchObject({ record: { expires_ms: 0 } });
+});
+
+it('does not record a failed increment under its idempotency key', () => {
+  const keyed = { ...incr(1n), idempotency: token('t', 1) };
+  shard.apply(put('k', 'x'));
+  shard.apply(keyed);
+  shard.apply(put('k', '1'));
+  expect(shard.apply(keyed)).toMatchObject({ kind: 'incremented', value: '2' });
+});
+
+it('keeps value and type on touch, and does not revive an expired key', () => {
+  shard.apply(put('k', '1', { contentType: 'a/b', ttlMs: 10 }));
+  shard.apply(incr(1n));
+  expect(shard.apply(touch(500))).toEqual({ kind: 'touched', revision: 3, version: 3 });
+  const record = { value: Buffer.from('2'), contentType: 'a/b', expires_ms: shard.nowMs + 500 };
+  expect(lookup()).toMatchObject({ record });
+  shard.nowMs += 500;
+  expect(shard.apply(touch(500))).toEqual({ kind: 'missing' });
+});
+
+it.each([
+  ['0114 0000000000001440 0000 0100 0000000000000040 0000000000000000 6b feffffffffffffff', incr(-2n, 2)],
+  ['0115 0000000000001440 0000 0100 0000000000000040 0000000000000000 6b', touch(2)],
+])('pins the encoding %s', (hex, command) => {
+  const bytes = Buffer.from(hex.replaceAll(' ', ''), 'hex');
+  expect(encodeCommand(command, 5)).toEqual(bytes);
+  expect(decodeCommand(bytes)).toEqual({ stampMs: 5, command });
+  expect(decodeCommand(bytes.subarray(0, -1))).toMatchObject({ kind: 'malformed' });
+});

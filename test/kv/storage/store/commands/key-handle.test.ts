@@ -1,0 +1,67 @@
+/** Tests the key access that commands use and the change events it emits. */
+import { beforeEach, describe, expect, it } from 'vitest';
+import { KeyHandle } from '../../../../../src/kv/storage/store/commands/key-handle.js';
+import { decodeEvents } from '../../../../../src/kv/storage/store/index.js';
+import { StoreState } from '../../../../../src/kv/storage/store/state/store-state.js';
+import { del, put, token } from '../support/commands.js';
+import { A } from '../support/few-slots.js';
+import { Machine } from '../support/machine.js';
+import { MemoryRows } from '../support/memory-rows.js';
+import { moveSlots } from '../support/moves.js';
+
+const slot = A[0]![0];
+const key = Buffer.from('a');
+let shard: Machine;
+
+const changes = (of = shard) =>
+  decodeEvents(of.machine.history.read(0, 2 ** 20).events).filter((event) => 'key' in event);
+const events = (): string[] =>
+  changes().map((event) => `${event.kind} ${(event.kind === 'put' ? event.record : event).revision}`);
+
+beforeEach(async () => {
+  shard = await Machine.create();
+  await shard.run({ kind: 'set_level', level: 1 });
+  await shard.run({ kind: 'init', slots: A });
+});
+
+it('reads its own changes', () => {
+  const handle = new KeyHandle(new StoreState(shard.engine, new MemoryRows()), slot, key);
+  for (const value of ['1', '2']) handle.put(Buffer.from(value), 'text/plain', 0);
+  expect(handle.read()).toMatchObject({ value: Buffer.from('2'), revision: 2, version: 2 });
+  expect([handle.delete(), handle.read(), handle.delete()]).toEqual([3, null, null]);
+});
+
+describe('change history', () => {
+  it('receives puts with their record, and deletes', async () => {
+    await shard.run(put('a', 'v', { contentType: 'text/plain' }));
+    await shard.run(del('a'));
+    const record = { value: Buffer.from('v'), contentType: 'text/plain', revision: 1, version: 1, expires_ms: 0 };
+    expect(changes()).toEqual([
+      { kind: 'put', index: 3, key, record, valueOmitted: false },
+      { kind: 'delete', index: 4, key, revision: 2 },
+    ]);
+  });
+
+  it.each([
+    ['an expire command', { kind: 'expire', keys: [{ key, revision: 1 }], idempotency: [] }, 'expire 2'],
+    ['a delete', del('a'), 'expire 2'],
+    ['a failed put', put('a', 'v', { condition: { kind: 'exists' } }), 'expire 2'],
+    ['a put', put('a', 'v'), 'put 2'],
+  ] as const)('receives one event when %s meets an expired key', async (_, command, event) => {
+    await shard.run(put('a', 'v', { ttlMs: 1 }));
+    shard.nowMs++;
+    await shard.run(command);
+    expect(events()).toEqual(['put 1', event]);
+  });
+
+  it('receives nothing for replays, rejected writes or migration', async () => {
+    const write = put('a', 'v', { idempotency: token('t', 1) });
+    const rejected = [put('a', 'v', { condition: { kind: 'absent' } }), del('{a}missing'), put('b', 'unowned')];
+    for (const command of [write, write, ...rejected]) await shard.run(command);
+    const destination = await Machine.create();
+    await destination.run({ kind: 'set_level', level: 1 });
+    await moveSlots(shard, destination, 1, A);
+    expect(changes(destination)).toEqual([]);
+    expect(events()).toEqual(['put 1']);
+  });
+});

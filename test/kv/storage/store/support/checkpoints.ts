@@ -1,0 +1,30 @@
+/** Takes and scans verification checkpoints of a test shard. */
+import type {
+  AfterPage,
+  Checkpoint,
+  CheckpointReport,
+  CheckpointRequest,
+} from '../../../../../src/kv/storage/store/index.js';
+import { NO_SLOTS } from '../../../../../src/shardctrl/index.js';
+import type { Shard } from './moves.js';
+
+export const UNTHROTTLED: AfterPage = async () => true;
+export const FULL: CheckpointRequest = { records: true, gone: NO_SLOTS };
+
+export async function mark(shard: Shard, name = 'run/s1'): Promise<Checkpoint> {
+  let taken: Checkpoint | null = null;
+  shard.machine.expectCheckpoint(name, (view) => {
+    taken = view;
+  });
+  await shard.run({ kind: 'mark', token: name });
+  if (taken === null) throw new Error('no view was taken');
+  return taken;
+}
+
+export async function scanReport(shard: Shard, request = FULL): Promise<CheckpointReport> {
+  const view = await mark(shard);
+  const report = await view.read(request, UNTHROTTLED);
+  await view.close();
+  if (report === null) throw new Error('the reading was ended');
+  return report;
+}

@@ -1,0 +1,50 @@
+/** Builds commands for tests. */
+import type {
+  Condition,
+  DeleteCommand,
+  Idempotency,
+  PutCommand,
+  TxnPart,
+} from '../../../../../src/kv/storage/store/index.js';
+import { ALL_SLOTS, type SlotRanges } from '../../../../../src/shardctrl/index.js';
+
+export const EVERYTHING: SlotRanges = ALL_SLOTS;
+
+interface Options {
+  readonly condition?: Condition;
+  readonly idempotency?: Idempotency;
+  readonly ttlMs?: number;
+  readonly contentType?: string;
+}
+
+export const put = (key: string, value: string, options: Options = {}): PutCommand => ({
+  kind: 'put',
+  key: Buffer.from(key),
+  value: Buffer.from(value),
+  contentType: options.contentType ?? 'application/octet-stream',
+  ttlMs: options.ttlMs ?? 0,
+  condition: options.condition ?? { kind: 'none' },
+  idempotency: options.idempotency ?? null,
+});
+
+export const del = (key: string, options: Options = {}): DeleteCommand => ({
+  kind: 'delete',
+  key: Buffer.from(key),
+  condition: options.condition ?? { kind: 'none' },
+  idempotency: options.idempotency ?? null,
+});
+
+/** An idempotency key with a fingerprint made of one byte. */
+export const token = (key: string, request: number): Idempotency => ({
+  key,
+  fingerprint: Buffer.alloc(16, request),
+});
+
+/** A transaction without comparisons. */
+export const part = (success: TxnPart['success']): TxnPart => ({
+  compare: [],
+  success,
+  failure: [],
+  idempotency: null,
+  startedMs: 0,
+});

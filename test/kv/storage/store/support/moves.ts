@@ -1,0 +1,106 @@
+/** Runs the steps of a move between two test shards. */
+
+import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js';
+import type { CopyJob } from '../../../../../src/kv/reshard/migration/copy-slots.js';
+import { PageStream } from '../../../../../src/kv/reshard/migration/page-stream.js';
+import type { KvResult, KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
+import type { FreezeReceipt, MoveId, SlotRanges, SlotResponse } from '../../../../../src/shardctrl/index.js';
+import { containsSlot, slotOfKey } from '../../../../../src/shardctrl/index.js';
+import type { Machine } from './machine.js';
+
+/** A single or replicated state machine. */
+export type Shard = Pick<Machine, 'machine' | 'run'>;
+
+/** `count` different keys of these slots. */
+export function keysIn(slots: SlotRanges, count: number, prefix = 'k'): string[] {
+  const keys: string[] = [];
+  for (let i = 0; keys.length < count; i++) {
+    const key = `${prefix}${i}`;
+    if (containsSlot(slots, slotOfKey(Buffer.from(key)))) keys.push(key);
+  }
+  return keys;
+}
+
+/** Exports all records, then all tracked changes. */
+export async function exportAll(source: Shard, slots: SlotRanges, maxBytes = 300): Promise<PageRecord[][]> {
+  return [...(await exportSince(source, slots, null, maxBytes)), ...(await exportSince(source, slots, 0, maxBytes))];
+}
+
+export async function exportSince(
+  source: Shard,
+  slots: SlotRanges,
+  since: number | null,
+  maxBytes = 300,
+): Promise<PageRecord[][]> {
+  const pages: PageRecord[][] = [];
+  const records =
+    since === null ? source.machine.exportRecords(slots, null) : source.machine.exportChanges(slots, since);
+  do pages.push(await records.next({ rows: Number.POSITIVE_INFINITY, bytes: maxBytes }));
+  while (!records.isDone);
+  return pages;
+}
+
+/** An unthrottled copy for move 7, which hands each page to `send`. */
+export function copyJob(
+  machine: KvStateMachine,
+  slots: SlotRanges,
+  send: (page: Buffer) => Promise<SlotResponse>,
+): CopyJob {
+  const clock = { monotonicMs: () => 0 };
+  const stream = new PageStream({ clock, move: 7, slots, mayCompress: false, send: ([page]) => send(page!) });
+  const pageSize = () => ({ rows: 256, bytes: 32 * 1024 });
+  return { machine, slots, stream, pageSize, pace: () => stream.drain(), shouldStop: () => false };
+}
+
+export async function importPages(
+  destination: Shard,
+  move: MoveId,
+  slots: SlotRanges,
+  pages: readonly (readonly PageRecord[])[],
+): Promise<void> {
+  for (const records of pages) expectOk(await destination.run({ kind: 'page', move, slots, records }));
+}
+
+function expectOk(result: KvResult): void {
+  if (result.kind !== 'ok') throw new Error(`a page was answered with ${JSON.stringify(result)}`);
+}
+
+export async function freeze(source: Shard, move: MoveId, slots: SlotRanges, round = 1): Promise<FreezeReceipt> {
+  const answer = await source.run({ kind: 'freeze', move, round, slots });
+  if (answer.kind !== 'frozen') throw new Error(`Freeze was answered with ${JSON.stringify(answer)}`);
+  return answer.receipt;
+}
+
+export function install(
+  destination: Shard,
+  move: MoveId,
+  slots: SlotRanges,
+  receipt: Pick<FreezeReceipt, 'digest' | 'revision' | 'clock_ms'>,
+  round = 1,
+): Promise<KvResult> {
+  const { digest, revision, clock_ms: clockMs } = receipt;
+  return destination.run({ kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs });
+}
+
+/** Returns the record count of each command. */
+export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit = 3): Promise<number[]> {
+  const counts: number[] = [];
+  const pass = shard.machine.scanForPurge(move, slots);
+  for (let found = await pass.next(limit); found !== null; found = await pass.next(limit)) {
+    counts.push(found.parts.reduce((sum, part) => sum + part.keys.length + part.idempotency.length, 0));
+    await shard.run(found);
+  }
+  return counts;
+}
+
+/** Runs a complete move and returns the result of `install`. */
+export async function moveSlots(from: Shard, to: Shard, move: MoveId, slots: SlotRanges): Promise<SlotResponse> {
+  await from.run({ kind: 'begin_export', move, slots });
+  const receipt = await freeze(from, move, slots);
+  await importPages(to, move, slots, await exportAll(from, slots));
+  const answer = await install(to, move, slots, receipt);
+  if (answer.kind !== 'installed') throw new Error(`Install was answered with ${JSON.stringify(answer)}`);
+  await from.run({ kind: 'delete', move, slots });
+  await purge(from, move, slots);
+  return answer;
+}

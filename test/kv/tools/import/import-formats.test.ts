@@ -1,0 +1,61 @@
+/** Parsing of import input, split into chunks of one byte. */
+import { Readable } from 'node:stream';
+import { describe, expect, it } from 'vitest';
+import { readEtcd, readJsonLines } from '../../../../src/kv/tools/import/import-formats.js';
+
+const bytesOf = (text: string | Buffer) => Readable.from([...Buffer.from(text)].map((byte) => Buffer.of(byte)));
+
+describe('JSON lines', () => {
+  const read = (text: string | Buffer) => Readable.from(readJsonLines(bytesOf(text))).toArray();
+
+  it('accepts a byte order mark, CRLF, blank lines and a missing last newline', async () => {
+    const last = { key: '/w==', key_encoding: 'base64', value: '', content_type: 'a/b', expires_in: 5, revision: '7' };
+    expect(await read(`\ufeff{"key":"é","value":"\u2028"}\r\n\n${JSON.stringify(last)}`)).toEqual([
+      { key: Buffer.from('é'), value: Buffer.from('\u2028'), contentType: null, expiresInMs: null, position: 'line 1' },
+      { key: Buffer.of(0xff), value: Buffer.of(), contentType: 'a/b', expiresInMs: 5, position: 'line 3' },
+    ]);
+  });
+
+  it.each([
+    ['{"key":"a","value":"secret', 'is not valid JSON'],
+    ['{"key":"a","value":"\xff"}', 'is not valid UTF-8'],
+    ['[]', 'Invalid input: expected object'],
+    ['{"header":{"cluster_id":1},"kvs":[]}', 'is the output of etcdctl; add --format etcd'],
+    ['{"key":"a"}', 'value: '],
+    ['{"key":"","value":""}', 'key: must be 1 to 1024 bytes'],
+    ['{"key":"\\ud800","value":""}', 'key: is not valid utf8'],
+    ['{"key":"a","value":"!","encoding":"base64"}', 'value: is not valid base64'],
+    ['{"key":"a","value":"","expires_in":-1}', 'expires_in: '],
+    ['{"key":"a","value":"","encodng":"base64"}', 'Unrecognized key: "encodng"'],
+  ])('reports the line number of %s', async (line, reason) => {
+    await expect(read(Buffer.from(`{"key":"a","value":""}\n${line}\n`, 'latin1'))).rejects.toThrow(`line 2: ${reason}`);
+  });
+});
+
+describe('etcd output', () => {
+  const HEADER = '"header":{"cluster_id":14841639068965178418,"revision":3}';
+  const read = (text: string, warnings: string[] = []) =>
+    Readable.from(readEtcd(bytesOf(text), (warning) => warnings.push(warning))).toArray();
+
+  it('reads keys and empty values, and warns about leases and incomplete input', async () => {
+    const warnings: string[] = [];
+    const kvs = '[{"key":"YQ==","version":1,"value":"MQ=="},{"key":"Yg==","lease":7587869753155676932}]';
+    const items = await read(`{${HEADER},"kvs":${kvs},"more":true,"count":3}\n`, warnings);
+    expect(items.map(({ key, value }) => `${key}=${value}`)).toEqual(['a=1', 'b=']);
+    expect(warnings).toEqual([expect.stringContaining('--limit'), expect.stringContaining('lease')]);
+  });
+
+  it('accepts a result without keys', async () => {
+    expect(await read(`{${HEADER}}\n`)).toEqual([]);
+  });
+
+  it.each([
+    ['', 'not the output of'],
+    ['{"key":"a","value":"1"}', 'not the output of'],
+    [`{${HEADER},"kvs":[{"key":"YQ=="},{"ke`, 'entry 2: is truncated'],
+    [`{${HEADER},"kvs":[{"key":"YQ=="}]}\n{${HEADER}}`, 'entry 2: is truncated or not valid JSON'],
+    [`{${HEADER},"kvs":[{"key":"!"}]}`, 'entry 1: key: is not valid base64'],
+  ])('rejects %s', async (text, reason) => {
+    await expect(read(text)).rejects.toThrow(reason);
+  });
+});
