@@ -75,7 +75,7 @@ export interface RecoveredGroup {
   readonly compacted: { readonly index: Index; readonly term: Term };
   readonly entries: readonly Entry[];
   /** The corruption that may have affected this group, or null. If set, the other fields are unreliable. */
-  readonly damaged: string | null;
+  readonly corruption: string | null;
 }
 
 /**
@@ -98,7 +98,7 @@ export interface LogStorage {
    * Resolves, in call order, when the write is durable. Writes submitted during a sync share the next sync.
    *
    * A power loss preserves a prefix of each group's unresolved writes, and a prefix across groups unless the disk was
-   * full. Throws on misuse, such as writing to a damaged group, which can only be removed.
+   * full. Throws on misuse, such as writing to a corrupt group, which can only be removed.
    */
   append(write: LogWrite): Promise<void>;
   /**
@@ -182,7 +182,7 @@ export type PeerEvent =
   | { readonly kind: 'up'; readonly incarnation: string }
   | { readonly kind: 'lost' | 'gone' }
   /** `idTakenIn` is the peer's cluster, if the peer expects another incarnation under this node's id. */
-  | { readonly kind: 'refused'; readonly reason: string; readonly idTakenIn?: string | undefined };
+  | { readonly kind: 'rejected'; readonly reason: string; readonly idTakenIn?: string | undefined };
 
 // ---- Applied state
 
@@ -217,7 +217,7 @@ export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
 /**
  * Ordered key-value storage for one replica's applied state. Writes are not synced; the log provides durability.
  *
- * An unreadable row fails the read and is never reported as absent. Errors have code `ENGINE_DAMAGED` if the files are
+ * An unreadable row fails the read and is never reported as absent. Errors have code `ENGINE_CORRUPT` if the files are
  * corrupt. No other error implies corruption.
  */
 export interface StateEngine {
@@ -254,7 +254,7 @@ export interface StateEngine {
 
 export interface StateEngines {
   /**
-   * Opens or creates an engine. Rejects with code `ENGINE_DAMAGED` if replaying the log cannot repair it. Other errors
+   * Opens or creates an engine. Rejects with code `ENGINE_CORRUPT` if replaying the log cannot repair it. Other errors
    * (no space, too many open files) do not imply corruption.
    */
   open(name: string): Promise<StateEngine>;

@@ -121,7 +121,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
           entry(3, 3, '', EntryKind.Noop),
           entry(4, 3, 'conf', EntryKind.ConfChange),
         ),
-        damaged: null,
+        corruption: null,
       });
     });
 
@@ -165,9 +165,9 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
         snapshot: snapshotAt(9, 4),
         compacted: { index: 9, term: 4 },
         entries: plainEntries(entry(10, 5)),
-        damaged: null,
+        corruption: null,
       });
-      expect(plain(groups.get(2))).toMatchObject({ compacted: { index: 2, term: 2 }, entries: [], damaged: null });
+      expect(plain(groups.get(2))).toMatchObject({ compacted: { index: 2, term: 2 }, entries: [], corruption: null });
     });
 
     it('compacts no further than requested', async () => {
@@ -189,7 +189,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect([...groups.keys()]).toEqual([2]);
       await log.append({ group: 1, hardState: hard(8, 0, 0), snapshot: snapshotAt(40, 7), entries: [entry(41, 8)] });
       groups = await reopen();
-      expect(plain(groups.get(1))).toMatchObject({ compacted: { index: 40, term: 7 }, damaged: null });
+      expect(plain(groups.get(1))).toMatchObject({ compacted: { index: 40, term: 7 }, corruption: null });
       expect(plain(groups.get(1))?.entries).toEqual(plainEntries(entry(41, 8)));
     });
 
@@ -262,9 +262,9 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
         log.compact(1, index(i), term(1));
       }
       const groups = await reopen();
-      expect(plain(groups.get(9))).toMatchObject({ hardState: hard(6, 3, 1), damaged: null });
+      expect(plain(groups.get(9))).toMatchObject({ hardState: hard(6, 3, 1), corruption: null });
       expect(plain(groups.get(9))?.entries).toEqual(plainEntries(entry(1, 6, 'idle')));
-      expect(groups.get(1)?.damaged).toBeNull();
+      expect(groups.get(1)?.corruption).toBeNull();
     });
   });
 }

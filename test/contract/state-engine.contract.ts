@@ -262,7 +262,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
     describe('unreadable rows', () => {
       const COUNT = 5000;
       const range = { gte: bytes('k'), lt: bytes('l') };
-      const damage = { code: 'ENGINE_DAMAGED' };
+      const corruption = { code: 'ENGINE_CORRUPT' };
       const textOf = (key: string): string => `${key} `.repeat(30);
       let snapshot: EngineSnapshot;
 
@@ -283,12 +283,12 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
           try {
             expect(engine.get(bytes(key))?.toString()).toBe(textOf(key));
           } catch (error) {
-            expect(error).toMatchObject(damage);
+            expect(error).toMatchObject(corruption);
             unreadable.push(key);
           }
         }
         expect(unreadable.length).toBeGreaterThan(0);
-        await expect(engine.getMany([bytes(numbered(0)), bytes(unreadable[0]!)])).rejects.toMatchObject(damage);
+        await expect(engine.getMany([bytes(numbered(0)), bytes(unreadable[0]!)])).rejects.toMatchObject(corruption);
         expect(await engine.getMany([bytes(numbered(0))])).toEqual([bytes(textOf(numbered(0)))]);
       });
 
@@ -309,7 +309,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         };
         for (const reader of [engine, snapshot, snapshot]) {
           const seen: string[] = [];
-          await expect(readAll(reader, seen)).rejects.toMatchObject(damage);
+          await expect(readAll(reader, seen)).rejects.toMatchObject(corruption);
           expect(seen).toEqual(seen.map((_, i) => numbered(i)));
           // After a write, an engine may use a different read path for snapshots.
           if (reader === snapshot) await engine.write([put('a', 'later')]);

@@ -41,7 +41,7 @@ class Node {
     }
     transport.onPeer((peer, event) => {
       this.events.push(`${peer} ${event.kind}`);
-      if (event.kind === 'refused') this.reasons.push(event.reason);
+      if (event.kind === 'rejected') this.reasons.push(event.reason);
     });
   }
 
@@ -250,7 +250,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       const [a, b] = await pair();
       a.transport.setPeers(peers(['n2', 'original']));
       await world.until(() => a.reasons.length === 1 && b.reasons.length === 1);
-      expect(a.events).toEqual(['n2 up', 'n2 lost', 'n2 refused']);
+      expect(a.events).toEqual(['n2 up', 'n2 lost', 'n2 rejected']);
       expect(b.send('n1', 'x')).toBe(false);
       a.transport.setPeers(peers(['n2', 'n2-first']));
       await world.until(() => a.count('n2 up') === 2 && b.count('n1 up') === 2);
@@ -262,7 +262,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       a.transport.setPeers(new Map([['n3', { address: world.address('n2'), incarnation: null }]]));
       await world.until(() => a.reasons.length === 1);
       expect(a.reasons[0]).toBe('wrong_node: expected n3, reached n2');
-      expect(a.events).toEqual(['n3 refused']);
+      expect(a.events).toEqual(['n3 rejected']);
     });
 
     it('rejects a peer that `admit` refuses', async () => {

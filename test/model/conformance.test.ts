@@ -121,8 +121,8 @@ function verdictOf(kind: GuardedKind, slot: Slot, m: number, r: number): string 
       return guards.checkFreeze(control, 0, m, r);
     case 'install':
       return guards.checkInstall(control, 0, m, r);
-    case 'bar':
-      return guards.checkBar(control, 0, m, r);
+    case 'fence':
+      return guards.checkFence(control, 0, m, r);
     case 'thaw':
       return guards.checkThaw(control, 0, m, r);
     case 'abort_import':
@@ -152,9 +152,9 @@ const STEPS: Readonly<Record<GuardedKind, readonly (readonly [guard: string, ver
     ['saysInstalled', ['installed']],
     ['saysAborted', ['aborted']],
   ],
-  bar: [
-    ['doBar', ['do']],
-    ['saysBarred', ['ok']],
+  fence: [
+    ['doFence', ['do']],
+    ['saysFenced', ['ok']],
     ['saysInstalled', ['installed']],
   ],
   thaw: [

@@ -107,11 +107,11 @@
 #ifndef G_IN_SREV      /* Install raises the revision counter to the source's */
 #define G_IN_SREV 1
 #endif
-#ifndef G_BA_MOVE      /* checkBar: requires the slot's current move */
-#define G_BA_MOVE 1
+#ifndef G_FE_MOVE      /* checkFence: requires the slot's current move */
+#define G_FE_MOVE 1
 #endif
-#ifndef G_BA_INST      /* checkBar: rejected after Install */
-#define G_BA_INST 1
+#ifndef G_FE_INST      /* checkFence: rejected after Install */
+#define G_FE_INST 1
 #endif
 #ifndef G_TH_MOVE      /* checkThaw: requires the slot's current move */
 #define G_TH_MOVE 1
@@ -166,7 +166,7 @@
 #ifndef G_UN_PROOF     /* Unfreeze is sent only after the destination answered `aborted` */
 #define G_UN_PROOF 1
 #endif
-#ifndef G_TH_PROOF     /* Thaw is sent only after the destination confirmed Bar */
+#ifndef G_TH_PROOF     /* Thaw is sent only after the destination confirmed Fence */
 #define G_TH_PROOF 1
 #endif
 #ifndef G_DE_PROOF     /* Delete is sent only after Install was confirmed */
@@ -251,8 +251,8 @@
 #define rNo 64         /* a rejection */
 
 /* commands and responses of a thaw */
-#define tBar 1         /* to the destination: do not install round 1 */
-#define tBarred 2
+#define tFence 1         /* to the destination: do not install round 1 */
+#define tFenced 2
 #define tThaw 4
 #define tThawed 8
 #define tFz 16         /* Freeze, round 2 */
@@ -325,8 +325,8 @@ byte dcr = DCR, scr = SCR, lag = LAG;
 #define doInstall(s, m, r)  (st[s] == IMP && (SAME(mv[s], m) || !G_IN_MOVE) && (r > lr[s] || !G_IN_ROUND))
 #define saysInstalled(s, m) (was(s, m, INST))
 #define saysAborted(s, m)   (was(s, m, ABRT))
-#define doBar(s, m, r)      (st[s] == IMP && (SAME(mv[s], m) || !G_BA_MOVE) && r > lr[s])
-#define saysBarred(s, m, r) ((st[s] == IMP && SAME(mv[s], m) && r <= lr[s]) || (!G_BA_INST && saysInstalled(s, m)))
+#define doFence(s, m, r)      (st[s] == IMP && (SAME(mv[s], m) || !G_FE_MOVE) && r > lr[s])
+#define saysFenced(s, m, r) ((st[s] == IMP && SAME(mv[s], m) && r <= lr[s]) || (!G_FE_INST && saysInstalled(s, m)))
 #define doThaw(s, m, r)     (st[s] == FRZ && (SAME(mv[s], m) || !G_TH_MOVE) && (r == fr[s] || !G_TH_ROUND))
 #define saysThawed(s, m, r) (SAME(mv[s], m) && r > 0 && ((st[s] == FRZ && r < fr[s]) || (st[s] == EXP && r <= fr[s])))
 #define doAbort(s, m)       ((st[s] == IMP && (SAME(mv[s], m) || !G_AB_MOVE)) || (G_AB_REC && (st[s] == NONE || !G_AB_NONE) && (NEWER(m, fl[s]) || !G_AB_FLOOR) && !saysAborted(s, m)) || (!G_AB_INST && saysInstalled(s, m) && st[s] == OWN))
@@ -414,7 +414,7 @@ inline purge(s, m) {
 }
 
 #define ended(m) (pm[m] == DONE || pm[m] == CANC)
-#define takenInRound(r) (doFreeze(S, m, r) || doThaw(S, m, r) || doBar(D, m, r) || doInstall(D, m, r))
+#define takenInRound(r) (doFreeze(S, m, r) || doThaw(S, m, r) || doFence(D, m, r) || doInstall(D, m, r))
 #define anyTaken (doBegin(S, m) || doOpen(D, m) || doJoin(D, m) || doAbort(D, m) || doUnfreeze(S, m) || doDelete(S, m) || \
                   takenInRound(1) || takenInRound(2) || takenInRound(LAST))
 /* Purges stay in flight, because they may delete the leftovers of any move. */
@@ -456,9 +456,9 @@ end:
   :: d_step { (rep[m] & (rBE | rIn)) && !(cmd[m] & cCo) -> cmd[m] = cmd[m] | cCo }
   :: d_step { (rep[m] & rFz) && (!(cmd[m] & cIn) || ins[m*2] != fzs[m*2]) -> cmd[m] = cmd[m] | cIn; ins[m*2] = fzs[m*2] }
 #if THAW
-  :: d_step { (rep[m] & rFz) && !(thw[m] & (tBar | tThaw)) && pm[m] == RUN ->
-       thw[m] = thw[m] | (G_TH_PROOF -> tBar : tThaw); printf("ctl: thaw of %d wanted\n", m) }
-  :: d_step { (thw[m] & tBarred) && !(thw[m] & tThaw) -> thw[m] = thw[m] | tThaw }
+  :: d_step { (rep[m] & rFz) && !(thw[m] & (tFence | tThaw)) && pm[m] == RUN ->
+       thw[m] = thw[m] | (G_TH_PROOF -> tFence : tThaw); printf("ctl: thaw of %d wanted\n", m) }
+  :: d_step { (thw[m] & tFenced) && !(thw[m] & tThaw) -> thw[m] = thw[m] | tThaw }
   :: d_step { (thw[m] & tThawed) && !(thw[m] & tFz) && !(cmd[m] & cNf) -> thw[m] = thw[m] | tFz }
   :: d_step { (thw[m] & tFrozen) && (!(thw[m] & tIn) || ins[m*2+1] != fzs[m*2+1]) -> thw[m] = thw[m] | tIn; ins[m*2+1] = fzs[m*2+1] }
 #endif
@@ -493,10 +493,10 @@ end:
        inFlight(); st[S] = FRZ; fr[S] = 2; fzs[m*2+1] = sum(S); thw[m] = thw[m] | tFrozen; printf("%d: Freeze %d round 2\n", S, m); invariants() }
   :: d_step { (thw[m] & tFz) && saysFrozen(S, m, 2) && (!(thw[m] & tFrozen) || fzs[m*2+1] != sum(S)) -> fzs[m*2+1] = sum(S); thw[m] = thw[m] | tFrozen }
 
-  /* ---- destination: Bar ---- */
-  :: d_step { (thw[m] & tBar) && doBar(D, m, 1) -> inFlight(); lr[D] = 1; thw[m] = thw[m] | tBarred; printf("%d: Bar %d round 1\n", D, m) }
-  :: d_step { (thw[m] & tBar) && saysBarred(D, m, 1) && !(thw[m] & tBarred) -> thw[m] = thw[m] | tBarred }
-  :: d_step { (thw[m] & tBar) && G_BA_INST && saysInstalled(D, m) && !(rep[m] & rIn) -> rep[m] = rep[m] | rIn }
+  /* ---- destination: Fence ---- */
+  :: d_step { (thw[m] & tFence) && doFence(D, m, 1) -> inFlight(); lr[D] = 1; thw[m] = thw[m] | tFenced; printf("%d: Fence %d round 1\n", D, m) }
+  :: d_step { (thw[m] & tFence) && saysFenced(D, m, 1) && !(thw[m] & tFenced) -> thw[m] = thw[m] | tFenced }
+  :: d_step { (thw[m] & tFence) && G_FE_INST && saysInstalled(D, m) && !(rep[m] & rIn) -> rep[m] = rep[m] | rIn }
 #endif
 
   /* ---- destination: a page ---- */
@@ -608,7 +608,7 @@ end:
 }
 
 /* A driver crash loses its responses and maybe its commands in flight. The copy request stays, to save states. */
-inline forget(i) { rep[i] = 0; canc[i] = 0; fzs[i*2] = 0; fzs[i*2+1] = 0; thw[i] = thw[i] & ~(tBarred | tThawed | tFrozen); cmd[i] = cmd[i] & ~cMy }
+inline forget(i) { rep[i] = 0; canc[i] = 0; fzs[i*2] = 0; fzs[i*2+1] = 0; thw[i] = thw[i] & ~(tFenced | tThawed | tFrozen); cmd[i] = cmd[i] & ~cMy }
 inline lose(i) { cmd[i] = cmd[i] & cCo; ins[i*2] = 0; ins[i*2+1] = 0; thw[i] = 0 }
 proctype Crash() {
   byte i;

@@ -100,7 +100,7 @@ it('lists the lost replicas of 1,024 shards', async () => {
       map: { ...map },
       changes: [],
       plan: null,
-      settings: { rebuildAfter_ms: 60_000 },
+      settings: { rebuildAfterMs: 60_000 },
       healthy: (node) => node !== 'n1',
       downForMs: (node) => (node === 'n1' ? 1 : null),
     });
@@ -125,7 +125,7 @@ it('looks up the liveness of each node once per pass', async () => {
     map: controller.map,
     changes: [],
     plan: null,
-    settings: { rebuildAfter_ms: 60_000 },
+    settings: { rebuildAfterMs: 60_000 },
     healthy: (node) => !isLost(node),
     downForMs: (node) => (isLost(node) ? 90_000 : null),
   });
@@ -174,11 +174,11 @@ it('caches the throughput of a plan with thousands of batches', async () => {
     if (begun.kind !== 'batch_started') throw new Error(begun.kind);
     controller.nowMs += 100;
     controller.apply({ kind: 'publish', move: begun.move, receipt: receiptOf({ keys: 1_000, bytes: 6_000_000 }) });
-    controller.apply({ kind: 'batch_done', move: begun.move, pause_ms: 7 });
+    controller.apply({ kind: 'batch_done', move: begun.move, pauseMs: 7 });
   }
   controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
   expect(controller.latest).toMatchObject({ status: 'done', receipts: 8_192 });
-  const run = (): void => expect(controller.machine.throughput()).toMatchObject({ plan: 'p1', pause_ms: 7 });
+  const run = (): void => expect(controller.machine.throughput()).toMatchObject({ plan: 'p1', pauseMs: 7 });
   const firstMs = cpuMs(run);
   const cachedMs = fastestMs(run);
   expect(cachedMs).toBeLessThan(firstMs / 2);

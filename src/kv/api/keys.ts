@@ -123,10 +123,10 @@ export interface KvRecord {
   /** The number of writes since the key was created. */
   readonly version: number;
   /** Unix time on the shard's replicated clock, or 0 for no expiry. The list RPC serializes this name. */
-  readonly expires_ms: number;
+  readonly expiresMs: number;
 }
 
-interface Found extends Omit<KvRecord, 'expires_ms'> {
+interface Found extends Omit<KvRecord, 'expiresMs'> {
   readonly kind: 'found';
   /** Null if the key never expires. */
   readonly expiresInMs: number | null;

@@ -209,7 +209,7 @@ export class ControllerLeaderTasks {
     const voters = controllerMembers(nodes.map(({ id }) => id)).map(({ node }) => node);
     const expected = voters.join(', ');
     const others = nodes.flatMap(({ id }) => {
-      const actual = id === self.id ? initialVoters() : (liveness.lastHeartbeat(id)?.founders ?? voters);
+      const actual = id === self.id ? initialVoters() : (liveness.lastHeartbeat(id)?.initialVoters ?? voters);
       // A non-voter may use `join` instead, but a voter that did so would never create its replica.
       const agrees = actual.join(', ') === expected || (actual.length === 0 && !voters.includes(id));
       return agrees ? [] : [`${id} has ${actual.length === 0 ? 'none' : actual.join(', ')}`];
@@ -309,7 +309,7 @@ function bootstrapFailure(result: ControllerResult): string | null {
       return null;
     case 'plan_impossible':
       return result.missing;
-    case 'refused':
+    case 'rejected':
       return result.reason;
     default:
       return `unexpected controller result: ${result.kind}`;

@@ -18,7 +18,7 @@ export interface ReadyBatch {
 }
 
 interface KnownGroup {
-  readonly damaged: boolean;
+  readonly isCorrupt: boolean;
   compacted: number;
   last: number;
 }
@@ -29,8 +29,8 @@ export class WriteBatcher {
   #waiters: BatchWaiters | null = null;
 
   constructor(recovered: readonly StoredGroup[]) {
-    for (const { group, damaged, compacted, last } of recovered) {
-      this.#groups.set(group, { damaged: damaged !== null, compacted: compacted.index, last });
+    for (const { group, corruption, compacted, last } of recovered) {
+      this.#groups.set(group, { isCorrupt: corruption !== null, compacted: compacted.index, last });
     }
   }
 
@@ -61,7 +61,7 @@ export class WriteBatcher {
   #check(write: LogWrite): KnownGroup {
     const { group, snapshot, entries } = write;
     const known = this.#groups.get(group);
-    if (known?.damaged) throw new Error(`invariant: a write to group ${group}, whose log is damaged`);
+    if (known?.isCorrupt) throw new Error(`invariant: a write to group ${group}, whose log is corrupt`);
     const base = snapshot !== null ? snapshot.index : known?.compacted;
     const last = snapshot !== null ? snapshot.index : known?.last;
     if (base === undefined || last === undefined) {
@@ -77,7 +77,7 @@ export class WriteBatcher {
       throw new Error(`invariant: entries of group ${group} from ${first}; its log has ${base + 1} to ${last}`);
     }
     if (known !== undefined) return known;
-    const fresh: KnownGroup = { damaged: false, compacted: base, last };
+    const fresh: KnownGroup = { isCorrupt: false, compacted: base, last };
     this.#groups.set(group, fresh);
     return fresh;
   }
@@ -85,7 +85,7 @@ export class WriteBatcher {
   compact(group: GroupId, to: Index, toTerm: Term): void {
     const known = this.#groups.get(group);
     // The group may have been removed or restored from a snapshot in the meantime.
-    if (known === undefined || known.damaged || to <= known.compacted) return;
+    if (known === undefined || known.isCorrupt || to <= known.compacted) return;
     if (to > known.last) throw new Error(`invariant: group ${group} compacted to ${to}; its log ends at ${known.last}`);
     known.compacted = to;
     this.#encoder.compacted(group, { index: to, term: toTerm });

@@ -53,7 +53,7 @@ export function forcedLog(
       kind: EntryKind.Command,
       data,
     })),
-    damaged: null,
+    corruption: null,
   };
 }
 

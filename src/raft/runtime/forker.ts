@@ -24,7 +24,7 @@ interface ForkHost {
 }
 
 const isBlank = (replica: Replica): boolean =>
-  replica.conf.voters.length === 0 && replica.damage === null && !replica.sealed && !replica.stopped;
+  replica.conf.voters.length === 0 && replica.failure === null && !replica.sealed && !replica.stopped;
 
 export class Forker {
   readonly held: HeldMessages;

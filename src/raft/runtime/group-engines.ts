@@ -23,8 +23,8 @@ export class GroupEngines {
     // After a crash, the log can name an engine that was not created yet.
     this.#serial = Math.max(0, ...[...names, ...referenced].map(serialOf));
     for (const name of names) {
-      // The log of a damaged group may name an outdated engine.
-      if (!referenced.has(name) && groups.get(groupOf(name))?.damaged == null) await this.#engines.remove(name);
+      // The log of a corrupt group may name an outdated engine.
+      if (!referenced.has(name) && groups.get(groupOf(name))?.corruption == null) await this.#engines.remove(name);
     }
   }
 

@@ -64,7 +64,7 @@ export class LogWriter implements SwitchWriter {
     try {
       core.persisted(seq);
     } catch (error) {
-      lifecycle.markDamaged(asError(error));
+      lifecycle.markFailed(asError(error));
     }
     schedule();
   }

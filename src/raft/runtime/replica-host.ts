@@ -56,7 +56,7 @@ interface ReplicaHostOptions {
 }
 
 /** A replica that has failed. It does not vote or acknowledge. Its files stay until it is removed. */
-interface DamagedReplica {
+interface FailedReplica {
   readonly group: GroupId;
   /** Null if the log is too corrupt to identify the replica. */
   readonly id: ReplicaId | null;
@@ -78,7 +78,7 @@ export class ReplicaHost {
   readonly #forker: Forker;
   readonly #shared: SharedResources;
   readonly #replicas = new Map<GroupId, Replica>();
-  readonly #damaged = new Map<GroupId, DamagedReplica>();
+  readonly #failed = new Map<GroupId, FailedReplica>();
   /** Groups being created, replaced or removed. Each has one operation at a time, and `close` waits for them. */
   readonly #busy = new Map<GroupId, Promise<void>>();
   readonly #outbox: PeerOutbox;
@@ -129,7 +129,7 @@ export class ReplicaHost {
   }
 
   /**
-   * Resumes every group in the log and deletes unreferenced engines. Corrupt replicas are marked as damaged. Any other
+   * Resumes every group in the log and deletes unreferenced engines. Corrupt replicas are marked as failed. Any other
    * failure closes all replicas and rejects.
    */
   static async open(options: ReplicaHostOptions): Promise<ReplicaHost> {
@@ -156,10 +156,10 @@ export class ReplicaHost {
     const { voters, outgoing, learners } = recovered.snapshot.conf;
     const members = [...voters, ...outgoing, ...learners];
     const id = members.find((member) => member.node === this.#options.transport.self)?.id;
-    if (recovered.damaged !== null) {
-      this.#markDamaged(recovered.group, null, recovered.damaged);
+    if (recovered.corruption !== null) {
+      this.#markFailed(recovered.group, null, recovered.corruption);
     } else if (id === undefined) {
-      this.#markDamaged(
+      this.#markFailed(
         recovered.group,
         null,
         `the group's stored configuration does not include ${this.#options.transport.self}`,
@@ -171,7 +171,7 @@ export class ReplicaHost {
       } catch (error) {
         const unsupported = error instanceof UnsupportedFormatError;
         if (!unsupported && !isCorruption(error)) throw error;
-        this.#markDamaged(recovered.group, id, error.message, unsupported);
+        this.#markFailed(recovered.group, id, error.message, unsupported);
       }
     }
   }
@@ -181,9 +181,9 @@ export class ReplicaHost {
     return Replica.open({ id, recovered, engine, environment: this.#environment, shared: this.#shared, schedule });
   }
 
-  #markDamaged(group: GroupId, id: ReplicaId | null, reason: string, unsupported = false): void {
+  #markFailed(group: GroupId, id: ReplicaId | null, reason: string, unsupported = false): void {
     this.#replicas.delete(group);
-    this.#damaged.set(group, { group, id, reason, unsupported });
+    this.#failed.set(group, { group, id, reason, unsupported });
     this.#options.event('error', `replica ${unsupported ? '' : 'is damaged and '}was not started: ${reason}`, {
       group,
     });
@@ -195,23 +195,23 @@ export class ReplicaHost {
     return this.#replicas.get(group);
   }
 
-  damaged(group: GroupId): DamagedReplica | undefined {
+  failed(group: GroupId): FailedReplica | undefined {
     const replica = this.#replicas.get(group);
-    if (replica !== undefined && replica.damage !== null)
-      return { group, id: replica.id, reason: replica.damage, unsupported: replica.unsupported };
-    return this.#damaged.get(group);
+    if (replica !== undefined && replica.failure !== null)
+      return { group, id: replica.id, reason: replica.failure, unsupported: replica.unsupported };
+    return this.#failed.get(group);
   }
 
-  /** The damaged replicas whose files are corrupt. */
-  corrupt(): readonly DamagedReplica[] {
+  /** The failed replicas whose files are corrupt. */
+  corrupt(): readonly FailedReplica[] {
     const running = [...this.#replicas.values()].filter((replica) => replica.corrupt);
-    const unopened = [...this.#damaged.values()].filter(({ unsupported }) => !unsupported);
-    return [...unopened, ...running.map(({ group }) => this.damaged(group)!)];
+    const unopened = [...this.#failed.values()].filter(({ unsupported }) => !unsupported);
+    return [...unopened, ...running.map(({ group }) => this.failed(group)!)];
   }
 
-  /** Groups that were found damaged at startup. `groups` does not list them. */
+  /** Groups that were found failed at startup. `groups` does not list them. */
   unopenedGroups(): readonly GroupId[] {
-    return [...this.#damaged.keys()];
+    return [...this.#failed.keys()];
   }
 
   groups(): readonly GroupId[] {
@@ -226,19 +226,19 @@ export class ReplicaHost {
     return this.#shared.pauseDetector.nowMs() - this.#shared.pauseDetector.asOfMs();
   }
 
-  /** True if the group is running, damaged, or being created or removed. */
+  /** True if the group is running, failed, or being created or removed. */
   has(group: GroupId): boolean {
-    return this.#replicas.has(group) || this.#damaged.has(group) || this.#busy.has(group);
+    return this.#replicas.has(group) || this.#failed.has(group) || this.#busy.has(group);
   }
 
   /** The number of groups for which `has` is true. */
   get size(): number {
-    return new Set([...this.#replicas.keys(), ...this.#damaged.keys(), ...this.#busy.keys()]).size;
+    return new Set([...this.#replicas.keys(), ...this.#failed.keys(), ...this.#busy.keys()]).size;
   }
 
   /** Returns false only if the group's local replica is known to have a different id. */
   matchesReplica(group: GroupId, id: ReplicaId): boolean {
-    const known = this.#replicas.get(group)?.id ?? this.#damaged.get(group)?.id ?? null;
+    const known = this.#replicas.get(group)?.id ?? this.#failed.get(group)?.id ?? null;
     return known === null || known === id;
   }
 
@@ -272,7 +272,7 @@ export class ReplicaHost {
     // Delete leftovers of failed attempts, which would otherwise accumulate as the caller retries.
     await this.#engines.removeAll(group);
     if (this.#closed) return;
-    const recovered = { group, hardState, snapshot, compacted: base, entries: [], damaged: null };
+    const recovered = { group, hardState, snapshot, compacted: base, entries: [], corruption: null };
     const replica = await this.#openReplica(id, recovered);
     if (this.#closed) return replica.stop();
     this.#replicas.set(group, replica);
@@ -294,7 +294,7 @@ export class ReplicaHost {
       // The new log lacks the old entries, so their effects must be durable first.
       await sealed.settled();
       await sealed.engine.flush();
-      if (this.#closed || sealed.damage !== null) return;
+      if (this.#closed || sealed.failure !== null) return;
       await this.#replace(sealed, forcedLog(sealed, transport.self, generation, commands));
       event('warn', 'replica continues as the only voter', { group, replica: forcedReplicaId(generation) });
       this.#replicas.get(group)?.campaignAsPreferredLeader();
@@ -310,9 +310,9 @@ export class ReplicaHost {
     else this.#options.changed(log.group);
   }
 
-  /** Stops a replica, damaged or not, and deletes its log and data. */
+  /** Stops a replica, failed or not, and deletes its log and data. */
   remove(group: GroupId): Promise<void> {
-    const known = this.#replicas.has(group) || this.#damaged.has(group);
+    const known = this.#replicas.has(group) || this.#failed.has(group);
     if (!known || this.#busy.has(group) || this.#closed) return Promise.resolve();
     return this.#runExclusive(group, () => this.#remove(group));
   }
@@ -320,11 +320,11 @@ export class ReplicaHost {
   async #remove(group: GroupId): Promise<void> {
     const replica = this.#replicas.get(group);
     this.#replicas.delete(group);
-    this.#damaged.delete(group);
+    this.#failed.delete(group);
     await replica?.stop();
     const logRemoved = this.#options.log.remove(group);
     // On a full disk, delete the engine first, since it may hold the space the log needs. A crash in between leaves at
-    // worst a damaged replica, which is removed again.
+    // worst a failed replica, which is removed again.
     await this.#doneOrFull(logRemoved);
     await Promise.all([logRemoved, this.#engines.removeAll(group)]);
     this.#options.event('info', 'replica removed', { group });

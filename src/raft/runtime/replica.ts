@@ -199,7 +199,7 @@ export class Replica {
     return this.isLeader && hasAppliedInTerm(this.#core);
   }
 
-  /** The leader's node. Null if it is unknown, or if this replica is stopped or damaged. */
+  /** The leader's node. Null if it is unknown, or if this replica has stopped or failed. */
   get leaderNode(): NodeId | null {
     if (this.#core.leader === NO_REPLICA || !this.#lifecycle.active) return null;
     return this.nodeOf(this.#core.leader) ?? null;
@@ -237,11 +237,11 @@ export class Replica {
     return this.#core.entriesFrom(from, maxBytes);
   }
 
-  get damage(): string | null {
-    return this.#lifecycle.damage;
+  get failure(): string | null {
+    return this.#lifecycle.failure;
   }
 
-  /** True if `damage` is not corruption: the replica needs a newer build. */
+  /** True if `failure` is not corruption: the replica needs a newer build. */
   get unsupported(): boolean {
     return this.#lifecycle.unsupported;
   }
@@ -267,7 +267,7 @@ export class Replica {
 
   /**
    * Upper bound on the age of the applied state: it contains everything committed at least this long ago. Normally at
-   * most two heartbeat intervals plus a round trip. Infinity if unknown or if the replica is damaged.
+   * most two heartbeat intervals plus a round trip. Infinity if unknown or if the replica has failed.
    */
   stalenessMs(): number {
     // A joining replica has no state until its first snapshot.
@@ -313,7 +313,7 @@ export class Replica {
 
   /**
    * Resolves when everything applied so far can be read through `engine`. Also resolves, without that guarantee, if the
-   * engine is closed or the replica is damaged. A damaged replica's engine stays readable.
+   * engine is closed or the replica has failed. A failed replica's engine stays readable.
    */
   settled(): Promise<void> {
     return this.#applier.state.rows.settled(this.#core.appliedIndex);
@@ -379,7 +379,7 @@ export class Replica {
     try {
       this.#core.step(message);
     } catch (error) {
-      this.#lifecycle.markDamaged(asError(error));
+      this.#lifecycle.markFailed(asError(error));
       return;
     }
     // Heartbeat responses are half of an idle group's traffic and rarely need a turn.
@@ -400,7 +400,7 @@ export class Replica {
     try {
       this.#core.tick(beat);
     } catch (error) {
-      this.#lifecycle.markDamaged(asError(error));
+      this.#lifecycle.markFailed(asError(error));
       return;
     }
     if (this.isLeader) this.#leaderContact.noteConfirmed();

@@ -158,7 +158,7 @@ export class PeerLink {
     socket.on('error', (error) => {
       failure = error;
       const problem = tlsProblem(socket, error);
-      if (problem !== null) this.#emitOnce(problem, { kind: 'refused', reason: problem });
+      if (problem !== null) this.#emitOnce(problem, { kind: 'rejected', reason: problem });
     });
     socket.once(ready, () => this.#sendHello(socket));
     socket.on('data', (chunk) => this.#onData(socket, reader, chunk));
@@ -273,7 +273,7 @@ export class PeerLink {
     if (wasUp && !wasProvisional) this.#report('outbound_broken', cause.reason);
     if (wasUp) this.#context.emit(this.#peer, { kind: 'lost' });
     if (cause.rejection !== undefined) {
-      this.#emitOnce(cause.reason, { kind: 'refused', reason: cause.reason, idTakenIn: cause.idTakenIn });
+      this.#emitOnce(cause.reason, { kind: 'rejected', reason: cause.reason, idTakenIn: cause.idTakenIn });
     } else if (cause.gone === true) {
       this.#emitOnce('gone', { kind: 'gone' });
     }
@@ -309,7 +309,7 @@ export class PeerLink {
   #emitOnce(key: string, event: PeerEvent): void {
     if (this.#lastReported === key) return;
     this.#lastReported = key;
-    if (event.kind === 'refused') this.#report('outbound_refused', event.reason);
+    if (event.kind === 'rejected') this.#report('outbound_refused', event.reason);
     this.#context.emit(this.#peer, event);
   }
 

@@ -62,7 +62,7 @@ export interface BalanceStatus {
   readonly assessment: Assessment | null;
   readonly silent: readonly GroupId[];
   /** How long this leader has continuously seen an overload, or null if there is none. */
-  readonly overloaded_ms: number | null;
+  readonly overloadedMs: number | null;
 }
 
 const CHECK_INTERVAL_MS = 10_000;
@@ -77,7 +77,7 @@ const reachesHoldTime = (lastedMs: number | null, { hold_s: holdSeconds }: Balan
   lastedMs !== null && lastedMs >= holdSeconds * 1_000;
 
 /** True if the overload has lasted for at least `hold_s`. */
-export const isSustained = ({ settings, overloaded_ms: overloadedMs }: BalanceStatus): boolean =>
+export const isSustained = ({ settings, overloadedMs }: BalanceStatus): boolean =>
   reachesHoldTime(overloadedMs, settings);
 
 /** An uninterrupted period of overload, in monotonic time. */
@@ -166,11 +166,11 @@ export class BalanceDriver {
     const view = this.#options.state();
     // A plan that failed would probably fail again, and an operator who cancelled one needs time to react.
     const last = view.latestPlan();
-    if (last !== null && last.status !== 'done' && !this.#hasCooledDown(last.ended_ms)) return null;
+    if (last !== null && last.status !== 'done' && !this.#hasCooledDown(last.endedMs)) return null;
     const splits = this.#splitter.dueSplits(view.map()!, view.retired(), settings.hold_s * 1_000);
     for await (const { shard, spec, cause } of splits) {
       if (!(await this.#canMove([{ from: shard, to: shard }]))) continue;
-      return { kind: 'reshard', ...spec, max_pause_ms: AUTO_MAX_PAUSE_MS, autoSplit: { shard, cause } };
+      return { kind: 'reshard', ...spec, maxPauseMs: AUTO_MAX_PAUSE_MS, autoSplit: { shard, cause } };
     }
     return null;
   }
@@ -182,7 +182,7 @@ export class BalanceDriver {
       kind: 'balance',
       moves,
       cause: this.#options.explain(status),
-      max_pause_ms: AUTO_MAX_PAUSE_MS,
+      maxPauseMs: AUTO_MAX_PAUSE_MS,
       auto: true,
     };
   }
@@ -213,7 +213,7 @@ export class BalanceDriver {
     if (this.#lastStatus === null || state().runningPlan() === null) return false;
     if (clock.monotonicMs() - this.#checkedMs >= CHECK_INTERVAL_DURING_PLAN_MS) return false;
     this.#overloaded = null;
-    this.#lastStatus = { ...this.#lastStatus, overloaded_ms: null };
+    this.#lastStatus = { ...this.#lastStatus, overloadedMs: null };
     return true;
   }
 
@@ -242,7 +242,7 @@ export class BalanceDriver {
     else if (assessment !== null) this.#extendOverload(assessment.moves.length > 0, nowMs);
     this.#checkedMs = nowMs;
     const overloadedMs = this.#overloaded === null ? null : nowMs - this.#overloaded.sinceMs;
-    this.#lastStatus = { settings, assessment, silent, overloaded_ms: overloadedMs };
+    this.#lastStatus = { settings, assessment, silent, overloadedMs };
     return this.#lastStatus;
   }
 

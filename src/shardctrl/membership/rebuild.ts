@@ -31,7 +31,7 @@ export function rebuildView(input: {
   readonly batches?: readonly Batch[];
   /** The running plan, if any. */
   readonly plan: Pick<PlanState, 'retiring' | 'status'> | null;
-  readonly settings: Pick<ClusterSettings, 'rebuildAfter_ms'>;
+  readonly settings: Pick<ClusterSettings, 'rebuildAfterMs'>;
   readonly healthy: (node: NodeId) => boolean;
   readonly downForMs: (node: NodeId) => number | null;
   readonly backedOff?: ReadonlySet<NodeId>;
@@ -51,7 +51,7 @@ export function rebuildView(input: {
     healthy,
     downForMs,
     backedOff,
-    rebuildAfterMs: settings.rebuildAfter_ms,
+    rebuildAfterMs: settings.rebuildAfterMs,
   };
 }
 

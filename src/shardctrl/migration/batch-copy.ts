@@ -47,7 +47,7 @@ export class BatchCopy {
 
   /** Makes one call. */
   copyChanges(since: ChangeCursor, limit = this.#context.untilPlanEnds, throttled = false): Promise<CopyOutcome> {
-    return this.#copy({ since, throttled, maxRate: null, notesMax: null }, limit);
+    return this.#copy({ since, throttled, maxRate: null, dirtyKeysMax: null }, limit);
   }
 
   raisePressure(): void {
@@ -60,7 +60,7 @@ export class BatchCopy {
   async #copyRecords(): Promise<CopyOutcome> {
     const { scope, batch, untilPlanEnds } = this.#context;
     const maxRate = scope.runningPlan(batch.plan)?.maxRate ?? null;
-    const limits = { maxRate, notesMax: scope.settings.dirtyKeysMax };
+    const limits = { maxRate, dirtyKeysMax: scope.settings.dirtyKeysMax };
     for (;;) {
       const throttled = this.#pressure === 0 || maxRate !== null;
       const { cursor } = this.#progress;
@@ -88,7 +88,7 @@ export class BatchCopy {
     let last = first;
     for (let losses = 0; last.left > cutoverThreshold && losses < catchUpPassesMax; ) {
       const throttled = this.#pressure === 0 && last.left >= THROTTLED_CHANGES_MIN;
-      const copied = await this.copyChanges(last.mark, untilPlanEnds, throttled);
+      const copied = await this.copyChanges(last.changeCursor, untilPlanEnds, throttled);
       if (copied?.kind !== 'copied') return copied;
       const gains = 2 * (last.left - copied.left) > copied.records;
       last = copied;
@@ -104,7 +104,7 @@ export class BatchCopy {
   async #copy(what: Omit<CopyRequest, 'from' | 'to' | 'move' | 'slots'>, limit: RetryLimit): Promise<CopyOutcome> {
     const { scope, batch, trace } = this.#context;
     const { from, to, move, slots } = batch;
-    const request = { from, to, move, slots, ...what, write_delay_ms: WRITE_DELAYS_MS[this.#pressure] };
+    const request = { from, to, move, slots, ...what, writeDelayMs: WRITE_DELAYS_MS[this.#pressure] };
     const copied = await trace.step('copy', this.#retry(request, limit));
     const { dirtyKeysMax } = scope.settings;
     if (copied?.kind !== 'copied' || copied.left <= dirtyKeysMax) return copied;
@@ -120,8 +120,8 @@ export class BatchCopy {
       const startedMs = context.nowMs;
       const response = await this.#call(request, timeoutMs, limit);
       if (response?.kind === 'copied') return { ...response, tookMs: context.nowMs - startedMs };
-      if (response !== null && response.answer.kind !== 'busy')
-        return abort(`${shardName(request.to)} rejected a page: ${response.answer.kind}`);
+      if (response !== null && response.response.kind !== 'busy')
+        return abort(`${shardName(request.to)} rejected a page: ${response.response.kind}`);
       if (limit.cancelled() || (limit.deadlineMs !== null && context.nowMs >= limit.deadlineMs)) return null;
       if (response === null) {
         timeoutMs *= 2;

@@ -114,7 +114,7 @@ export class BatchRun {
     if (response?.kind === 'installed') return this.#rollForward(response);
     await this.#context.sendUntil(this.#context.command('unfreeze'), from, ['ok', 'undone', 'ended']);
     this.#pauses.end();
-    await this.#scope.propose({ kind: 'batch_aborted', move, pause_ms: this.#pauseMs });
+    await this.#scope.propose({ kind: 'batch_aborted', move, pauseMs: this.#pauseMs });
     return 'ended';
   }
 
@@ -146,7 +146,7 @@ export class BatchRun {
     const pauseMs = this.#pauseMs;
     await this.#context.sendUntil(this.#deleteCommand(), from, ['ok', 'ended']);
     await this.#context.trace.step('purge', this.#waitForPurge());
-    await this.#scope.propose({ kind: 'batch_done', move, pause_ms: pauseMs });
+    await this.#scope.propose({ kind: 'batch_done', move, pauseMs });
   }
 
   /** Names the Install entry, so that the watchers of a key can follow it to the destination. */

@@ -7,7 +7,7 @@ import type { GroupId } from '../../raft/index.js';
 
 export class CutoverLock {
   readonly #queues = new Map<GroupId, (() => void)[]>();
-  /** Outstanding Bar commands per destination. */
+  /** Outstanding Fence commands per destination. */
   readonly #pendingFences = new Map<GroupId, number>();
 
   /** Acquires the source's lock in FIFO order. Resolves to the release function. */
@@ -20,7 +20,7 @@ export class CutoverLock {
     return new Promise((resolve) => queue.push(() => resolve(this.#releaser(source))));
   }
 
-  /** Counts `response` as an outstanding Bar command at `destination` until it settles. */
+  /** Counts `response` as an outstanding Fence command at `destination` until it settles. */
   async trackFence<T>(destination: GroupId, response: Promise<T>): Promise<T> {
     this.#pendingFences.set(destination, (this.#pendingFences.get(destination) ?? 0) + 1);
     try {

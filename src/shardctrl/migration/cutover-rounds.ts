@@ -1,6 +1,6 @@
 /**
  * Runs rounds of copy and cutover (Freeze, last changes, Install) until a batch is installed. A cutover
- * that exceeds the pause budget is fenced (Bar), resumed (Thaw) and retried in the next round.
+ * that exceeds the pause budget is fenced (Fence), resumed (Thaw) and retried in the next round.
  */
 
 import type { LeaderScope } from '../leader-scope.js';
@@ -97,8 +97,8 @@ export class CutoverRounds {
   /** Unless the operator has set it, the budget follows the commit latency and grows with each round that missed it. */
   get #pauseBudgetMs(): number {
     const plan = this.#scope.runningPlan(this.#batch.plan);
-    if (!plan?.adaptivePause) return plan?.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS;
-    const budgetMs = Math.max(plan.max_pause_ms, Math.ceil(PAUSE_PER_COMMITS * this.#context.commitsMs));
+    if (!plan?.adaptivePause) return plan?.maxPauseMs ?? MAX_PAUSE_DEFAULT_MS;
+    const budgetMs = Math.max(plan.maxPauseMs, Math.ceil(PAUSE_PER_COMMITS * this.#context.commitsMs));
     return Math.min(budgetMs * (1 + this.#lateRounds), ADAPTIVE_PAUSE_MAX_MS);
   }
 
@@ -119,7 +119,7 @@ export class CutoverRounds {
     // An empty copy never contacts the destination, so probe it before taking the source's lock.
     const aborted = await this.#context.waitForDestination();
     if (aborted !== null) return aborted;
-    const outcome = await this.#cutOverUnderLock(round, copied.mark);
+    const outcome = await this.#cutOverUnderLock(round, copied.changeCursor);
     // Thaw outside the lock: it needs the destination, which may be unreachable for a long time.
     return outcome.kind === 'needs_thaw'
       ? this.#context.trace.step('thaw', this.#thaw(round, outcome.receipt, outcome.cursor))
@@ -137,8 +137,8 @@ export class CutoverRounds {
       if (this.#scope.isPlanEnding(this.#batch.plan)) return PLAN_ENDING;
       const ready = caughtUp !== null && (await this.#context.isReady(this.#batch.to, limit));
       if (!ready || this.#lock.hasPendingFence(this.#batch.to)) return { kind: 'not_frozen', cursor: since };
-      if (this.#tryDefer(caughtUp)) return { kind: 'deferred', cursor: caughtUp.mark };
-      return await this.#cutOver(round, caughtUp.mark);
+      if (this.#tryDefer(caughtUp)) return { kind: 'deferred', cursor: caughtUp.changeCursor };
+      return await this.#cutOver(round, caughtUp.changeCursor);
     } finally {
       release();
     }
@@ -156,7 +156,7 @@ export class CutoverRounds {
   async #cutOver(round: number, since: ChangeCursor): Promise<RoundOutcome | NeedsThaw> {
     const { from, to, move, slots } = this.#batch;
     const maxPauseMs = this.#pauseBudgetMs;
-    const request: CutoverRequest = { from, to, move, round, slots, since, max_pause_ms: maxPauseMs };
+    const request: CutoverRequest = { from, to, move, round, slots, since, maxPauseMs };
     const call = (limitMs: number): Promise<CutoverResponse> => this.#scope.shards.cutOver(request, limitMs);
     this.#pauses.start();
     // Retry until there is a response: only a round known to be frozen can be thawed.
@@ -169,22 +169,22 @@ export class CutoverRounds {
     if (response === null) return PLAN_ENDING;
     switch (response.kind) {
       case 'installed':
-        this.#pauses.end(response.pause_ms);
+        this.#pauses.end(response.pauseMs);
         return this.#publish(response.frozen, response.installed);
       case 'late':
         this.#lateRounds++;
         this.#copy.raisePressure();
-        return { kind: 'needs_thaw', receipt: response.frozen, cursor: response.mark };
+        return { kind: 'needs_thaw', receipt: response.frozen, cursor: response.changeCursor };
       case 'mismatch':
-        return this.#handleMismatch(response.frozen, response.sums);
-      case 'refused': {
-        if (response.shard === from && response.answer.kind === 'busy') {
+        return this.#handleMismatch(response.frozen, response.totals);
+      case 'rejected': {
+        if (response.shard === from && response.response.kind === 'busy') {
           this.#pauses.discard();
           this.#context.trace.event('info', 'cutover deferred: a transaction holds locks in the slots', { round });
           return { kind: 'locked', cursor: since };
         }
         const step = response.shard === from ? 'Freeze' : 'Install';
-        return abort(`${shardName(response.shard)} rejected ${step}: ${response.answer.kind}`);
+        return abort(`${shardName(response.shard)} rejected ${step}: ${response.response.kind}`);
       }
     }
   }
@@ -201,12 +201,12 @@ export class CutoverRounds {
   /** Fences the round at the destination before the source resumes serving, since an Install may be in flight. */
   async #thaw(round: number, receipt: FreezeReceipt, cursor: ChangeCursor | null): Promise<RoundOutcome> {
     const { from, to } = this.#batch;
-    const barred = await this.#lock.trackFence(
+    const fenced = await this.#lock.trackFence(
       to,
-      this.#context.sendUntil({ ...this.#context.command('bar'), round }, to, null),
+      this.#context.sendUntil({ ...this.#context.command('fence'), round }, to, null),
     );
-    if (barred?.kind === 'installed') return this.#publish(receipt, barred);
-    if (barred?.kind !== 'ok') return abort(`${shardName(to)} rejected Bar: ${barred?.kind}`);
+    if (fenced?.kind === 'installed') return this.#publish(receipt, fenced);
+    if (fenced?.kind !== 'ok') return abort(`${shardName(to)} rejected Fence: ${fenced?.kind}`);
     const thawed = await this.#context.sendUntil({ ...this.#context.command('thaw'), round }, from, null);
     if (thawed?.kind !== 'thawed') return abort(`${shardName(from)} rejected Thaw: ${thawed?.kind}`);
     const pauseMs = this.#pauses.end();

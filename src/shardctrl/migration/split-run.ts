@@ -51,8 +51,8 @@ export class SplitRun {
     const { from, to, move } = this.#batch;
     const response = await this.#context.trace.step('split', this.#split(limit));
     if (response === null) return limit.cancelled() ? PLAN_ENDING.reason : SPLIT_DEFERRED;
-    if (response.kind === 'refused') return `${shardName(response.shard)} rejected Split: ${response.answer.kind}`;
-    const { frozen, installed, pause_ms: pauseMs } = response;
+    if (response.kind === 'rejected') return `${shardName(response.shard)} rejected Split: ${response.response.kind}`;
+    const { frozen, installed, pauseMs } = response;
     if (pauseMs !== null) this.#scope.pauses?.record(pauseMs);
     const receipt = receiptOf(frozen, installed, pauseMs);
     await this.#context.trace.step('publish', this.#scope.propose({ kind: 'publish', move, receipt }));
@@ -67,7 +67,7 @@ export class SplitRun {
     const call = (timeoutMs: number) => scope.shards.split(this.#request, timeoutMs);
     for (let attempt = 1; ; attempt++) {
       const response = await scope.retry(this.#context, call, limit, scope.settings.splitTimeoutMs);
-      if (response?.kind !== 'refused' || response.answer.kind !== 'busy') return response;
+      if (response?.kind !== 'rejected' || response.response.kind !== 'busy') return response;
       this.#context.setStalled(true);
       await scope.sleep(scope.backoffMs(attempt));
     }
@@ -82,7 +82,7 @@ export class SplitRun {
     const { kind } = (await scope.retry(this.#context, fence))!;
     if (kind === 'frozen') return false;
     if (kind !== 'ok' && kind !== 'ended') throw new Error(`${shardName(from)} rejected Unfreeze: ${kind}`);
-    await scope.propose({ kind: 'batch_aborted', move, pause_ms: null });
+    await scope.propose({ kind: 'batch_aborted', move, pauseMs: null });
     this.#context.trace.event('warn', 'rolled back a split', { reason });
     return true;
   }

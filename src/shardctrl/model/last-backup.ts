@@ -2,7 +2,7 @@
 
 export interface LastBackup {
   /** The Unix time that the backup reflects. */
-  readonly created_ms: number;
+  readonly createdMs: number;
   readonly keys: number;
   readonly bytes: number;
 }

@@ -35,7 +35,7 @@ const withMemberDefaults = <T extends LegacyMembers>(group: T): T & GroupMembers
   ...group,
   joining: group.joining ?? [],
   replicas: group.replicas ?? group.members.length,
-  asFounded: group.asFounded ?? true,
+  hasInitialMembers: group.hasInitialMembers ?? true,
   pinned: group.pinned ?? false,
   avoids: group.avoids ?? [],
 });

@@ -109,7 +109,7 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       return withGroup({ ...map, shards }, delta.group, {
         members: delta.members,
         joining: [],
-        asFounded: false,
+        hasInitialMembers: false,
         pinned: staysPinned,
         // Adding a member overrides an earlier exclusion of its node.
         avoids: avoids.filter((node) => !delta.members.some((member) => member.node === node)),

@@ -11,7 +11,7 @@ const groupMembers = {
   members: membersSchema,
   joining: membersSchema,
   replicas: count,
-  asFounded: z.boolean(),
+  hasInitialMembers: z.boolean(),
   pinned: z.boolean(),
   avoids: z.array(z.string()).default([]),
   rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),

@@ -34,7 +34,7 @@ export interface MemberChange {
   readonly rebuild?: true;
   /** Human-readable reason, such as `n2 is being drained`. */
   readonly cause: string;
-  readonly started_ms: number;
+  readonly startedMs: number;
   /** Why the change was aborted, or null. Aborting resets `target` to `before`. */
   readonly givenUp: string | null;
   /** The original target of an aborted change, which the group may have reached anyway. */

@@ -46,13 +46,13 @@ export interface PlanMove extends SlotMove {
   /** Additive digest of all moved records, 32 hexadecimal digits. */
   readonly digest: string;
   /** The longest freeze of any batch; null before the first. */
-  readonly pause_ms: number | null;
+  readonly pauseMs: number | null;
   /** Failed batches since the last successful one. */
   readonly failures: number;
   readonly lastFailure: string | null;
   /** Start of the first batch and time of the latest publication; null until they happen. */
-  readonly started_ms: number | null;
-  readonly published_ms: number | null;
+  readonly startedMs: number | null;
+  readonly publishedMs: number | null;
   /** The subset of `moved` that was rolled forward while the plan was ending, because it was already installed. */
   readonly forward: SlotRanges;
   /** Slots rolled back while the plan was ending. */
@@ -85,8 +85,8 @@ export interface ShardResize {
 
 /** Limits set by the operator. */
 export interface PlanLimits {
-  readonly max_pause_ms: number | null;
-  /** `max_pause_ms` is only a minimum, which rises with the commit latency. From feature level 1. */
+  readonly maxPauseMs: number | null;
+  /** `maxPauseMs` is only a minimum, which rises with the commit latency. From feature level 1. */
   readonly adaptivePause?: true | undefined;
   /** Copy rate limit in bytes per second. */
   readonly maxRate: number | null;
@@ -101,10 +101,10 @@ export interface PlanState {
   readonly reason: string | null;
   /** The overload that a balance plan or an automatic split addresses. */
   readonly cause?: string;
-  readonly created_ms: number;
-  readonly ended_ms: number | null;
+  readonly createdMs: number;
+  readonly endedMs: number | null;
   /** A cutover that freezes slots for longer is abandoned and retried. */
-  readonly max_pause_ms: number;
+  readonly maxPauseMs: number;
   /** See `PlanLimits`. */
   readonly adaptivePause?: true;
   /** Copy rate limit in bytes per second; absent if unlimited. */
@@ -120,9 +120,9 @@ export interface PlanState {
   /** Number of receipts written. They are numbered from 1. */
   readonly receipts: number;
   /** True once the plan's moves and receipts have been pruned. */
-  readonly forgotten: boolean;
+  readonly pruned: boolean;
   /** Receipts of a pruned plan that remain to be deleted; absent if none. */
-  readonly unswept?: number;
+  readonly receiptsToDelete?: number;
   readonly by: ShareBy;
   readonly excludedShards: readonly GroupId[];
   readonly excludedNodes: readonly NodeId[];
@@ -144,7 +144,7 @@ export interface Batch extends SlotMove {
   readonly phase: BatchPhase;
   /** Why the batch is being cancelled. */
   readonly reason: string | null;
-  readonly started_ms: number;
+  readonly startedMs: number;
   /** Receipt number and epoch of the publication; both 0 until published. */
   readonly receipt: number;
   readonly epoch: number;
@@ -183,9 +183,9 @@ export interface BatchReceipt {
   readonly installIndex: number;
   readonly revision: number;
   /** The source's replicated clock at the freeze. */
-  readonly freeze_clock_ms: number;
+  readonly freezeClockMs: number;
   /** How long the slots were frozen. Null if the driver changed; the pause is then estimated from timestamps. */
-  readonly pause_ms: number | null;
+  readonly pauseMs: number | null;
 }
 
 export const receiptOf = (frozen: FreezeReceipt, installed: Installed, pauseMs: number | null): BatchReceipt => ({
@@ -193,12 +193,12 @@ export const receiptOf = (frozen: FreezeReceipt, installed: Installed, pauseMs: 
   bytes: frozen.bytes,
   idempotencyRecords: frozen.idempotencyRecords,
   sourceDigest: frozen.digest,
-  destinationDigest: installed.sums.digest,
+  destinationDigest: installed.totals.digest,
   freezeIndex: frozen.index,
   installIndex: installed.index,
   revision: frozen.revision,
-  freeze_clock_ms: frozen.clock_ms,
-  pause_ms: pauseMs,
+  freezeClockMs: frozen.clockMs,
+  pauseMs,
 });
 
 export interface StoredReceipt extends BatchReceipt {
@@ -207,14 +207,14 @@ export interface StoredReceipt extends BatchReceipt {
   readonly slots: SlotRanges;
   readonly epoch: number;
   /** Start and publication of the batch. Absent in rows written by older versions. */
-  readonly started_ms?: number;
-  readonly published_ms?: number;
+  readonly startedMs?: number;
+  readonly publishedMs?: number;
 }
 
 export interface PlanSummary {
   readonly id: PlanId;
   readonly state: PlanStatus;
-  readonly created_ms: number;
+  readonly createdMs: number;
 }
 
 /** Marks a retired shard. Nodes delete its replicas, and its id is never reused. */
@@ -222,7 +222,7 @@ export interface Tombstone {
   readonly shard: GroupId;
   readonly members: readonly ShardMember[];
   readonly epoch: number;
-  readonly retired_ms: number;
+  readonly retiredMs: number;
   /**
    * The log index after which no key changed. Absent if the shard has no change history; otherwise nodes keep its
    * replicas until that has expired.

@@ -9,7 +9,7 @@ export const restoreSchema = z.object({
   /** The backup's id, number of keys and highest clock. */
   backup: z.string().min(1).max(255),
   keys: count,
-  clock_ms: count,
+  clockMs: count,
   phase: z.enum(['closing', 'loading', 'opening', 'done', 'aborting', 'aborted']),
   /** The revision of every restored key. Final from `loading` on. */
   revision: count,

@@ -22,7 +22,7 @@ export const AUTO_BALANCE_COOLDOWN_MS = 600_000;
 
 export interface ClusterSettings {
   /** How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilding. */
-  readonly rebuildAfter_ms: number | null;
+  readonly rebuildAfterMs: number | null;
   readonly balance: BalanceSettings;
   /** Replace a down node when a new incarnation claims its id. Absent, meaning off, until it is first set. */
   readonly autoReplace?: boolean;
@@ -31,7 +31,7 @@ export interface ClusterSettings {
 }
 
 /** Rebuilding is off by default, because a down node usually returns with its data. */
-export const SETTINGS_DEFAULT: ClusterSettings = { rebuildAfter_ms: null, balance: BALANCE_DEFAULTS };
+export const SETTINGS_DEFAULT: ClusterSettings = { rebuildAfterMs: null, balance: BALANCE_DEFAULTS };
 
 /** Fills in the settings that an older version omitted. */
 export const withSettingsDefaults = (settings: Partial<ClusterSettings> | undefined): ClusterSettings => ({

@@ -22,7 +22,7 @@ export interface GroupMembers {
   /** Desired number of members, given enough nodes. */
   readonly replicas: number;
   /** True while `members` is still the group's bootstrap configuration. */
-  readonly asFounded: boolean;
+  readonly hasInitialMembers: boolean;
   /** True if an operator chose the preferred leader, which exempts it from leader balancing. */
   readonly pinned: boolean;
   /** Nodes excluded from automatic placement when the shard was created. */
@@ -202,7 +202,7 @@ export const newShardEntry = (
   members,
   joining: [],
   replicas: replicas ?? members.length,
-  asFounded: splitFrom === undefined,
+  hasInitialMembers: splitFrom === undefined,
   pinned: false,
   avoids: avoids ?? [],
   weight: WEIGHT_DEFAULT,

@@ -34,7 +34,7 @@ export interface FreezeReceipt extends SlotTotals {
   /** The source's revision counter at the freeze. */
   readonly revision: number;
   /** The source's replicated clock at the freeze (Unix time). */
-  readonly clock_ms: number;
+  readonly clockMs: number;
   /** Index of the Freeze entry in the source's log. */
   readonly index: number;
 }
@@ -49,7 +49,7 @@ export interface InstallCommand {
   readonly slots: SlotRanges;
   readonly digest: string;
   readonly revision: number;
-  readonly clock_ms: number;
+  readonly clockMs: number;
   /** The source's Freeze entry and its handoff vector. Present from feature level 1. */
   readonly handoff?: { readonly freeze: LogPosition; readonly inherited: readonly LogPosition[] };
 }
@@ -58,7 +58,7 @@ export type SlotCommand =
   | { readonly kind: 'begin_export'; readonly move: MoveId; readonly slots: SlotRanges }
   | { readonly kind: 'freeze'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | InstallCommand
-  | { readonly kind: 'bar'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
+  | { readonly kind: 'fence'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | { readonly kind: 'thaw'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | { readonly kind: 'abort_import'; readonly move: MoveId; readonly slots: SlotRanges }
   | { readonly kind: 'unfreeze'; readonly move: MoveId; readonly slots: SlotRanges }
@@ -75,7 +75,7 @@ export type SlotResponse =
   | { readonly kind: 'ok' }
   | { readonly kind: 'frozen'; readonly receipt: FreezeReceipt }
   /** Carries the index of the Install entry and the destination's totals at that point. */
-  | { readonly kind: 'installed'; readonly index: number; readonly sums: SlotTotals }
+  | { readonly kind: 'installed'; readonly index: number; readonly totals: SlotTotals }
   | { readonly kind: 'aborted' }
   | { readonly kind: 'undone' }
   | { readonly kind: 'thawed' }
@@ -84,7 +84,7 @@ export type SlotResponse =
   | { readonly kind: 'stale' }
   | { readonly kind: 'round_over' }
   /** The digests differ. Copy again before the next Install. */
-  | { readonly kind: 'mismatch'; readonly sums: SlotTotals }
+  | { readonly kind: 'mismatch'; readonly totals: SlotTotals }
   /** Another move holds these slots, or earlier data is not purged yet. Retry later. */
   | { readonly kind: 'busy' };
 
@@ -110,10 +110,10 @@ export interface LeftoverReplicas {
   readonly silent: readonly NodeId[];
 }
 
-/** A position (`note`) in the source's sequence of dirty keys, valid only on the instance (`by`) that issued it. */
+/** A position in the source's sequence of dirty keys, valid only on the leader that issued it. */
 export interface ChangeCursor {
-  readonly by: string;
-  readonly note: number;
+  readonly issuer: string;
+  readonly sequence: number;
 }
 
 /** What one call of a bulk copy has achieved. Sizes are counted as in `SlotTotals`. */
@@ -132,15 +132,15 @@ export type CopyResponse =
       readonly records: number;
       readonly bytes: number;
       /** Where the next copy resumes. */
-      readonly mark: ChangeCursor;
+      readonly changeCursor: ChangeCursor;
       /** Dirty keys and idempotency records that remain to be copied. */
       readonly left: number;
       /** Set by a bulk copy, except on older nodes. */
       readonly scan?: ScanProgress | undefined;
     }
-  | { readonly kind: 'refused'; readonly answer: SlotResponse };
+  | { readonly kind: 'rejected'; readonly response: SlotResponse };
 
-export type MemberStepResponse = { readonly kind: 'begun' } | { readonly kind: 'refused'; readonly detail: string };
+export type MemberStepResponse = { readonly kind: 'begun' } | { readonly kind: 'rejected'; readonly detail: string };
 
 /** Tells the source leader to send records to the destination. Older nodes omit and ignore the optional fields. */
 export interface CopyRequest {
@@ -153,13 +153,13 @@ export interface CopyRequest {
   /** Rate limit in bytes per second, or null. */
   readonly maxRate: number | null;
   /** A copy in one call stops above this many dirty keys, since the batch will be aborted. Null means no limit. */
-  readonly notesMax: number | null;
+  readonly dirtyKeysMax: number | null;
   /** Continues a bulk copy, or starts one if null. If absent, the whole copy takes one call. */
   readonly cursor?: string | null | undefined;
   /** Whether the node's throttle and `maxRate` apply. Default: only to a bulk copy. */
   readonly throttled?: boolean | undefined;
   /** Delays clients' writes to the slots by up to this long, for the next few seconds. */
-  readonly write_delay_ms?: number | undefined;
+  readonly writeDelayMs?: number | undefined;
 }
 
 /**
@@ -174,23 +174,23 @@ export interface CutoverRequest {
   readonly slots: SlotRanges;
   readonly since: ChangeCursor;
   /** Install is not sent if the last changes take longer than this. */
-  readonly max_pause_ms: number;
+  readonly maxPauseMs: number;
 }
 
 export type CutoverResponse =
-  /** `pause_ms` runs from Freeze to the Install response. It is null if an earlier leader froze the slots. */
+  /** `pauseMs` runs from Freeze to the Install response. It is null if an earlier leader froze the slots. */
   | {
       readonly kind: 'installed';
       readonly frozen: FreezeReceipt;
       readonly installed: Installed;
-      readonly pause_ms: number | null;
+      readonly pauseMs: number | null;
     }
   /** The pause limit was exceeded. The slots are frozen and Install is unconfirmed. */
-  | { readonly kind: 'late'; readonly frozen: FreezeReceipt; readonly mark: ChangeCursor }
+  | { readonly kind: 'late'; readonly frozen: FreezeReceipt; readonly changeCursor: ChangeCursor }
   /** The slots are frozen and the destination's digest differs. */
-  | { readonly kind: 'mismatch'; readonly frozen: FreezeReceipt; readonly sums: SlotTotals }
+  | { readonly kind: 'mismatch'; readonly frozen: FreezeReceipt; readonly totals: SlotTotals }
   /** The source rejected Freeze, or the destination rejected a page or Install. */
-  | { readonly kind: 'refused'; readonly shard: GroupId; readonly answer: SlotResponse };
+  | { readonly kind: 'rejected'; readonly shard: GroupId; readonly response: SlotResponse };
 
 /**
  * Tells the source leader to hand slots to the new shard `to`, whose blank replicas are on the source's nodes.
@@ -206,7 +206,7 @@ export interface SplitRequest {
 }
 
 /** `installed` means that a majority of the new shard has the slots on disk. After `busy`, repeat the same request. */
-export type SplitResponse = Extract<CutoverResponse, { kind: 'installed' | 'refused' }>;
+export type SplitResponse = Extract<CutoverResponse, { kind: 'installed' | 'rejected' }>;
 
 /** Unless noted, calls reject with `ShardUnavailable` if there is no definite response within `timeoutMs`. */
 export interface ShardPort {

@@ -30,7 +30,7 @@ export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): PlanFor
   const copies = draft.moves.filter(({ split }) => !split);
   const copying = forecastOf(copies, sizes, throughput, DRIVER_DEFAULTS, limits);
   if (copying === null || splits.some(({ slots }) => sizes.sum(slots) === null)) return null;
-  const { duration_ms: splitMs, pause_ms: splitPauseMs } = throughput.split ?? SPLIT_COST_DEFAULT;
+  const { durationMs: splitMs, pauseMs: splitPauseMs } = throughput.split ?? SPLIT_COST_DEFAULT;
   const restMs = Math.max(copying.durationMs, throttledCopyMs(copies, inputs), replicaChangesMs(draft, inputs));
   return {
     batches: splits.length + copying.batches,

@@ -11,14 +11,14 @@ export interface PlanThroughput {
   /** Number of batches measured. */
   readonly batches: number;
   /** Overhead before the first batch and after the last: creating and retiring shards. */
-  readonly around_ms: number;
+  readonly overheadMs: number;
   /** Fixed cost per batch. */
-  readonly batch_ms: number;
-  readonly keys_per_s: number;
-  readonly bytes_per_s: number;
+  readonly batchMs: number;
+  readonly keysPerSecond: number;
+  readonly bytesPerSecond: number;
   /** Median and maximum pause. */
-  readonly pause_ms: number;
-  readonly pause_ms_max: number;
+  readonly pauseMs: number;
+  readonly longestPauseMs: number;
   /** Absent until a split has been measured. The fields above describe copies. */
   readonly split?: SplitCost;
 }
@@ -27,19 +27,19 @@ export interface PlanThroughput {
 export interface SplitCost {
   /** The plan that was measured, or null for the defaults. */
   readonly plan: PlanId | null;
-  readonly duration_ms: number;
-  readonly pause_ms: number;
+  readonly durationMs: number;
+  readonly pauseMs: number;
 }
 
 /** Measured with two splits at a time, on three busy nodes sharing two cores with their clients. */
-export const SPLIT_COST_DEFAULT: SplitCost = { plan: null, duration_ms: 3_000, pause_ms: 900 };
+export const SPLIT_COST_DEFAULT: SplitCost = { plan: null, durationMs: 3_000, pauseMs: 900 };
 
 /** The cost of the plan's median split. Null if it has published none. */
 export function splitCostOf({ id, moves }: PlanState): SplitCost | null {
   const costs = moves
-    .filter((move) => move.split && move.published_ms !== null)
-    .map((move) => ({ plan: id, duration_ms: move.published_ms! - move.started_ms!, pause_ms: move.pause_ms! }))
-    .sort((a, b) => a.duration_ms - b.duration_ms);
+    .filter((move) => move.split && move.publishedMs !== null)
+    .map((move) => ({ plan: id, durationMs: move.publishedMs! - move.startedMs!, pauseMs: move.pauseMs! }))
+    .sort((a, b) => a.durationMs - b.durationMs);
   return costs[costs.length >> 1] ?? null;
 }
 
@@ -47,33 +47,33 @@ export function splitCostOf({ id, moves }: PlanState): SplitCost | null {
 export const THROUGHPUT_DEFAULT: PlanThroughput = {
   plan: null,
   batches: 0,
-  around_ms: 200,
-  batch_ms: 60,
-  keys_per_s: 8_000,
-  bytes_per_s: 8 * 1024 * 1024,
-  pause_ms: 50,
-  pause_ms_max: 150,
+  overheadMs: 200,
+  batchMs: 60,
+  keysPerSecond: 8_000,
+  bytesPerSecond: 8 * 1024 * 1024,
+  pauseMs: 50,
+  longestPauseMs: 150,
 };
 
 /** Measures the throughput of a plan's copies. Returns null if none of their receipts has timestamps. */
 export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]): PlanThroughput | null {
   const splits = new Set(plan.moves.filter(({ split }) => split).map(({ id }) => id));
   const onlyCopies = splits.size === 0 && plan.resizes === undefined;
-  const timed = receipts.filter((receipt) => receipt.published_ms !== undefined && !splits.has(receipt.planMove));
+  const timed = receipts.filter((receipt) => receipt.publishedMs !== undefined && !splits.has(receipt.planMove));
   if (timed.length === 0) return null;
-  const spans = timed.map(({ started_ms: startedMs, published_ms: publishedMs }): Span => [startedMs!, publishedMs!]);
+  const spans = timed.map(({ startedMs, publishedMs }): Span => [startedMs!, publishedMs!]);
   const keys = timed.reduce((sum, receipt) => sum + receipt.keys, 0);
   const bytes = timed.reduce((sum, receipt) => sum + receipt.bytes, 0);
   // One plan cannot separate the costs of batches, keys and bytes, so scale all defaults by one factor.
   const slowdown = busyTimeMs(spans) / workloadTimeMs(THROUGHPUT_DEFAULT, { batches: spans.length, keys, bytes });
-  const { batch_ms: batchMs, keys_per_s: keysPerSecond, bytes_per_s: bytesPerSecond } = THROUGHPUT_DEFAULT;
+  const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
   return {
     plan: plan.id,
     batches: spans.length,
-    around_ms: (onlyCopies ? overheadTimeMs(plan, spans) : null) ?? THROUGHPUT_DEFAULT.around_ms,
-    batch_ms: batchMs * slowdown,
-    keys_per_s: keysPerSecond / slowdown,
-    bytes_per_s: bytesPerSecond / slowdown,
+    overheadMs: (onlyCopies ? overheadTimeMs(plan, spans) : null) ?? THROUGHPUT_DEFAULT.overheadMs,
+    batchMs: batchMs * slowdown,
+    keysPerSecond: keysPerSecond / slowdown,
+    bytesPerSecond: bytesPerSecond / slowdown,
     ...pausesOf(timed),
   };
 }
@@ -87,7 +87,9 @@ interface Workload {
 }
 
 const workloadTimeMs = (throughput: PlanThroughput, { batches, keys, bytes }: Workload): number =>
-  batches * throughput.batch_ms + (1_000 * keys) / throughput.keys_per_s + (1_000 * bytes) / throughput.bytes_per_s;
+  batches * throughput.batchMs +
+  (1_000 * keys) / throughput.keysPerSecond +
+  (1_000 * bytes) / throughput.bytesPerSecond;
 
 /** Exceeds the time a plan waits for retired replicas to be deleted. */
 const OVERHEAD_MAX_MS = 120_000;
@@ -95,10 +97,7 @@ const OVERHEAD_MAX_MS = 120_000;
 /**
  * Returns null unless the plan succeeded, or if the overhead is so long that the plan must have been paused or blocked.
  */
-function overheadTimeMs(
-  { created_ms: createdMs, ended_ms: endedMs, status }: PlanState,
-  spans: readonly Span[],
-): number | null {
+function overheadTimeMs({ createdMs, endedMs, status }: PlanState, spans: readonly Span[]): number | null {
   if (endedMs === null || status === 'cancelled' || status === 'failed') return null;
   const firstMs = Math.min(...spans.map(([fromMs]) => fromMs));
   const lastMs = Math.max(...spans.map(([, toMs]) => toMs));
@@ -116,13 +115,11 @@ function busyTimeMs(spans: readonly Span[]): number {
   return busyMs;
 }
 
-function pausesOf(receipts: readonly StoredReceipt[]): Pick<PlanThroughput, 'pause_ms' | 'pause_ms_max'> {
-  const pausesMs = receipts
-    .flatMap(({ pause_ms: pauseMs }) => (pauseMs === null ? [] : [pauseMs]))
-    .sort((a, b) => a - b);
+function pausesOf(receipts: readonly StoredReceipt[]): Pick<PlanThroughput, 'pauseMs' | 'longestPauseMs'> {
+  const pausesMs = receipts.flatMap(({ pauseMs }) => (pauseMs === null ? [] : [pauseMs])).sort((a, b) => a - b);
   const [pauseMs, maxPauseMs] = [pausesMs[pausesMs.length >> 1], pausesMs.at(-1)];
-  if (pauseMs !== undefined && maxPauseMs !== undefined) return { pause_ms: pauseMs, pause_ms_max: maxPauseMs };
-  return { pause_ms: THROUGHPUT_DEFAULT.pause_ms, pause_ms_max: THROUGHPUT_DEFAULT.pause_ms_max };
+  if (pauseMs !== undefined && maxPauseMs !== undefined) return { pauseMs, longestPauseMs: maxPauseMs };
+  return { pauseMs: THROUGHPUT_DEFAULT.pauseMs, longestPauseMs: THROUGHPUT_DEFAULT.longestPauseMs };
 }
 
 export interface PlanForecast {
@@ -153,11 +150,11 @@ export function forecastOf(
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * bytes) / limits.maxRate;
   const workloadMs = Math.max(workloadTimeMs(throughput, { batches, keys, bytes }), limitedMs);
   const capped = (pauseMs: number): number =>
-    limits.adaptivePause ? pauseMs : Math.min(pauseMs, limits.max_pause_ms ?? pauseMs);
+    limits.adaptivePause ? pauseMs : Math.min(pauseMs, limits.maxPauseMs ?? pauseMs);
   return {
     batches,
-    durationMs: Math.round(throughput.around_ms + workloadMs),
-    medianPauseMs: capped(throughput.pause_ms),
-    maxPauseMs: capped(throughput.pause_ms_max),
+    durationMs: Math.round(throughput.overheadMs + workloadMs),
+    medianPauseMs: capped(throughput.pauseMs),
+    maxPauseMs: capped(throughput.longestPauseMs),
   };
 }

@@ -39,7 +39,7 @@ export interface AuditedReceipt {
 export interface LaterPlan {
   readonly id: PlanId;
   /** True if its moves are no longer available. */
-  readonly forgotten: boolean;
+  readonly pruned: boolean;
   readonly moves: readonly Pick<PlanMove, 'from' | 'to' | 'moved'>[];
 }
 
@@ -134,7 +134,7 @@ export class ReceiptAudit {
     receipt: StoredReceipt,
     report: (detail: string) => void,
   ): void {
-    const { freezeIndex, installIndex, revision, freeze_clock_ms: freezeClockMs } = receipt;
+    const { freezeIndex, installIndex, revision, freezeClockMs } = receipt;
     const freezes = this.#freezes.get(from) ?? [];
     freezes.push({ number, index: freezeIndex, revision, clockMs: freezeClockMs });
     this.#freezes.set(from, freezes);
@@ -219,9 +219,9 @@ export class ReceiptAudit {
 
   /** Replays later plans and compares the result with the current owners. Returns the checks it had to skip. */
   #checkOwners(map: ShardMap, later: readonly LaterPlan[]): readonly string[] {
-    const forgotten = later.filter((plan) => plan.forgotten).map(({ id }) => id);
-    if (forgotten.length > 0) {
-      return [`current slot owners: the moves of ${forgotten.join(', ')} are no longer kept`];
+    const pruned = later.filter((plan) => plan.pruned).map(({ id }) => id);
+    if (pruned.length > 0) {
+      return [`current slot owners: the moves of ${pruned.join(', ')} are no longer kept`];
     }
     for (const { id, moves } of later) {
       for (const { from, to, moved } of moves) {

@@ -34,11 +34,11 @@ export function resizedMembers(
   load = replicaCounts(map),
 ): NodeId[] | null {
   const members = map.nodes.filter(({ id }) => isMember(group, id));
-  const sound = members.filter(({ id }) => isUp(id) && !map.draining.includes(id));
-  const leader = sound.filter(({ id }) => id === group.members[0]?.node);
+  const healthy = members.filter(({ id }) => isUp(id) && !map.draining.includes(id));
+  const leader = healthy.filter(({ id }) => id === group.members[0]?.node);
   const others = eligibleNodes(map, group).filter(({ id }) => isUp(id) && !excluded.includes(id));
   const chosen: NodeEntry[] = [];
-  for (const candidates of [leader, sound, members.filter(({ id }) => isUp(id)), members, others]) {
+  for (const candidates of [leader, healthy, members.filter(({ id }) => isUp(id)), members, others]) {
     while (chosen.length < replicas) {
       const next = bestNode(candidates, chosen, load);
       if (next === null) break;

@@ -2,7 +2,7 @@
  * Encodes controller commands as log entries. The log sees only a few entries per second, so it uses readable JSON.
  *
  *   entry := version:u8 json
- *   json  := { "stamp_ms": number, "rules": number, "command": ControllerCommand }     UTF-8
+ *   json  := { "timestampMs": number, "rules": number, "command": ControllerCommand }     UTF-8
  *
  * `rules` versions the apply logic, so that a newer replica applies an old entry exactly as its writer did:
  *
@@ -21,7 +21,7 @@ const VERSION = 1;
 const RULES = 4;
 
 const envelope = z.object({
-  stamp_ms: z.number().min(0),
+  timestampMs: z.number().min(0),
   rules: z.int().min(1).max(RULES).default(1),
   command: controllerCommandSchema,
 });
@@ -32,7 +32,10 @@ type DecodedCommand =
 
 /** `stampMs` is the proposal timestamp (Unix time). */
 export function encodeControllerCommand(command: ControllerCommand, stampMs: number): Buffer {
-  return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ stamp_ms: stampMs, rules: RULES, command }))]);
+  return Buffer.concat([
+    Buffer.of(VERSION),
+    Buffer.from(JSON.stringify({ timestampMs: stampMs, rules: RULES, command })),
+  ]);
 }
 
 /** Decodes and validates an entry. Never throws. */

@@ -58,7 +58,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     if (!decoded.ok) throw new UnsupportedFormatError(`log entry ${entry.index} (${decoded.detail})`);
     const state = this.#opened;
     state.rules = decoded.rules;
-    const stampMs = Math.max(decoded.stamp_ms, state.clockMs);
+    const stampMs = Math.max(decoded.timestampMs, state.clockMs);
     const result = applyCommand(state, decoded.command, { index: entry.index, stampMs });
     // A replica of the first release may still be a member. It skips these commands, so they must change nothing.
     if (result.kind === 'upgrade_required' || result.kind === 'upgrade_blocked') return result;
@@ -183,7 +183,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   laterPlans(id: PlanId): LaterPlan[] {
     return this.#opened.plansAfter(id).map((plan) => ({
       id: plan.id,
-      forgotten: plan.forgotten,
+      pruned: plan.pruned,
       moves: plan.moves.map(({ from, to, moved }) => ({ from, to, moved })),
     }));
   }

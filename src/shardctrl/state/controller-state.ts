@@ -56,7 +56,7 @@ interface Meta {
   readonly nextShard: GroupId;
   readonly nextPlan: number;
   /** The highest proposal timestamp applied (Unix time). */
-  readonly clock_ms: number;
+  readonly clockMs: number;
   /** By shard, the index of the last Freeze that gave slots away. From feature level 1. */
   readonly lastFreezes?: Readonly<Record<GroupId, number>>;
   /** The feature level needed to read the other rows. Absent at level 0. */
@@ -77,7 +77,7 @@ export class ControllerState {
   /** Plans including their moves, ascending by number. */
   readonly #plans = new Map<number, PlanState>();
   /** Pruned plans that still have receipts, ascending. */
-  readonly #unswept = new Set<number>();
+  readonly #plansBeingPruned = new Set<number>();
   readonly #batches = new Map<MoveId, Batch>();
   readonly #tombstones = new Map<GroupId, Tombstone>();
   readonly #changes = new Map<GroupId, MemberChange>();
@@ -123,7 +123,7 @@ export class ControllerState {
       case RowKind.Plan: {
         const number = key.readUIntBE(1, 6);
         this.#plans.set(number, withPlanDefaults(value as LegacyPlan));
-        if ((value as LegacyPlan).unswept !== undefined) this.#unswept.add(number);
+        if ((value as LegacyPlan).receiptsToDelete !== undefined) this.#plansBeingPruned.add(number);
         break;
       }
       case RowKind.Move: {
@@ -184,7 +184,7 @@ export class ControllerState {
   }
 
   get clockMs(): number {
-    return this.#meta?.clock_ms ?? 0;
+    return this.#meta?.clockMs ?? 0;
   }
 
   get nextShard(): GroupId {
@@ -204,7 +204,7 @@ export class ControllerState {
 
   initialise(map: ShardMap, clockMs: number): void {
     const nextShard = Math.max(0, ...map.shards.map((shard) => shard.id)) + 1;
-    this.#meta = { clusterId: map.clusterId, epoch: map.epoch, nextShard, nextPlan: 1, clock_ms: clockMs };
+    this.#meta = { clusterId: map.clusterId, epoch: map.epoch, nextShard, nextPlan: 1, clockMs };
     this.#map = map;
     this.#putMeta({});
     this.#rows.put(rowKey(RowKind.Epoch, map.epoch), { kind: 'full', map } satisfies EpochRow);
@@ -212,7 +212,7 @@ export class ControllerState {
 
   /** The clock never goes backwards. */
   advanceClock(stampMs: number): void {
-    if (this.#meta !== null && stampMs > this.#meta.clock_ms) this.#putMeta({ clock_ms: stampMs });
+    if (this.#meta !== null && stampMs > this.#meta.clockMs) this.#putMeta({ clockMs: stampMs });
   }
 
   /** Applies a delta and returns the new epoch. */
@@ -360,13 +360,13 @@ export class ControllerState {
   /** Newest first. */
   summaries(): PlanSummary[] {
     const all = [...this.#plans.values()].reverse();
-    return all.map((plan) => ({ id: plan.id, state: plan.status, created_ms: plan.created_ms }));
+    return all.map((plan) => ({ id: plan.id, state: plan.status, createdMs: plan.createdMs }));
   }
 
   /** Creation time of the newest plan of this kind, or null. */
   lastPlanMs(kind: PlanState['kind']): number | null {
     let last: number | null = null;
-    for (const plan of this.#plans.values()) if (plan.kind === kind) last = plan.created_ms;
+    for (const plan of this.#plans.values()) if (plan.kind === kind) last = plan.createdMs;
     return last;
   }
 
@@ -388,7 +388,7 @@ export class ControllerState {
 
   #prune(number: number): void {
     const old = this.#plans.get(number);
-    if (old === undefined || old.forgotten) return;
+    if (old === undefined || old.pruned) return;
     for (const move of old.moves) this.#rows.delete(rowKey(RowKind.Move, number, moveNumber(move)));
     if (this.slotStats(old.id) !== null) this.#rows.delete(rowKey(RowKind.SlotStats, number));
     // Drop everything that grows with the number of shards.
@@ -401,8 +401,8 @@ export class ControllerState {
       warnings: [],
       excludedShards: [],
     };
-    this.putPlan({ ...old, ...details, receipts: 0, forgotten: true, unswept: old.receipts });
-    this.#unswept.add(number);
+    this.putPlan({ ...old, ...details, receipts: 0, pruned: true, receiptsToDelete: old.receipts });
+    this.#plansBeingPruned.add(number);
     // Rules version 1 deleted all receipts at once.
     if (this.rules === 1) this.#sweepReceipts(old.receipts);
   }
@@ -418,7 +418,7 @@ export class ControllerState {
   #sweepSummaries(): void {
     const [oldest = 1] = this.#plans.keys();
     const last = Math.min(this.#lastPlan() - PLAN_SUMMARIES_KEPT, oldest + SWEEP_BATCH - 1);
-    for (let number = oldest; number <= last && !this.#unswept.has(number); number++) {
+    for (let number = oldest; number <= last && !this.#plansBeingPruned.has(number); number++) {
       this.#plans.delete(number);
       this.#rows.delete(rowKey(RowKind.Plan, number));
     }
@@ -435,19 +435,19 @@ export class ControllerState {
   /** The oldest epoch that the latest plan holds on to, or infinity. */
   #oldestPlanEpoch(): number {
     const plan = this.latestPlan();
-    const isRecent = plan !== null && (plan.ended_ms === null || this.clockMs < plan.ended_ms + PLAN_EPOCHS_KEPT_MS);
+    const isRecent = plan !== null && (plan.endedMs === null || this.clockMs < plan.endedMs + PLAN_EPOCHS_KEPT_MS);
     return isRecent && plan.receipts > 0 ? this.receipt(plan.id, 1).epoch - 1 : Number.POSITIVE_INFINITY;
   }
 
   /** Deletes up to `count` receipts of the oldest pruned plan that has any. */
   #sweepReceipts(count: number): void {
-    const [number] = this.#unswept;
+    const [number] = this.#plansBeingPruned;
     if (number === undefined) return;
-    const { unswept = 0, ...plan } = this.#plans.get(number)!;
-    const left = Math.max(0, unswept - count);
-    for (let i = unswept; i > left; i--) this.#rows.delete(rowKey(RowKind.Receipt, number, i));
-    if (left === 0) this.#unswept.delete(number);
-    this.putPlan(left === 0 ? plan : { ...plan, unswept: left });
+    const { receiptsToDelete = 0, ...plan } = this.#plans.get(number)!;
+    const left = Math.max(0, receiptsToDelete - count);
+    for (let i = receiptsToDelete; i > left; i--) this.#rows.delete(rowKey(RowKind.Receipt, number, i));
+    if (left === 0) this.#plansBeingPruned.delete(number);
+    this.putPlan(left === 0 ? plan : { ...plan, receiptsToDelete: left });
   }
 
   /** The statistics the plan was based on, or null. */

@@ -27,7 +27,7 @@ export type ControllerProposalOutcome =
   /** Applied locally and visible in `state()`. */
   | { readonly kind: 'applied'; readonly result: ControllerResult; readonly index: number }
   /** Not in the log: this node is not the leader, or too much is uncommitted. */
-  | { readonly kind: 'refused' }
+  | { readonly kind: 'rejected' }
   /** May or may not be in the log. */
   | { readonly kind: 'unknown' };
 

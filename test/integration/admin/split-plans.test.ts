@@ -34,15 +34,15 @@ const methodsOf = (moves: readonly { readonly method: string }[]): string[] => m
 const deferSplits = () =>
   vi
     .spyOn(SplitSource.prototype, 'split')
-    .mockResolvedValue({ ok: true, value: { kind: 'refused', shard: 1, answer: { kind: 'busy' } } });
+    .mockResolvedValue({ ok: true, value: { kind: 'rejected', shard: 1, response: { kind: 'busy' } } });
 
 afterEach(() => vi.restoreAllMocks());
 
 it('doubles the shards without waiting for any timer, whatever the copy rate', async () => {
   const { reshard, finish } = await start(3, 2);
   expect(methodsOf((await reshard({ shards: 4, max_rate_bytes: 1_024 })).moves)).toEqual(['split', 'split']);
-  const { created_ms: createdMs, moves } = await finish();
-  for (const move of moves) expect(move.published_ms! - createdMs).toBeLessThan(300);
+  const { createdMs, moves } = await finish();
+  for (const move of moves) expect(move.publishedMs! - createdMs).toBeLessThan(300);
 });
 
 it('spreads the leaders of the new shards within seconds', async () => {

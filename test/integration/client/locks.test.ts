@@ -83,7 +83,7 @@ test('signals the loss to a disconnected holder before a successor starts', () =
     const work = client.withLock(
       'l',
       async ({ signal }) => {
-        tap.intercept = () => Promise.reject(new NotSent('refused'));
+        tap.intercept = () => Promise.reject(new NotSent('rejected'));
         await other.lock('l');
         expect(signal.aborted).toBe(true);
       },

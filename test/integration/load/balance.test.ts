@@ -75,7 +75,7 @@ describe('balancing', () => {
     const again = await cluster.settle(admin.startBalance({ dry_run: false }, 3_000));
     expect(errorOf(again).code).toBe('conflict');
     await cluster.untilPlanEnds();
-    expect(cluster.controller().latestPlan()).toMatchObject({ kind: 'balance', status: 'done', max_pause_ms: 700 });
+    expect(cluster.controller().latestPlan()).toMatchObject({ kind: 'balance', status: 'done', maxPauseMs: 700 });
     await sendLoad(cluster, tags, 70, 10);
     const after = await balance(cluster, 'n1');
     expect(after).toMatchObject({ state: 'balanced', overloaded_s: null, plan: { moves: [] } });
@@ -121,7 +121,7 @@ it('omits slots from a balance preview that a running plan has already moved', a
     maps: { map: null },
     throttle: { forecastMs: () => 0 },
   } as unknown as AdminContext;
-  const limits = { max_pause_ms: null, maxRate: null };
+  const limits = { maxPauseMs: null, maxRate: null };
   const shown = async (slots: readonly [number, number]) =>
     unwrap(await dryRunBalance(context, [{ from: 1, to: 2, slots: [slots] }], limits, 1_000)).moves;
   expect(await shown([10, 29])).toMatchObject([{ from: 's1', to: 's2', slots: '20-29' }]);

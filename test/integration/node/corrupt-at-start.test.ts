@@ -8,7 +8,7 @@ async function restartWithCorruptReplica() {
   await cluster.put('n1', 'k', 'v');
   cluster.kill('n3');
   const { engines } = cluster.machine('n3');
-  engines.damage((await engines.list()).find((name) => name.startsWith('g1-'))!, 'a table fails its checksum');
+  engines.corruptEngine((await engines.list()).find((name) => name.startsWith('g1-'))!, 'a table fails its checksum');
   // Without a majority, the replica is not rebuilt.
   cluster.kill('n2');
   await cluster.start('n3');

@@ -55,7 +55,7 @@ describe('a restarted node', () => {
     cluster.machine(old).engines.restore(states);
     await cluster.start(old);
     const { host } = cluster.node(old);
-    const lost = (group: number): boolean => host.damaged(group)?.reason.includes('the log lost entries') === true;
+    const lost = (group: number): boolean => host.failed(group)?.reason.includes('the log lost entries') === true;
     await cluster.until(() => groups.every(lost), 'the loss to be detected');
     expect(await cluster.value(old, 'k1')).toBe('new');
     // With another node down, the third must not be elected with this node's vote.

@@ -54,7 +54,7 @@ export async function expectNothingServed(cluster: SimCluster, id: string): Prom
     admin.settings({}, 8_000),
     admin.changeSettings({ rebuild_after: null }, 8_000),
   ];
-  for (const answer of answers) expect(errorOf(await cluster.settle(answer))).toEqual(rejection);
+  for (const response of answers) expect(errorOf(await cluster.settle(response))).toEqual(rejection);
   expect(errorOf(await admin.locate({ key: Buffer.from('key-1') }, 1_000))).toEqual(rejection);
   // Requests are rejected locally, without waiting.
   expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(100);

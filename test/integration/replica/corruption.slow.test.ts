@@ -29,7 +29,7 @@ describe('a corrupt row on the leader', () => {
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
     for (const key of KEYS) expect(await cluster.value('n2', key)).toBe(`value of ${key}`);
-    expect(cluster.node(leader).host.damaged(1)?.reason ?? 'retired').toMatch(/checksum|retired/);
+    expect(cluster.node(leader).host.failed(1)?.reason ?? 'retired').toMatch(/checksum|retired/);
   });
 
   it('stops the replica, and reads fail over', async () => {
@@ -37,7 +37,7 @@ describe('a corrupt row on the leader', () => {
     const long = 'x'.repeat(5_000);
     const { cluster, leader } = await corruptLeader(40, long);
     for (const key of KEYS) expect(await cluster.value(leader, key)).toBe(`value of ${key}${long}`);
-    expect(cluster.node(leader).host.damaged(1)?.reason).toMatch(/checksum/);
+    expect(cluster.node(leader).host.failed(1)?.reason).toMatch(/checksum/);
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 
@@ -51,7 +51,7 @@ describe('a corrupt row on the leader', () => {
     expect(outcome.items.map(({ key, value }) => [String(key), String(value)])).toEqual(
       [...KEYS].sort().map((key) => [key, `value of ${key}`]),
     );
-    expect(cluster.node(leader).host.damaged(1)?.reason).toMatch(/checksum/);
+    expect(cluster.node(leader).host.failed(1)?.reason).toMatch(/checksum/);
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 });
@@ -71,7 +71,7 @@ describe('an unreadable block', () => {
     expect(engines.corruptBlock(name, cluster.random, (key) => key[0] === RECORD_TABLE)).not.toBeNull();
     // Kept, because the host soon replaces it with a rebuilt one.
     const replica = cluster.replica(node, 1);
-    const reason = (): string => replica.damage ?? 'none';
+    const reason = (): string => replica.failure ?? 'none';
     return { cluster, keys, node, reason };
   }
 

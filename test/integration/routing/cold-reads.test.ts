@@ -83,5 +83,5 @@ it('stops a replica whose row is corrupt, and reads from another', async () => {
   const replica = cluster.replica(at, 1);
   vi.spyOn(replica.engine, 'getMany').mockRejectedValue(new ReplicaCorruptError('bad block'));
   expect(await cluster.value(at, 'b')).toBe('1');
-  expect(replica.damage).toBe('bad block');
+  expect(replica.failure).toBe('bad block');
 });

@@ -14,9 +14,9 @@ interface Client {
 }
 
 export interface AppendResult {
-  /** Append counts by outcome. `refused` means definitely not applied. */
+  /** Append counts by outcome. `rejected` means definitely not applied. */
   readonly acknowledged: number;
-  readonly refused: number;
+  readonly rejected: number;
   readonly unknown: number;
   /** Empty if all checks passed. */
   readonly violations: readonly string[];
@@ -30,7 +30,7 @@ export class Appenders {
   readonly #loops: Promise<unknown>;
   /** By list and client, the elements that were acknowledged, in order. */
   readonly #acknowledged = new Map<string, string[]>();
-  readonly #counts = { acknowledged: 0, refused: 0, unknown: 0 };
+  readonly #counts = { acknowledged: 0, rejected: 0, unknown: 0 };
   #running = true;
 
   private constructor(cluster: SimCluster, lists: readonly string[], clients: number) {
@@ -71,7 +71,7 @@ export class Appenders {
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
       const open = error instanceof OutcomeUnknown;
-      this.#counts[open ? 'unknown' : 'refused']++;
+      this.#counts[open ? 'unknown' : 'rejected']++;
       if (open) this.#history.unknown(id, error.message);
       else this.#history.fail(id, error.message);
     }

@@ -50,7 +50,7 @@ describe('appends', () => {
     await cluster.until(() => cluster.leaderOf(last!.id) !== null, 'the last shard to have a leader');
     const { acknowledged, ...rest } = await appenders.stop();
     expect(acknowledged).toBeGreaterThan(20);
-    expect(rest).toEqual({ refused: 0, unknown: 0, violations: [] });
+    expect(rest).toEqual({ rejected: 0, unknown: 0, violations: [] });
     for (const id of members) expect(await wrongKeys(cluster, KEYS, same, id)).toEqual([]);
   });
 
@@ -68,7 +68,7 @@ describe('appends', () => {
     await expectBalancedShards(cluster, 2);
     const { acknowledged, ...rest } = await appenders.stop();
     expect(acknowledged).toBeGreaterThan(100);
-    expect(rest).toEqual({ refused: 0, unknown: 0, violations: [] });
+    expect(rest).toEqual({ rejected: 0, unknown: 0, violations: [] });
     expect(cluster.errors).toEqual([]);
   });
 

@@ -62,12 +62,12 @@ describe('growing and shrinking', () => {
     const client = async (shards: number, i: number): Promise<void> => {
       const { admin } = cluster.node(nodeIds(cluster)[i % 4]!);
       for (;;) {
-        const answer = await admin.reshard({ shards, dry_run: false }, 5_000);
-        if (answer.ok) {
+        const response = await admin.reshard({ shards, dry_run: false }, 5_000);
+        if (response.ok) {
           done.push(shards);
           return;
         }
-        expect(errorOf(answer).code).toBe('conflict');
+        expect(errorOf(response).code).toBe('conflict');
         conflicts++;
         await new Promise<void>((resume) => cluster.scheduler.after(100 + i, resume));
       }

@@ -7,12 +7,12 @@ import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const FUTURE = NEWEST_LEVEL + 1;
-const controllerEntry = (fields: object) => Buffer.from(`\x01${JSON.stringify({ stamp_ms: 1, ...fields })}`);
+const controllerEntry = (fields: object) => Buffer.from(`\x01${JSON.stringify({ timestampMs: 1, ...fields })}`);
 
 async function expectUnsupported(cluster: SimCluster, id: string, group: number, cause: string): Promise<void> {
   const { host, admin } = cluster.node(id);
-  await cluster.until(() => host.damaged(group) !== undefined, 'the replica to stop');
-  expect(host.damaged(group)!.unsupported).toBe(true);
+  await cluster.until(() => host.failed(group) !== undefined, 'the replica to stop');
+  expect(host.failed(group)!.unsupported).toBe(true);
   expect(admin.readiness().checks).toContainEqual({
     name: group === 0 ? 'controller' : `s${group}`,
     ok: false,

@@ -37,7 +37,7 @@ describe('verifying a corrupt replica', () => {
       detail: expect.stringMatching(/checksum|lengths|format/),
     });
     expect(differences(view).every(({ nodes }) => nodes.join() === victim)).toBe(true);
-    expect(cluster.node(victim).host.damaged(1)).toBeUndefined();
+    expect(cluster.node(victim).host.failed(1)).toBeUndefined();
     expect(view.shards.find(({ id }) => id === 's2')!.differences).toEqual([]);
     expect(cluster.errors).toEqual([expect.stringContaining('verification finished')]);
   });

@@ -24,7 +24,7 @@ const peer = (i) => ['quorate-' + i, {
 }];
 try {
   savePeers(dir, identity, new Map(Array.from({ length: 40 }, (_, i) => peer(i))));
-} catch (error) { console.log('refused', error.code); }
+} catch (error) { console.log('rejected', error.code); }
 rmSync(dir + '/ballast');
 console.log(openIdentity(dir, 'n1').incarnation === identity.incarnation ? 'same' : 'another');
 `,

@@ -1,5 +1,5 @@
 /**
- * Truncates, flips and tears log files. Recovery must return the written data, an exact prefix of it, or a damaged
+ * Truncates, flips and tears log files. Recovery must return the written data, an exact prefix of it, or a corrupt
  * group; never wrong entries or a silent loss of synced data.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { scanSegment } from '../../../src/raft/log/segments/segment-scan.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { SimRandom } from '../../support/random.js';
-import { DrivenLog, damagedOf, differences, type LogImage, type LogOp } from './log-model.js';
+import { corruptOf, DrivenLog, differences, type LogImage, type LogOp } from './log-model.js';
 
 export const ONE_SEGMENT = { segmentBytes: 1024 * 1024, zeroAheadBytes: 256 };
 
@@ -92,7 +92,7 @@ export function reopened(newDisk: DiskFactory, log: Written, segment: string, by
   // A second recovery must reach the same result.
   const second = new DrivenLog(files, ONE_SEGMENT);
   second.log.close();
-  expect(damagedOf(second.found)).toEqual(damagedOf(first.found));
+  expect(corruptOf(second.found)).toEqual(corruptOf(first.found));
   expect(differences(second.found, first.found)).toEqual([]);
   return first.found;
 }
@@ -121,25 +121,25 @@ export function describeSweeps(name: string, newDisk: DiskFactory, step: number)
       for (let at = 0; at < bytes.length; at += step) {
         const whole = Math.max(0, log.ends.filter((end) => end <= at).length - 1);
         const found = reopened(newDisk, log, segment, bytes.subarray(0, at));
-        expect(damagedOf(found), `cut at ${at}`).toEqual([]);
+        expect(corruptOf(found), `cut at ${at}`).toEqual([]);
         expect(differences(found, log.images[whole]!), `cut at ${at}`).toEqual([]);
       }
     });
 
-    it('recovers each group intact or damaged after a bit flip', () => {
+    it('recovers each group intact or corrupt after a bit flip', () => {
       const log = written('closed');
       const segment = log.segments[0]!;
       const bytes = contents(log, segment);
       const start = log.ends[0]!;
-      const damaged = new Set<number>();
+      const corrupt = new Set<number>();
       for (let at = 0; at < log.ends.at(-1)!; at += step) {
         const found = reopened(newDisk, log, segment, flipped(bytes, at, at % 8));
         expect(differences(found, log.images.at(-1)!), `flipped at ${at}`).toEqual([]);
-        if (at < start) expect(damagedOf(found), `flipped at ${at}`).toEqual([]);
-        if (at >= log.ends.at(-2)!) expect(damagedOf(found), `flipped at ${at}`).not.toEqual([]);
-        for (const group of damagedOf(found)) damaged.add(group);
+        if (at < start) expect(corruptOf(found), `flipped at ${at}`).toEqual([]);
+        if (at >= log.ends.at(-2)!) expect(corruptOf(found), `flipped at ${at}`).not.toEqual([]);
+        for (const group of corruptOf(found)) corrupt.add(group);
       }
-      expect([...damaged].sort()).toEqual([0, 1]);
+      expect([...corrupt].sort()).toEqual([0, 1]);
     });
 
     it('mistakes a bit flip for a torn tail only in the last batch before a crash', () => {
@@ -151,7 +151,7 @@ export function describeSweeps(name: string, newDisk: DiskFactory, step: number)
         const found = reopened(newDisk, log, segment, flipped(bytes, at, (at * 5) % 8));
         const image = log.images.at(at < lastBatch ? -1 : -2)!;
         expect(differences(found, image), `flipped at ${at}`).toEqual([]);
-        if (at >= lastBatch) expect(damagedOf(found), `flipped at ${at}`).toEqual([]);
+        if (at >= lastBatch) expect(corruptOf(found), `flipped at ${at}`).toEqual([]);
       }
     });
 
@@ -163,7 +163,7 @@ export function describeSweeps(name: string, newDisk: DiskFactory, step: number)
         const torn = Buffer.from(bytes);
         torn.fill(0xff, at, at + 8);
         const found = reopened(newDisk, log, segment, torn);
-        expect(damagedOf(found), `torn at ${at}`).toEqual([]);
+        expect(corruptOf(found), `torn at ${at}`).toEqual([]);
         expect(differences(found, log.images.at(-2)!), `torn at ${at}`).toEqual([]);
       }
     });
@@ -172,7 +172,7 @@ export function describeSweeps(name: string, newDisk: DiskFactory, step: number)
   describe(`a log of several segments, ${name}`, { timeout: 120_000 }, () => {
     const SMALL = { segmentBytes: 2400, zeroAheadBytes: 0 };
 
-    it('recovers each group intact or damaged after a bit flip in any segment', () => {
+    it('recovers each group intact or corrupt after a bit flip in any segment', () => {
       const log = written('closed', SMALL);
       expect(log.segments.length).toBeGreaterThan(1);
       for (const segment of log.segments) {

@@ -19,20 +19,20 @@ import {
   reopened,
   written,
 } from './corruption-suite.js';
-import { DrivenLog, damagedOf, differences, groupText, type LogImage } from './log-model.js';
+import { corruptOf, DrivenLog, differences, groupText, type LogImage } from './log-model.js';
 
 describeSweeps('in memory', inMemory, 61);
 
 describe('recovery from corruption', () => {
   const SMALL = { segmentBytes: 2400, zeroAheadBytes: 0 };
 
-  it('does not mark an unaffected group as damaged', () => {
+  it('does not mark an unaffected group as corrupt', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     // Only group 1 wrote to the seventh batch, so group 0 has no sequence gap.
     const found = reopened(inMemory, log, segment, flipped(contents(log, segment), log.ends[6]! + 60, 3));
-    expect(found.get(0)?.damaged).toBeNull();
-    expect(found.get(1)?.damaged).toMatch(/corrupt/);
+    expect(found.get(0)?.corruption).toBeNull();
+    expect(found.get(1)?.corruption).toMatch(/corrupt/);
   });
 
   it('tolerates the loss of superseded records', () => {
@@ -40,7 +40,7 @@ describe('recovery from corruption', () => {
     const segment = log.segments[0]!;
     // Group 1's entries of the fourth batch; its hard state and a snapshot came later.
     const found = reopened(inMemory, log, segment, flipped(contents(log, segment), log.ends[3]! + 60, 3));
-    expect(damagedOf(found)).toEqual([]);
+    expect(corruptOf(found)).toEqual([]);
     expect(differences(found, log.images.at(-1)!)).toEqual([]);
   });
 
@@ -54,29 +54,29 @@ describe('recovery from corruption', () => {
     driven.log.close();
     disk.flipBit(disk.list()[0]!, before + 70, 1);
     const found = new DrivenLog(disk, ONE_SEGMENT).found;
-    expect(damagedOf(found)).toEqual([77]);
+    expect(corruptOf(found)).toEqual([77]);
   });
 
-  it('allows only removal of a damaged group', () => {
+  it('allows only removal of a corrupt group', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     const disk = inMemory(new Map(log.files).set(segment, flipped(contents(log, segment), log.ends[6]! + 60, 3)));
     const driven = new DrivenLog(disk, ONE_SEGMENT);
-    expect(() => driven.write([append(1, 10, 1, 4)])).toThrow(/damaged/);
+    expect(() => driven.write([append(1, 10, 1, 4)])).toThrow(/corrupt/);
     driven.durably({ kind: 'remove', group: 1 });
     driven.durably(create(1));
     driven.log.close();
     const found = new DrivenLog(disk, ONE_SEGMENT).found;
-    expect(damagedOf(found)).toEqual([]);
+    expect(corruptOf(found)).toEqual([]);
     expect(found.get(1)?.hardState).toEqual(hard(1, 1, 0));
   });
 
   describe.each([
     ['in memory', inMemory],
     ['on real files', onRealFiles],
-  ] as const)('damaged groups after old segments are deleted, %s', (_name, newDisk) => {
+  ] as const)('corrupt groups after old segments are deleted, %s', (_name, newDisk) => {
     /** Corrupts the last batch of three idle groups, recovers, and reclaims the old segment. */
-    function damagedAndTidied(): LogFiles {
+    function corruptAndCleaned(): LogFiles {
       const disk = new SimDisk({ random: new SimRandom('verdict') });
       const driven = new DrivenLog(disk, ONE_SEGMENT);
       for (const group of [0, 1, 2]) driven.durably(create(group));
@@ -99,15 +99,15 @@ describe('recovery from corruption', () => {
       return found;
     };
 
-    it('stay damaged after a power loss', () => {
-      const files = damagedAndTidied();
+    it('stay corrupt after a power loss', () => {
+      const files = corruptAndCleaned();
       if (files instanceof SimDisk) files.crash();
-      expect(damagedOf(found(files))).toEqual([0, 1, 2]);
-      expect(damagedOf(found(files))).toEqual([0, 1, 2]);
+      expect(corruptOf(found(files))).toEqual([0, 1, 2]);
+      expect(corruptOf(found(files))).toEqual([0, 1, 2]);
     });
 
     it.each(['is cut off', 'is corrupt'])('fail recovery if everything after the header %s', (how) => {
-      const files = damagedAndTidied();
+      const files = corruptAndCleaned();
       const segment = files.open('0000000002.wal');
       const behind = segment.sizeBytes() - SEGMENT_HEADER_BYTES;
       if (how === 'is cut off') segment.truncate(SEGMENT_HEADER_BYTES);
@@ -121,10 +121,10 @@ describe('recovery from corruption', () => {
     });
 
     it.each(['nothing', 'its first copy', 'its last copy'])(
-      'stay damaged if only the preamble remains, with %s corrupt',
+      'stay corrupt if only the preamble remains, with %s corrupt',
       (broken) => {
         // Remove the sync marker after the preamble.
-        const files = damagedAndTidied();
+        const files = corruptAndCleaned();
         const segment = files.open('0000000002.wal');
         const preamble = preambleBytes(segment.read(0, segment.sizeBytes()), 2);
         const copy = (preamble - SEGMENT_HEADER_BYTES) / 2;
@@ -132,8 +132,8 @@ describe('recovery from corruption', () => {
         const at = SEGMENT_HEADER_BYTES + 60 + (broken === 'its last copy' ? copy : 0);
         if (broken !== 'nothing') segment.write([Buffer.from([segment.read(at, 1)[0]! ^ 4])], at);
         segment.close();
-        expect(damagedOf(found(files))).toEqual([0, 1, 2]);
-        expect(damagedOf(found(files))).toEqual([0, 1, 2]);
+        expect(corruptOf(found(files))).toEqual([0, 1, 2]);
+        expect(corruptOf(found(files))).toEqual([0, 1, 2]);
       },
     );
   });
@@ -144,14 +144,14 @@ describe('recovery from corruption', () => {
     const bytes = contents(log, last);
     const files = new Map(log.files).set(last, bytes.subarray(0, preambleBytes(bytes, log.segments.length)));
     const whole = new DrivenLog(inMemory(files), SMALL).found;
-    expect(damagedOf(whole)).toEqual([]);
+    expect(corruptOf(whole)).toEqual([]);
     files.delete(log.segments.at(-2)!);
     const found = new DrivenLog(inMemory(files), SMALL).found;
     expect([...found.keys()].sort()).toEqual([0, 1]);
     for (const [group, state] of found) {
-      if (state.damaged === null) expect(groupText(state), `group ${group}`).toEqual(groupText(whole.get(group)!));
+      if (state.corruption === null) expect(groupText(state), `group ${group}`).toEqual(groupText(whole.get(group)!));
     }
-    expect(damagedOf(found)).not.toEqual([]);
+    expect(corruptOf(found)).not.toEqual([]);
   });
 
   it('does not treat a long unreadable first segment as a new log', () => {
@@ -167,7 +167,7 @@ describe('recovery from corruption', () => {
     const last = log.segments.at(-1)!;
     for (let at = 1024; at < 1024 + 64; at++) {
       const found = reopened(inMemory, log, last, flipped(contents(log, last), at, 1));
-      expect(damagedOf(found), `flipped at ${at}`).toEqual([]);
+      expect(corruptOf(found), `flipped at ${at}`).toEqual([]);
     }
   });
 
@@ -187,7 +187,7 @@ describe('recovery from corruption', () => {
     disk.kill();
     disk.put(segment, bytes);
     const second = new DrivenLog(disk, ONE_SEGMENT);
-    expect(damagedOf(second.found)).toEqual([]);
+    expect(corruptOf(second.found)).toEqual([]);
     expect(differences(second.found, image)).toEqual([]);
     // Filling the gap exactly must not revive the old batch after it.
     second.durably(append(1, 1, 2, 9));

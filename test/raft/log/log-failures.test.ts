@@ -93,7 +93,7 @@ describe('a failing disk', () => {
     await second.close();
     disk.crash();
     const third = small(disk).recovered().get(1);
-    expect({ damaged: third?.damaged, entries: third?.entries.length }).toEqual({ damaged: null, entries: 4 });
+    expect({ corruption: third?.corruption, entries: third?.entries.length }).toEqual({ corruption: null, entries: 4 });
   });
 
   it('recovers from a power loss at any step of creating a log', () => {
@@ -130,7 +130,10 @@ describe('a failing disk', () => {
       await append(third, 2);
       disk.crash();
       const found = small(disk).recovered().get(1);
-      expect({ damaged: found?.damaged, entries: found?.entries.length }).toEqual({ damaged: null, entries: 2 });
+      expect({ corruption: found?.corruption, entries: found?.entries.length }).toEqual({
+        corruption: null,
+        entries: 2,
+      });
     }
     expect(cases).toBeGreaterThan(5);
   });
@@ -172,7 +175,7 @@ describe('a failing disk', () => {
     disk.crash();
     disk.limitTo(Number.POSITIVE_INFINITY);
     const found = open(disk).recovered().get(1);
-    expect(found?.damaged).toBeNull();
+    expect(found?.corruption).toBeNull();
     expect(found?.entries.length).toBe(1);
   });
 

@@ -32,7 +32,7 @@ export function applyOp(image: LogImage, op: LogOp): LogImage {
   if (snapshot !== null) {
     const compacted = { index: snapshot.index, term: snapshot.term };
     const kept = state?.hardState ?? NO_HARD_STATE;
-    state = { group, hardState: kept, snapshot, compacted, entries: [], damaged: null };
+    state = { group, hardState: kept, snapshot, compacted, entries: [], corruption: null };
   }
   if (state === null) throw new Error(`the model does not have group ${group}`);
   if (hardState !== null) state = { ...state, hardState };
@@ -51,23 +51,23 @@ const entryText = (entry: Entry): string =>
 export const groupText = (group: RecoveredGroup): string =>
   JSON.stringify([group.hardState, group.snapshot, group.compacted, group.entries.map(entryText)]);
 
-/** Lists the groups of `found` that are not damaged but differ from `image`, including missing and extra ones. */
+/** Lists the groups of `found` that are not corrupt but differ from `image`, including missing and extra ones. */
 export function differences(found: LogImage, image: LogImage): string[] {
   const wrong: string[] = [];
   for (const group of new Set([...found.keys(), ...image.keys()])) {
     const is = found.get(group);
     const should = image.get(group);
-    if (is?.damaged) continue;
-    if (is !== undefined && should?.damaged) wrong.push(`group ${group} is not damaged any more`);
+    if (is?.corruption) continue;
+    if (is !== undefined && should?.corruption) wrong.push(`group ${group} is not corrupt any more`);
     else if (is === undefined || should === undefined) wrong.push(`group ${group} is ${is ? 'there' : 'missing'}`);
     else if (groupText(is) !== groupText(should)) wrong.push(`${groupText(is)} instead of ${groupText(should)}`);
   }
   return wrong;
 }
 
-export const damagedOf = (found: LogImage): GroupId[] =>
+export const corruptOf = (found: LogImage): GroupId[] =>
   [...found.values()]
-    .filter((group) => group.damaged !== null)
+    .filter((group) => group.corruption !== null)
     .map((group) => group.group)
     .sort((a, b) => a - b);
 

@@ -6,7 +6,7 @@ import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js'
 import { SimDisk } from '../../support/disk.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
-import { applyOp, DrivenLog, damagedOf, differences, groupText, type LogImage, type LogOp } from './log-model.js';
+import { applyOp, corruptOf, DrivenLog, differences, groupText, type LogImage, type LogOp } from './log-model.js';
 
 const GROUPS = [0, 1, 2, 5];
 const OPTIONS = { segmentBytes: 4096, zeroAheadBytes: 512 };
@@ -16,7 +16,7 @@ function drawOp(random: SimRandom, image: LogImage): LogOp {
   const group = random.pick(GROUPS);
   const state = image.get(group);
   if (state === undefined) return write(group, random, { snapshot: random.int(0, 3) });
-  if (state.damaged !== null) return { kind: 'remove', group };
+  if (state.corruption !== null) return { kind: 'remove', group };
   const last = lastIndex(state);
   const roll = random.next();
   if (roll < 0.06) return { kind: 'remove', group };
@@ -102,7 +102,7 @@ function isSurvivorByGroup(found: LogImage, images: readonly LogImage[]): boolea
       const is = found.get(group);
       const should = image.get(group);
       if (is === undefined || should === undefined) return is === should;
-      if (is.damaged !== null || should.damaged !== null) return is.damaged === should.damaged;
+      if (is.corruption !== null || should.corruption !== null) return is.corruption === should.corruption;
       const { index: to, term: toTerm } = is.compacted;
       const latest = Math.max(...images.slice(i).map((later) => later.get(group)?.compacted.index ?? 0));
       const compacted = to > latest ? should : applyOp(image, { kind: 'compact', group, to, toTerm }).get(group)!;
@@ -114,7 +114,7 @@ function isSurvivorByGroup(found: LogImage, images: readonly LogImage[]): boolea
 function isSurvivor(found: LogImage, images: readonly LogImage[], scarce: boolean): boolean {
   if (scarce) return isSurvivorByGroup(found, images);
   return images.some(
-    (image) => differences(found, image).length === 0 && `${damagedOf(found)}` === `${damagedOf(image)}`,
+    (image) => differences(found, image).length === 0 && `${corruptOf(found)}` === `${corruptOf(image)}`,
   );
 }
 
@@ -141,7 +141,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
         let scarce = false;
         for (let restart = 0; restart < 4; restart++) {
           const driven = new DrivenLog(disk, OPTIONS);
-          expect(damagedOf(driven.found)).toEqual([]);
+          expect(corruptOf(driven.found)).toEqual([]);
           const survivors = images.slice(synced - 1);
           expect(isSurvivor(driven.found, survivors, scarce), `${differences(driven.found, survivors[0]!)}`).toBe(true);
           scarce = runOps(driven, disk, random, random.int(1, 60), { endFull: true });
@@ -176,7 +176,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
           let driven: DrivenLog | null = null;
           try {
             driven = new DrivenLog(disk.view(), { ...OPTIONS, zeroAheadBytes: random.pick([0, 512, 16_384]) });
-            expect(damagedOf(driven.found)).toEqual([]);
+            expect(corruptOf(driven.found)).toEqual([]);
             expect(isSurvivor(driven.found, survivors, false), `${differences(driven.found, survivors[0]!)}`).toBe(
               true,
             );
@@ -197,8 +197,8 @@ describe('the log against its model', { timeout: 120_000 }, () => {
     expect(crashes).toBeGreaterThan(500);
   });
 
-  it('recovers each group intact or damaged after bit flips', () => {
-    let damaged = 0;
+  it('recovers each group intact or corrupt after bit flips', () => {
+    let corrupt = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SimRandom(seed);
@@ -210,11 +210,11 @@ describe('the log against its model', { timeout: 120_000 }, () => {
         const found = opened(disk)?.found;
         if (found === undefined) return;
         expect(differences(found, driven.image)).toEqual([]);
-        damaged += damagedOf(found).length;
+        corrupt += corruptOf(found).length;
       }),
       { seed: 20_240_602, numRuns: 300 },
     );
-    expect(damaged).toBeGreaterThan(0);
+    expect(corrupt).toBeGreaterThan(0);
   });
 
   it('neither spreads nor forgets damage across restarts', () => {
@@ -237,7 +237,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
           }
           const found = driven.found;
           if (images !== null) {
-            expect(isSurvivor(found, images, scarce), `${damagedOf(found)}: ${differences(found, images[0]!)}`).toBe(
+            expect(isSurvivor(found, images, scarce), `${corruptOf(found)}: ${differences(found, images[0]!)}`).toBe(
               true,
             );
           }

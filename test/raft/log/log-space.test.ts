@@ -11,7 +11,7 @@ import { SimDisk } from '../../support/disk.js';
 import { SimRandom } from '../../support/random.js';
 import { SimLog } from '../../support/sim-log.js';
 import { systemClock } from '../transport/system-clock.js';
-import { DrivenLog, damagedOf, differences, type LogOp } from './log-model.js';
+import { corruptOf, DrivenLog, differences, type LogOp } from './log-model.js';
 
 const SEGMENT_BYTES = 8192;
 const OPTIONS = { segmentBytes: SEGMENT_BYTES, zeroAheadBytes: 1024 };
@@ -63,7 +63,7 @@ describe('segment cleaning', () => {
     expect(peak).toBeLessThan(6 * SEGMENT_BYTES);
     disk.crash();
     const found = new DrivenLog(disk, OPTIONS).found;
-    expect(damagedOf(found)).toEqual([]);
+    expect(corruptOf(found)).toEqual([]);
     expect(differences(found, driven.image)).toEqual([]);
     expect(found.get(2)?.hardState).toEqual(hard(5, 2, 1));
     expect(found.get(2)?.entries.length).toBe(1);
@@ -111,7 +111,7 @@ describe('segment cleaning', () => {
     disk.crash();
     const found = new DrivenLog(disk, OPTIONS).found;
     expect(differences(found, driven.image)).toEqual([]);
-    expect(damagedOf(found)).toEqual([]);
+    expect(corruptOf(found)).toEqual([]);
     expect(found.get(2)?.entries.length).toBe(99);
   });
 
@@ -123,7 +123,7 @@ describe('segment cleaning', () => {
     disk.flipBit(segment, at, 2);
     expect(() => churn(driven, 2, 2000)).toThrow(/segment 1 of the log is corrupt at byte/);
     disk.kill();
-    expect(damagedOf(new DrivenLog(disk, OPTIONS).found)).toEqual([2]);
+    expect(corruptOf(new DrivenLog(disk, OPTIONS).found)).toEqual([2]);
   });
 });
 
@@ -140,7 +140,7 @@ describe('a full disk', () => {
     expect(driven.log.stats().segments).toBeLessThanOrEqual(2);
     disk.crash();
     const found = new DrivenLog(disk, OPTIONS).found;
-    expect(damagedOf(found)).toEqual([]);
+    expect(corruptOf(found)).toEqual([]);
     expect(differences(found, driven.image)).toEqual([]);
   });
 
@@ -198,7 +198,7 @@ describe('a full disk', () => {
     expect(driven.log.stats().segments).toBeLessThanOrEqual(4);
     disk.crash();
     const { found } = new DrivenLog(disk, ROOMY);
-    expect(damagedOf(found)).toEqual([]);
+    expect(corruptOf(found)).toEqual([]);
     expect(differences(found, driven.image)).toEqual([]);
   }
 
@@ -387,7 +387,9 @@ describe('a long-lived log', () => {
     }
     await log.close();
     const recovered = [...open().recovered().values()];
-    expect(recovered.map(({ damaged, entries }) => [damaged, entries.length])).toEqual(Array(3).fill([null, ENTRIES]));
+    expect(recovered.map(({ corruption, entries }) => [corruption, entries.length])).toEqual(
+      Array(3).fill([null, ENTRIES]),
+    );
     expect(
       Math.max(
         ...disk

@@ -14,27 +14,27 @@ import { SimRandom } from '../../support/random.js';
 import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
 import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
 
-const damagedState = (): Error => Object.assign(new Error('a record is corrupt'), { code: 'DAMAGED_STATE' });
+const corruptState = (): Error => Object.assign(new Error('a record is corrupt'), { code: 'STATE_CORRUPT' });
 
-async function withDamaged(seed: string): Promise<{ world: World; n2: WorldNode }> {
+async function withCorrupt(seed: string): Promise<{ world: World; n2: WorldNode }> {
   const world = await World.ready(seed);
   const n2 = world.nodes[1]!;
   n2.crash();
   n2.machine = {
     beforeApply: (text) => {
-      if (text === 'boom=1') throw damagedState();
+      if (text === 'boom=1') throw corruptState();
     },
   };
   await world.run(n2.start());
   await world.put(['a=1', 'boom=1']);
-  await world.until(() => n2.replica.damage !== null);
+  await world.until(() => n2.replica.failure !== null);
   return { world, n2 };
 }
 
 describe('a replica whose state machine detects corruption', () => {
   it('stops while the group continues', async () => {
-    const { world, n2 } = await withDamaged('others');
-    expect(n2.host.damaged(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is corrupt', unsupported: false });
+    const { world, n2 } = await withCorrupt('others');
+    expect(n2.host.failed(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is corrupt', unsupported: false });
     await world.put(['b=1', 'c=1']);
     expect(n2.propose('d=1').outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
     expect(n2.read(() => 0).rejected).toBe(true);
@@ -44,7 +44,7 @@ describe('a replica whose state machine detects corruption', () => {
   });
 
   it('neither votes nor acknowledges', async () => {
-    const { world, n2 } = await withDamaged('silent');
+    const { world, n2 } = await withCorrupt('silent');
     const term = n2.replica.term;
     world.nodes[0]!.crash('kill');
     const n3 = world.nodes[2]!;
@@ -62,7 +62,7 @@ describe('a replica whose state machine detects corruption', () => {
     n1.crash();
     n1.machine = {
       beforeApply: (text) => {
-        if (text === 'boom=1') throw damagedState();
+        if (text === 'boom=1') throw corruptState();
       },
     };
     await world.run(n1.start());
@@ -70,7 +70,7 @@ describe('a replica whose state machine detects corruption', () => {
     await world.until(() => n1.replica.isReadyLeader);
     const waiting = [n1.propose('a=1'), n1.propose('boom=1'), n1.propose('b=1')];
     const read = n1.read(() => 0);
-    await world.until(() => n1.replica.damage !== null);
+    await world.until(() => n1.replica.failure !== null);
     expect(waiting.map(({ outcome }) => outcome?.kind)).toEqual(['unknown', 'unknown', 'unknown']);
     expect(read.rejected || read.value === 0).toBe(true);
     await world.elected();
@@ -87,7 +87,7 @@ describe('a replica whose state machine detects corruption', () => {
     n2.crash('kill');
     n2.machine = {
       beforeApply: (text) => {
-        if (text === 'boom=1') throw damagedState();
+        if (text === 'boom=1') throw corruptState();
       },
     };
     await world.run(n2.start());
@@ -102,7 +102,7 @@ describe('a replica whose state machine detects corruption', () => {
       void n2.replica.settled();
     }
     await world.put(['boom=1']);
-    await world.until(() => n2.replica.damage !== null);
+    await world.until(() => n2.replica.failure !== null);
     await world.scheduler.runFor(3000);
     n2.crash('kill');
     let checked = 0;
@@ -122,7 +122,7 @@ describe('a replica whose state machine detects corruption', () => {
 });
 
 describe('a replica whose engine detects corruption', () => {
-  const damage = (): Error => Object.assign(new Error('a table cannot be decoded'), { code: 'ENGINE_DAMAGED' });
+  const corruption = (): Error => Object.assign(new Error('a table cannot be decoded'), { code: 'ENGINE_CORRUPT' });
 
   it.each([{ state: 'its own' }, { state: 'one that it was sent' }])(
     'stops without stopping the node when a write fails: $state',
@@ -137,10 +137,10 @@ describe('a replica whose engine detects corruption', () => {
       await world.until(() => !n2.replica.snapshotIncoming);
       await world.run(n2.replica.settled());
       const engines = await n2.engines.list();
-      n2.engines.failWrites(engines.at(-1)!, damage());
+      n2.engines.failWrites(engines.at(-1)!, corruption());
       await world.put(['b=1']);
-      await world.until(() => n2.replica.damage !== null);
-      expect(n2.host.damaged(GROUP)?.reason).toBe('a table cannot be decoded');
+      await world.until(() => n2.replica.failure !== null);
+      expect(n2.host.failed(GROUP)?.reason).toBe('a table cannot be decoded');
       await world.put(['c=1']);
       await world.end();
     },
@@ -149,9 +149,9 @@ describe('a replica whose engine detects corruption', () => {
   it('stops when a flush fails', async () => {
     const world = await World.ready('flush', { snapshotLogBytes: 20_000 });
     const n2 = world.nodes[1]!;
-    n2.replica.engine.flush = () => Promise.reject(damage());
+    n2.replica.engine.flush = () => Promise.reject(corruption());
     await world.put(Array.from({ length: 30 }, (_, i) => `k${i}=${'x'.repeat(1000)}`));
-    await world.until(() => n2.replica.damage !== null);
+    await world.until(() => n2.replica.failure !== null);
     await world.put(['c=1']);
     await world.end();
   });
@@ -176,7 +176,7 @@ describe('a transient read error', () => {
       throw new Error('IO error: 000005.ldb: Too many open files');
     };
     await world.put(['b=1']);
-    await world.until(() => n2.replica.damage !== null);
+    await world.until(() => n2.replica.failure !== null);
     expect(n2.fatals.splice(0).map(({ message }) => message)).toEqual([expect.stringContaining('Too many open files')]);
     n2.crash('kill');
     await world.run(n2.start());
@@ -191,10 +191,10 @@ describe('opening a replica', () => {
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
     n2.crash();
-    n2.engines.damage((await n2.engines.list())[0]!, 'a table fails its checksum');
+    n2.engines.corruptEngine((await n2.engines.list())[0]!, 'a table fails its checksum');
     await world.run(n2.start());
     expect(n2.host.get(GROUP)).toBeUndefined();
-    expect(n2.host.damaged(GROUP)?.reason).toContain('a table fails its checksum');
+    expect(n2.host.failed(GROUP)?.reason).toContain('a table fails its checksum');
     expect(n2.host.has(GROUP)).toBe(true);
     const list = await n2.engines.list();
     await world.run(n2.host.create(GROUP, 2, [{ id: 2, node: 'n2' }], true));
@@ -223,7 +223,7 @@ describe('opening a replica', () => {
     for (const name of n2.disk.list()) n2.disk.remove(name);
     for (const { name, bytes } of early) n2.disk.put(name, bytes);
     await world.run(n2.start());
-    expect(n2.host.damaged(GROUP)?.reason).toMatch(/the state is at index \d+, but the log holds/);
+    expect(n2.host.failed(GROUP)?.reason).toMatch(/the state is at index \d+, but the log holds/);
     expect(n2.host.get(GROUP)).toBeUndefined();
     n2.crash('kill');
   });
@@ -253,7 +253,7 @@ describe('opening a replica', () => {
     for (const name of ['g7-1', 'g7-2', 'g8-3', 'g8-4']) await (await engines.open(name)).close();
     const conf = { voters: [{ id: 1, node: 'n1' }], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
     const base = { index: index(0), term: term(0) };
-    const group = (id: number, engine: string, damaged: string | null): [number, RecoveredGroup] => [
+    const group = (id: number, engine: string, corruption: string | null): [number, RecoveredGroup] => [
       id,
       {
         group: id,
@@ -261,7 +261,7 @@ describe('opening a replica', () => {
         snapshot: { ...base, conf, engine },
         compacted: base,
         entries: [],
-        damaged,
+        corruption,
       },
     ];
     const log = {
@@ -281,7 +281,7 @@ describe('opening a replica', () => {
       fatal: () => expect.unreachable(),
       event: () => undefined,
     });
-    expect(host.damaged(7)?.reason).toBe('a segment fails its checksum');
+    expect(host.failed(7)?.reason).toBe('a segment fails its checksum');
     expect(await engines.list()).toEqual(['g7-1', 'g7-2', 'g8-3']);
     await host.close();
   });
@@ -314,7 +314,7 @@ describe('an invariant failure', () => {
       context: 0,
       snapshot: null,
     });
-    expect(n2.host.damaged(GROUP)?.reason).toMatch(/invariant/);
+    expect(n2.host.failed(GROUP)?.reason).toMatch(/invariant/);
     let applied = 0;
     n1.host.get(other)!.propose(Buffer.from('a=1'), {
       applied: () => applied++,

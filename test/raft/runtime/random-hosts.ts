@@ -145,13 +145,13 @@ export class RandomHosts {
       for (const model of this.models) {
         const replica = host.get(model.id);
         if (replica !== undefined) model.checkLeader(replica);
-        const damaged = host.damaged(model.id);
+        const failed = host.failed(model.id);
         // A removal on a full disk may delete the engine before the log records it.
         if (
-          damaged !== undefined &&
+          failed !== undefined &&
           model.hosting.some(({ node, replica }) => node === id && host.matchesReplica(model.id, replica))
         )
-          this.#fail(`${id}: group ${model.id} is damaged: ${damaged.reason}`);
+          this.#fail(`${id}: group ${model.id} has failed: ${failed.reason}`);
       }
     }
     if (this.#failures.length > 0) throw new Error(`${this.#failures.join('\n')}\n${this.describe()}`);
@@ -365,14 +365,14 @@ export class RandomHosts {
   }
 
   /** Creates or removes a node's replica to match the intended members. */
-  #reconcileReplica(node: WorldNode, { id, hosting, members, hasInitialMembers: asFounded }: GroupModel): void {
+  #reconcileReplica(node: WorldNode, { id, hosting, members, hasInitialMembers }: GroupModel): void {
     const { host } = node;
     const own = hosting.find((member) => member.node === node.id);
     if (host.has(id)) {
       if (own === undefined || !host.matchesReplica(id, own.replica)) this.#unlessGone(node, host.remove(id));
     } else if (own !== undefined) {
       const all = members.map((member) => ({ id: member.replica, node: member.node }));
-      const bootstraps = asFounded && members.includes(own);
+      const bootstraps = hasInitialMembers && members.includes(own);
       const made = bootstraps ? host.create(id, own.replica, all, own === members[0]) : host.join(id, own.replica);
       this.#unlessGone(node, made);
     }

@@ -88,7 +88,7 @@ export class WorldNode {
 
   get replica(): Replica {
     const replica = this.host.get(GROUP);
-    if (replica === undefined) throw new Error(`${this.id} has no replica: ${this.host.damaged(GROUP)?.reason}`);
+    if (replica === undefined) throw new Error(`${this.id} has no replica: ${this.host.failed(GROUP)?.reason}`);
     return replica;
   }
 

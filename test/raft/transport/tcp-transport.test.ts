@@ -78,7 +78,7 @@ describe('TCP transport', () => {
   const eventsOf = (transport: Transport): string[] => {
     const events: string[] = [];
     transport.onPeer((peer, event) =>
-      events.push(`${peer} ${event.kind}${event.kind === 'refused' ? ` ${event.reason}` : ''}`),
+      events.push(`${peer} ${event.kind}${event.kind === 'rejected' ? ` ${event.reason}` : ''}`),
     );
     return events;
   };
@@ -176,7 +176,7 @@ describe('TCP transport', () => {
     const events = eventsOf(a);
     toRaw(a, raw);
     await until(() => events.length === 1);
-    expect(events).toEqual(['raw refused unknown_version: raw speaks protocol version 9, we speak 1']);
+    expect(events).toEqual(['raw rejected unknown_version: raw speaks protocol version 9, we speak 1']);
   });
 
   it('rejects a listener with the wrong node id', async () => {
@@ -185,7 +185,7 @@ describe('TCP transport', () => {
     const events = eventsOf(a);
     toRaw(a, raw);
     await until(() => events.length === 1);
-    expect(events).toEqual(['raw refused wrong_node: expected raw, reached other']);
+    expect(events).toEqual(['raw rejected wrong_node: expected raw, reached other']);
   });
 
   it('closes a connection on handshake timeout', async () => {

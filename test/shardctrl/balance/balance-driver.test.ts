@@ -95,7 +95,7 @@ describe('BalanceDriver', () => {
   it('reports an overload as sustained only after hold_s', async () => {
     world = await World.make();
     await world.run(30);
-    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
+    expect(world.driver.lastStatus).toMatchObject({ overloadedMs: null, assessment: { worst: null } });
     world.load = HOT;
     await world.run(100);
     expect(isSustained(world.driver.lastStatus!)).toBe(false);
@@ -133,7 +133,7 @@ describe('BalanceDriver', () => {
     executePlan(world.controller);
     await world.run(3_600);
     expect([world.plans, world.proposals]).toEqual([1, ['balance']]);
-    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
+    expect(world.driver.lastStatus).toMatchObject({ overloadedMs: null, assessment: { worst: null } });
   });
 
   it('applies hold_s to a burst while another shard has a permanent hot slot', async () => {
@@ -164,7 +164,7 @@ describe('BalanceDriver', () => {
     world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'manual' }, world.clock.wallMs());
     await world.run(600);
     expect(world.measurements - before).toBe(10);
-    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null });
+    expect(world.driver.lastStatus).toMatchObject({ overloadedMs: null });
     executePlan(world.controller);
     await world.run(60);
     expect(world.measurements - before).toBe(16);
@@ -183,7 +183,7 @@ describe('BalanceDriver', () => {
     expect(world.plans).toBe(1);
     await world.run(40);
     expect(world.plans).toBe(2);
-    expect(world.controller.latest.created_ms - fromMs).toBeGreaterThanOrEqual(AUTO_BALANCE_COOLDOWN_MS);
+    expect(world.controller.latest.createdMs - fromMs).toBeGreaterThanOrEqual(AUTO_BALANCE_COOLDOWN_MS);
   });
 
   it.each<[string, (world: World) => void, (world: World) => void]>([

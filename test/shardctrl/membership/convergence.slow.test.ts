@@ -83,7 +83,7 @@ class RandomRun {
         this.#apply({ kind: 'reshard', shards: random.int(1, 8), downNodes: [...this.#down], excludeNodes: exclude }),
       () => this.#apply({ ...change, ...less }),
       () => this.#apply({ ...change, ...more }),
-      () => this.#apply({ kind: 'change_settings', rebuildAfter_ms: random.chance(0.5) ? null : 600_000 }),
+      () => this.#apply({ kind: 'change_settings', rebuildAfterMs: random.chance(0.5) ? null : 600_000 }),
     ];
     random.pick(steps)();
   }

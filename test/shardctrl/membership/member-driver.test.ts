@@ -33,7 +33,7 @@ describe('MemberDriver', () => {
     world.controller.machine.onChange(() => {
       max = Math.max(max, world.controller.machine.changes().length);
     });
-    world.apply({ kind: 'change_settings', rebuildAfter_ms: REBUILD_AFTER_MS });
+    world.apply({ kind: 'change_settings', rebuildAfterMs: REBUILD_AFTER_MS });
     await world.until(() => !isInAnyGroup(world, 'n3') && world.isSettled(), 'n3 is not replaced');
     expect(max).toBe(2);
     for (const group of world.groups.keys()) expect(world.nodesOf(group)).toEqual(['n1', 'n2', 'n4']);
@@ -47,7 +47,7 @@ describe('MemberDriver', () => {
   it('does not rebuild if the node returns in time or rebuilding is disabled', async () => {
     const world = await MemberWorld.make(3, 2, 1, SETTINGS);
     world.elect();
-    world.apply({ kind: 'change_settings', rebuildAfter_ms: 60_000 });
+    world.apply({ kind: 'change_settings', rebuildAfterMs: 60_000 });
     await untilSettled(world);
     const all = (): string[][] => [...world.groups.keys()].map((group) => world.nodesOf(group));
     const [before, node] = [all(), world.nodesOf(1)[2]!];
@@ -59,7 +59,7 @@ describe('MemberDriver', () => {
     }
     world.goDown(node);
     await world.scheduler.runFor(59_000);
-    world.apply({ kind: 'change_settings', rebuildAfter_ms: null });
+    world.apply({ kind: 'change_settings', rebuildAfterMs: null });
     await world.scheduler.runFor(60_000);
     expect(all()).toEqual(before);
   });
@@ -232,7 +232,7 @@ describe('MemberDriver', () => {
     const [, lost, out] = world.nodesOf(1) as [string, string, string];
     world.goDown(lost);
     world.apply({ kind: 'change_members', group: 1, add: [], remove: [out], replicas: 2, cause: 'manual' });
-    world.apply({ kind: 'change_settings', rebuildAfter_ms: REBUILD_AFTER_MS });
+    world.apply({ kind: 'change_settings', rebuildAfterMs: REBUILD_AFTER_MS });
     await world.until(() => !isInAnyGroup(world, lost) && world.isSettled(), `${lost} is not replaced`);
     expect(wasAborted(world)).toBe(true);
     expect(world.nodesOf(1)).toContain(out);
@@ -324,7 +324,7 @@ describe('random faults', () => {
       };
     };
     world.elect();
-    world.apply({ kind: 'change_settings', rebuildAfter_ms: REBUILD_AFTER_MS });
+    world.apply({ kind: 'change_settings', rebuildAfterMs: REBUILD_AFTER_MS });
     for (let turn = 0; turn < 6; turn++) {
       const node = random.pick(['n1', 'n2', 'n3', 'n4', 'n5']);
       world.goDown(node);

@@ -25,7 +25,7 @@ const viewOf = (map: ShardMap, { down = {}, suspect = [], changes = [], retiring
     map,
     changes,
     plan: retiring === undefined ? null : { retiring, status: 'running' },
-    settings: { rebuildAfter_ms: limitMs === undefined ? LIMIT_MS : limitMs },
+    settings: { rebuildAfterMs: limitMs === undefined ? LIMIT_MS : limitMs },
     healthy: (node) => down[node] === undefined && !suspect.includes(node),
     downForMs: (node) => down[node] ?? null,
   });
@@ -42,7 +42,7 @@ const change = (map: ShardMap, group: number, out: string, into: string | null, 
   const before = map.shards.find(({ id }) => id === group)!.members;
   const added = into === null ? [] : [{ node: into, replica: 161 }];
   const target = [...before.filter(({ node }) => node !== out), ...added];
-  const common = { id: 10, group, before, target, replicas: before.length, started_ms: 0, givenUp: null };
+  const common = { id: 10, group, before, target, replicas: before.length, startedMs: 0, givenUp: null };
   return { ...common, cause: 'manual', ...more };
 };
 

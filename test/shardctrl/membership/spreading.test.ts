@@ -58,7 +58,7 @@ it('spreads replicas again when a lost zone returns', async () => {
   const controller = await MemoryController.open();
   const nodes = labelled(6, (i) => ({ zone: 'abc'[i % 3]! }));
   controller.apply({ kind: 'init', clusterId: 'c', nodes, shards: 12, replicas: 3 });
-  controller.apply({ kind: 'change_settings', rebuildAfter_ms: 600_000 });
+  controller.apply({ kind: 'change_settings', rebuildAfterMs: 600_000 });
   expect(fragile(controller.map, 'zone')).toEqual([]);
   settle(controller, ['n3', 'n6']);
   settle(controller);

@@ -13,11 +13,11 @@ async function callsFor(scanBacklog: number[], catchUpBacklog: number[]): Promis
   memory.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
   memory.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[0, 9]] });
   const calls: unknown[] = [];
-  const copy = async ({ since, throttled, write_delay_ms: delayMs }: CopyRequest): Promise<CopyResponse> => {
+  const copy = async ({ since, throttled, writeDelayMs: delayMs }: CopyRequest): Promise<CopyResponse> => {
     calls.push(throttled ? 'throttled' : delayMs);
     const left = (since === null ? scanBacklog : catchUpBacklog).shift()!;
     const scan = { cursor: scanBacklog.length > 0 ? 'EA==' : null, keys: 1_000, bytes: 1, totalBytes: 10 };
-    return { kind: 'copied', records: 1_000, bytes: 1, mark: { by: 'n1', note: 0 }, left, scan };
+    return { kind: 'copied', records: 1_000, bytes: 1, changeCursor: { issuer: 'n1', sequence: 0 }, left, scan };
   };
   const scope = new LeaderScope({
     clock: { monotonicMs: () => 1_000 * calls.length },

@@ -53,7 +53,7 @@ async function startScenario(scenario: Scenario): Promise<PlanWorld> {
   scenario.prepare(world);
   world.fault = (call) => scenario.fault(call, world);
   world.elect();
-  world.apply({ kind: 'move', slots: scenario.moved, to: 2, max_pause_ms: 2_000 });
+  world.apply({ kind: 'move', slots: scenario.moved, to: 2, maxPauseMs: 2_000 });
   return world;
 }
 
@@ -103,7 +103,7 @@ describe('random faults', () => {
           };
     world.elect();
     for (let turn = 0; turn < 4; turn++) {
-      world.apply({ kind: 'reshard', shards: random.int(1, 5), max_pause_ms: random.int(300, 3_000) });
+      world.apply({ kind: 'reshard', shards: random.int(1, 5), maxPauseMs: random.int(300, 3_000) });
       for (let fault = 0; fault < 4; fault++) {
         await world.scheduler.runFor(random.between(20, 700));
         await injectFaults(world);

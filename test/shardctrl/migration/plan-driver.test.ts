@@ -15,7 +15,7 @@ import {
 import { slotCounts } from '../support/memory-controller.js';
 import { type Fault, PlanWorld } from '../support/plan-world.js';
 
-const maxPause = (world: PlanWorld): number => Math.max(...world.plan.moves.map((move) => move.pause_ms ?? 0));
+const maxPause = (world: PlanWorld): number => Math.max(...world.plan.moves.map((move) => move.pauseMs ?? 0));
 
 /** Keeps writing 60 keys of a slot round-robin. */
 function busyKeys(world: PlanWorld, slot: number, everyMs: number): void {
@@ -59,11 +59,11 @@ describe('PlanDriver', () => {
       expect(receipt.sourceDigest).toBe(receipt.destinationDigest);
       expect(receipt.freezeIndex).toBeGreaterThan(0);
       expect(receipt.installIndex).toBeGreaterThan(0);
-      expect(receipt.pause_ms).toBeGreaterThan(0);
-      expect(receipt.pause_ms).toBeLessThan(100);
+      expect(receipt.pauseMs).toBeGreaterThan(0);
+      expect(receipt.pauseMs).toBeLessThan(100);
     }
     expect(world.plan.moves[0]).toMatchObject({ keys: 700, bytes: 7_000, moved: [[0, 99]] });
-    expect(world.plan.moves[0]!.digest).toBe(world.shards.shard(2).sums([[0, 99]]).digest);
+    expect(world.plan.moves[0]!.digest).toBe(world.shards.shard(2).totals([[0, 99]]).digest);
   });
 
   it('limits batch size and puts an oversized slot in its own batch', async () => {
@@ -205,7 +205,7 @@ describe('PlanDriver', () => {
     world.copyMs = 1;
     world.writers([4], 40);
     world.elect();
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 50 });
+    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, maxPauseMs: 50 });
     expect((await world.untilFinished()).status).toBe('done');
     world.expectConsistent();
     expect(maxPause(world)).toBeLessThan(50);
@@ -217,7 +217,7 @@ describe('PlanDriver', () => {
     busyKeys(world, 4, 0.5);
     world.copyMs = 10;
     world.elect();
-    world.apply({ kind: 'move', slots: [[4, 4]], to: 2, max_pause_ms: 20 });
+    world.apply({ kind: 'move', slots: [[4, 4]], to: 2, maxPauseMs: 20 });
     const plan = await world.untilFinished();
     expect(plan.status).toBe('failed');
     expect(plan.reason).toContain('slot 4 and following');
@@ -226,7 +226,7 @@ describe('PlanDriver', () => {
     world.expectConsistent();
     expect(world.shards.shard(1).serves(4)).toBe(true);
     expect(world.calls.filter((call) => call === 'thaw').length).toBeGreaterThanOrEqual(15);
-    expect(plan.moves[0]!.pause_ms).toBeLessThan(60);
+    expect(plan.moves[0]!.pauseMs).toBeLessThan(60);
   });
 
   it('fences a late Install before thawing', async () => {
@@ -239,11 +239,11 @@ describe('PlanDriver', () => {
         ? { request: 'lost', duplicateAfterMs: world.random.between(60, 3_000) }
         : {};
     world.elect();
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 50 });
+    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, maxPauseMs: 50 });
     expect((await world.untilFinished()).status).toBe('done');
     world.expectConsistent();
-    const steps = world.calls.filter((call) => ['cut_over', 'install', 'bar', 'thaw', 'unfreeze'].includes(call));
-    expect(steps.slice(0, 4)).toEqual(['cut_over', 'install', 'bar', 'thaw']);
+    const steps = world.calls.filter((call) => ['cut_over', 'install', 'fence', 'thaw', 'unfreeze'].includes(call));
+    expect(steps.slice(0, 4)).toEqual(['cut_over', 'install', 'fence', 'thaw']);
     expect(steps).not.toContain('unfreeze');
     expect(maxPause(world)).toBeGreaterThan(50);
     expect(maxPause(world)).toBeLessThan(80);
@@ -254,7 +254,7 @@ describe('PlanDriver', () => {
     busyKeys(world, 4, 4);
     world.copyMs = 5;
     world.elect();
-    world.apply({ kind: 'move', slots: [[4, 4]], to: 2, max_pause_ms: 1_000 });
+    world.apply({ kind: 'move', slots: [[4, 4]], to: 2, maxPauseMs: 1_000 });
     expect((await world.untilFinished()).status).toBe('done');
     world.expectConsistent();
     expect(maxPause(world)).toBeLessThan(1_000);
@@ -282,7 +282,7 @@ describe('PlanDriver', () => {
     world.expectConsistent();
   });
 
-  it('freezes nothing more for a destination with an outstanding Bar', async () => {
+  it('freezes nothing more for a destination with an outstanding Fence', async () => {
     const world = await PlanWorld.make(2, 1, { batchSlots: 5 });
     world.fill([[0, 9]], 3);
     let full = false;
@@ -292,7 +292,7 @@ describe('PlanDriver', () => {
       return full && shard === 2 && what !== 'ready' ? { request: 'lost' } : {};
     };
     world.elect();
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 200 });
+    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, maxPauseMs: 200 });
     await world.until(() => full, 'nothing is installed');
     await world.scheduler.runFor(30_000);
     const source = world.shards.shard(1);
@@ -326,10 +326,10 @@ describe('PlanDriver', () => {
     let lost = 0;
     world.fault = (call): Fault => (call.what === 'cut_over' && lost++ < 1 ? { response: 'lost' } : {});
     world.elect();
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 50 });
+    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, maxPauseMs: 50 });
     expect((await world.untilFinished()).status).toBe('done');
     world.expectConsistent();
-    const steps = world.calls.filter((call) => ['cut_over', 'install', 'bar', 'thaw', 'abort_import'].includes(call));
+    const steps = world.calls.filter((call) => ['cut_over', 'install', 'fence', 'thaw', 'abort_import'].includes(call));
     expect(steps).toEqual(['cut_over', 'install', 'cut_over']);
     expect(world.copies.filter(({ since }) => since === null)).toHaveLength(1);
     expect(maxPause(world)).toBeLessThan(50 + 2 * 6);
@@ -348,7 +348,7 @@ describe('PlanDriver', () => {
       if (call.what === 'install' && installs++ < 1_000 && !world.calls.includes('thaw')) return { request: 'lost' };
       return {};
     };
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 50 });
+    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, maxPauseMs: 50 });
     await world.until(() => world.calls.includes('thaw'), 'it is not thawed');
     expect(world.scheduler.nowMs - confirmedMs).toBeLessThan(200);
     expect((await world.untilFinished()).status).toBe('done');
@@ -360,7 +360,7 @@ describe('PlanDriver', () => {
     busyKeys(world, 4, 20);
     world.copyMs = 30;
     world.elect();
-    world.apply({ kind: 'move', slots: [[4, 4]], to: 2, max_pause_ms: 50 });
+    world.apply({ kind: 'move', slots: [[4, 4]], to: 2, maxPauseMs: 50 });
     await world.scheduler.runFor(2_100);
     expect(world.calls).toContain('copy');
     expect(world.calls).not.toContain('cut_over');
@@ -385,7 +385,7 @@ describe('PlanDriver', () => {
       return calls.get(call.shard)! % 4 === 1 ? { response: 'lost' } : {};
     };
     world.elect();
-    world.apply({ kind: 'reshard', shards: 2, max_pause_ms: 50 });
+    world.apply({ kind: 'reshard', shards: 2, maxPauseMs: 50 });
     expect((await world.untilFinished()).status).toBe('done');
     world.expectConsistent();
     // All shards are on the same three nodes.
@@ -466,9 +466,9 @@ describe('PlanDriver', () => {
     world.fill([[0, 9]], 3);
     world.fault = (call): Fault => (call.what === 'install' ? { response: 'lost' } : {});
     world.elect();
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 3_000 });
+    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, maxPauseMs: 3_000 });
     expect((await world.untilFinished()).status).toBe('done');
-    expect(world.calls).toContain('bar');
+    expect(world.calls).toContain('fence');
     expect(world.calls).not.toContain('thaw');
     expect(world.calls).not.toContain('unfreeze');
     world.expectConsistent();
@@ -479,7 +479,7 @@ describe('PlanDriver', () => {
     world.fill([[0, 9]], 3);
     world.fault = (call): Fault => (call.what === 'copy' && world.scheduler.nowMs < 300 ? { response: 'lost' } : {});
     world.elect();
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 2_000 });
+    world.apply({ kind: 'move', slots: [[0, 9]], to: 2, maxPauseMs: 2_000 });
     expect((await world.untilFinished()).status).toBe('done');
     expect(world.calls).not.toContain('abort_import');
     expect(maxPause(world)).toBeLessThan(700);

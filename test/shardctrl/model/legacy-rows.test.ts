@@ -39,7 +39,7 @@ describe('rows from older versions', () => {
     controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() });
     let rows = aged(controller.rows, RowKind.Plan, without('by', 'excludedShards', 'excludedNodes', 'balance'));
     rows = aged(rows, RowKind.Move, without('forward', 'undone'));
-    rows = aged(rows, RowKind.Receipt, without('started_ms', 'published_ms'));
+    rows = aged(rows, RowKind.Receipt, without('startedMs', 'publishedMs'));
     rows = aged(rows, RowKind.Epoch, (value) => {
       const map = value['map'] as { shards: object[]; controller: object } | undefined;
       for (const group of [...(map?.shards ?? []), ...(map === undefined ? [] : [map.controller])]) {
@@ -58,7 +58,7 @@ describe('rows from older versions', () => {
     ]);
     expect(steady.machine.throughput()).toBeNull();
     for (const command of [
-      { kind: 'batch_done', move: started.move, pause_ms: 4 },
+      { kind: 'batch_done', move: started.move, pauseMs: 4 },
       { kind: 'plan_control', plan: 'p1', action: 'cancel' },
       { kind: 'plan_finished', plan: 'p1', warnings: [] },
       { kind: 'reshard', shards: 2, weights: [[1, 2]] },

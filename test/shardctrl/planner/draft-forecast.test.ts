@@ -23,7 +23,7 @@ async function durationMs(from: number, shards: number, { keysPerSlot = 10, rowM
     map,
     sizes: new SlotSizes(figures),
     throughput: THROUGHPUT_DEFAULT,
-    limits: { max_pause_ms: null, maxRate: null },
+    limits: { maxPauseMs: null, maxRate: null },
     throttle: { forecastMs: (_, { rows }) => rows * rowMs },
   })!.durationMs;
 }
@@ -33,7 +33,7 @@ it.each([
   [3, 6, 2],
   [1, 8, 7],
 ])('splits %i shards into %i in %i rounds at any size and load', async (from, to, rounds) => {
-  expect(await durationMs(from, to, { keysPerSlot: 1e6, rowMs: 1 })).toBe(rounds * SPLIT_COST_DEFAULT.duration_ms);
+  expect(await durationMs(from, to, { keysPerSlot: 1e6, rowMs: 1 })).toBe(rounds * SPLIT_COST_DEFAULT.durationMs);
 });
 
 it('copies no faster than the throttle allows', async () => {
@@ -50,7 +50,7 @@ it('measures a split, and does not take it for a fast copy', async () => {
   controller.apply({ kind: 'init', clusterId: 'c', nodes: nodesOf(3), shards: 1, replicas: 3, level: 1 });
   controller.apply({ kind: 'reshard', shards: 2, splitSources: [1] });
   controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[8_192, 16_383]] }, 2_000);
-  controller.apply({ kind: 'publish', move: controller.index, receipt: receiptOf({ keys: 1e6, pause_ms: 40 }) }, 2_300);
-  const split = { plan: 'p1', duration_ms: 300, pause_ms: 40 };
+  controller.apply({ kind: 'publish', move: controller.index, receipt: receiptOf({ keys: 1e6, pauseMs: 40 }) }, 2_300);
+  const split = { plan: 'p1', durationMs: 300, pauseMs: 40 };
   expect(controller.machine.throughput()).toEqual({ ...THROUGHPUT_DEFAULT, split });
 });

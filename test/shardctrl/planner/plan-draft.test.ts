@@ -24,7 +24,7 @@ const shard = (id: number, slots: SlotRanges, nodes: number, weight = 1): ShardE
   members: Array.from({ length: nodes }, (_, i) => ({ node: `n${i + 1}`, replica: i + 1 })),
   joining: [],
   replicas: nodes,
-  asFounded: true,
+  hasInitialMembers: true,
   pinned: false,
   avoids: [],
   weight,

@@ -17,25 +17,25 @@ import { MemoryController, receiptOf } from '../support/memory-controller.js';
 
 /** Independent of the default batch size. */
 const DRIVER = { ...DRIVER_DEFAULTS, batchKeys: 1_000 };
-const NO_LIMITS = { max_pause_ms: null, maxRate: null };
+const NO_LIMITS = { maxPauseMs: null, maxRate: null };
 
 const receipt = (fromMs: number, toMs: number, keys: number, pauseMs: number | null = 40): StoredReceipt => ({
-  ...receiptOf({ keys, bytes: keys * 100, pause_ms: pauseMs }),
+  ...receiptOf({ keys, bytes: keys * 100, pauseMs }),
   move: 1,
   planMove: 'm1',
   slots: [],
   epoch: 2,
-  started_ms: fromMs,
-  published_ms: toMs,
+  startedMs: fromMs,
+  publishedMs: toMs,
 });
 
 describe('throughputOf', () => {
-  const ended = { id: 'p3', created_ms: 0, ended_ms: 8_000, moves: [] as PlanState['moves'] } as PlanState;
-  const { batch_ms: batchMs, keys_per_s: keysPerSecond, bytes_per_s: bytesPerSecond } = THROUGHPUT_DEFAULT;
+  const ended = { id: 'p3', createdMs: 0, endedMs: 8_000, moves: [] as PlanState['moves'] } as PlanState;
+  const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
 
   it('returns null without timed receipts', () => {
     expect(throughputOf(ended, [])).toBeNull();
-    const { started_ms: _started, published_ms: _published, ...old } = receipt(0, 100, 5_000);
+    const { startedMs: _started, publishedMs: _published, ...old } = receipt(0, 100, 5_000);
     expect(throughputOf(ended, [old])).toBeNull();
   });
 
@@ -48,22 +48,22 @@ describe('throughputOf', () => {
     const expectedMs = 3 * batchMs + 10_000_000 / keysPerSecond + 1_000_000_000 / bytesPerSecond;
     const times = 2_060 / expectedMs;
     expect(throughput).toMatchObject({ plan: 'p3', batches: 3 });
-    expect(throughput.batch_ms).toBeCloseTo(batchMs * times, 6);
-    expect(throughput.keys_per_s).toBeCloseTo(keysPerSecond / times, 6);
-    expect(throughput.bytes_per_s).toBeCloseTo(bytesPerSecond / times, 3);
+    expect(throughput.batchMs).toBeCloseTo(batchMs * times, 6);
+    expect(throughput.keysPerSecond).toBeCloseTo(keysPerSecond / times, 6);
+    expect(throughput.bytesPerSecond).toBeCloseTo(bytesPerSecond / times, 3);
   });
 
   it('measures the overhead before the first batch and after the last', () => {
     const receipts = [receipt(500, 600, 1), receipt(5_000, 6_000, 1)];
-    expect(throughputOf(ended, receipts)).toMatchObject({ around_ms: 2_500 });
-    expect(throughputOf({ ...ended, ended_ms: null }, receipts)).toMatchObject({
-      around_ms: THROUGHPUT_DEFAULT.around_ms,
+    expect(throughputOf(ended, receipts)).toMatchObject({ overheadMs: 2_500 });
+    expect(throughputOf({ ...ended, endedMs: null }, receipts)).toMatchObject({
+      overheadMs: THROUGHPUT_DEFAULT.overheadMs,
     });
   });
 
   it('reproduces the duration of the measured plan', () => {
     const receipts = [receipt(500, 900, 1_000), receipt(900, 1_700, 1_000)];
-    const throughput = throughputOf({ ...ended, ended_ms: 2_000 }, receipts)!;
+    const throughput = throughputOf({ ...ended, endedMs: 2_000 }, receipts)!;
     const stats = [0, 1].map((slot) => ({ slot, keys: 1_000, bytes: 100_000 }));
     const sizes = new SlotSizes(snapshotSlotStats(1, stats, []));
     const moves = [{ from: 1, to: 2, slots: [[0, 1]] as const }];
@@ -72,9 +72,9 @@ describe('throughputOf', () => {
 
   it('reports the median and maximum pause', () => {
     const pauses = [90, 10, 30, null].map((pauseMs, i) => receipt(i * 100, i * 100 + 50, 1, pauseMs));
-    expect(throughputOf(ended, pauses)).toMatchObject({ pause_ms: 30, pause_ms_max: 90 });
+    expect(throughputOf(ended, pauses)).toMatchObject({ pauseMs: 30, longestPauseMs: 90 });
     expect(throughputOf(ended, [receipt(0, 10, 1, null)])).toMatchObject({
-      pause_ms: THROUGHPUT_DEFAULT.pause_ms,
+      pauseMs: THROUGHPUT_DEFAULT.pauseMs,
     });
   });
 });
@@ -87,7 +87,13 @@ describe('forecastOf', () => {
       [[1_000, 1_099]],
     ),
   );
-  const throughput = { ...THROUGHPUT_DEFAULT, around_ms: 7, batch_ms: 10, keys_per_s: 1_000, bytes_per_s: 1_000_000 };
+  const throughput = {
+    ...THROUGHPUT_DEFAULT,
+    overheadMs: 7,
+    batchMs: 10,
+    keysPerSecond: 1_000,
+    bytesPerSecond: 1_000_000,
+  };
   const move = (first: number, last: number) => ({ from: 1, to: 2, slots: [[first, last]] as const });
 
   it('adds up the costs of batches, keys and bytes', () => {
@@ -95,8 +101,8 @@ describe('forecastOf', () => {
     expect(forecastOf([move(0, 99)], sizes, throughput, DRIVER, NO_LIMITS)).toEqual({
       batches: 10,
       durationMs: 11_107,
-      medianPauseMs: throughput.pause_ms,
-      maxPauseMs: throughput.pause_ms_max,
+      medianPauseMs: throughput.pauseMs,
+      maxPauseMs: throughput.longestPauseMs,
     });
     // Empty slots go 512 to a batch.
     expect(forecastOf([move(2_000, 2_999)], sizes, throughput, DRIVER, NO_LIMITS)).toMatchObject({
@@ -106,7 +112,7 @@ describe('forecastOf', () => {
   });
 
   it('respects the rate and pause limits', () => {
-    const limits = { max_pause_ms: 30, maxRate: 50_000 };
+    const limits = { maxPauseMs: 30, maxRate: 50_000 };
     // A million bytes.
     expect(forecastOf([move(0, 99)], sizes, throughput, DRIVER, limits)).toEqual({
       batches: 10,
@@ -114,7 +120,7 @@ describe('forecastOf', () => {
       medianPauseMs: 30,
       maxPauseMs: 30,
     });
-    const wide = { max_pause_ms: 5_000, maxRate: 1e9 };
+    const wide = { maxPauseMs: 5_000, maxRate: 1e9 };
     expect(forecastOf([move(0, 99)], sizes, throughput, DRIVER, wide)).toMatchObject({ durationMs: 11_107 });
   });
 });
@@ -127,14 +133,14 @@ describe('choice of the measured plan', () => {
 
   async function forecastAfter(maxRate: number | null, batchMs: number, keys: number): Promise<number> {
     const controller = await MemoryController.cluster(3, 2);
-    const limits = { max_pause_ms: null, maxRate };
+    const limits = { maxPauseMs: null, maxRate };
     controller.apply({ kind: 'move', slots: [[0, 9]], to: 2, downNodes: [], ...limits }, 10_000);
     const plan = controller.latest;
     const started = controller.apply({ kind: 'start_batch', plan: plan.id, planMove: 'm1', slots: [[0, 9]] }, 10_000);
     if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
     const receipt = receiptOf({ keys, bytes: keys * 1_024 });
     controller.apply({ kind: 'publish', move: started.move, receipt }, 10_000 + batchMs);
-    controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, 10_100 + batchMs);
+    controller.apply({ kind: 'batch_done', move: started.move, pauseMs: 7 }, 10_100 + batchMs);
     controller.apply({ kind: 'plan_finished', plan: plan.id, warnings: [] }, 10_100 + batchMs);
     return forecastOf(moves, sizes, controller.machine.throughput() ?? THROUGHPUT_DEFAULT, DRIVER_DEFAULTS, NO_LIMITS)!
       .durationMs;
@@ -164,7 +170,7 @@ describe('choice of the measured plan', () => {
       { kind: 'publish', move: started.move, receipt: receiptOf({ keys: 4_000, bytes: 400_000 }) },
       11_000,
     );
-    controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, 11_100);
+    controller.apply({ kind: 'batch_done', move: started.move, pauseMs: 7 }, 11_100);
     controller.apply({ kind: 'plan_control', plan: id, action: 'pause' }, 11_200);
     return { controller, id };
   }
@@ -197,10 +203,10 @@ describe('choice of the measured plan', () => {
     if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
     const receipt = receiptOf({ keys: 4_000, bytes: 400_000 });
     controller.apply({ kind: 'publish', move: started.move, receipt }, begunMs + 1_000);
-    controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, begunMs + 1_100);
+    controller.apply({ kind: 'batch_done', move: started.move, pauseMs: 7 }, begunMs + 1_100);
     controller.apply({ kind: 'plan_finished', plan: id, warnings: [] }, begunMs + 1_200 + afterMs);
     expect(controller.latest.status).toBe('done');
     expect(controller.machine.throughput()).toMatchObject({ plan: id });
-    expect(controller.machine.throughput()!.around_ms).toBeLessThan(60_000);
+    expect(controller.machine.throughput()!.overheadMs).toBeLessThan(60_000);
   });
 });

@@ -28,8 +28,8 @@ const receipt = (slots: SlotRanges, epoch: number, more: Partial<StoredReceipt> 
   freezeIndex: epoch * 10,
   installIndex: epoch * 10 + 5,
   revision: epoch * 100,
-  freeze_clock_ms: epoch * 1_000,
-  pause_ms: 3,
+  freezeClockMs: epoch * 1_000,
+  pauseMs: 3,
   move: epoch,
   planMove: 'm1',
   slots,
@@ -53,11 +53,11 @@ const move: PlanMove = {
   keys: 4,
   bytes: 200,
   digest: digest(5),
-  pause_ms: 3,
+  pauseMs: 3,
   failures: 0,
   lastFailure: null,
-  started_ms: 1,
-  published_ms: 2,
+  startedMs: 1,
+  publishedMs: 2,
   forward: [],
   undone: [],
 };
@@ -68,16 +68,16 @@ const planOf = (more: Partial<PlanState> = {}, moved: Partial<PlanMove> = {}): P
   status: 'done',
   ending: null,
   reason: null,
-  created_ms: 1,
-  ended_ms: 2,
-  max_pause_ms: 5_000,
+  createdMs: 1,
+  endedMs: 2,
+  maxPauseMs: 5_000,
   moves: [{ ...move, ...moved }],
   newShards: [],
   retiring: [],
   shares: [],
   warnings: [],
   receipts: 2,
-  forgotten: false,
+  pruned: false,
   by: 'slots',
   excludedShards: [],
   excludedNodes: [],
@@ -93,7 +93,7 @@ function mapOf(two: SlotRanges, three: SlotRanges = [], one?: SlotRanges): Shard
     members: [],
     joining: [],
     replicas: 3,
-    asFounded: true,
+    hasInitialMembers: true,
     pinned: false,
     avoids: [],
     weight: 1,
@@ -157,13 +157,13 @@ describe('receipt checks', () => {
   it.each<[string, Partial<StoredReceipt>, RegExp]>([
     ['the same freeze index', { freezeIndex: 20 }, /receipts 1 and 2: in the log of s1 both were frozen at index 20/],
     ['a decreasing revision', { revision: 100 }, /receipts 1 and 2: in the log of s1 revision or clock went back/],
-    ['a decreasing clock', { freeze_clock_ms: 5 }, /revision or clock went back between 20 and 30/],
+    ['a decreasing clock', { freezeClockMs: 5 }, /revision or clock went back between 20 and 30/],
   ])('reports two receipts with %s', (_, more, fault) => {
     expect(audited({ receipts: withSecond(more) }).faults.join('\n')).toMatch(fault);
   });
 
   it('accepts receipts out of freeze order', () => {
-    const receipts = withSecond({ freezeIndex: 11, revision: 150, freeze_clock_ms: 1_500 });
+    const receipts = withSecond({ freezeIndex: 11, revision: 150, freezeClockMs: 1_500 });
     expect(audited({ receipts }).faults).toEqual([]);
   });
 
@@ -210,7 +210,7 @@ describe('receipt checks', () => {
 describe('ownership checks', () => {
   const later = (from: number, to: number, moved: SlotRanges): LaterPlan => ({
     id: 'p2',
-    forgotten: false,
+    pruned: false,
     moves: [{ from, to, moved }],
   });
 
@@ -238,7 +238,7 @@ describe('ownership checks', () => {
   });
 
   it('reports that pruned plans cannot be followed', () => {
-    const { faults, unchecked } = audited({ later: [{ id: 'p2', forgotten: true, moves: [] }] });
+    const { faults, unchecked } = audited({ later: [{ id: 'p2', pruned: true, moves: [] }] });
     expect(faults).toEqual([]);
     expect(unchecked).toEqual(['current slot owners: the moves of p2 are no longer kept']);
   });

@@ -50,6 +50,6 @@ describe('DigestedRows', () => {
     const row = rows.get(KEY)!;
     row[row.length - 4]! ^= 4;
     const act = { put: () => digested.put(KEY, {}), delete: () => digested.delete(KEY), get: () => digested.get(KEY) };
-    expect(act[how]).toThrow(expect.objectContaining({ code: 'REPLICA_DAMAGED' }));
+    expect(act[how]).toThrow(expect.objectContaining({ code: 'REPLICA_CORRUPT' }));
   });
 });

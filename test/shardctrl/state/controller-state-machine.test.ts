@@ -29,7 +29,7 @@ describe('ControllerStateMachine', () => {
           for (let from = first; from <= last; from += 100) {
             const batch = startBatch(controller, move.id, from, Math.min(last, from + 99));
             controller.apply({ kind: 'publish', move: batch, receipt: receiptOf() });
-            controller.apply({ kind: 'batch_done', move: batch, pause_ms: 1 });
+            controller.apply({ kind: 'batch_done', move: batch, pauseMs: 1 });
           }
         }
       }
@@ -55,11 +55,11 @@ describe('ControllerStateMachine', () => {
       Buffer.of(9),
       Buffer.concat([Buffer.of(2), good.subarray(1)]),
       good.subarray(0, good.length - 3),
-      Buffer.from('\x01{"stamp_ms":1,"command":{"kind":"format_disk"}}'),
-      Buffer.from('\x01{"stamp_ms":-1,"command":{"kind":"reshard","shards":3}}'),
-      Buffer.from('\x01{"stamp_ms":1,"command":{"kind":"move","to":1,"slots":[[5,4]]}}'),
-      Buffer.from('\x01{"stamp_ms":1,"command":{"kind":"move","to":1,"slots":[[0,99999]]}}'),
-      Buffer.from('\x01{"stamp_ms":1,"command":{"kind":"move","to":1,"slots":"0-5"}}'),
+      Buffer.from('\x01{"timestampMs":1,"command":{"kind":"format_disk"}}'),
+      Buffer.from('\x01{"timestampMs":-1,"command":{"kind":"reshard","shards":3}}'),
+      Buffer.from('\x01{"timestampMs":1,"command":{"kind":"move","to":1,"slots":[[5,4]]}}'),
+      Buffer.from('\x01{"timestampMs":1,"command":{"kind":"move","to":1,"slots":[[0,99999]]}}'),
+      Buffer.from('\x01{"timestampMs":1,"command":{"kind":"move","to":1,"slots":"0-5"}}'),
       Buffer.from('\x01null'),
     ];
     for (const data of bad) {
@@ -84,7 +84,7 @@ describe('ControllerStateMachine', () => {
     controller.apply({ kind: 'reshard', shards: 1 }, 9_000);
     controller.apply({ kind: 'reshard', shards: 1 }, 5);
     expect(controller.machine.clockMs).toBe(9_000);
-    expect(controller.latest.created_ms).toBe(9_000);
+    expect(controller.latest.createdMs).toBe(9_000);
     expect((await controller.reopened()).machine.clockMs).toBe(9_000);
   });
 
@@ -95,7 +95,7 @@ describe('ControllerStateMachine', () => {
     broken[broken.length - 2]! ^= 1;
     controller.rows.byHex.set(key, broken);
     await expect(MemoryController.open(controller.rows)).rejects.toMatchObject({
-      code: 'REPLICA_DAMAGED',
+      code: 'REPLICA_CORRUPT',
       message: expect.stringMatching(/corrupt/),
     });
     const future = Buffer.from(row);
@@ -111,7 +111,7 @@ describe('ControllerStateMachine', () => {
       executePlan(controller);
     }
     expect(controller.machine.history()).toHaveLength(103);
-    expect(controller.machine.plan('p3')).toMatchObject({ status: 'done', moves: [], forgotten: true });
+    expect(controller.machine.plan('p3')).toMatchObject({ status: 'done', moves: [], pruned: true });
     expect(controller.machine.receipts('p3')).toEqual([]);
     expect(controller.machine.plan('p4')!.moves).toHaveLength(1);
     expect(controller.machine.receipts('p4')).toHaveLength(1);
@@ -135,14 +135,14 @@ describe('ControllerStateMachine', () => {
 describe('plan retention', () => {
   /** Encodes a command under rules version 1. */
   const legacyEntry = (command: ControllerCommand): Buffer =>
-    Buffer.from(`\x01${JSON.stringify({ stamp_ms: 1_000, command })}`);
+    Buffer.from(`\x01${JSON.stringify({ timestampMs: 1_000, command })}`);
 
   it('prunes a plan to a size independent of the shard count', async () => {
     const controller = await MemoryController.cluster(3, 256);
     const pruned = 10;
     for (let i = 0; i < PLANS_KEPT + pruned; i++) controller.applyBytes(legacyEntry({ kind: 'reshard', shards: 256 }));
     expect(controller.latest.id).toBe(`p${PLANS_KEPT + pruned}`);
-    expect(controller.machine.plan('p1')).toMatchObject({ status: 'done', forgotten: true });
+    expect(controller.machine.plan('p1')).toMatchObject({ status: 'done', pruned: true });
     for (let i = 1; i <= pruned; i++)
       expect(JSON.stringify(controller.machine.plan(`p${i}`)).length).toBeLessThan(1_000);
     expect((await controller.reopened()).machine.stateHash()).toBe(controller.machine.stateHash());
@@ -159,7 +159,7 @@ describe('plan retention', () => {
     }
     expect(controller.machine.receipts('p1')).toHaveLength(1);
     expect(controller.machine.history().map(({ id }) => id)).toEqual(['p2', 'p1']);
-    expect(controller.latest.created_ms).toBe(controller.nowMs);
+    expect(controller.latest.createdMs).toBe(controller.nowMs);
     expect((await controller.reopened()).machine.stateHash()).toBe(controller.machine.stateHash());
     controller.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
     expect(controller.latest.id).toBe('p3');
@@ -178,7 +178,7 @@ describe('plan retention', () => {
       const begun = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[slot, slot]] });
       if (begun.kind !== 'batch_started') throw new Error(begun.kind);
       controller.apply({ kind: 'publish', move: begun.move, receipt: receiptOf() });
-      controller.apply({ kind: 'batch_done', move: begun.move, pause_ms: 7 });
+      controller.apply({ kind: 'batch_done', move: begun.move, pauseMs: 7 });
     }
     controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
     for (let i = 1; i < PLANS_KEPT; i++) {
@@ -194,7 +194,7 @@ describe('plan retention', () => {
     for (let next: ControllerCommand = last; left > all - moved; commands++) {
       for (const one of [controller, replica]) one.apply(next);
       if (next !== last) atOnce.apply(next);
-      expect(controller.machine.plan('p1')).toMatchObject({ forgotten: true, receipts: 0 });
+      expect(controller.machine.plan('p1')).toMatchObject({ pruned: true, receipts: 0 });
       expect(controller.machine.receipts('p1')).toEqual([]);
       expect(left - countReceipts(controller)).toBeLessThan(300);
       left = countReceipts(controller);

@@ -64,7 +64,7 @@ it.each([63, 64])('keeps the epochs of a plan that published epoch %i until an h
   controller.apply({ kind: 'move', slots: [[0, 0]], to: 2 });
   const move = startBatch(controller, 'm1', 0, 0);
   controller.apply({ kind: 'publish', move, receipt: receiptOf({ keys: 1, bytes: 10 }) });
-  controller.apply({ kind: 'batch_done', move, pause_ms: 1 });
+  controller.apply({ kind: 'batch_done', move, pauseMs: 1 });
   controller.nowMs += 2 * PLAN_EPOCHS_KEPT_MS;
   addEpochs(controller, EPOCHS_KEPT + 10);
   controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });

@@ -41,7 +41,7 @@ class FakeSlot {
   floor = 0;
   outcome: MoveOutcome = MoveOutcome.Open;
   round = 0;
-  barred = 0;
+  fenced = 0;
   #records: Map<string, FakeRecord> | null = null;
   #dirtyKeys: Map<string, DirtyKey> | null = null;
   #tombstones: Map<string, number> | null = null;
@@ -116,7 +116,7 @@ class FakeShard {
     return state === SlotState.Own || state === SlotState.Exporting;
   }
 
-  sums(slots: SlotRanges): SlotTotals {
+  totals(slots: SlotRanges): SlotTotals {
     let [keys, digest] = [0, 0];
     for (const number of eachSlot(slots)) {
       for (const [key, record] of this.slots.get(number)?.records ?? []) {
@@ -178,10 +178,10 @@ export class FakeShards {
   command(id: GroupId, command: SlotCommand): SlotResponse {
     const shard = this.shard(id);
     shard.index++;
-    const sums = command.kind === 'install' ? shard.sums(command.slots) : NO_RECEIPT;
+    const totals = command.kind === 'install' ? shard.totals(command.slots) : NO_RECEIPT;
     const verdicts = [...eachSlot(command.slots)].map((number) => ({
       number,
-      ...this.#evaluate(shard, number, command, sums),
+      ...this.#evaluate(shard, number, command, totals),
     }));
     const first = verdicts[0]!;
     const dissent = verdicts.find((verdict) => verdict.response.kind !== first.response.kind);
@@ -194,21 +194,21 @@ export class FakeShards {
     }
     if (first.response.kind === 'frozen') {
       const receipt = {
-        ...shard.sums(command.slots),
+        ...shard.totals(command.slots),
         revision: shard.revision,
-        clock_ms: this.nowMs(),
+        clockMs: this.nowMs(),
         index: shard.index,
       };
       return { kind: 'frozen', receipt };
     }
     if (first.response.kind === 'installed') {
       if (command.kind === 'install') shard.revision = Math.max(shard.revision, command.revision);
-      return { kind: 'installed', index: shard.index, sums: shard.sums(command.slots) };
+      return { kind: 'installed', index: shard.index, totals: shard.totals(command.slots) };
     }
     return first.response;
   }
 
-  #evaluate(shard: FakeShard, number: number, command: SlotCommand, sums: SlotTotals): Verdict {
+  #evaluate(shard: FakeShard, number: number, command: SlotCommand, totals: SlotTotals): Verdict {
     const slot = shard.slot(number);
     const { state, move, floor, outcome } = slot;
     const m = command.move;
@@ -232,8 +232,8 @@ export class FakeShards {
         if (floor === m && outcome === MoveOutcome.Installed) return respond(INSTALLED);
         if (floor === m && outcome === MoveOutcome.Aborted) return respond({ kind: 'aborted' });
         if (state !== SlotState.Importing || move !== m) return respond(STALE);
-        if (command.round <= slot.barred) return respond({ kind: 'round_over' });
-        if (sums.digest !== command.digest) return respond({ kind: 'mismatch', sums });
+        if (command.round <= slot.fenced) return respond({ kind: 'round_over' });
+        if (totals.digest !== command.digest) return respond({ kind: 'mismatch', totals });
         return respond(INSTALLED, (it) => Object.assign(it, { state: SlotState.Own, outcome: MoveOutcome.Installed }));
       }
       case 'abort_import':
@@ -261,12 +261,12 @@ export class FakeShards {
         }
         if (floor === m && outcome === MoveOutcome.Given) return respond(OK);
         return respond(m < floor ? { kind: 'ended' } : STALE);
-      case 'bar':
+      case 'fence':
         if (floor === m && outcome === MoveOutcome.Installed) return respond(INSTALLED);
         if (floor === m && outcome === MoveOutcome.Aborted) return respond({ kind: 'aborted' });
         if (state !== SlotState.Importing || move !== m) return respond(STALE);
-        return command.round > slot.barred
-          ? respond(OK, (it) => Object.assign(it, { barred: command.round }))
+        return command.round > slot.fenced
+          ? respond(OK, (it) => Object.assign(it, { fenced: command.round }))
           : respond(OK);
       case 'thaw':
         if (!exporting) return respond(STALE);
@@ -319,7 +319,7 @@ export class FakeShards {
     for (const [number, entries] of page) {
       const slot = shard.slot(number);
       if (slot.state === SlotState.None) {
-        Object.assign(slot, { state: SlotState.Importing, move, floor: move, outcome: MoveOutcome.Open, barred: 0 });
+        Object.assign(slot, { state: SlotState.Importing, move, floor: move, outcome: MoveOutcome.Open, fenced: 0 });
         slot.tombstones.clear();
       }
       for (const [key, { revision, record }] of entries) {
@@ -390,8 +390,8 @@ export class FakeShards {
   }
 }
 
-const NO_RECEIPT = { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0, revision: 0, clock_ms: 0, index: 0 };
+const NO_RECEIPT = { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0, revision: 0, clockMs: 0, index: 0 };
 /** Placeholders; `command` fills in the receipts. */
 const FROZEN: SlotResponse = { kind: 'frozen', receipt: NO_RECEIPT };
 const THAWED: SlotResponse = { kind: 'thawed' };
-const INSTALLED: SlotResponse = { kind: 'installed', index: 0, sums: NO_RECEIPT };
+const INSTALLED: SlotResponse = { kind: 'installed', index: 0, totals: NO_RECEIPT };

@@ -26,7 +26,7 @@ export const hasLeft = (world: MemberWorld, node: string): boolean => world.cont
 
 /** Enables rebuilding and takes the node down. */
 export function lose(world: MemberWorld, node: string): void {
-  world.apply({ kind: 'change_settings', rebuildAfter_ms: REBUILD_AFTER_MS });
+  world.apply({ kind: 'change_settings', rebuildAfterMs: REBUILD_AFTER_MS });
   world.goDown(node);
 }
 

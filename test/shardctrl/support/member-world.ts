@@ -249,7 +249,7 @@ export class MemberWorld {
     if (group === null) return null;
     const refused = (detail: string): MemberStepResponse => {
       this.#record(`group ${id} refuses ${step.kind}: ${detail}`);
-      return { kind: 'refused', detail };
+      return { kind: 'rejected', detail };
     };
     if (confIndex !== group.confIndex) return refused('outdated');
     if (step.kind === 'transfer') {
@@ -378,7 +378,7 @@ export class MemberWorld {
       propose: (command) => {
         const unknown: ControllerProposalOutcome = { kind: 'unknown' };
         const work = (): ControllerProposalOutcome => {
-          if (handle.cutOff !== null) return { kind: 'refused' };
+          if (handle.cutOff !== null) return { kind: 'rejected' };
           return { kind: 'applied', result: this.apply(command), index: this.controller.index };
         };
         // An entry already in the log is applied even if its proposer was deposed.

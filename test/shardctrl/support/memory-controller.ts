@@ -134,23 +134,25 @@ export function executePlan(controller: MemoryController): void {
     const started = controller.apply({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots: move.slots });
     if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
     controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf({ keys: 10, bytes: 100 }) });
-    controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 });
+    controller.apply({ kind: 'batch_done', move: started.move, pauseMs: 7 });
   }
   for (const shard of plan.retiring) controller.apply({ kind: 'shard_retired', shard });
   controller.apply({ kind: 'plan_finished', plan: plan.id, warnings: [] });
 }
 
-export const receiptOf = (sums: { keys?: number; bytes?: number; digest?: string; pause_ms?: number | null } = {}) => ({
-  keys: sums.keys ?? 0,
-  bytes: sums.bytes ?? 0,
+export const receiptOf = (
+  totals: { keys?: number; bytes?: number; digest?: string; pauseMs?: number | null } = {},
+) => ({
+  keys: totals.keys ?? 0,
+  bytes: totals.bytes ?? 0,
   idempotencyRecords: 0,
-  sourceDigest: sums.digest ?? `${'0'.repeat(31)}1`,
-  destinationDigest: sums.digest ?? `${'0'.repeat(31)}1`,
+  sourceDigest: totals.digest ?? `${'0'.repeat(31)}1`,
+  destinationDigest: totals.digest ?? `${'0'.repeat(31)}1`,
   freezeIndex: 5,
   installIndex: 6,
   revision: 9,
-  freeze_clock_ms: 900,
-  pause_ms: sums.pause_ms === undefined ? 3 : sums.pause_ms,
+  freezeClockMs: 900,
+  pauseMs: totals.pauseMs === undefined ? 3 : totals.pauseMs,
 });
 
 /** Asserts that every slot has exactly one owner. */

@@ -71,7 +71,7 @@ interface Install {
   readonly command: SlotCommand;
   readonly withinMs: number;
 }
-type Answered = { readonly kind: 'answered'; readonly answer: SlotResponse };
+type Answered = { readonly kind: 'answered'; readonly response: SlotResponse };
 
 export class PlanWorld {
   readonly scheduler = new SimScheduler();
@@ -202,7 +202,7 @@ export class PlanWorld {
         new Promise<ControllerProposalOutcome>((resolve) => {
           const fault = this.#faultFor(`propose ${command.kind}`, 0, handle);
           const timer = this.scheduler.after(500, () => resolve({ kind: 'unknown' }));
-          const answer = (proposed: ControllerProposalOutcome): void => {
+          const response = (proposed: ControllerProposalOutcome): void => {
             timer.cancel();
             resolve(proposed);
           };
@@ -210,9 +210,9 @@ export class PlanWorld {
             this.scheduler.after(fault.duplicateAfterMs, () => this.apply(command));
           if (fault.request === 'lost') return;
           this.scheduler.after(this.#latency(), () => {
-            if (handle.cutOff !== null) return answer({ kind: 'refused' });
+            if (handle.cutOff !== null) return response({ kind: 'rejected' });
             const result = this.apply(command);
-            if (fault.response !== 'lost') answer({ kind: 'applied', result, index: this.controller.index });
+            if (fault.response !== 'lost') response({ kind: 'applied', result, index: this.controller.index });
           });
         }),
     };
@@ -239,7 +239,7 @@ export class PlanWorld {
   ): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       const fault = this.#faultFor(what, shard, handle);
-      const lost = (): void => reject(new ShardUnavailable(`s${shard} did not answer ${what}`));
+      const lost = (): void => reject(new ShardUnavailable(`s${shard} did not response ${what}`));
       const timer = this.scheduler.after(timeoutMs, lost);
       const unreachable = (): boolean => this.down.has(shard) || (shard !== 0 && !this.shards.all.has(shard));
       const execute = (done: (value: T) => void): void => {
@@ -299,21 +299,21 @@ export class PlanWorld {
   }
 
   #command(shard: GroupId, command: SlotCommand): SlotResponse {
-    const answer = this.shards.command(shard, command);
-    if (command.kind === 'delete' && answer.kind === 'ok') {
+    const response = this.shards.command(shard, command);
+    if (command.kind === 'delete' && response.kind === 'ok') {
       const purge = (): void => {
         if (this.down.has(shard)) this.scheduler.after(50, purge);
         else this.shards.purge(shard, command.move, command.slots);
       };
       this.scheduler.after(this.purgeMs(), purge);
     }
-    return answer;
+    return response;
   }
 
   #stats(shard: GroupId, slots: SlotRanges): SlotStats[] {
     const stats: SlotStats[] = [];
     for (const slot of eachSlot(slots)) {
-      const { keys, bytes } = this.shards.shard(shard).sums([[slot, slot]]);
+      const { keys, bytes } = this.shards.shard(shard).totals([[slot, slot]]);
       if (keys > 0) stats.push({ slot, keys, bytes });
     }
     return stats;
@@ -322,31 +322,31 @@ export class PlanWorld {
   /** Caches the response per round, like the real source leader. */
   #cutOver(handle: DriverHandle, request: CutoverRequest): Promise<CutoverResponse> {
     const name = `${request.from} ${request.move} ${request.round}`;
-    const answer = this.#cutOvers.get(name) ?? this.#cutOverOnce(handle, request);
-    this.#cutOvers.set(name, answer);
-    return answer;
+    const response = this.#cutOvers.get(name) ?? this.#cutOverOnce(handle, request);
+    this.#cutOvers.set(name, response);
+    return response;
   }
 
   async #cutOverOnce(handle: DriverHandle, request: CutoverRequest): Promise<CutoverResponse> {
-    const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = request;
+    const { from, to, move, round, slots, since, maxPauseMs } = request;
     const beganMs = this.clock.monotonicMs();
     const passedMs = (): number => this.clock.monotonicMs() - beganMs;
-    const answer = this.#command(from, { kind: 'freeze', move, round, slots });
+    const response = this.#command(from, { kind: 'freeze', move, round, slots });
     await new Promise<void>((resume) => this.scheduler.after(this.#latency(), resume));
-    if (answer.kind !== 'frozen') return { kind: 'refused', shard: from, answer };
-    const frozen = answer.receipt;
-    const { digest, revision, clock_ms: clockMs } = frozen;
-    const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs };
+    if (response.kind !== 'frozen') return { kind: 'rejected', shard: from, response };
+    const frozen = response.receipt;
+    const { digest, revision, clockMs } = frozen;
+    const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clockMs };
     const withinMs = maxPauseMs - passedMs();
-    const late: CutoverResponse = { kind: 'late', frozen, mark: since };
+    const late: CutoverResponse = { kind: 'late', frozen, changeCursor: since };
     try {
-      const copy = { from, to, move, slots, since, maxRate: null, notesMax: null };
+      const copy = { from, to, move, slots, since, maxRate: null, dirtyKeysMax: null };
       const copied = await this.#copy(handle, copy, { command, withinMs }, withinMs + 2 * passedMs());
-      if (copied.kind === 'copied') return { ...late, mark: copied.mark };
-      const response = copied.answer;
-      if (response.kind === 'mismatch') return { kind: 'mismatch', frozen, sums: response.sums };
-      if (response.kind !== 'installed') return { kind: 'refused', shard: to, answer: response };
-      return { kind: 'installed', frozen, installed: response, pause_ms: passedMs() };
+      if (copied.kind === 'copied') return { ...late, changeCursor: copied.changeCursor };
+      const response = copied.response;
+      if (response.kind === 'mismatch') return { kind: 'mismatch', frozen, totals: response.totals };
+      if (response.kind !== 'installed') return { kind: 'rejected', shard: to, response: response };
+      return { kind: 'installed', frozen, installed: response, pauseMs: passedMs() };
     } catch (error) {
       if (error instanceof ShardUnavailable) return late;
       throw error;
@@ -359,15 +359,19 @@ export class PlanWorld {
     install: Install | null,
     timeoutMs: number,
   ): Promise<CopyResponse | Answered> {
-    const note = since === null || since.by === this.exporter ? (since?.note ?? null) : 0;
+    const sequence = since === null || since.issuer === this.exporter ? (since?.sequence ?? null) : 0;
     const source = this.shards.all.get(from);
     const keys =
-      source === undefined ? 0 : note === null ? source.sums(slots).keys : this.shards.dirtyAfter(from, slots, note);
+      source === undefined
+        ? 0
+        : sequence === null
+          ? source.totals(slots).keys
+          : this.shards.dirtyAfter(from, slots, sequence);
     // Changes made during the copy are left for the next one.
     const begin = (): (() => CopyResponse | Answered) => {
-      if (this.down.has(from) || !this.shards.all.has(from)) throw new ShardUnavailable(`s${from} does not answer`);
-      const upTo = note === null ? 0 : this.shards.shard(from).dirtySequence;
-      const page = this.shards.page(from, move, slots, note);
+      if (this.down.has(from) || !this.shards.all.has(from)) throw new ShardUnavailable(`s${from} does not response`);
+      const upTo = sequence === null ? 0 : this.shards.shard(from).dirtySequence;
+      const page = this.shards.page(from, move, slots, sequence);
       if (page !== null && this.brokenCopies > 0) {
         this.brokenCopies--;
         for (const entries of page.values()) entries.clear();
@@ -376,19 +380,25 @@ export class PlanWorld {
     };
     const deliver = (upTo: number, page: FakePage | null): CopyResponse | Answered => {
       // Install is sent even without a page.
-      if (page === null && install !== null) return { kind: 'answered', answer: this.#command(to, install.command) };
-      if (page === null) return { kind: 'refused', answer: { kind: 'stale' } };
+      if (page === null && install !== null) return { kind: 'answered', response: this.#command(to, install.command) };
+      if (page === null) return { kind: 'rejected', response: { kind: 'stale' } };
       // An empty copy sends no page, so it does not notice an unreachable destination.
-      const hasPage = note === null || [...page.values()].some((entries) => entries.size > 0);
+      const hasPage = sequence === null || [...page.values()].some((entries) => entries.size > 0);
       if ((hasPage || install !== null) && (this.down.has(to) || !this.shards.all.has(to)))
-        throw new ShardUnavailable(`s${to} does not answer`);
+        throw new ShardUnavailable(`s${to} does not response`);
       const rejection = hasPage ? this.shards.mergePage(to, move, page) : null;
-      if (rejection !== null) return { kind: 'refused', answer: rejection };
+      if (rejection !== null) return { kind: 'rejected', response: rejection };
       if (install !== null && takesMs <= install.withinMs) {
-        return { kind: 'answered', answer: this.#command(to, install.command) };
+        return { kind: 'answered', response: this.#command(to, install.command) };
       }
       const left = this.shards.dirtyAfter(from, slots, upTo);
-      return { kind: 'copied', records: keys, bytes: keys * 10, mark: { by: this.exporter, note: upTo }, left };
+      return {
+        kind: 'copied',
+        records: keys,
+        bytes: keys * 10,
+        changeCursor: { issuer: this.exporter, sequence: upTo },
+        left,
+      };
     };
     const pacedMs = maxRate === null ? 0 : (keys * 10 * 1000) / maxRate;
     const takesMs = Math.max(keys * this.copyMs, pacedMs);

@@ -46,15 +46,15 @@ export class RandomCommands {
       return { kind: 'start_batch', plan: plan.id, planMove: planMove.id, slots };
     }
     const pauseMs = random.pick([null, 3.5]);
-    const published: ControllerCommand = { kind: 'publish', move, receipt: receiptOf({ keys: 5, pause_ms: pauseMs }) };
+    const published: ControllerCommand = { kind: 'publish', move, receipt: receiptOf({ keys: 5, pauseMs }) };
     return random.pick<ControllerCommand>([
       published,
       published,
       published,
-      { kind: 'batch_done', move, pause_ms: pauseMs },
-      { kind: 'batch_done', move, pause_ms: pauseMs },
+      { kind: 'batch_done', move, pauseMs },
+      { kind: 'batch_done', move, pauseMs },
       { kind: 'cancel_batch', move, reason: 'r' },
-      { kind: 'batch_aborted', move, pause_ms: pauseMs },
+      { kind: 'batch_aborted', move, pauseMs },
       { kind: 'shard_retired', shard: random.pick([STALE_ID, ...plan.retiring]) },
       { kind: 'plan_finished', plan: plan.id, warnings: random.pick([[], ['w']]) },
     ]);
@@ -133,7 +133,7 @@ export class RandomCommands {
       { kind: 'register_node', node: { ...nodeOf(id), http: `elsewhere-${random.int(1, 3)}:7001` } },
       { kind: 'drain_node', node: random.chance(0.2) ? id : 'n8' },
       { kind: 'remove_node', node: id },
-      { kind: 'change_settings', rebuildAfter_ms: random.pick([null, 60_000]) },
+      { kind: 'change_settings', rebuildAfterMs: random.pick([null, 60_000]) },
     ]);
   }
 

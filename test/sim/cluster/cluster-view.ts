@@ -57,7 +57,7 @@ export class ClusterView {
     for (const { node, group, replica } of this.replicas()) {
       if (group === 0) continue;
       const machine = replica.machine as KvStateMachine;
-      if (machine.unowned.phase !== null && replica.damage === null && this.mustServe(this.node(node)))
+      if (machine.unowned.phase !== null && replica.failure === null && this.mustServe(this.node(node)))
         left.push(`s${group} on ${node} is ${machine.unowned.phase} unowned rows`);
       if (!replica.isReadyLeader) continue;
       const count = countSlots(machine.slotsInState(SlotState.Purging)) + countSlots(machine.slotsWithLeftovers());
@@ -81,9 +81,9 @@ export class ClusterView {
 
   /** Describes corrupt replicas that were replaced but are still tracked by their node. */
   #corruptLeftovers(gone: readonly string[]): readonly string[] {
-    return this.nodes.flatMap(({ id, node, diskDamage }) => {
+    return this.nodes.flatMap(({ id, node, diskFault }) => {
       const map = node?.maps.map ?? null;
-      if (node === null || map === null || diskDamage === 'wiped' || diskDamage === 'rolled_back' || gone.includes(id))
+      if (node === null || map === null || diskFault === 'wiped' || diskFault === 'rolled_back' || gone.includes(id))
         return [];
       const expected = groupsOn(map, id);
       const lost = node.host.unopenedGroups().filter((group) => !expected.includes(group));
@@ -130,11 +130,11 @@ export class ClusterView {
     const byGroup = new Map<number, number>();
     // A wiped node bootstraps a controller replica of its own, separate from the cluster.
     const excluded = new Set([
-      ...this.nodes.flatMap(({ id, diskDamage }) => (diskDamage === 'wiped' ? [id] : [])),
+      ...this.nodes.flatMap(({ id, diskFault }) => (diskFault === 'wiped' ? [id] : [])),
       ...this.removedNodes(),
     ]);
     for (const { node, group, replica } of this.replicas()) {
-      if (replica.damage !== null || excluded.has(node)) continue;
+      if (replica.failure !== null || excluded.has(node)) continue;
       const applied = byGroup.get(group);
       if (applied !== undefined && applied !== replica.applied) return false;
       byGroup.set(group, replica.applied);
@@ -173,8 +173,8 @@ const groupsOn = (map: ShardMap, id: string): readonly number[] =>
   groupsOf(map).flatMap(([group, { members }]) => (members.some(({ node }) => node === id) ? [group] : []));
 
 /** True for an undamaged node, and for a rolled-back one until the rollback is detected. */
-function isDiskUsable({ diskDamage, node }: SimNode): boolean {
-  if (diskDamage !== 'rolled_back') return diskDamage === 'none';
+function isDiskUsable({ diskFault, node }: SimNode): boolean {
+  if (diskFault !== 'rolled_back') return diskFault === 'none';
   const map = node?.maps.map?.shards ?? [];
-  return [0, ...map.map(({ id }) => id)].every((group) => node?.host.damaged(group) === undefined);
+  return [0, ...map.map(({ id }) => id)].every((group) => node?.host.failed(group) === undefined);
 }

@@ -96,7 +96,7 @@ export interface Corruption {
   readonly row: Buffer | null;
 }
 
-export type DiskDamage = 'none' | 'corrupt' | 'wiped' | 'rolled_back';
+export type DiskFault = 'none' | 'corrupt' | 'wiped' | 'rolled_back';
 
 /** A point-in-time copy of a node's disk. */
 export interface NodeCopy {
@@ -133,7 +133,7 @@ export class SimNode {
   #fatalErrorPending = false;
   /** True if an I/O error was injected into the current process. */
   #syncFails = false;
-  #diskDamage: DiskDamage = 'none';
+  #diskFault: DiskFault = 'none';
   #crashPoint: CrashPoint | null = null;
   /** True while a starting process is opening its log. */
   #opening = false;
@@ -385,8 +385,8 @@ export class SimNode {
   }
 
   /** Permanent damage to the disk. A damaged node is not required to serve again. */
-  get diskDamage(): DiskDamage {
-    return this.#diskDamage;
+  get diskFault(): DiskFault {
+    return this.#diskFault;
   }
 
   /**
@@ -394,7 +394,7 @@ export class SimNode {
    * has no such excuse.
    */
   get unreliable(): boolean {
-    return this.#diskDamage === 'corrupt' || this.#diskDamage === 'wiped';
+    return this.#diskFault === 'corrupt' || this.#diskFault === 'wiped';
   }
 
   /** True if an injected I/O error will terminate the process at some later write, possibly after the fault phase. */
@@ -452,8 +452,8 @@ export class SimNode {
     where: CorruptionTarget,
     eligible: (row: Buffer) => boolean = () => true,
   ): Corruption | null {
-    const before = this.#diskDamage;
-    this.#diskDamage = 'corrupt';
+    const before = this.#diskFault;
+    this.#diskFault = 'corrupt';
     if (where === 'log') {
       const flipped = this.#disk.flipSomewhere();
       if (flipped !== null) return { what: `${flipped.name} at ${flipped.byte}`, row: null };
@@ -466,14 +466,14 @@ export class SimNode {
         if (row !== null) return { what: `${where} ${row.toString('hex')} of ${name}`, row };
       }
     }
-    this.#diskDamage = before;
+    this.#diskFault = before;
     return null;
   }
 
   /** Replaces the disk with an empty one, which gives the node a new incarnation. The node must be down. */
   wipe(): void {
     if (this.#process !== null) throw new Error('cannot wipe the disk of a running node');
-    this.#diskDamage = 'wiped';
+    this.#diskFault = 'wiped';
     this.#disk = this.#newDisk('second disk');
     this.#durable.push(new DurableLog());
     this.#engines = this.#newEngines();
@@ -494,7 +494,7 @@ export class SimNode {
 
   /** Ends the exemptions of a wiped node. */
   markReplaced(): void {
-    this.#diskDamage = 'none';
+    this.#diskFault = 'none';
   }
 
   /** Copies the log files, including unsynced data. */
@@ -509,7 +509,7 @@ export class SimNode {
   /** Rolls the disk back to the copy. The node must be down. */
   rollBack(copy: NodeCopy): void {
     if (this.#process !== null) throw new Error('cannot roll back the disk of a running node');
-    this.#diskDamage = 'rolled_back';
+    this.#diskFault = 'rolled_back';
     this.#disk.restore(copy.disk);
     this.#engines.restore(copy.engines);
     this.#clusterId = copy.clusterId;
@@ -561,7 +561,7 @@ export class SimNode {
     } catch (error) {
       if (error instanceof ProcessGone) return null;
       const transient = this.#fatalErrorPending || error instanceof LogFullError;
-      if (!transient && this.#diskDamage !== 'corrupt') throw error;
+      if (!transient && this.#diskFault !== 'corrupt') throw error;
       this.#options.trace.add(this.id, `cannot open its log: ${(error as Error).message}`);
       if (this.#fatalErrorPending) this.#disk.crash();
       this.#fatalErrorPending = false;
@@ -609,7 +609,7 @@ export class SimNode {
     // A removal on a full disk was interrupted. cluster-view.ts checks that it is repeated.
     if (/^replica is damaged and was not started: the state is at index 0,/.test(text))
       if (this.#durable.at(-1)!.isRemovingOnFullDisk(fields['group'] as GroupId)) return true;
-    switch (this.#diskDamage) {
+    switch (this.#diskFault) {
       case 'corrupt':
         return /damage|corrupt/.test(text);
       case 'rolled_back':

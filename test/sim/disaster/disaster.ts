@@ -30,7 +30,7 @@ const SHAPES = [
 ] as const;
 const EXPECTED_ERRORS = /wrong_incarnation|ended by the recovery/;
 const TRIGGERS = ['begin_export', 'page', 'freeze', 'install', 'delete', 'txn_prepare', 'txn_decide', 'txn_finish'];
-const SPLIT_TRIGGERS = ['split', 'split', 'bar', 'delete'];
+const SPLIT_TRIGGERS = ['split', 'split', 'fence', 'delete'];
 
 const mapOf = ({ nodes }: SimCluster) => nodes.sort((a, b) => b.maps.epoch - a.maps.epoch)[0]!.maps.map!;
 

@@ -5,8 +5,7 @@ import { drawFaults, type Fault } from './catalog.js';
 const drawn = Array.from({ length: 2_000 }, (_, seed) => drawFaults(new SimRandom(seed).fork('faults')));
 const withFault = (fault: Fault): Set<Fault>[] => drawn.filter((faults) => faults.has(fault));
 const DISK_LOSSES: readonly Fault[] = ['corruption', 'wipe', 'disk_rollback'];
-const diskLossesOf = (faults: ReadonlySet<Fault>): Fault[] =>
-  DISK_LOSSES.filter((diskDamage) => faults.has(diskDamage));
+const diskLossesOf = (faults: ReadonlySet<Fault>): Fault[] => DISK_LOSSES.filter((diskFault) => faults.has(diskFault));
 
 describe('drawFaults', () => {
   it('always draws at least one fault', () => {

@@ -33,8 +33,8 @@ export async function runFinalAdminOperation(run: RunContext): Promise<boolean> 
 
 function drawOperation(run: RunContext, map: ShardMap, random: SimRandom): Operation | null {
   const { nodes, shards } = map;
-  if (damagedReplicas(run, map).length > 0) return removeCorruptReplica;
-  if (nodes.some(({ id }) => run.cluster.node(id).diskDamage !== 'none')) return null;
+  if (failedReplicas(run, map).length > 0) return removeCorruptReplica;
+  if (nodes.some(({ id }) => run.cluster.node(id).diskFault !== 'none')) return null;
   const needed = Math.max(3, ...shards.map(({ members }) => members.length));
   if (nodes.length >= needed + 2 && random.chance(TWO_DRAINS)) return drainTwo;
   if (!random.chance(PROBABILITY)) return null;
@@ -42,7 +42,7 @@ function drawOperation(run: RunContext, map: ShardMap, random: SimRandom): Opera
 }
 
 /** Returns the corrupt replicas that their shards can spare. */
-const damagedReplicas = (
+const failedReplicas = (
   { cluster }: RunContext,
   { shards }: ShardMap,
 ): { readonly shard: number; readonly node: string }[] =>
@@ -54,7 +54,7 @@ const damagedReplicas = (
 
 /** Removes a replica that failed to open, as an operator would. Its node must then clean it up. */
 async function removeCorruptReplica(run: RunContext, map: ShardMap, random: SimRandom): Promise<void> {
-  const { shard, node } = random.pick(damagedReplicas(run, map));
+  const { shard, node } = random.pick(failedReplicas(run, map));
   await removeMember(run, shard, node);
 }
 

@@ -83,7 +83,7 @@ export class FinalVerification {
       if (mismatch !== undefined)
         return `the final verification of ${id}: ${mismatch.kind} on ${mismatch.nodes}: ${mismatch.detail}`;
       const missed = replicas.find(
-        ({ state, node }) => state !== 'read' && !this.#isDamaged(node) && !this.#hasMoved(id, node),
+        ({ state, node }) => state !== 'read' && !this.#hasDiskFault(node) && !this.#hasMoved(id, node),
       );
       if (missed !== undefined) return `the final verification of ${id} skipped ${missed.node}: ${missed.detail}`;
     }
@@ -106,11 +106,11 @@ export class FinalVerification {
     return hostsOf(this.#map, shard).includes(node) !== hostsOf(newestMap(this.#options.nodes), shard).includes(node);
   }
 
-  #isDamaged(id: string): boolean {
-    return this.#options.nodes.some((node) => node.id === id && node.diskDamage !== 'none');
+  #hasDiskFault(id: string): boolean {
+    return this.#options.nodes.some((node) => node.id === id && node.diskFault !== 'none');
   }
 
   #isInjectedCorruption({ nodes }: VerifyDifference): boolean {
-    return nodes.every((id) => this.#options.nodes.some((node) => node.id === id && node.diskDamage === 'corrupt'));
+    return nodes.every((id) => this.#options.nodes.some((node) => node.id === id && node.diskFault === 'corrupt'));
   }
 }

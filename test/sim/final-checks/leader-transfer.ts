@@ -18,7 +18,7 @@ const STOP_MS = 4_000;
 
 /** Not cached, because the controller may move replicas at any time. */
 const servingReplicas = (cluster: ClusterView): readonly ReplicaView[] =>
-  cluster.replicas().filter((view) => view.replica.damage === null && cluster.mustServe(cluster.node(view.node)));
+  cluster.replicas().filter((view) => view.replica.failure === null && cluster.mustServe(cluster.node(view.node)));
 
 /** A transferee that is not connected to its voters has to wait for an election timeout. */
 function votesGetThrough(cluster: ClusterView, network: SimNetwork): boolean {
@@ -90,7 +90,7 @@ export async function checkLeaderTransfer({
 export async function checkGracefulStop({ cluster, random, until, fail }: RunContext): Promise<SimNode | null> {
   const views = cluster.replicas();
   const mayLead = ({ node, replica }: ReplicaView): boolean =>
-    replica.damage === null && cluster.mustServe(cluster.node(node));
+    replica.failure === null && cluster.mustServe(cluster.node(node));
   const transfereesOf = (leader: ReplicaView): readonly ReplicaView[] =>
     views.filter((view) => view.group === leader.group && view !== leader && mayLead(view));
   const leaders = views.filter((view) => view.replica.isReadyLeader && mayLead(view));

@@ -17,7 +17,7 @@ export async function checkLongOutage(run: RunContext, node: SimNode): Promise<v
   const { nodes, shards } = newestMap(cluster.nodes)!;
   const isDispensable = shards.every(({ members }) => members.length >= 3 && members.length < nodes.length);
   const areHealthy = nodes.every(
-    ({ id }) => cluster.node(id).diskDamage === 'none' && !cluster.node(id).fatalErrorPending,
+    ({ id }) => cluster.node(id).diskFault === 'none' && !cluster.node(id).fatalErrorPending,
   );
   if (!isDispensable || !areHealthy || !random.fork('long absence').chance(PROBABILITY)) return;
   await until(() => false, OUTAGE_MS);

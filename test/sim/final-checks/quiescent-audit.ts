@@ -47,7 +47,7 @@ export async function auditQuiescent(run: AuditContext): Promise<void> {
   checkOwnership(run);
   checkMembership(run);
   for (const { node, group, replica } of cluster.replicas()) {
-    if (group !== 0 || replica.damage !== null || !cluster.mustServe(cluster.node(node))) continue;
+    if (group !== 0 || replica.failure !== null || !cluster.mustServe(cluster.node(node))) continue;
     const violation = immutableMaps.checkHistory(replica.machine as ControllerStateMachine);
     if (violation !== null) fail(`${violation} (${node})`);
   }
@@ -57,7 +57,7 @@ export async function auditQuiescent(run: AuditContext): Promise<void> {
   if (!(await untilQuiescent(run))) return fail('an idle shard keeps writing to its log');
   checkRouting(run);
   for (const view of cluster.replicas()) {
-    if (view.replica.damage !== null || !cluster.mustServe(cluster.node(view.node))) continue;
+    if (view.replica.failure !== null || !cluster.mustServe(cluster.node(view.node))) continue;
     checkNoWaitingReads(run, view);
     await checkLogCompacted(run, view);
     if (view.group !== 0) await checkReplicaRows(run, view);
@@ -216,6 +216,6 @@ async function verify(run: RunContext): Promise<void> {
 function planToVerify({ random }: RunContext, machine: ControllerStateMachine): string | null {
   const last = Number(machine.latestPlan()?.id.slice(1) ?? 0);
   const ids = Array.from({ length: last }, (_, i) => `p${i + 1}`);
-  const kept = ids.filter((id) => machine.plan(id)?.forgotten === false);
+  const kept = ids.filter((id) => machine.plan(id)?.pruned === false);
   return kept.length === 0 ? null : random.fork('plan to verify').pick(kept);
 }

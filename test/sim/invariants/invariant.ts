@@ -21,8 +21,8 @@ export const newestLeaderOf = (views: readonly ReplicaView[], group: number): Re
  * True if the replica's state matches its applied index: it is neither corrupt nor switching to a snapshot. A leader
  * never switches, although it may still have a half-received snapshot from its predecessor.
  */
-export const hasUsableState = ({ damage, snapshotIncoming, role }: Replica): boolean =>
-  damage === null && (!snapshotIncoming || role === 'leader');
+export const hasUsableState = ({ failure, snapshotIncoming, role }: Replica): boolean =>
+  failure === null && (!snapshotIncoming || role === 'leader');
 
 export interface ClusterState {
   readonly nowMs: number;

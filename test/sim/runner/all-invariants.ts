@@ -148,7 +148,7 @@ export class Invariants {
       new LogMatching(),
       new StableIsDurable((id, group, index, term) => this.cluster.node(id).holds(group, index, term)),
       new MatchIndexHeld({
-        isRolledBack: (id) => this.cluster.node(id).diskDamage === 'rolled_back',
+        isRolledBack: (id) => this.cluster.node(id).diskFault === 'rolled_back',
         lost: (id) => this.cluster.node(id).unreliable,
       }),
       new CheckQuorum({

@@ -160,7 +160,7 @@ export class Simulation {
       history,
       earlyMs: () => this.#invariants.expiryToleranceMs(),
       lateMs: STALE_TOLERANCE_MS,
-      anyCorrupt: () => nodes.some((node) => node.diskDamage === 'corrupt'),
+      anyCorrupt: () => nodes.some((node) => node.diskFault === 'corrupt'),
       trace: this.#trace,
       failed: (what) => this.#fail(what),
     });

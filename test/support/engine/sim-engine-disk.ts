@@ -31,7 +31,7 @@ const CORRUPT_BLOCK = 'a block of rows cannot be decoded';
 export class SimEngineDisk {
   readonly rows: OrderedRows;
   /** If set, opening the engine fails with this reason. */
-  damage: string | null = null;
+  corruption: string | null = null;
   #corruptBlock: Block | null = null;
   /** Number of batches applied, ever. */
   #applied = 0;
@@ -50,7 +50,7 @@ export class SimEngineDisk {
     const copy = new SimEngineDisk(this.#unflushedBytesMax, this.rows.fork());
     for (const ops of inFlight) copy.apply(ops);
     copy.flushed(copy.applied);
-    copy.damage = this.damage;
+    copy.corruption = this.corruption;
     copy.#corruptBlock = this.#corruptBlock;
     return copy;
   }
@@ -140,7 +140,7 @@ export class SimEngineDisk {
       return ++rows < BLOCK_ROWS;
     });
     this.#corruptBlock = { first, last };
-    this.damage = `${CORRUPT_BLOCK} from ${first.toString('hex')} on`;
+    this.corruption = `${CORRUPT_BLOCK} from ${first.toString('hex')} on`;
     return first;
   }
 

@@ -189,12 +189,12 @@ describe('SimEngines', () => {
     const first = engines.corruptBlock('e', { next: () => 0.5 });
     expect(first).toEqual(keyOf(50));
     expect(engines.corruptBlock('e', { next: () => 0.5 })).toBeNull();
-    const damage = { code: 'ENGINE_DAMAGED' };
+    const corruption = { code: 'ENGINE_CORRUPT' };
     const unreadable = Array.from({ length: 100 }, (_, i) => i).filter((i) => {
       try {
         return engine.get(keyOf(i)) === undefined;
       } catch (error) {
-        expect(error).toMatchObject(damage);
+        expect(error).toMatchObject(corruption);
         return true;
       }
     });
@@ -203,13 +203,13 @@ describe('SimEngines', () => {
       const limited = (from: number, limit: number) =>
         reader.range({ gte: keyOf(from), lt: keyOf(100), limit }).then((rows) => rows.length);
       expect(await limited(40, 10)).toBe(10);
-      await expect(limited(40, 11)).rejects.toMatchObject(damage);
-      await expect(limited(65, 1)).rejects.toMatchObject(damage);
+      await expect(limited(40, 11)).rejects.toMatchObject(corruption);
+      await expect(limited(65, 1)).rejects.toMatchObject(corruption);
       expect(await limited(66, 1000)).toBe(34);
     }
     await snapshot.close();
     await engine.close();
-    await expect(engines.open('e')).rejects.toMatchObject(damage);
+    await expect(engines.open('e')).rejects.toMatchObject(corruption);
   });
 
   it('injects stalls, write failures and open failures', async () => {
@@ -234,8 +234,8 @@ describe('SimEngines', () => {
     expect(await batchesIn(engine)).toBe(2);
     expect(engines.openSnapshots('e')).toBe(0);
     await engine.close();
-    engines.damage('e', 'a table fails its CRC');
-    await expect(engines.open('e')).rejects.toMatchObject({ code: 'ENGINE_DAMAGED' });
+    engines.corruptEngine('e', 'a table fails its CRC');
+    await expect(engines.open('e')).rejects.toMatchObject({ code: 'ENGINE_CORRUPT' });
     await engines.remove('e');
     expect(await batchesIn(await engines.open('e'))).toBe(0);
   });

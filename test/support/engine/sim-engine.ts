@@ -63,17 +63,17 @@ export class SimEngines implements StateEngines {
     if (!this.#disks.has(name) && this.#options.failsToCreate?.() === true) throw noSpaceError(name);
     const handle = this.#newHandle(name);
     await this.#pause('open', generation);
-    const damage = this.#disks.get(name)?.damage ?? null;
-    if (damage !== null) {
+    const corruption = this.#disks.get(name)?.corruption ?? null;
+    if (corruption !== null) {
       this.#handles.delete(name);
-      throw new EngineCorruptError(name, damage);
+      throw new EngineCorruptError(name, corruption);
     }
     return handle;
   }
 
   async checkpoint(source: StateEngine, name: string): Promise<StateEngine> {
     if (this.#disks.has(name)) throw new Error(`engine ${name} already exists`);
-    this.#disk(name).damage = 'the checkpoint is incomplete';
+    this.#disk(name).corruption = 'the checkpoint is incomplete';
     const copy = await (source as SimEngine).checkpoint();
     if (this.#options.failsToCreate?.() === true) throw noSpaceError(name);
     this.#disks.set(name, copy);
@@ -183,8 +183,8 @@ export class SimEngines implements StateEngines {
   }
 
   /** From now on `open` rejects with this reason, until the engine is removed. */
-  damage(name: string, reason: string): void {
-    this.#existing(name).damage = reason;
+  corruptEngine(name: string, reason: string): void {
+    this.#existing(name).corruption = reason;
   }
 
   /** Number of batches that a power cut could undo. */

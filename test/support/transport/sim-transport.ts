@@ -360,7 +360,7 @@ class SimLink {
     if ('refusal' in response) {
       const { refusal: rejection, clusterId } = response;
       const reason = formatRejection(rejection);
-      this.#failed(attempt, { kind: 'refused', reason, idTakenIn: idTakenIn({ rejection, clusterId }) });
+      this.#failed(attempt, { kind: 'rejected', reason, idTakenIn: idTakenIn({ rejection, clusterId }) });
       return;
     }
     const { connection } = response;
@@ -372,7 +372,7 @@ class SimLink {
     const refusal = checkIdentity(connection.fromIdentity, connection.toIdentity, this.#address.incarnation);
     if (refusal !== null) {
       connection.closeFrom();
-      this.#failed(attempt, { kind: 'refused', reason: formatRejection(refusal) });
+      this.#failed(attempt, { kind: 'rejected', reason: formatRejection(refusal) });
       return;
     }
     this.#timer?.cancel();
@@ -393,7 +393,7 @@ class SimLink {
     this.#connection = null;
     this.#phase = 'waiting';
     this.#owner.emit(this.#peer, { kind: 'lost' });
-    if (refusal !== null) this.#emitOnce({ kind: 'refused', reason: formatRejection(refusal) });
+    if (refusal !== null) this.#emitOnce({ kind: 'rejected', reason: formatRejection(refusal) });
     if (this.#phase !== 'waiting') return;
     if (stable && refusal === null) this.dial();
     else this.#wait();
@@ -419,7 +419,7 @@ class SimLink {
   }
 
   #emitOnce(event: PeerEvent): void {
-    const what = event.kind === 'refused' ? event.reason : event.kind;
+    const what = event.kind === 'rejected' ? event.reason : event.kind;
     if (this.#lastEvent === what) return;
     this.#lastEvent = what;
     this.#owner.emit(this.#peer, event);

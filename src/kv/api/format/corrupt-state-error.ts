@@ -5,5 +5,5 @@
  */
 export class CorruptStateError extends Error {
   override readonly name = 'CorruptStateError';
-  readonly code = 'DAMAGED_STATE';
+  readonly code = 'STATE_CORRUPT';
 }

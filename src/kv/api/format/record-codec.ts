@@ -125,7 +125,7 @@ export function decodeRecord(row: Buffer): KvRecord {
     contentType,
     revision: row.readDoubleLE(REVISION_AT),
     version: row.readDoubleLE(VERSION_AT),
-    expires_ms: row.readDoubleLE(EXPIRES_AT),
+    expiresMs: row.readDoubleLE(EXPIRES_AT),
   };
 }
 

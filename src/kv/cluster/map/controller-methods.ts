@@ -80,7 +80,7 @@ const mapResponse: z.ZodType<MapResponse> = z.object({
   map: shardMapSchema,
   retired: z.array(count),
   histories: z
-    .array(z.object({ shard: count, members: membersSchema, epoch: count, retired_ms: z.number(), historyEnd: count }))
+    .array(z.object({ shard: count, members: membersSchema, epoch: count, retiredMs: z.number(), historyEnd: count }))
     .optional(),
 });
 

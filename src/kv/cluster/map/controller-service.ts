@@ -49,7 +49,7 @@ export function serveController({ clock, host, rpc, proposalClock, capacity }: C
   ): void {
     const handler = async (request: Request): Promise<LeaderResponse<T>> => {
       const replica = host.get(CONTROLLER_GROUP);
-      if (replica?.damage !== null) return redirect(null);
+      if (replica?.failure !== null) return redirect(null);
       if (!(await readBarrier(replica, clock, BARRIER_MS))) return redirect(replica);
       return { ok: true, value: read(controllerMachineOf(replica), request) };
     };
@@ -79,7 +79,7 @@ export function serveController({ clock, host, rpc, proposalClock, capacity }: C
 
   rpc.serve(controllerMethods.propose, async ({ command }): Promise<LeaderResponse<ProposeResponse>> => {
     const replica = host.get(CONTROLLER_GROUP);
-    if (replica?.damage !== null) return redirect(null);
+    if (replica?.failure !== null) return redirect(null);
     if (!replica.isReadyLeader) return redirect(replica);
     const missing = capacity.checkCommand(controllerMachineOf(replica), command);
     if (missing !== null) return { ok: true, value: { result: { kind: 'plan_impossible', missing }, report: null } };

@@ -54,10 +54,10 @@ export class LeaderCache {
     return hint.node;
   }
 
-  /** Returns this node's replica of the group, unless it is damaged. */
+  /** Returns this node's replica of the group, unless it has failed. */
   localReplica(group: GroupId): Replica | undefined {
     const replica = this.#options.host.get(group);
-    return replica?.damage === null ? replica : undefined;
+    return replica?.failure === null ? replica : undefined;
   }
 
   #localView(group: GroupId): NodeId | null {

@@ -45,10 +45,10 @@ export class MapWatcher {
     this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
   }
 
-  /** Call when the local controller replica is created, removed, damaged or restored from a snapshot. */
+  /** Call when the local controller replica is created, removed, failed or restored from a snapshot. */
   controllerChanged(): void {
     const replica = this.#options.host.get(CONTROLLER_GROUP);
-    const healthy = replica !== undefined && replica.damage === null;
+    const healthy = replica !== undefined && replica.failure === null;
     const machine = healthy ? controllerMachineOf(replica) : null;
     if (machine === this.#machine) return;
     this.#unsubscribe();
@@ -58,7 +58,7 @@ export class MapWatcher {
     this.#publish(machine);
   }
 
-  /** Deferred out of the apply loop, where an exception from a map listener would mark the replica as damaged. */
+  /** Deferred out of the apply loop, where an exception from a map listener would mark the replica as failed. */
   #schedulePublish(machine: ControllerStateMachine): void {
     if (this.#publishScheduled) return;
     this.#publishScheduled = true;

@@ -10,7 +10,7 @@ export function findControllerNodes(
   addressBook: AddressBook,
 ): readonly NodeId[] {
   const replica = host.get(CONTROLLER_GROUP);
-  const voters = replica?.damage === null && isCurrent(replica.id, maps, addressBook) ? replica.conf.voters : [];
+  const voters = replica?.failure === null && isCurrent(replica.id, maps, addressBook) ? replica.conf.voters : [];
   // A replica that is waiting for its first snapshot has no voters yet.
   return voters.length === 0 ? addressBook.controllers() : voters.map((member) => member.node);
 }

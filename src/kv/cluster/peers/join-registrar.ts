@@ -30,7 +30,7 @@ export class JoinRegistrar {
       .propose({ kind: 'register_node', node, level: supportedLevel }, REGISTER_TIMEOUT_MS)
       .then((response) => {
         if (response.kind !== 'result') return;
-        if (response.result.kind === 'refused') this.#recordRejection(node.id, response.result.reason);
+        if (response.result.kind === 'rejected') this.#recordRejection(node.id, response.result.reason);
         else if (response.result.kind === 'malformed') this.#recordRejection(node.id, response.result.detail);
         else this.clearRejection(node.id);
       })

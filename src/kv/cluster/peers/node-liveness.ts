@@ -23,7 +23,7 @@ const MAX_DOWNTIME_PER_TICK_MS = 2 * HEARTBEAT_INTERVAL_MS;
 /** Sent as both request and response. The property names are part of the peer protocol. */
 export interface Heartbeat {
   readonly node: NodeEntry;
-  readonly wall_ms: number;
+  readonly wallMs: number;
   readonly clusterId: string | null;
   readonly epoch: number;
   readonly controllerLeader: NodeId | null;
@@ -32,9 +32,9 @@ export interface Heartbeat {
   /** True if the sender wants to join the cluster. */
   readonly joins: boolean;
   /** The sender's initial controller voters. Empty if it does not bootstrap; null from older versions. */
-  readonly founders: readonly NodeId[] | null;
+  readonly initialVoters: readonly NodeId[] | null;
   /** The sender's process start time on its own clock; 0 from older versions. */
-  readonly began_ms: number;
+  readonly startedMs: number;
   /** The highest feature level of the sender's build, and the one it has pledged; 0 from older versions. */
   readonly supportedLevel: number;
   readonly pledgedLevel: number;
@@ -62,7 +62,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
     labels: z.record(z.string(), z.string()),
     incarnation: z.string(),
   }),
-  wall_ms: z.number(),
+  wallMs: z.number(),
   clusterId: z.string().nullable(),
   epoch: z.number(),
   controllerLeader: z.string().nullable(),
@@ -71,8 +71,8 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
     .max(100)
     .default([]),
   joins: z.boolean().default(false),
-  founders: z.array(z.string()).max(100).nullable().default(null),
-  began_ms: z.number().default(0),
+  initialVoters: z.array(z.string()).max(100).nullable().default(null),
+  startedMs: z.number().default(0),
   supportedLevel: z.int().min(0).default(0),
   pledgedLevel: z.int().min(0).default(0),
   reaches: z.array(z.string()).default([]),
@@ -203,7 +203,7 @@ export class NodeLiveness {
     this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs });
     // Reset now: if this process pauses before the next tick, the node would appear to have been down throughout.
     for (const node of this.#downtimeMs.keys()) if (this.state(node) !== 'down') this.#downtimeMs.delete(node);
-    if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.wall_ms, roundTripMs);
+    if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.wallMs, roundTripMs);
     // Sample a returning peer's clock immediately, since a leader may be waiting for it. Skip this while a heartbeat is
     // in flight, or two nodes on a link too slow for sampling would trigger each other forever.
     else if (!clusterClock.hasSample(from) && (this.#inflight.get(from) ?? 0) === 0) this.sendHeartbeat(from);

@@ -189,14 +189,14 @@ export class PeerManager {
     const losses = this.losses.refresh();
     return {
       node: self,
-      wall_ms: clock.wallMs(),
+      wallMs: clock.wallMs(),
       clusterId: this.#clusterId,
       epoch: maps.epoch,
       controllerLeader: leaders.leaderOf(CONTROLLER_GROUP),
       controllers: controllerAddresses(maps.map),
       joins: this.#discovery.isJoining,
-      founders: initialVoters(),
-      began_ms: this.#startedMs,
+      initialVoters: initialVoters(),
+      startedMs: this.#startedMs,
       supportedLevel: this.#options.pledge.supported,
       pledgedLevel: this.#options.pledge.level,
       capacity: this.#options.capacity.reportOf(self.id),
@@ -223,7 +223,7 @@ export class PeerManager {
 
   #onHeartbeat(heartbeat: Heartbeat): void {
     this.#checkLevel(heartbeat);
-    const { node, controllers, controllerLeader, epoch, joins, began_ms: startedMs } = heartbeat;
+    const { node, controllers, controllerLeader, epoch, joins, startedMs } = heartbeat;
     const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;
     addressBook.learnControllers(controllers, epoch);
     if (this.duplicates.observe(node.id, startedMs)) addressBook.updateAddress(node.id, node.peer);
@@ -237,7 +237,7 @@ export class PeerManager {
 
   #onPeerEvent(peer: NodeId, event: PeerEvent): void {
     if (event.kind === 'up') this.#options.liveness.sendHeartbeat(peer);
-    if (event.kind !== 'refused') return;
+    if (event.kind !== 'rejected') return;
     // Removal is committed and permanent, so one peer's rejection is enough.
     if (event.reason.startsWith('not_admitted'))
       return this.decommission.markSelfRemoved(event.reason.endsWith(REPLACED) ? 'replaced in' : 'removed from');

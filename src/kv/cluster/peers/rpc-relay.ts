@@ -17,14 +17,14 @@ interface RelayRequest {
   readonly to: NodeId;
   readonly method: Method;
   readonly body: Uint8Array;
-  readonly timeout_ms: number;
+  readonly timeoutMs: number;
 }
 
 const requestSchema: z.ZodType<RelayRequest> = z.object({
   to: z.string(),
   method: z.literal(Object.values(Method).filter((method) => !NEVER_RELAYED.includes(method))),
   body: z.instanceof(Uint8Array),
-  timeout_ms: z.number().positive(),
+  timeoutMs: z.number().positive(),
 });
 /** The outcome of the second hop. */
 const responseSchema = z.discriminatedUnion('kind', [
@@ -47,7 +47,7 @@ interface RpcRelayOptions {
 export function installRpcRelay({ host, rpc, liveness }: RpcRelayOptions): void {
   let nextRelay = 0;
   const relay = async (via: NodeId, request: RelayRequest): Promise<CallResult> => {
-    const result = await rpc.request(via, relayMethod, request, request.timeout_ms);
+    const result = await rpc.request(via, relayMethod, request, request.timeoutMs);
     if (result.kind !== 'reply') return result;
     const { value } = result;
     return value.kind === 'reply' ? { kind: 'reply', body: Buffer.from(value.body) } : value;
@@ -55,15 +55,13 @@ export function installRpcRelay({ host, rpc, liveness }: RpcRelayOptions): void 
   rpc.setRelay((to, method, body, timeoutMs) => {
     if (NEVER_RELAYED.includes(method)) return null;
     const relays = liveness.relaysTo(to);
-    return relays.length === 0
-      ? null
-      : relay(relays[nextRelay++ % relays.length]!, { to, method, body, timeout_ms: timeoutMs });
+    return relays.length === 0 ? null : relay(relays[nextRelay++ % relays.length]!, { to, method, body, timeoutMs });
   });
   rpc.serve(
     relayMethod,
     // After a long process pause the request may have been retried elsewhere, and its idempotency record may have
     // expired.
-    async ({ to, method, body, timeout_ms: timeoutMs }) =>
+    async ({ to, method, body, timeoutMs }) =>
       host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS
         ? ({ kind: 'unsent' } as const)
         : rpc.callDirect(to, method, body, timeoutMs),

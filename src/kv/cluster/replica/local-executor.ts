@@ -65,7 +65,7 @@ export interface LocalExecutorOptions {
 
 /** Continues a read after a wait, unless the replica has stopped. */
 function resume(replica: Replica, waiter: KeyReadWaiter, ready: () => void): void {
-  if (replica.stopped || replica.damage !== null || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
+  if (replica.stopped || replica.failure !== null || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
 }
 
 export class LocalExecutor {

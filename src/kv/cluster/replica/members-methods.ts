@@ -47,7 +47,7 @@ const membership = z.object({
 });
 const stepResponse = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('begun') }),
-  z.object({ kind: z.literal('refused'), detail: z.string() }),
+  z.object({ kind: z.literal('rejected'), detail: z.string() }),
 ]);
 
 export const membersMethods = {

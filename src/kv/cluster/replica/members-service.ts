@@ -95,5 +95,5 @@ function keepsQuorum(replica: Replica, { steps }: ConfChange): boolean {
 const STARTED: LeaderResponse<MemberStepResponse> = { ok: true, value: { kind: 'begun' } };
 const rejected = (detail: string): LeaderResponse<MemberStepResponse> => ({
   ok: true,
-  value: { kind: 'refused', detail },
+  value: { kind: 'rejected', detail },
 });

@@ -147,10 +147,10 @@ export class ReplicaReconciler {
     if (this.#needsChanges()) this.#scheduleRetry();
   }
 
-  async #create(group: GroupId, { members, joining, asFounded }: GroupMembers): Promise<void> {
+  async #create(group: GroupId, { members, joining, hasInitialMembers }: GroupMembers): Promise<void> {
     const { self, host } = this.#options;
     const initial = members.find((member) => member.node === self);
-    if (initial === undefined || !asFounded) {
+    if (initial === undefined || !hasInitialMembers) {
       const local = [...joining, ...members].find((member) => member.node === self)!;
       return host.join(group, local.replica);
     }

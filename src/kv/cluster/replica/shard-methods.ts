@@ -22,7 +22,7 @@ const slot = z
 export const slots: z.ZodType<SlotRanges> = z.array(z.tuple([slot, slot]));
 const count = z.number().int().nonnegative();
 const digest = z.string().regex(/^[0-9a-f]{32}$/);
-const sums = z.object({ keys: count, bytes: count, digest, idempotencyRecords: count });
+const totals = z.object({ keys: count, bytes: count, digest, idempotencyRecords: count });
 
 const move = { move: count, slots };
 const round = { ...move, round: count };
@@ -30,16 +30,16 @@ const round = { ...move, round: count };
 const slotCommand: z.ZodType<SlotCommand> = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('begin_export'), ...move }),
   z.object({ kind: z.literal('freeze'), ...round }),
-  z.object({ kind: z.literal('install'), ...round, digest, revision: count, clock_ms: z.number() }),
-  z.object({ kind: z.literal('bar'), ...round }),
+  z.object({ kind: z.literal('install'), ...round, digest, revision: count, clockMs: z.number() }),
+  z.object({ kind: z.literal('fence'), ...round }),
   z.object({ kind: z.literal('thaw'), ...round }),
   z.object({ kind: z.literal('abort_import'), ...move }),
   z.object({ kind: z.literal('unfreeze'), ...move }),
   z.object({ kind: z.literal('delete'), ...move, install: z.tuple([count, count]).optional() }),
 ]);
 
-const frozen = sums.extend({ revision: count, clock_ms: z.number(), index: count });
-const installed = z.object({ kind: z.literal('installed'), index: count, sums });
+const frozen = totals.extend({ revision: count, clockMs: z.number(), index: count });
+const installed = z.object({ kind: z.literal('installed'), index: count, totals });
 
 const slotResponse: z.ZodType<SlotResponse> = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('ok') }),
@@ -51,7 +51,7 @@ const slotResponse: z.ZodType<SlotResponse> = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('ended') }),
   z.object({ kind: z.literal('stale') }),
   z.object({ kind: z.literal('round_over') }),
-  z.object({ kind: z.literal('mismatch'), sums }),
+  z.object({ kind: z.literal('mismatch'), totals }),
   z.object({ kind: z.literal('busy') }),
 ]);
 
@@ -59,48 +59,55 @@ const slotRequest = z.object({ shard: count, command: slotCommand });
 const command = z.instanceof(Uint8Array).refine((bytes) => bytes.length >= COMMAND_HEAD_BYTES);
 /** A page, an install, or a page followed by an install. */
 const pageRequest = z.object({ shard: count, commands: z.array(command).min(1).max(2) });
-/** Change cursor: the leader and term that issued it (`by`), and a dirty-key sequence number (`note`). */
-const mark = z.object({ by: z.string().max(300), note: count });
+/** `issuer` names a leader and its term. */
+const changeCursor = z.object({ issuer: z.string().max(300), sequence: count });
 const copyRequest = z.object({
   from: count,
   to: count,
   ...move,
-  since: mark.nullable(),
+  since: changeCursor.nullable(),
   /** Older nodes omit these two. */
   maxRate: z.number().min(1).nullable().default(null),
-  notesMax: count.nullable().default(null),
+  dirtyKeysMax: count.nullable().default(null),
   cursor: z.base64().nullish(),
   throttled: z.boolean().optional(),
-  write_delay_ms: count.optional(),
-  timeout_ms: z.number(),
+  writeDelayMs: count.optional(),
+  timeoutMs: z.number(),
 });
 const cutoverRequest = z.object({
   from: count,
   to: count,
   ...round,
-  since: mark,
-  max_pause_ms: z.number().positive(),
+  since: changeCursor,
+  maxPauseMs: z.number().positive(),
 });
 export type CopyRequest = z.infer<typeof copyRequest>;
 
 const scan = z.object({ cursor: z.base64().nullable(), keys: count, bytes: count, totalBytes: count });
 const copyResponse = z.discriminatedUnion('kind', [
-  z.object({ kind: z.literal('copied'), records: count, bytes: count, mark, left: count, scan: scan.optional() }),
-  z.object({ kind: z.literal('refused'), answer: slotResponse }),
+  z.object({
+    kind: z.literal('copied'),
+    records: count,
+    bytes: count,
+    changeCursor,
+    left: count,
+    scan: scan.optional(),
+  }),
+  z.object({ kind: z.literal('rejected'), response: slotResponse }),
 ]);
-const handedOver = z.object({ kind: z.literal('installed'), frozen, installed, pause_ms: z.number().nullable() });
-const refused = z.object({ kind: z.literal('refused'), shard: count, answer: slotResponse });
+const handedOver = z.object({ kind: z.literal('installed'), frozen, installed, pauseMs: z.number().nullable() });
+const rejected = z.object({ kind: z.literal('rejected'), shard: count, response: slotResponse });
 const cutoverResponse: z.ZodType<CutoverResponse> = z.discriminatedUnion('kind', [
   handedOver,
-  z.object({ kind: z.literal('late'), frozen, mark }),
-  z.object({ kind: z.literal('mismatch'), frozen, sums }),
-  refused,
+  z.object({ kind: z.literal('late'), frozen, changeCursor }),
+  z.object({ kind: z.literal('mismatch'), frozen, totals }),
+  rejected,
 ]);
 
 const members = z.array(z.object({ node: z.string(), replica: count })).readonly();
 const splitRequest = z.object({ from: count, to: count, ...move, members });
 const splitStepRequest = z.object({ step: z.enum(['prepare', 'start']), from: count, to: count, replica: count });
-const splitResponse: z.ZodType<SplitResponse> = z.discriminatedUnion('kind', [handedOver, refused]);
+const splitResponse: z.ZodType<SplitResponse> = z.discriminatedUnion('kind', [handedOver, rejected]);
 
 const stats = z.array(z.object({ slot: count, keys: count, bytes: count }));
 

@@ -6,10 +6,10 @@ import type { KvStateMachine } from '../../storage/store/index.js';
 /** Returns the state machine of a shard replica. Installing a snapshot replaces it; see `readState`. */
 export const kvMachineOf = (replica: Replica): KvStateMachine => replica.machine as KvStateMachine;
 
-/** Returns the local replicas of shards, including retired shards, but no damaged replicas. */
+/** Returns the local replicas of shards, including retired shards, but no failed replicas. */
 export function shardReplicas(host: ReplicaHost): Replica[] {
   const replicas = host.groups().flatMap((group) => host.get(group) ?? []);
-  return replicas.filter(({ group, damage }) => group !== CONTROLLER_GROUP && damage === null);
+  return replicas.filter(({ group, failure }) => group !== CONTROLLER_GROUP && failure === null);
 }
 
 /**

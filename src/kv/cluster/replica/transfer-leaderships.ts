@@ -31,7 +31,7 @@ export async function transferLeaderships(
 
 /** Until a successor is elected, peers keep forwarding to this node, and only it can reject their writes safely. */
 function hasPendingWork(replica: Replica | undefined): boolean {
-  if (replica === undefined || replica.damage !== null) return false;
+  if (replica === undefined || replica.failure !== null) return false;
   return replica.pendingProposals > 0 || replica.leaderNode === null;
 }
 

@@ -3,14 +3,14 @@ import type { Clock, Replica } from '../../../raft/index.js';
 
 export type ProposalOutcome =
   | { readonly kind: 'applied'; readonly result: unknown; readonly index: number }
-  | { readonly kind: 'refused' }
+  | { readonly kind: 'rejected' }
   | { readonly kind: 'unknown' };
 
 export function propose(replica: Replica, data: Uint8Array): Promise<ProposalOutcome> {
   return new Promise((resolve) => {
     replica.propose(data, {
       applied: (result, index) => resolve({ kind: 'applied', result, index }),
-      rejected: () => resolve({ kind: 'refused' }),
+      rejected: () => resolve({ kind: 'rejected' }),
       unknown: () => resolve({ kind: 'unknown' }),
     });
   });

@@ -158,7 +158,7 @@ export class AttemptHandler implements AttemptOwner {
     const { operation, shard, current } = attempt;
     switch (result.kind) {
       case 'found': {
-        const { expires_ms: expiresMs } = result.record;
+        const { expiresMs } = result.record;
         // Wait for the deletion to commit. Reporting the key as missing could contradict a node with a slower clock.
         if (this.#isOverdue(operation, expiresMs)) return this.#pending.retryLater(attempt, { kind: 'overdue', shard });
         const expiresInMs = expiresMs === 0 ? null : this.#expiresInMs(expiresMs, clockMs);

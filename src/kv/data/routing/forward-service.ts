@@ -51,7 +51,7 @@ function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span:
   if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRejection('not_leader', null));
   const { shard, slot } = request;
   const replica = host.get(shard);
-  if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
+  if (replica?.failure !== null) return reply(encodeRejection('no_replica', null));
   const machine = kvMachineOf(replica);
   // Copy now, so that the waiter does not retain the receive buffer, which other frames share.
   const command = Buffer.from(request.command);
@@ -72,7 +72,7 @@ function get(options: ForwardServiceOptions, body: Buffer, reply: Reply, isFull?
   const { host, maps, executor } = options;
   const { shard, maxStalenessMs, sessionIndex, key } = request;
   const replica = host.get(shard);
-  if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
+  if (replica?.failure !== null) return reply(encodeRejection('no_replica', null));
   executor.read(replica, key, maxStalenessMs, sessionIndex, {
     ready: () => {
       if (isFull?.()) return reply(encodeRejection('overloaded', null));

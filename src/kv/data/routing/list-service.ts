@@ -53,13 +53,13 @@ interface PageRequest {
   readonly shard: number;
   readonly request: ListRequest;
   /** Null for a linearizable or session read. */
-  readonly maxStaleness_ms: number | null;
+  readonly maxStalenessMs: number | null;
   /** Present for a session read. */
   readonly session_index?: number | undefined;
-  readonly timeout_ms: number;
+  readonly timeoutMs: number;
 }
 
-type PageRead = Omit<PageRequest, 'timeout_ms'>;
+type PageRead = Omit<PageRequest, 'timeoutMs'>;
 
 interface PageResponse extends ListPage {
   /** The result of `positionOf`, unless it is empty. */
@@ -79,9 +79,9 @@ const requestSchema: z.ZodType<PageRequest> = z.object({
     maxBytes: z.number(),
     keysOnly: z.boolean(),
   }),
-  maxStaleness_ms: z.number().nullable(),
+  maxStalenessMs: z.number().nullable(),
   session_index: z.number().optional(),
-  timeout_ms: z.number(),
+  timeoutMs: z.number(),
 });
 
 export const listItemSchema = z.object({
@@ -90,7 +90,7 @@ export const listItemSchema = z.object({
   contentType: z.string(),
   revision: z.number(),
   version: z.number(),
-  expires_ms: z.number(),
+  expiresMs: z.number(),
 });
 
 /** Null if the replica cannot serve the request now. */
@@ -194,7 +194,7 @@ export class ListService {
     );
     await Promise.all(
       owners.map(async ({ id }) => {
-        const read = { shard: id, request: range, maxStaleness_ms: maxStalenessMs };
+        const read = { shard: id, request: range, maxStalenessMs };
         const page = await this.#fetchForSession(read, sessionIndexOf(request, round.context, id), round);
         round.context.session?.observe(page?.position ?? '');
         if (page === null) failedShards.push(id);
@@ -209,7 +209,7 @@ export class ListService {
     if (index === null) return this.#fetchPage(read, round);
     const page = await this.#fetchPage({ ...read, session_index: index }, round);
     // Overdue keys are left out of the list, but a lagging replica may only have missed their renewal.
-    const hasOverdue = page?.items.some((item) => this.#options.clusterClock.isOverdue(item.expires_ms));
+    const hasOverdue = page?.items.some((item) => this.#options.clusterClock.isOverdue(item.expiresMs));
     return hasOverdue ? this.#fetchPage(read, round) : page;
   }
 
@@ -218,13 +218,7 @@ export class ListService {
     const { context, attempt, attemptMs, deadlineMs } = round;
     const readFrom = async (node: NodeId): Promise<PageResponse | null> => {
       const timeoutMs = Math.max(1, Math.min(attemptMs, deadlineMs - clock.monotonicMs()));
-      const result = await rpc.request(
-        node,
-        listMethod,
-        { ...request, timeout_ms: timeoutMs },
-        timeoutMs,
-        context.span,
-      );
+      const result = await rpc.request(node, listMethod, { ...request, timeoutMs }, timeoutMs, context.span);
       if (result.kind === 'error') round.retryDelayMs = ERROR_BACKOFF_MS;
       return result.kind === 'reply' ? result.value : null;
     };
@@ -232,7 +226,7 @@ export class ListService {
     const replica = host.get(shard);
     const canReadLocally =
       replica !== undefined &&
-      (request.maxStaleness_ms !== null ||
+      (request.maxStalenessMs !== null ||
         hasReached(replica, request.session_index ?? null) ||
         leaders.canConfirmRead(replica));
     if (attempt % 2 === 1 && canReadLocally) {
@@ -249,19 +243,19 @@ export class ListService {
 
   async #readLocalPage(list: PageRequest): Promise<PageResponse | null> {
     const replica = this.#options.host.get(list.shard);
-    if (replica === undefined || replica.damage !== null) return null;
-    const staleMs = list.maxStaleness_ms;
+    if (replica === undefined || replica.failure !== null) return null;
+    const staleMs = list.maxStalenessMs;
     if (staleMs === null ? !hasReached(replica, list.session_index ?? null) : replica.stalenessMs() > staleMs) {
       // A leader can refresh its state with a read barrier.
       if (staleMs !== null && !replica.isLeader) return null;
-      if (!(await readBarrier(replica, this.#options.clock, list.timeout_ms))) return null;
+      if (!(await readBarrier(replica, this.#options.clock, list.timeoutMs))) return null;
     }
     return readState(this.#options.host, replica, async (machine) => {
       const locked = staleMs === null ? await awaitRangeUnlock(this.#options.clock, machine.txns, list.request) : null;
       await replica.settled();
-      if (replica.damage !== null) return null;
+      if (replica.failure !== null) return null;
       // Queue for at most half of the timeout, leaving the rest for the read.
-      return this.#reads.run(list.timeout_ms / 2, async (waited) => {
+      return this.#reads.run(list.timeoutMs / 2, async (waited) => {
         const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
         if (tooOld) return null;
         // The page ends before a key that stays locked.
@@ -277,12 +271,12 @@ export class ListService {
     const { clusterClock } = this.#options;
     const now = clusterClock.nowMs();
     // A shard that cannot commit, for example with a full disk, still holds expired keys.
-    const isLive = consistency === 'stale' ? () => true : (item: ListItem) => !clusterClock.isOverdue(item.expires_ms);
+    const isLive = consistency === 'stale' ? () => true : (item: ListItem) => !clusterClock.isOverdue(item.expiresMs);
     return {
       kind: 'page',
       items: items.filter(isLive).map((item) => ({
         ...item,
-        expiresInMs: item.expires_ms === 0 ? null : Math.max(1, Math.ceil(item.expires_ms - now)),
+        expiresInMs: item.expiresMs === 0 ? null : Math.max(1, Math.ceil(item.expiresMs - now)),
       })),
       next,
     };

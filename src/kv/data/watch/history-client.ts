@@ -58,7 +58,7 @@ export class HistoryClient {
   async read(shard: GroupId, range: HistoryRange, limit: RetryLimit): Promise<Result<HistoryPage>> {
     const { clock, maps, retention } = this.#options;
     const { after, maxBytes, waitMs } = range;
-    const request = { kind: 'read', shard, after, max_bytes: maxBytes, wait_ms: waitMs } as const;
+    const request = { kind: 'read', shard, after, maxBytes, waitMs } as const;
     for (let pass = 1; ; pass++) {
       const isRetired = maps.retiredHistory(shard) !== undefined;
       let mayExist = false;
@@ -86,7 +86,7 @@ export class HistoryClient {
   ): Promise<Result<ShardSample>> {
     for (const node of this.#replicasOf(shard)) {
       const timeoutMs = this.#attemptMs(pass, limit);
-      const request = { kind: 'sample', shard, ...keys, timeout_ms: timeoutMs } as const;
+      const request = { kind: 'sample', shard, ...keys, timeoutMs } as const;
       const sample = await this.#call(node, watchMethods.sample, request, timeoutMs);
       if (sample !== null) return ok({ ...sample, shard, node });
     }

@@ -42,14 +42,14 @@ export function serveHistory(options: HistoryServiceOptions): void {
 
 function runningReplica(host: ReplicaHost, shard: GroupId): Replica | null {
   const replica = shard === CONTROLLER_GROUP ? undefined : host.get(shard);
-  if (replica === undefined || replica.damage !== null || replica.stopped || replica.lastIndex === 0) return null;
+  if (replica === undefined || replica.failure !== null || replica.stopped || replica.lastIndex === 0) return null;
   // While a snapshot is being installed, the applied index need not match the state machine.
   return replica.snapshotIncoming && !replica.isLeader ? null : replica;
 }
 
 async function read(
   { clock, host, maps, maxStalenessMs }: HistoryServiceOptions,
-  { shard, after, max_bytes: maxBytes, wait_ms: waitMs }: RequestOf<typeof watchMethods.read>,
+  { shard, after, maxBytes, waitMs }: RequestOf<typeof watchMethods.read>,
 ): Promise<HistoryPage | 'expired' | null> {
   const isRetired = maps.retiredHistory(shard) !== undefined;
   const replica = runningReplica(host, shard);
@@ -83,7 +83,7 @@ function nextRound(clock: Clock, replica: Replica, timeoutMs: number): Promise<v
 
 async function sample(
   { clock, random, host, views, maxStalenessMs }: HistoryServiceOptions,
-  { shard, range, pin, timeout_ms: timeoutMs }: RequestOf<typeof watchMethods.sample>,
+  { shard, range, pin, timeoutMs }: RequestOf<typeof watchMethods.sample>,
 ): Promise<Sample | null> {
   const replica = runningReplica(host, shard);
   if (replica === null || replica.leaderAgeMs() > maxStalenessMs) return null;

@@ -55,7 +55,7 @@ export class Retention {
     if (tombstone === undefined) return false;
     const sinceMs = this.#retiredSinceMs.get(shard) ?? clock.monotonicMs();
     this.#retiredSinceMs.set(shard, sinceMs);
-    const ageMs = Math.max(nowMs() - tombstone.retired_ms, clock.monotonicMs() - sinceMs);
+    const ageMs = Math.max(nowMs() - tombstone.retiredMs, clock.monotonicMs() - sinceMs);
     return ageMs < this.#setting(shard, 'retentionMs');
   }
 

@@ -29,14 +29,14 @@ function method<Kind extends string, Shape extends z.ZodRawShape, T>(kind: Kind,
 }
 
 export const watchMethods = {
-  /** Reads the events after a log index. Waits up to `wait_ms` if the replica has applied nothing after it. */
+  /** Reads the events after a log index. Waits up to `waitMs` if the replica has applied nothing after it. */
   read: method(
     'read',
-    { shard: count, after: count, max_bytes: count, wait_ms: count },
+    { shard: count, after: count, maxBytes: count, waitMs: count },
     z.union([historyPage, z.literal('expired')]),
   ),
   /** Samples a shard once it reflects every acknowledged write to the range. */
-  sample: method('sample', { shard: count, range, pin: z.boolean(), timeout_ms: z.number() }, sample),
+  sample: method('sample', { shard: count, range, pin: z.boolean(), timeoutMs: z.number() }, sample),
   /** Reads pinned records. The last page releases them. */
   page: method('page', { view: z.string(), range }, viewPage),
   release: method('release', { view: z.string() }, z.null()),

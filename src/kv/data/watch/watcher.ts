@@ -140,7 +140,7 @@ export class Watcher implements WatchStream {
   }
 
   #sendPut(item: ListItem, valueOmitted: boolean): void {
-    const expiresInMs = item.expires_ms === 0 ? null : Math.max(1, Math.ceil(item.expires_ms - this.#options.nowMs()));
+    const expiresInMs = item.expiresMs === 0 ? null : Math.max(1, Math.ceil(item.expiresMs - this.#options.nowMs()));
     this.#queue.push({ kind: 'put', cursor: this.#cursor(), item: { expiresInMs, ...item }, valueOmitted });
   }
 }

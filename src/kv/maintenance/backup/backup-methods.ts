@@ -23,14 +23,14 @@ const sample = z.object({
 export type Sample = z.infer<typeof sample>;
 
 const commits = z.array(z.object({ ...outcome, prepareIndex: count }));
-const totals = z.object({ revision: count, clock_ms: count, keys: count, bytes: count, digest: z.string() });
+const totals = z.object({ revision: count, clockMs: count, keys: count, bytes: count, digest: z.string() });
 
 const request = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
   z.object({ kind: z.literal(kind), id: z.string(), ...shape });
 
 export const backupMethods = {
   /** Pauses the leader's proposals and pins its state. */
-  hold: defineLeaderMethod(Method.Backup, request('hold', { shard: count, max_pause_ms: count }), sample),
+  hold: defineLeaderMethod(Method.Backup, request('hold', { shard: count, maxPauseMs: count }), sample),
   /** Ends the pause. Responds true if the shard has committed nothing after `index`. */
   confirm: defineMethod(Method.Backup, request('confirm', { shard: count, index: count }), z.boolean()),
   /** Sets what the pages of a view contain. Like `page`, responds null if the view is lost. */

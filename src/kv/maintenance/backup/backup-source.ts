@@ -56,7 +56,7 @@ export class BackupSource {
     });
   }
 
-  async #hold({ id, shard, max_pause_ms: maxPauseMs }: Request<'hold'>): Promise<LeaderResponse<Sample>> {
+  async #hold({ id, shard, maxPauseMs }: Request<'hold'>): Promise<LeaderResponse<Sample>> {
     const { clock, rpc, shards } = this.#options;
     const replica = shards.leader(shard);
     if (replica === null) return shards.redirect(shard);
@@ -86,7 +86,7 @@ export class BackupSource {
     if (view.index !== index) return null;
     const { revision, clockMs, keys, bytes, digest } = await view.select(slots, commits);
     this.#jobs.set(view, this.#options.throttle.start('backup'));
-    return { revision, clock_ms: clockMs, keys, bytes, digest };
+    return { revision, clockMs, keys, bytes, digest };
   }
 
   async #page(view: BackupView, cursor: Buffer): Promise<Buffer | null> {

@@ -104,7 +104,7 @@ export class CutCoordinator {
 
   #holdAll(id: string, shards: readonly GroupId[], maxPauseMs: number, deadline: Deadline): Promise<Sample[]> {
     const { shardClient } = this.#options;
-    const hold = { kind: 'hold', id, max_pause_ms: maxPauseMs } as const;
+    const hold = { kind: 'hold', id, maxPauseMs } as const;
     const timeoutMs = Math.min(maxPauseMs + STEP_MS, Math.ceil(deadline.remainingMs));
     return Promise.all(
       shards.map((shard) => shardClient.call(shard, backupMethods.hold, { ...hold, shard }, timeoutMs)),
@@ -133,7 +133,8 @@ export class CutCoordinator {
     const result = await this.#options.rpc.request(node, backupMethods.select, request, deadline.remainingMs);
     const shard = shardName(part.shard);
     if (result.kind !== 'reply' || result.value === null) throw new CutFailed(`${node} could not read ${shard}`);
-    return { shard, node, slots: formatSlots(part.slots), ...result.value };
+    const { revision, clockMs, ...totals } = result.value;
+    return { shard, node, slots: formatSlots(part.slots), revision, clock_ms: clockMs, ...totals };
   }
 
   /** Reads a page frame. Fails with `not_found` if the view is lost, or with `unavailable`. */

@@ -8,5 +8,5 @@ import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 export function lastBackupOf(host: ReplicaHost): LastBackupView | null | undefined {
   const replica = host.get(CONTROLLER_GROUP);
   const last = replica && controllerMachineOf(replica).lastBackup();
-  return last && { created: new Date(last.created_ms).toISOString(), keys: last.keys, bytes: last.bytes };
+  return last && { created: new Date(last.createdMs).toISOString(), keys: last.keys, bytes: last.bytes };
 }

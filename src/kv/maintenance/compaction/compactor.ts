@@ -167,7 +167,7 @@ export class Compactor {
     const { host, failed } = this.#options;
     const replica = host.get(group);
     // A corrupt replica is left untouched for inspection.
-    if (this.#closed || replica === undefined || replica.damage !== null) return 'stopped';
+    if (this.#closed || replica === undefined || replica.failure !== null) return 'stopped';
     try {
       return (await readState(host, replica, () => work(replica))) ?? 'stopped';
     } catch (error) {

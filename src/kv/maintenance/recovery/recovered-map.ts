@@ -68,7 +68,7 @@ function withVoters<Group extends GroupMembers>(
     ...group,
     members: [...kept, ...added.map(({ node, id }) => ({ node, replica: id }))],
     joining: [],
-    asFounded: false,
+    hasInitialMembers: false,
     pinned: false,
     rebuilds: dropped.map((member) => ({ ...member, cause: `${member.node} lost its data` })),
   };
@@ -77,7 +77,7 @@ function withVoters<Group extends GroupMembers>(
 function unlistedShard({ group, voters }: SurveyedGroup, slots = NO_SLOTS): ShardEntry {
   const members = voters.map(({ node, id }) => ({ node, replica: id }));
   const replicas = Math.max(REPLICAS_DEFAULT, members.length);
-  return { ...newShardEntry({ id: group, members, replicas }, slots), asFounded: false };
+  return { ...newShardEntry({ id: group, members, replicas }, slots), hasInitialMembers: false };
 }
 
 function lostEntry({ map, reports }: Survey, id: NodeId): NodeEntry {
@@ -90,7 +90,14 @@ const reconstructMap = ({ reports, shards }: Survey, { slots }: Ownership): Shar
   epoch: 1,
   shards: shards.map((shard) => unlistedShard(shard, slots.get(shard.group))),
   nodes: [],
-  controller: { members: [], joining: [], replicas: REPLICAS_DEFAULT, asFounded: false, pinned: false, avoids: [] },
+  controller: {
+    members: [],
+    joining: [],
+    replicas: REPLICAS_DEFAULT,
+    hasInitialMembers: false,
+    pinned: false,
+    avoids: [],
+  },
   draining: [],
   gone: [],
   level: reports[0]!.pledgedLevel,

@@ -48,7 +48,7 @@ export function serveRecovery(options: SurvivorOptions): void {
 
 function running(host: ReplicaHost, group: GroupId): Replica | null {
   const replica = host.get(group);
-  return replica?.damage === null ? replica : null;
+  return replica?.failure === null ? replica : null;
 }
 
 function seal(host: ReplicaHost, group: GroupId, lastIndex: number): boolean {

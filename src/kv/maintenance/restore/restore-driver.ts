@@ -78,7 +78,7 @@ class PhaseRun {
 
   /** Returns null if the phase has no work for the driver. */
   start(): Promise<void> | null {
-    const { id: move, phase, revision, clock_ms: clockMs, loaded: discard } = this.#restore;
+    const { id: move, phase, revision, clockMs, loaded: discard } = this.#restore;
     switch (phase) {
       case 'closing':
         return this.#close();

@@ -157,7 +157,7 @@ export class PlanVerification {
     const now = await this.#options.controller.audit(this.#initial.plan.id, RETRY_BUDGET_MS);
     const known = new Set(this.#initial.later.map(({ id }) => id));
     // An empty plan moves no slots.
-    const started = now?.later.find(({ id, forgotten, moves }) => !known.has(id) && (forgotten || moves.length > 0));
+    const started = now?.later.find(({ id, pruned, moves }) => !known.has(id) && (pruned || moves.length > 0));
     const reason =
       now === null
         ? 'the controller did not respond, so a plan may have started'

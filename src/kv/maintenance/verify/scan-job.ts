@@ -21,7 +21,7 @@ import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
 
 interface ScanJobOptions {
   readonly clock: Clock;
-  readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
+  readonly host: Pick<ReplicaHost, 'get' | 'failed'>;
   readonly throttle: Throttle;
   readonly request: PrepareRequest;
 }
@@ -77,9 +77,8 @@ export class ScanJob {
   }
 
   #unavailableReason(replica: Replica | undefined): string | null {
-    const damaged = this.#options.host.damaged(this.shard);
-    if (damaged !== undefined)
-      return `replica ${damaged.unsupported ? 'has stopped' : 'is corrupt'}: ${damaged.reason}`;
+    const failed = this.#options.host.failed(this.shard);
+    if (failed !== undefined) return `replica ${failed.unsupported ? 'has stopped' : 'is corrupt'}: ${failed.reason}`;
     return replica === undefined ? 'node hosts no replica of the shard' : null;
   }
 
@@ -121,7 +120,7 @@ export class ScanJob {
     await this.#job.pace(page);
     if (this.#snapshot !== snapshot) return false;
     if (!this.#isExpired(snapshot)) return true;
-    const seconds = Math.round(request.giveUp_ms / 1_000);
+    const seconds = Math.round(request.giveUpMs / 1_000);
     const read = `${snapshot.checkpoint.bytesRead} of ${snapshot.bytes} bytes read`;
     this.#fail(`aborted after ${seconds} s with ${read}: an open scan prevents LevelDB from reclaiming space`);
     return false;
@@ -129,7 +128,7 @@ export class ScanJob {
 
   #isExpired({ openedMs }: OpenSnapshot): boolean {
     const { clock, request } = this.#options;
-    return clock.monotonicMs() - openedMs >= request.giveUp_ms;
+    return clock.monotonicMs() - openedMs >= request.giveUpMs;
   }
 
   /** Enforces the time limit while waiting for other replicas. The report stays available. */

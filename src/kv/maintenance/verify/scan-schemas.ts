@@ -21,7 +21,7 @@ const prepare = z.object({
   /** Slots for which the replica must hold no data. */
   gone: slots,
   bytesPerS: z.number().positive(),
-  giveUp_ms: z.number().positive(),
+  giveUpMs: z.number().positive(),
 });
 export type PrepareRequest = z.infer<typeof prepare>;
 

@@ -11,7 +11,7 @@ const SWEEP_INTERVAL_MS = 1_000;
 
 interface ScanServiceOptions {
   readonly clock: Clock;
-  readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
+  readonly host: Pick<ReplicaHost, 'get' | 'failed'>;
   readonly rpc: Rpc;
   readonly throttle: Throttle;
 }

@@ -169,7 +169,7 @@ export class ShardVerification {
       records,
       gone,
       bytesPerS,
-      giveUp_ms: giveUpMs,
+      giveUpMs,
     });
     this.#recordResponse(member, response);
     if (response?.kind === 'ready') {

@@ -126,7 +126,7 @@ export class VerifyService {
     if (audit === null) return CONTROLLER_UNAVAILABLE;
     const { plan, map, running } = audit;
     if (plan === null || map === null) return fail('not_found', `plan ${id} not found`);
-    if (plan.forgotten) return fail('not_found', `the receipts of plan ${id} are no longer retained`);
+    if (plan.pruned) return fail('not_found', `the receipts of plan ${id} are no longer retained`);
     if (running !== null) {
       const detail = `plan ${running} is still running: receipts cannot be verified while slots are moving`;
       return fail('conflict', detail);

@@ -122,7 +122,7 @@ export class Cleaner {
     try {
       await readState(host, replica, () => (phase === 'deleting' ? this.#delete(replica) : this.#compact(replica)));
     } catch (error) {
-      if (this.#closed || replica.damage !== null) return;
+      if (this.#closed || replica.failure !== null) return;
       failed(error);
       await delay(clock, RETRY_MS);
     }

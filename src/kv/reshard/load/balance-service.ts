@@ -60,17 +60,17 @@ const statusSchema: z.ZodType<BalanceStatus> = z.object({
     })
     .nullable(),
   silent: z.array(count),
-  overloaded_ms: z.number().nullable(),
+  overloadedMs: z.number().nullable(),
 });
 
-const balanceMethod = defineLeaderMethod(Method.Balance, z.object({ measure_ms: z.number() }), statusSchema);
+const balanceMethod = defineLeaderMethod(Method.Balance, z.object({ measureMs: z.number() }), statusSchema);
 
 export class BalanceService {
   readonly #options: BalanceServiceOptions;
 
   constructor(options: BalanceServiceOptions) {
     this.#options = options;
-    options.rpc.serve(balanceMethod, ({ measure_ms: measureMs }) => this.#checkLocally(measureMs));
+    options.rpc.serve(balanceMethod, ({ measureMs }) => this.#checkLocally(measureMs));
   }
 
   /** The most recent local result, or null if this node is not the controller leader. */
@@ -80,7 +80,7 @@ export class BalanceService {
 
   /** Returns null on timeout. */
   async fetchStatus(timeoutMs: number): Promise<BalanceStatus | null> {
-    const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
+    const request = { measureMs: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
     const { caller } = this.#options;
     try {
       return await caller.call(CONTROLLER_GROUP, balanceMethod, request, timeoutMs, ATTEMPT_MS);

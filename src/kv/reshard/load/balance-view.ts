@@ -45,7 +45,7 @@ function describeNoOverload({ shards }: Assessment, limitPercent: number): strin
 }
 
 function describeDuration(status: BalanceStatus): string {
-  const { settings, overloaded_ms: overloadedMs } = status;
+  const { settings, overloadedMs } = status;
   if (isSustained(status)) return '';
   if (overloadedMs === null) return ' while slots are migrating';
   return ` for ${Math.round(overloadedMs / 1_000)} s (unbalanced after ${settings.hold_s} s)`;
@@ -74,7 +74,7 @@ export function balanceLine(status: BalanceStatus): BalanceLine {
 }
 
 export function balanceView(status: BalanceStatus, plan: BalanceView['plan']): BalanceView {
-  const { settings, assessment, silent, overloaded_ms: overloadedMs } = status;
+  const { settings, assessment, silent, overloadedMs } = status;
   return {
     ...balanceLine(status),
     limit_percent: settings.limit_percent,

@@ -65,7 +65,7 @@ export class OrphanedMoves {
   }
 
   /** Records that the driver is alive, and aborts the move if no further request follows. */
-  watchCopy({ from, to, move, slots, timeout_ms: timeoutMs }: CopyRequest): void {
+  watchCopy({ from, to, move, slots, timeoutMs }: CopyRequest): void {
     const isWatched = this.#driverDeadlinesMs.has(move);
     this.#extendDriverDeadline(move, timeoutMs);
     if (!isWatched) this.#abortWhenAbandoned({ from, move, slots }, to).catch(this.#options.failed);
@@ -124,12 +124,12 @@ export class OrphanedMoves {
   }
 
   /**
-   * Sends `bar` to the other shards; all but the destination respond `stale`. Returns `unknown` if no destination was
+   * Sends `fence` to the other shards; all but the destination respond `stale`. Returns `unknown` if no destination was
    * found and some shard did not respond.
    */
   async #findDestination({ from, move, round, slots }: Orphan): Promise<GroupId | 'none' | 'unknown'> {
     const others = this.#options.shardClient.othersThan(from);
-    const fence = encodeCommand({ kind: 'bar', move, round, slots }, 0);
+    const fence = encodeCommand({ kind: 'fence', move, round, slots }, 0);
     let anyUnreachable = false;
     for (let at = 0; at < others.length; at += PROBE_CONCURRENCY) {
       const candidates = others.slice(at, at + PROBE_CONCURRENCY);
@@ -147,7 +147,7 @@ export class OrphanedMoves {
    */
   async #recoverFrozen({ from, to, move, round, slots }: FrozenRound): Promise<void> {
     const { clock, shards } = this.#options;
-    const fence = encodeCommand({ kind: 'bar', move, round, slots }, 0);
+    const fence = encodeCommand({ kind: 'fence', move, round, slots }, 0);
     for (;;) {
       await delay(clock, RECOVERY_INTERVAL_MS);
       const machine = shards.leaderMachine(from);

@@ -36,8 +36,8 @@ const ATTEMPT_MS = 1_000;
 const PROBE_TOKEN = 'nobody';
 
 const statusRequestSchema = z.object({ group: z.number() });
-/** `sound` is the id of the node's replica, or null if it has none or it is corrupt. */
-const statusResponseSchema = z.object({ hosted: z.boolean(), sound: z.number().nullable() });
+/** `healthyReplica` is the id of the node's replica, or null if it has none or it is corrupt. */
+const statusResponseSchema = z.object({ hosted: z.boolean(), healthyReplica: z.number().nullable() });
 type Status = z.infer<typeof statusResponseSchema>;
 
 const statusMethod = defineMethod(Method.NodeStatus, statusRequestSchema, statusResponseSchema);
@@ -68,7 +68,7 @@ export class ShardPortAdapter implements ShardPort {
 
   copy(request: CopyRequest, timeoutMs: number): Promise<CopyResponse> {
     // A copy throttles itself to fit its timeout, so a leader found late must be given only the remaining time.
-    const withTimeout = (remainingMs: number) => ({ ...request, timeout_ms: Math.round(remainingMs) });
+    const withTimeout = (remainingMs: number) => ({ ...request, timeoutMs: Math.round(remainingMs) });
     return this.#options.shardClient.call(request.from, shardMethods.copy, withTimeout, timeoutMs);
   }
 
@@ -124,13 +124,13 @@ export class ShardPortAdapter implements ShardPort {
 
   async isReplicaHealthy(group: GroupId, { node, replica }: ShardMember, timeoutMs: number): Promise<boolean | null> {
     const status = await this.#status(node, group, timeoutMs);
-    return status === null ? null : status.sound === replica;
+    return status === null ? null : status.healthyReplica === replica;
   }
 
   #localStatus(group: GroupId): Status {
     const { host } = this.#options;
     const replica = host.get(group);
-    return { hosted: host.has(group), sound: replica?.damage === null ? replica.id : null };
+    return { hosted: host.has(group), healthyReplica: replica?.failure === null ? replica.id : null };
   }
 
   async leftoverReplicas(

@@ -48,7 +48,7 @@ interface MigrationSourceOptions {
   readonly orphans: OrphanedMoves;
 }
 
-type InstallSent = { readonly kind: 'install_sent'; readonly answer: SlotResponse };
+type InstallSent = { readonly kind: 'install_sent'; readonly response: SlotResponse };
 /** `since` is a sequence number of the job's state machine. */
 type CopyWork = (job: CopyJob, since: number) => Promise<Copied | SlotResponse>;
 
@@ -64,14 +64,14 @@ export class MigrationSource {
 
   /** Copies the next records of the slots or, given `since`, the next changes. */
   async copy(request: CopyRequest): Promise<LeaderResponse<CopyResponse>> {
-    const { slots, since, cursor, notesMax } = request;
+    const { slots, since, cursor, dirtyKeysMax } = request;
     this.#options.orphans.watchCopy(request);
-    this.#delayWrites(request, request.write_delay_ms ?? 0);
-    const response = await this.#copy(request, Math.min(SLICE_MS, request.timeout_ms / 2), (job, sequence) => {
+    this.#delayWrites(request, request.writeDelayMs ?? 0);
+    const response = await this.#copy(request, Math.min(SLICE_MS, request.timeoutMs / 2), (job, sequence) => {
       if (since !== null) return copyChanges(job, sequence);
       if (cursor !== undefined) return copyRecords(job, cursor);
       // An older driver cannot resume a bulk copy.
-      const shouldStop = () => notesMax !== null && job.machine.changesAfter(slots, 0) > notesMax;
+      const shouldStop = () => dirtyKeysMax !== null && job.machine.changesAfter(slots, 0) > dirtyKeysMax;
       return copyRecords({ ...job, shouldStop }, null);
     });
     if (!response.ok) return response;
@@ -105,7 +105,7 @@ export class MigrationSource {
     const throttledJob = throttle.start('copy', request.maxRate);
     // Change sequence numbers are local to a leader and term. Any other cursor restarts from the first dirty key.
     const issuer = `${self}/${source.term}`;
-    const isOwnCursor = since?.by === issuer;
+    const isOwnCursor = since?.issuer === issuer;
     // Without the barrier, a deposed leader could copy stale state.
     if (!isOwnCursor && !(await shards.readBarrier(source))) return shards.redirect(from);
     const sender = new PageSender({
@@ -113,7 +113,7 @@ export class MigrationSource {
       shardClient,
       source,
       destination,
-      deadlineMs: startedMs + request.timeout_ms,
+      deadlineMs: startedMs + request.timeoutMs,
     });
     const pacing = {
       pageSize: () => smallerOf(throttledJob.step, MAX_PAGE),
@@ -130,15 +130,15 @@ export class MigrationSource {
           mayCompress: machine.level > 0,
           send: (commands) => sender.send(commands),
         });
-        const result = await work({ slots, machine, stream, ...pacing }, isOwnCursor ? since.note : 0);
-        if ('kind' in result) return { kind: 'install_sent', answer: result };
-        if (stream.rejection !== null) return { kind: 'refused', answer: stream.rejection };
+        const result = await work({ slots, machine, stream, ...pacing }, isOwnCursor ? since.sequence : 0);
+        if ('kind' in result) return { kind: 'install_sent', response: result };
+        if (stream.rejection !== null) return { kind: 'rejected', response: stream.rejection };
         const { upTo, ...scan } = result;
         const left = machine.changesAfter(slots, upTo);
-        return { kind: 'copied', ...stream.sent, ...scan, mark: { by: issuer, note: upTo }, left };
+        return { kind: 'copied', ...stream.sent, ...scan, changeCursor: { issuer, sequence: upTo }, left };
       });
       // An install is final, even if this replica has lost leadership since.
-      const isInstalled = value?.kind === 'install_sent' && value.answer.kind === 'installed';
+      const isInstalled = value?.kind === 'install_sent' && value.response.kind === 'installed';
       return value !== null && (isInstalled || source.isReadyLeader) ? { ok: true, value } : shards.redirect(from);
     } catch (error) {
       if (error instanceof ShardUnavailable) return shards.redirect(from);
@@ -158,7 +158,7 @@ export class MigrationSource {
 
   async #cutOver(request: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
     const { clock, maps, shards, hints } = this.#options;
-    const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = request;
+    const { from, to, move, round, slots, since, maxPauseMs } = request;
     const respond = (value: CutoverResponse) => ({ ok: true, value }) as const;
     // If a previous leader froze the slots, the length of the pause is unknown.
     const startsPause = shards.leaderMachine(from)?.stateOf(slots[0]![0]) === SlotState.Exporting;
@@ -170,7 +170,7 @@ export class MigrationSource {
     const freeze = await shards.slotCommand(from, { kind: 'freeze', move, round, slots });
     this.#delayWrites(request, 0);
     if (!freeze.ok) return freeze;
-    if (freeze.value.kind !== 'frozen') return respond({ kind: 'refused', shard: from, answer: freeze.value });
+    if (freeze.value.kind !== 'frozen') return respond({ kind: 'rejected', shard: from, response: freeze.value });
     const frozen = freeze.value.receipt;
     const machine = shards.leaderMachine(from);
     if (machine === null) return shards.redirect(from);
@@ -178,24 +178,24 @@ export class MigrationSource {
     // Estimate the next commit from this one, capped in case an outage delayed it.
     const commitMs = Math.min(elapsedMs(), maxPauseMs, MAX_COMMIT_MS);
     const budgetMs = Math.max(maxPauseMs - elapsedMs(), commitMs);
-    const { digest, revision, clock_ms } = frozen;
-    const install = { kind: 'install', move, round, slots, digest, revision, clock_ms } as const;
+    const { digest, revision, clockMs } = frozen;
+    const install = { kind: 'install', move, round, slots, digest, revision, clockMs } as const;
     const handoff = { freeze: [from, frozen.index], inherited: [...machine.handoffs] } as const;
     const command = encodeCommand(machine.level === 0 ? install : { ...install, handoff }, 0);
     const copy = await this.#copy(
       // Backing out takes two commits, so it is worth waiting that much longer for the install.
-      { from, to, move, slots, since, maxRate: null, notesMax: null, timeout_ms: budgetMs + 2 * commitMs },
+      { from, to, move, slots, since, maxRate: null, dirtyKeysMax: null, timeoutMs: budgetMs + 2 * commitMs },
       budgetMs,
       (job, sequence) => copyAndInstall(job, sequence, command),
     );
     // The install may still commit. The driver finds out when it fences the round.
-    if (!copy.ok) return shards.leader(from) === null ? copy : respond({ kind: 'late', frozen, mark: since });
-    if (copy.value.kind === 'copied') return respond({ kind: 'late', frozen, mark: copy.value.mark });
+    if (!copy.ok) return shards.leader(from) === null ? copy : respond({ kind: 'late', frozen, changeCursor: since });
+    if (copy.value.kind === 'copied') return respond({ kind: 'late', frozen, changeCursor: copy.value.changeCursor });
 
-    const outcome = copy.value.answer;
-    if (outcome.kind === 'mismatch') return respond({ kind: 'mismatch', frozen, sums: outcome.sums });
-    if (outcome.kind !== 'installed') return respond({ kind: 'refused', shard: to, answer: outcome });
+    const outcome = copy.value.response;
+    if (outcome.kind === 'mismatch') return respond({ kind: 'mismatch', frozen, totals: outcome.totals });
+    if (outcome.kind !== 'installed') return respond({ kind: 'rejected', shard: to, response: outcome });
     hints.broadcast({ slots, shard: to, epoch });
-    return respond({ kind: 'installed', frozen, installed: outcome, pause_ms: startsPause ? elapsedMs() : null });
+    return respond({ kind: 'installed', frozen, installed: outcome, pauseMs: startsPause ? elapsedMs() : null });
   }
 }

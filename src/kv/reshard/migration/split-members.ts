@@ -46,9 +46,9 @@ export class SplitMembers {
   /** Waits for the blank replica, catches up, and flushes the engine so that the checkpoint has little to replay. */
   async #prepare({ from, to, replica }: StepRequest): Promise<boolean> {
     const { clock, host } = this.#options;
-    if (!(await this.#until(() => host.get(to)?.id === replica && host.get(to)?.damage === null))) return false;
+    if (!(await this.#until(() => host.get(to)?.id === replica && host.get(to)?.failure === null))) return false;
     const source = host.get(from);
-    if (source?.damage !== null || !(await readBarrier(source, clock, STEP_MS))) return false;
+    if (source?.failure !== null || !(await readBarrier(source, clock, STEP_MS))) return false;
     await source.settled();
     const { engine } = source;
     try {

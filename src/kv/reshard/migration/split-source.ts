@@ -38,9 +38,9 @@ interface SplitSourceOptions {
 
 type Response = LeaderResponse<SplitResponse>;
 
-const refusal = (shard: number, answer: SlotResponse): Response => ({
+const rejection = (shard: number, response: SlotResponse): Response => ({
   ok: true,
-  value: { kind: 'refused', shard, answer },
+  value: { kind: 'rejected', shard, response },
 });
 
 export class SplitSource {
@@ -72,7 +72,7 @@ export class SplitSource {
     const isUndecided = (): boolean => kvMachineOf(source).highestMoveOf(slots[0]![0]) < move;
     // A split cannot be undone, so it begins only if the new shard is likely to start at once.
     if (isUndecided() && !(diskGuard.acceptsWrites(from) && (await members.run('prepare', request)))) {
-      return refusal(from, { kind: 'busy' });
+      return rejection(from, { kind: 'busy' });
     }
     if (shards.leader(from) !== source) return shards.redirect(from);
     const { pausedAtMs, result } = await lockQueues.of(source).withoutLocks(slots, async () => ({
@@ -80,7 +80,7 @@ export class SplitSource {
       result: await shards.slotCommand(from, { kind: 'split', ...request }),
     }));
     if (!result.ok) return result;
-    if (result.value.kind !== 'frozen') return refusal(from, result.value);
+    if (result.value.kind !== 'frozen') return rejection(from, result.value);
     this.#announce(kvMachineOf(source));
     return this.#confirm(request, result.value.receipt, pausedAtMs);
   }
@@ -91,13 +91,13 @@ export class SplitSource {
     const { from, to, move, slots } = request;
     try {
       // Returns the new shard's receipt. Like any entry, it commits only if a majority has the shard on disk.
-      const probe = encodeCommand({ kind: 'bar', move, round: 0, slots }, 0);
+      const probe = encodeCommand({ kind: 'fence', move, round: 0, slots }, 0);
       const installed = await shardClient.page(to, [probe], CONFIRM_TIMEOUT_MS);
-      if (installed.kind !== 'installed') return refusal(to, installed);
+      if (installed.kind !== 'installed') return rejection(to, installed);
       const pauseMs = pausedAtMs === null ? null : clock.monotonicMs() - pausedAtMs;
       // A member that has no checkpoint by the time it applies `delete` needs a snapshot.
       await members.run('start', request);
-      return { ok: true, value: { kind: 'installed', frozen, installed, pause_ms: pauseMs } };
+      return { ok: true, value: { kind: 'installed', frozen, installed, pauseMs } };
     } catch (error) {
       if (error instanceof ShardUnavailable) return shards.redirect(from);
       throw error;

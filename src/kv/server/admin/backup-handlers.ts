@@ -34,7 +34,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
     },
 
     async recordBackup({ created, keys, bytes }, timeoutMs) {
-      const command = { kind: 'record_backup', created_ms: Math.max(0, Date.parse(created)), keys, bytes } as const;
+      const command = { kind: 'record_backup', createdMs: Math.max(0, Date.parse(created)), keys, bytes } as const;
       const applied = await propose(context, command, timeoutMs, '/v1/cluster');
       if (!applied.ok) return applied;
       const { result } = applied.value;

@@ -60,15 +60,15 @@ class RestoreRequest {
     return map.ok ? ok({ restore: map.value.restore ? restoreView(map.value.restore) : null }) : map;
   }
 
-  async begin(input: InputOf<typeof restoreRoutes.beginRestore>): Outcome {
-    if (input.clock_ms > this.#context.nowMs() + CLOCK_LEAD_MS_MAX) {
+  async begin({ clock_ms: clockMs, ...input }: InputOf<typeof restoreRoutes.beginRestore>): Outcome {
+    if (clockMs > this.#context.nowMs() + CLOCK_LEAD_MS_MAX) {
       return fail('conflict', "the backup's clock is more than a day ahead of the cluster's");
     }
     const map = await this.#newestMap();
     if (!map.ok) return map;
     // Each shard checks again as it closes. This check spares a cluster that is in use any interruption.
     const keys = isRestoring(map.value) ? 0 : await this.#countKeys(map.value);
-    if (keys === 0) return this.#propose({ kind: 'begin_restore', ...input, after: numberOf(input.after) });
+    if (keys === 0) return this.#propose({ kind: 'begin_restore', ...input, clockMs, after: numberOf(input.after) });
     const { restore } = map.value;
     const note =
       restore?.backup === input.backup && isCommitted(restore) ? ', and this backup was restored into it' : '';

@@ -28,7 +28,7 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       const hasLevel = enabled !== null || activeLevel(before.map) >= 1;
       const change = {
         ...(rebuildAfter !== undefined && {
-          rebuildAfter_ms: rebuildAfter === null ? null : parseDuration(rebuildAfter),
+          rebuildAfterMs: rebuildAfter === null ? null : parseDuration(rebuildAfter),
         }),
         ...(hasLevel && autoReplace !== undefined && { autoReplace }),
         ...(hasLevel && autoSplitBytes !== undefined && { autoSplitBytes }),
@@ -45,7 +45,7 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
 }
 
 const settingsView = ({
-  rebuildAfter_ms: rebuildAfterMs,
+  rebuildAfterMs,
   autoReplace = false,
   autoSplitBytes = null,
 }: ClusterSettings): SettingsView => ({

@@ -1,11 +1,11 @@
 /** Errors that report corrupt LevelDB files. Retrying does not help. */
 export class EngineCorruptError extends Error {
-  readonly code = 'ENGINE_DAMAGED';
+  readonly code = 'ENGINE_CORRUPT';
   readonly engine: string;
 
   constructor(engine: string, reason: string, options?: ErrorOptions) {
     super(`engine ${engine} is corrupt: ${reason}`, options);
-    this.name = 'EngineDamagedError';
+    this.name = 'EngineCorruptError';
     this.engine = engine;
   }
 }

@@ -16,9 +16,9 @@ import { purge } from './migration/purge-command.js';
 import { restoreCancel, restoreClose, restoreOpen } from './migration/restore-commands.js';
 import {
   abortImport,
-  bar,
   beginExport,
   deleteSlots,
+  fence,
   freeze,
   init,
   install,
@@ -45,7 +45,7 @@ const COMMANDS = [
   beginExport,
   freeze,
   install,
-  bar,
+  fence,
   thaw,
   abortImport,
   unfreeze,

@@ -103,7 +103,7 @@ export function encodeLookup(result: LookupResult): Buffer {
     case 'not_serving':
       return encodeNotServing(result);
     case 'found': {
-      const { contentType, revision, version, expires_ms: expiresMs, value } = result.record;
+      const { contentType, revision, version, expiresMs, value } = result.record;
       const type = contentTypeCode(contentType);
       const text = type === EXPLICIT_TYPE ? Buffer.from(contentType) : null;
       const bytes = allocate(25 + (text === null ? 0 : 2 + text.length) + value.length, Kind.Found);
@@ -199,7 +199,7 @@ function readFound(reader: ByteReader): LookupResult {
     type === EXPLICIT_TYPE ? reader.bytes16('content type').toString('utf8') : contentTypeOfCode(type);
   if (contentType === undefined) throw new DecodeError(`has unknown content type ${type}`);
   const value = reader.raw(reader.remaining, 'value');
-  return { kind: 'found', record: { value, contentType, revision, version, expires_ms: expiresMs } };
+  return { kind: 'found', record: { value, contentType, revision, version, expiresMs } };
 }
 
 const readText = (reader: ByteReader): string => reader.raw(reader.remaining, 'text').toString('utf8');

@@ -49,5 +49,5 @@ function followerLags(replica: Replica): Series[] {
 function stopped({ host, maps }: MetricSources, unsupported: boolean): Series[] {
   return [...host.unopenedGroups(), ...host.groups()]
     .filter((group) => !maps.retired.includes(group))
-    .map((group) => [{ group: groupLabel(group) }, Number(host.damaged(group)?.unsupported === unsupported)]);
+    .map((group) => [{ group: groupLabel(group) }, Number(host.failed(group)?.unsupported === unsupported)]);
 }

@@ -45,5 +45,5 @@ export const perReplica = (node: MetricSources, read: (replica: Replica) => numb
 /** Reads one series per running local replica of a shard, labelled `group`. */
 export const perShard = (node: MetricSources, read: (machine: KvStateMachine, replica: Replica) => number) => () =>
   activeReplicas(node)
-    .filter(({ group, damage }) => group !== CONTROLLER_GROUP && damage === null)
+    .filter(({ group, failure }) => group !== CONTROLLER_GROUP && failure === null)
     .map((replica): Series => [{ group: groupLabel(replica.group) }, read(kvMachineOf(replica), replica)]);

@@ -52,7 +52,7 @@ export class HealthObserver {
   observeLeader(group: GroupId): void {
     const { self, host, maps } = this.#options;
     const replica = host.get(group);
-    if (replica?.damage !== null || !maps.isActive(group)) return;
+    if (replica?.failure !== null || !maps.isActive(group)) return;
     const node = replica.leaderNode;
     // A replica that is joining or has been removed need not know the leader.
     if (node === null && !maps.membersOf(group).includes(self)) return;

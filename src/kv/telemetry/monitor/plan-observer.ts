@@ -51,7 +51,7 @@ export class PlanObserver {
     // One apply round can both finish a plan and start the next.
     if (before !== null) this.#logChange(stateOf(before), machine.plan(before.id) ?? before);
     if (plan.id === before?.id) return;
-    if (!this.#isReplayed(plan.created_ms)) this.#log(plan, 'started', scopeOf(plan));
+    if (!this.#isReplayed(plan.createdMs)) this.#log(plan, 'started', scopeOf(plan));
     this.#logChange('running', plan);
   }
 
@@ -63,7 +63,7 @@ export class PlanObserver {
 
   #logChange(before: string, plan: PlanState): void {
     const state = stateOf(plan);
-    if (state === before || (plan.ended_ms !== null && this.#isReplayed(plan.ended_ms))) return;
+    if (state === before || (plan.endedMs !== null && this.#isReplayed(plan.endedMs))) return;
     const { slots, movedSlots, movedKeys } = progressOf(plan);
     this.#log(
       plan,

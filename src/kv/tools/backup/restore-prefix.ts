@@ -33,7 +33,7 @@ export async function restorePrefix(
       if (kind !== 'key' || !key.subarray(0, prefix.length).equals(prefix)) continue;
       // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
       if (isCheckpointKey(key)) continue;
-      const { value, contentType, expires_ms: expiresMs } = decodeRecord(row);
+      const { value, contentType, expiresMs } = decodeRecord(row);
       const expiresInMs = expiresMs === 0 ? null : Math.ceil(expiresMs - nowMs());
       if (expiresInMs !== null && expiresInMs <= 0) {
         expired++;

@@ -48,7 +48,7 @@ export interface GroupState {
   /** A hole follows the group's latest record, so a newer one may be lost. */
   suspect: boolean;
   rewritten: Rewritten | null;
-  damaged: string | null;
+  corruption: string | null;
 }
 
 /** Location of the batch that holds a record. */
@@ -155,16 +155,16 @@ export class GroupTable {
       extents: [],
       suspect: false,
       rewritten: null,
-      damaged: null,
+      corruption: null,
     };
     this.groups.set(record.group, state);
     this.#digest = withGroup(this.#digest, record.group);
     return state;
   }
 
-  /** Adds a damaged group whose records are all lost. */
+  /** Adds a corrupt group whose records are all lost. */
   createLost(group: number, reason: string): void {
-    this.#create({ type: RecordType.State, group, seq: 0, at: 0, body: Buffer.alloc(0) }).damaged = reason;
+    this.#create({ type: RecordType.State, group, seq: 0, at: 0, body: Buffer.alloc(0) }).corruption = reason;
   }
 
   #drop(state: GroupState): void {
@@ -184,7 +184,7 @@ export class GroupTable {
     state.suspect = false;
     state.hardState = body.hardState;
     state.snapshot = body.snapshot;
-    state.damaged = body.damaged ?? state.damaged;
+    state.corruption = body.corruption ?? state.corruption;
     if (state.rewritten !== null) {
       state.rewritten.hardState = true;
       state.rewritten.base = true;
@@ -203,7 +203,7 @@ export class GroupTable {
     }
     if (state.rewritten !== null) state.rewritten.from = Math.min(state.rewritten.from, first);
     const extent = this.#extent(record, place, first, last);
-    if (state.damaged === null) state.extents.push(extent);
+    if (state.corruption === null) state.extents.push(extent);
     else this.#release(extent);
     state.last = last;
   }
@@ -211,7 +211,7 @@ export class GroupTable {
   #place(state: GroupState, record: RecordView, place: RecordPlace): void {
     const { first, last } = readEntriesRange(record.body);
     const extent = this.#extent(record, place, first, last);
-    if (state.damaged === null) placeExtent(state.extents, extent, this.#release);
+    if (state.corruption === null) placeExtent(state.extents, extent, this.#release);
     else this.#release(extent);
   }
 
@@ -278,16 +278,16 @@ export class GroupTable {
   }
 
   #inconsistent(state: GroupState, what: string): void {
-    state.damaged ??= `the log of group ${state.group} is inconsistent: ${what}`;
+    state.corruption ??= `the log of group ${state.group} is inconsistent: ${what}`;
   }
 
-  /** Decides which groups are damaged. A damaged group keeps its last known state but no entries. */
+  /** Decides which groups are corrupt. A corrupt group keeps its last known state but no entries. */
   finishRecovery(): void {
     for (const state of this.groups.values()) {
-      state.damaged ??= this.#lossReason(state) ?? missingEntries(state);
+      state.corruption ??= this.#lossReason(state) ?? missingEntries(state);
       state.rewritten = null;
       state.suspect = false;
-      if (state.damaged === null) continue;
+      if (state.corruption === null) continue;
       for (const extent of state.extents) this.#release(extent);
       state.extents = [];
     }

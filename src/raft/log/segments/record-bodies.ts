@@ -88,7 +88,7 @@ export const readPosition = (body: Buffer, at = 0): Position => ({
 interface SnapshotText {
   readonly engine: string;
   readonly conf: ConfState;
-  readonly damaged?: string | null;
+  readonly corruption?: string | null;
 }
 
 export function encodeSnapshotBody(snapshot: SnapshotRecord): Buffer {
@@ -110,14 +110,14 @@ export interface GroupStateBody {
   readonly snapshot: SnapshotRecord;
   readonly compacted: Position;
   readonly last: number;
-  readonly damaged: string | null;
+  readonly corruption: string | null;
 }
 
 const STATE_FIXED_BYTES = 64;
 
 export function encodeStateBody(state: GroupStateBody): Buffer {
   const { engine, conf } = state.snapshot;
-  const text = Buffer.from(JSON.stringify({ engine, conf, damaged: state.damaged } satisfies SnapshotText));
+  const text = Buffer.from(JSON.stringify({ engine, conf, corruption: state.corruption } satisfies SnapshotText));
   const body = Buffer.allocUnsafe(STATE_FIXED_BYTES + text.length);
   writeHardStateBody(body, 0, state.hardState);
   writePositionBody(body, 24, state.snapshot);
@@ -134,7 +134,7 @@ export function readStateBody(body: Buffer): GroupStateBody {
     snapshot: { ...readPosition(body, 24), conf: text.conf, engine: text.engine },
     compacted: readPosition(body, 40),
     last: body.readDoubleLE(56),
-    damaged: text.damaged ?? null,
+    corruption: text.corruption ?? null,
   };
 }
 

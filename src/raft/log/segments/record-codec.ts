@@ -23,7 +23,7 @@
  *              Removed   :=
  *              State     := term:f64 vote:f64 commit:f64 snapshotIndex:f64 snapshotTerm:f64 compactedIndex:f64
  *                           compactedTerm:f64 last:f64 json
- *                           {engine, conf, damaged}; a checkpoint that repeats the group's latest seq
+ *                           {engine, conf, corruption}; a checkpoint that repeats the group's latest seq
  *
  * A segment's "preamble" is its headers plus two copies of every group's State, in batches with synced = 0. A sync
  * marker follows once the preamble is durable.

@@ -41,7 +41,7 @@ export interface Recovery {
 
 export const FIRST_SEGMENT = 1;
 
-/** Allows for damage descriptions in the preamble that the replay has not seen. */
+/** Allows for descriptions of corruption in the preamble that the replay has not seen. */
 const PREAMBLE_SLACK_BYTES = 4096;
 
 interface Candidate extends OpenSegment {
@@ -72,9 +72,9 @@ function recoverFrom(files: LogFiles, candidates: Candidate[]): Recovery {
     throw new LogCorruptError(`${files.directory}: no segment of the log has a readable header`);
   }
   findLostGroups(files, table, replay.last);
-  const known = damagedCount(table);
+  const known = corruptCount(table);
   table.finishRecovery();
-  const foundCorruption = replay.lastHasHole || damagedCount(table) > known;
+  const foundCorruption = replay.lastHasHole || corruptCount(table) > known;
   return { fresh, table, segments: candidates, salt: candidates.length === 0 ? null : salt, foundCorruption };
 }
 
@@ -218,7 +218,7 @@ function isZero(bytes: Buffer, from: number): boolean {
 }
 
 /**
- * Compares the table with the last batch's group digest. One missing group is added as damaged. One extra group lost
+ * Compares the table with the last batch's group digest. One missing group is added as corrupt. One extra group lost
  * its Removed record and is already suspect. Any other difference throws.
  */
 function findLostGroups(files: LogFiles, table: GroupTable, last: ScannedBatch | null): void {
@@ -234,8 +234,8 @@ function findLostGroups(files: LogFiles, table: GroupTable, last: ScannedBatch |
   table.createLost(group, `all records of group ${group} are lost`);
 }
 
-function damagedCount(table: GroupTable): number {
+function corruptCount(table: GroupTable): number {
   let count = 0;
-  for (const state of table.groups.values()) if (state.damaged !== null) count++;
+  for (const state of table.groups.values()) if (state.corruption !== null) count++;
   return count;
 }

@@ -10,7 +10,7 @@ export interface StoredGroup {
   readonly snapshot: SnapshotRecord;
   readonly compacted: Position;
   readonly last: number;
-  readonly damaged: string | null;
+  readonly corruption: string | null;
   readonly runs: readonly StoredRun[];
 }
 
@@ -31,8 +31,8 @@ export function takeStoredGroups(table: GroupTable): StoredGroup[] {
       runs.push({ first: extent.first, last: extent.last, body: extent.body });
       extent.body = null;
     }
-    const { group, hardState, snapshot, compacted, last, damaged } = state;
-    groups.push({ group, hardState, snapshot, compacted, last, damaged, runs });
+    const { group, hardState, snapshot, compacted, last, corruption } = state;
+    groups.push({ group, hardState, snapshot, compacted, last, corruption, runs });
   }
   return groups;
 }
@@ -43,7 +43,7 @@ export function toRecovered(stored: StoredGroup): RecoveredGroup {
     const { buffer, byteOffset, byteLength } = run.body;
     readEntries(Buffer.from(buffer, byteOffset, byteLength), run.first, run.last, entries);
   }
-  const { group, hardState, snapshot, damaged } = stored;
+  const { group, hardState, snapshot, corruption } = stored;
   const compacted = { index: index(stored.compacted.index), term: stored.compacted.term };
-  return { group, hardState, snapshot, compacted, entries, damaged };
+  return { group, hardState, snapshot, compacted, entries, corruption };
 }

@@ -1,8 +1,8 @@
 /** Distinguishes corruption, which stops one replica, from other I/O errors, which stop the node. */
 /** A replica's files are corrupt. The replica must never serve or vote again. */
 export class ReplicaCorruptError extends Error {
-  override readonly name = 'ReplicaDamaged';
-  readonly code = 'REPLICA_DAMAGED';
+  override readonly name = 'ReplicaCorruptError';
+  readonly code = 'REPLICA_CORRUPT';
 }
 
 /** An entry or a state is intact, but this build cannot interpret it. The replica stops until a newer build runs. */
@@ -22,7 +22,7 @@ export class EngineReadError extends Error {
 /** Checks the error's code, because engines and state machines define their own error classes. */
 export function isCorruption(error: unknown): error is Error {
   const code = (error as { code?: unknown } | null)?.code;
-  return code === 'REPLICA_DAMAGED' || code === 'ENGINE_DAMAGED' || code === 'DAMAGED_STATE';
+  return code === 'REPLICA_CORRUPT' || code === 'ENGINE_CORRUPT' || code === 'STATE_CORRUPT';
 }
 
 /** True for the errors that a reader of rows must pass to `Replica.reportReadError`. */

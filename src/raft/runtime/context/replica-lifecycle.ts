@@ -18,19 +18,19 @@ interface LifecycleHooks {
 
 export class ReplicaLifecycle {
   readonly #options: LifecycleHooks;
-  #damage: string | null = null;
+  #failure: string | null = null;
   #unsupported = false;
   #corrupt = false;
   #stopped = false;
-  #failed = false;
+  #isFatal = false;
 
   constructor(options: LifecycleHooks) {
     this.#options = options;
   }
 
-  /** Neither stopped nor damaged. */
+  /** Neither stopped nor failed. */
   get active(): boolean {
-    return !this.#stopped && this.#damage === null;
+    return !this.#stopped && this.#failure === null;
   }
 
   get stopped(): boolean {
@@ -38,8 +38,8 @@ export class ReplicaLifecycle {
   }
 
   /** Why the replica failed, or null. */
-  get damage(): string | null {
-    return this.#damage;
+  get failure(): string | null {
+    return this.#failure;
   }
 
   /** True if the replica failed only because it needs a newer build. Its files are intact. */
@@ -47,15 +47,15 @@ export class ReplicaLifecycle {
     return this.#unsupported;
   }
 
-  /** True if the damage is in the replica's files, so that rebuilding it helps. A bug or a lack of memory is not. */
+  /** True if the failure lies in the replica's files, so that rebuilding it helps. A bug or a lack of memory is not. */
   get corrupt(): boolean {
     return this.#corrupt;
   }
 
   /** Stops this replica after corruption, an invariant failure or an unsupported entry. */
-  markDamaged(error: Error): void {
+  markFailed(error: Error): void {
     if (!this.active) return;
-    this.#damage = error.message;
+    this.#failure = error.message;
     this.#corrupt = isCorruption(error);
     this.#options.freeze();
     this.#unsupported = error instanceof UnsupportedFormatError;
@@ -65,24 +65,24 @@ export class ReplicaLifecycle {
     this.#options.changed();
   }
 
-  /** Handles an exception from a turn or a read. An I/O error must not mark intact files as damaged. */
+  /** Handles an exception from a turn or a read. An I/O error must not mark intact files as corrupt. */
   fail(error: Error): void {
     if (error instanceof EngineReadError) this.fatal(error);
-    else this.markDamaged(error);
+    else this.markFailed(error);
   }
 
   /** Handles an engine error: corruption stops the replica, anything else the node. */
   engineFailed(error: Error): void {
     if (!this.active) return;
-    if (isCorruption(error)) this.markDamaged(error);
+    if (isCorruption(error)) this.markFailed(error);
     else this.fatal(error);
   }
 
   /** Deactivates the replica and stops the node. */
   fatal(error: Error): void {
-    if (this.#failed || this.#stopped) return;
-    this.#failed = true;
-    this.#damage ??= error.message;
+    if (this.#isFatal || this.#stopped) return;
+    this.#isFatal = true;
+    this.#failure ??= error.message;
     this.#options.freeze();
     this.#options.abandon();
     this.#options.fatal(error);

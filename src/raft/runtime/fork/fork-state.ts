@@ -50,6 +50,6 @@ export function forkedLog(fork: Fork, engine: string, blank: HardState): Recover
     snapshot: { ...start, engine },
     compacted: start,
     entries: [],
-    damaged: null,
+    corruption: null,
   };
 }

@@ -34,8 +34,8 @@ const receiptSchema = z.object({
   freezeIndex: field.count,
   installIndex: field.count,
   revision: field.count,
-  freeze_clock_ms: z.number(),
-  pause_ms: pause,
+  freezeClockMs: z.number(),
+  pauseMs: pause,
 });
 
 /** The entry's index becomes the batch's move id. */
@@ -61,7 +61,7 @@ export const startBatch = defineCommand(
     if (owner === undefined || !includesSlots(owner.slots, command.slots)) {
       throw new Error(`invariant: move ${move.id} of ${plan.id} takes slots that ${shardName(move.from)} does not own`);
     }
-    state.putMove(plan.id, { ...move, started_ms: move.started_ms ?? stampMs });
+    state.putMove(plan.id, { ...move, startedMs: move.startedMs ?? stampMs });
     state.putBatch({
       move: index,
       plan: plan.id,
@@ -72,7 +72,7 @@ export const startBatch = defineCommand(
       ...(move.split && { split: move.split }),
       phase: 'running',
       reason: null,
-      started_ms: stampMs,
+      startedMs: stampMs,
       receipt: 0,
       epoch: 0,
     });
@@ -121,7 +121,7 @@ export const publish = defineCommand(
     if (batch.phase === 'published') return { kind: 'published', epoch: batch.epoch };
     const { plan, move } = planOf(state, batch);
     const { receipt } = command;
-    const pauseMs = receipt.pause_ms ?? Math.max(0, stampMs - receipt.freeze_clock_ms);
+    const pauseMs = receipt.pauseMs ?? Math.max(0, stampMs - receipt.freezeClockMs);
     const epoch = state.changeMap({ kind: 'owner', slots: batch.slots, from: batch.from, to: batch.to });
     state.putMove(plan.id, {
       ...move,
@@ -129,10 +129,10 @@ export const publish = defineCommand(
       keys: move.keys + receipt.keys,
       bytes: move.bytes + receipt.bytes,
       digest: addDigests(move.digest, receipt.sourceDigest),
-      pause_ms: Math.max(move.pause_ms ?? 0, pauseMs),
+      pauseMs: Math.max(move.pauseMs ?? 0, pauseMs),
       failures: 0,
       lastFailure: null,
-      published_ms: stampMs,
+      publishedMs: stampMs,
       forward: plan.ending === null ? move.forward : unionSlots(move.forward, batch.slots),
     });
     const number = plan.receipts + 1;
@@ -140,11 +140,11 @@ export const publish = defineCommand(
     const published: Batch = { ...batch, phase: 'published', reason: null, receipt: number, epoch };
     state.putBatch(state.level === 0 || batch.split ? published : { ...published, installIndex: receipt.installIndex });
     if (state.level > 0) state.recordFreeze(batch.from, receipt.freezeIndex);
-    const { planMove, slots, started_ms: startedMs } = batch;
-    const times = { started_ms: startedMs, published_ms: stampMs };
+    const { planMove, slots, startedMs } = batch;
+    const times = { startedMs, publishedMs: stampMs };
     state.putReceipt(plan.id, number, {
       ...receipt,
-      pause_ms: pauseMs,
+      pauseMs,
       move: batch.move,
       planMove,
       slots,
@@ -169,7 +169,7 @@ export const cancelBatch = defineCommand(
 );
 
 /** Both shards have rolled back. The slots become available for another attempt. */
-export const batchAborted = defineCommand('batch_aborted', { move: field.count, pause_ms: pause }, (state, command) => {
+export const batchAborted = defineCommand('batch_aborted', { move: field.count, pauseMs: pause }, (state, command) => {
   const batch = state.batches.get(command.move);
   if (batch === undefined) return ENDED;
   if (batch.phase !== 'cancelling') return { kind: 'nothing', detail: 'that batch is not being cancelled' };
@@ -180,23 +180,23 @@ export const batchAborted = defineCommand('batch_aborted', { move: field.count, 
     // Neither a leader change nor a wait is evidence that the move cannot succeed.
     failures: batch.reason === DRIVER_ENDED || batch.reason === SPLIT_DEFERRED ? move.failures : move.failures + 1,
     lastFailure: batch.reason,
-    pause_ms: longer(move.pause_ms, command.pause_ms),
+    pauseMs: longer(move.pauseMs, command.pauseMs),
     undone: plan.ending === null ? move.undone : unionSlots(move.undone, batch.slots),
   });
   return { kind: 'ok' };
 });
 
-/** The source has purged the slots. A null `pause_ms` keeps the value recorded at publication. */
-export const batchDone = defineCommand('batch_done', { move: field.count, pause_ms: pause }, (state, command) => {
+/** The source has purged the slots. A null `pauseMs` keeps the value recorded at publication. */
+export const batchDone = defineCommand('batch_done', { move: field.count, pauseMs: pause }, (state, command) => {
   const batch = state.batches.get(command.move);
   if (batch === undefined) return ENDED;
   if (batch.phase !== 'published') return { kind: 'nothing', detail: 'that batch is not published' };
   const { plan, move } = planOf(state, batch);
   state.dropBatch(batch.move);
-  if (command.pause_ms !== null) {
-    state.putMove(plan.id, { ...move, pause_ms: longer(move.pause_ms, command.pause_ms) });
+  if (command.pauseMs !== null) {
+    state.putMove(plan.id, { ...move, pauseMs: longer(move.pauseMs, command.pauseMs) });
     const receipt = state.receipt(plan.id, batch.receipt);
-    state.putReceipt(plan.id, batch.receipt, { ...receipt, pause_ms: command.pause_ms });
+    state.putReceipt(plan.id, batch.receipt, { ...receipt, pauseMs: command.pauseMs });
   }
   return { kind: 'ok' };
 });

@@ -42,7 +42,7 @@ export const init = defineCommand(
     if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
     const { clusterId, nodes, shards, replicas, level } = command;
     const duplicate = checkDuplicates(nodes);
-    if (duplicate !== null) return { kind: 'refused', reason: duplicate };
+    if (duplicate !== null) return { kind: 'rejected', reason: duplicate };
     if (shards < 1 || shards > SHARDS_MAX) {
       return { kind: 'plan_impossible', missing: `a cluster has 1 to ${SHARDS_MAX} shards, requested ${shards}` };
     }
@@ -79,7 +79,7 @@ function checkDuplicates(nodes: readonly NodeEntry[]): string | null {
 
 function controllerOf(nodes: readonly NodeEntry[]): GroupMembers {
   const members = controllerMembers(nodes.map((node) => node.id));
-  return { members, joining: [], replicas: members.length, asFounded: true, pinned: false, avoids: [] };
+  return { members, joining: [], replicas: members.length, hasInitialMembers: true, pinned: false, avoids: [] };
 }
 
 /** Gives each shard one contiguous range. */
@@ -99,22 +99,25 @@ export const registerNode = defineCommand(
     const map = state.requireMap();
     const { node } = command;
     if (map.gone.includes(node.id)) {
-      return { kind: 'refused', reason: `${node.id} was permanently removed from this cluster; join under a new name` };
+      return {
+        kind: 'rejected',
+        reason: `${node.id} was permanently removed from this cluster; join under a new name`,
+      };
     }
     const known = map.nodes.find((other) => other.id === node.id);
     if (known !== undefined && known.incarnation !== node.incarnation) {
       const reason =
         `${node.id} is registered with incarnation ${known.incarnation}, not ${node.incarnation}: its disk ` +
         'was lost or its name is used twice; join under a new name';
-      return { kind: 'refused', reason };
+      return { kind: 'rejected', reason };
     }
     if (known === undefined && command.level < targetLevel(map)) {
-      return { kind: 'refused', reason: `${node.id} does not support feature level ${targetLevel(map)}; upgrade it` };
+      return { kind: 'rejected', reason: `${node.id} does not support feature level ${targetLevel(map)}; upgrade it` };
     }
     const clone = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);
     if (clone !== undefined) {
       return {
-        kind: 'refused',
+        kind: 'rejected',
         reason: `${node.id} has the incarnation of ${clone.id}: its data directory is a copy of that node's`,
       };
     }
@@ -127,20 +130,20 @@ export const registerNode = defineCommand(
 export const changeSettings = defineCommand(
   'change_settings',
   {
-    rebuildAfter_ms: z.int().min(REBUILD_AFTER_MIN_MS).nullable().optional(),
+    rebuildAfterMs: z.int().min(REBUILD_AFTER_MIN_MS).nullable().optional(),
     autoReplace: z.boolean().optional(),
     autoSplitBytes: z.int().min(1).nullable().optional(),
   },
-  (state, { rebuildAfter_ms: rebuildAfterMs, autoReplace, autoSplitBytes }) => {
-    if (rebuildAfterMs !== undefined && state.settings.rebuildAfter_ms !== rebuildAfterMs)
-      state.putSettings({ ...state.settings, rebuildAfter_ms: rebuildAfterMs });
+  (state, { rebuildAfterMs, autoReplace, autoSplitBytes }) => {
+    if (rebuildAfterMs !== undefined && state.settings.rebuildAfterMs !== rebuildAfterMs)
+      state.putSettings({ ...state.settings, rebuildAfterMs });
     if (autoReplace !== undefined) state.putSettings({ ...state.settings, autoReplace });
     if (autoSplitBytes !== undefined) state.putSettings({ ...state.settings, autoSplitBytes });
     return { kind: 'ok' };
   },
   {
     level: (command) =>
-      command.autoReplace === undefined && command.autoSplitBytes === undefined && command.rebuildAfter_ms !== undefined
+      command.autoReplace === undefined && command.autoSplitBytes === undefined && command.rebuildAfterMs !== undefined
         ? 0
         : 1,
   },

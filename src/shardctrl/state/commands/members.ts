@@ -58,7 +58,7 @@ export const changeMembers = defineCommand(
     if (current === undefined) return { kind: 'unknown_group', group };
     // Fences late and duplicate proposals from a driver.
     if (command.seen !== null && !membersEqual(current, command.seen)) return OUTDATED;
-    if (command.rebuild && state.settings.rebuildAfter_ms === null) return NOT_ALLOWED;
+    if (command.rebuild && state.settings.rebuildAfterMs === null) return NOT_ALLOWED;
     const running = state.changes.get(group);
     if (running !== undefined) {
       return {
@@ -84,7 +84,7 @@ export const changeMembers = defineCommand(
       replicas,
       ...(command.rebuild ? { rebuild: true as const } : {}),
       cause,
-      started_ms: stampMs,
+      startedMs: stampMs,
       givenUp: null,
     });
     trackResize(state, group, false);

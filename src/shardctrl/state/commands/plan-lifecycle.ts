@@ -45,13 +45,13 @@ export const planControl = defineCommand(
 
 /** Shifts the move's timestamps past the pause, so that it does not distort the estimate of remaining time. */
 function excludePause(state: ControllerState, plan: PlanId, move: PlanMove, stampMs: number): void {
-  const { started_ms: startedMs, published_ms: publishedMs } = move;
+  const { startedMs, publishedMs } = move;
   if (startedMs === null || isMoved(move)) return;
   const workedMs = (publishedMs ?? startedMs) - startedMs;
   state.putMove(plan, {
     ...move,
-    started_ms: stampMs - workedMs,
-    published_ms: publishedMs === null ? null : stampMs,
+    startedMs: stampMs - workedMs,
+    publishedMs: publishedMs === null ? null : stampMs,
   });
 }
 
@@ -89,7 +89,7 @@ function retire(state: ControllerState, shard: ShardEntry, stampMs: number): voi
     shard: shard.id,
     members,
     epoch,
-    retired_ms: stampMs,
+    retiredMs: stampMs,
     historyEnd: state.takeLastFreeze(shard.id),
   });
 }
@@ -120,7 +120,7 @@ export const planFinished = defineCommand(
       status: complete ? 'done' : (plan.ending?.outcome ?? 'failed'),
       reason: complete && endReason !== null ? `${endReason}, when all of it had been installed` : endReason,
       ending: null,
-      ended_ms: stampMs,
+      endedMs: stampMs,
       warnings: [...plan.warnings, ...command.warnings],
     });
     return { kind: 'ok' };

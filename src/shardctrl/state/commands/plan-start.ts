@@ -16,13 +16,13 @@ import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
 
-/** What a null `max_pause_ms` means in the log. Changing it would alter how old entries are applied. */
+/** What a null `maxPauseMs` means in the log. Changing it would alter how old entries are applied. */
 const LEGACY_MAX_PAUSE_MS = 5_000;
 
 const nodeIds = z.array(field.name).max(1_024).readonly().default([]);
 
 const planFields = {
-  max_pause_ms: z.number().min(1).nullable().default(null),
+  maxPauseMs: z.number().min(1).nullable().default(null),
   /** Proposed only from feature level 1. */
   adaptivePause: z.literal(true).optional(),
   /** Bytes per second; null means unlimited. */
@@ -178,7 +178,7 @@ function newPlan(
   kind: PlanState['kind'],
   draft: PlanDraft,
   noop: boolean,
-  { max_pause_ms: maxPauseMs, adaptivePause, maxRate }: PlanLimits,
+  { maxPauseMs, adaptivePause, maxRate }: PlanLimits,
   stampMs: number,
 ): Omit<PlanState, 'id'> {
   return {
@@ -186,9 +186,9 @@ function newPlan(
     status: noop ? 'done' : 'running',
     ending: null,
     reason: null,
-    created_ms: stampMs,
-    ended_ms: noop ? stampMs : null,
-    max_pause_ms: maxPauseMs ?? LEGACY_MAX_PAUSE_MS,
+    createdMs: stampMs,
+    endedMs: noop ? stampMs : null,
+    maxPauseMs: maxPauseMs ?? LEGACY_MAX_PAUSE_MS,
     ...(adaptivePause && { adaptivePause }),
     ...(maxRate === null ? {} : { maxRate }),
     moves: draft.moves.map(({ from, to, slots, split }, i) => ({
@@ -201,11 +201,11 @@ function newPlan(
       keys: 0,
       bytes: 0,
       digest: ZERO_DIGEST,
-      pause_ms: null,
+      pauseMs: null,
       failures: 0,
       lastFailure: null,
-      started_ms: null,
-      published_ms: null,
+      startedMs: null,
+      publishedMs: null,
       forward: [],
       undone: [],
     })),
@@ -215,7 +215,7 @@ function newPlan(
     shares: draft.shares,
     warnings: draft.warnings,
     receipts: 0,
-    forgotten: false,
+    pruned: false,
     by: draft.by,
     excludedShards: draft.excludedShards,
     excludedNodes: draft.excludedNodes,

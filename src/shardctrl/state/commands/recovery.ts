@@ -33,7 +33,7 @@ export const recover = defineCommand(
     state.changeMap({ kind: 'recovered', map: { ...map, epoch, recovery } });
     for (const { id } of map.shards) state.dropTombstone(id);
     for (const shard of retired) {
-      if (!state.tombstones.has(shard)) state.putTombstone({ shard, members: [], epoch, retired_ms: stampMs });
+      if (!state.tombstones.has(shard)) state.putTombstone({ shard, members: [], epoch, retiredMs: stampMs });
     }
     return { kind: 'ok' };
   },
@@ -47,5 +47,5 @@ function abandonWork(state: ControllerState, stampMs: number): void {
   const plan = state.runningPlan();
   if (plan === null) return;
   const reason = 'ended by the recovery from a lost majority';
-  state.putPlan({ ...plan, status: 'failed', reason, ending: null, ended_ms: stampMs });
+  state.putPlan({ ...plan, status: 'failed', reason, ending: null, endedMs: stampMs });
 }

@@ -17,8 +17,8 @@ const { shape } = restoreSchema;
 /** `after` is the id of the previous restore, or 0. It keeps a late duplicate from beginning another restore. */
 export const beginRestore = defineCommand(
   'begin_restore',
-  { after: field.count, backup: shape.backup, keys: field.count, revision: field.count, clock_ms: field.count },
-  (state, { after, backup, keys, revision: saved, clock_ms }, { index, stampMs }) => {
+  { after: field.count, backup: shape.backup, keys: field.count, revision: field.count, clockMs: field.count },
+  (state, { after, backup, keys, revision: saved, clockMs }, { index, stampMs }) => {
     const map = state.requireMap();
     if (map.restore !== undefined && (isRestoring(map) || map.restore.id !== after)) {
       if (map.restore.backup === backup) return { kind: 'restore', restore: map.restore };
@@ -29,7 +29,7 @@ export const beginRestore = defineCommand(
     // Exceeds the revisions issued after the backup, including those of earlier restores of it.
     const revision = Math.max(saved + 1, Math.floor(stampMs) * REVISIONS_PER_MS);
     const initial = { phase: 'closing', loaded: false, reason: null } as const;
-    const restore = { id: index, backup, keys, clock_ms, revision, ...initial };
+    const restore = { id: index, backup, keys, clockMs, revision, ...initial };
     state.changeMap({ kind: 'restore', restore });
     return { kind: 'restore', restore };
   },

@@ -10,7 +10,7 @@ export type ControllerResult =
   | { readonly kind: 'not_initialised' }
   | { readonly kind: 'registered'; readonly epoch: number; readonly changed: boolean }
   /** The node's identity conflicts with a registered or removed node. */
-  | { readonly kind: 'refused'; readonly reason: string }
+  | { readonly kind: 'rejected'; readonly reason: string }
   /** `done` is true if there was nothing to change. */
   | { readonly kind: 'plan_started'; readonly plan: PlanId; readonly done: boolean }
   /** The request conflicts with the state of `plan`, usually because that plan is still running. */

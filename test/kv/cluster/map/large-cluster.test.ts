@@ -16,7 +16,7 @@ const failed = (error: unknown): never => expect.fail(String(error));
 
 /** Returns a function that sends a request to a controller replica with this state. */
 function leaderWith(machine: object): (from: string, request: Buffer) => Promise<Buffer> {
-  const replica = { damage: null, machine, read: ({ ready }: { ready: () => void }) => ready() };
+  const replica = { failure: null, machine, read: ({ ready }: { ready: () => void }) => ready() };
   let handler: Handler;
   const rpc = stubRpc({
     handle: (_method, registered) => {
@@ -28,7 +28,7 @@ function leaderWith(machine: object): (from: string, request: Buffer) => Promise
 }
 
 it('omits the history from a plan requested by id', async () => {
-  const history = Array.from({ length: 10_000 }, (_, i) => ({ id: `p${i + 1}`, state: 'done', created_ms: i }));
+  const history = Array.from({ length: 10_000 }, (_, i) => ({ id: `p${i + 1}`, state: 'done', createdMs: i }));
   const plan = { id: 'p10000' };
   const send = leaderWith({ plan: () => plan, latestPlan: () => plan, batches: () => [], history: () => history });
   const one = await send('n2', pack({ op: 'plan', id: plan.id }));

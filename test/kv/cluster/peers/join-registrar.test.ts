@@ -5,7 +5,7 @@ import { JoinRegistrar } from '../../../../src/kv/cluster/peers/join-registrar.j
 it('logs a rejected node as peer, without overwriting the node field', async () => {
   const lines: string[] = [];
   const log = pino({ base: { node: 'n1' } }, { write: (line: string) => lines.push(line) });
-  const rejection = { kind: 'result', report: null, result: { kind: 'refused', reason: 'n4 has left' } } as const;
+  const rejection = { kind: 'result', report: null, result: { kind: 'rejected', reason: 'n4 has left' } } as const;
   const registrar = new JoinRegistrar({
     controller: { propose: () => Promise.resolve(rejection) },
     event: (level, text, fields) => log[level](fields, text),

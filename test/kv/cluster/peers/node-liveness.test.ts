@@ -42,7 +42,7 @@ function pair(delayMs: number) {
     }).start({
       localStatus: () => ({
         node,
-        wall_ms: clock.wallMs(),
+        wallMs: clock.wallMs(),
         clusterId: null,
         epoch: 0,
         controllerLeader: null,
@@ -50,8 +50,8 @@ function pair(delayMs: number) {
         joins: false,
         supportedLevel: 1,
         pledgedLevel: 1,
-        founders: null,
-        began_ms: 0,
+        initialVoters: null,
+        startedMs: 0,
         nearlyFull: false,
       }),
       onUnknownNode: () => {},
@@ -76,7 +76,7 @@ function isolatedNode() {
   });
   const heartbeat = (id: string): Heartbeat => ({
     node: { id, http: '', peer: '', labels: {}, incarnation: id },
-    wall_ms: clock.wallMs(),
+    wallMs: clock.wallMs(),
     clusterId: null,
     epoch: 0,
     controllerLeader: null,
@@ -84,8 +84,8 @@ function isolatedNode() {
     joins: false,
     supportedLevel: 1,
     pledgedLevel: 1,
-    founders: null,
-    began_ms: 0,
+    initialVoters: null,
+    startedMs: 0,
     nearlyFull: false,
     reaches: [],
   });

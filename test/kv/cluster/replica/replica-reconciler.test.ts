@@ -87,7 +87,7 @@ describe('ReplicaReconciler', () => {
 
   it('starts the replica of a shard that is split off blank, and keeps it when the split is published', async () => {
     const { publish, log } = setup();
-    const child = { ...mapOf(1, [2]).shards[0]!, asFounded: false };
+    const child = { ...mapOf(1, [2]).shards[0]!, hasInitialMembers: false };
     await publish({ ...mapOf(1, []), shards: [{ ...child, slots: [], splitFrom: 1 }] });
     await publish({ ...mapOf(2, []), shards: [child] });
     expect(log).toEqual(['join 2 as 1']);
@@ -199,7 +199,7 @@ describe('ReplicaReconciler after a membership change', () => {
 
   it('joins if an initial member missed the bootstrap and the change', async () => {
     const { publish, log } = setup();
-    await publish(changed(5, { members: [n1(1), n2(33)], asFounded: false }));
+    await publish(changed(5, { members: [n1(1), n2(33)], hasInitialMembers: false }));
     expect(log).toEqual(['join 1 as 1']);
   });
 
@@ -212,16 +212,16 @@ describe('ReplicaReconciler after a membership change', () => {
   it('removes the replica of a former member and rejoins with a new id', async () => {
     const { publish, log } = setup();
     await publish(mapOf(1, [1]));
-    await publish(changed(2, { members: [n2(2)], asFounded: false }));
+    await publish(changed(2, { members: [n2(2)], hasInitialMembers: false }));
     expect(log.at(-1)).toBe('remove 1');
-    await publish(changed(3, { members: [n2(2)], joining: [n1(49)], asFounded: false }));
+    await publish(changed(3, { members: [n2(2)], joining: [n1(49)], hasInitialMembers: false }));
     expect(log.at(-1)).toBe('join 1 as 49');
   });
 
   it('removes an outdated replica before joining', async () => {
     const { publish, log } = setup();
     await publish(mapOf(1, [1]));
-    await publish(changed(9, { members: [n2(2)], joining: [n1(49)], asFounded: false }));
+    await publish(changed(9, { members: [n2(2)], joining: [n1(49)], hasInitialMembers: false }));
     expect(log.slice(1)).toEqual(['remove 1', 'join 1 as 49']);
   });
 

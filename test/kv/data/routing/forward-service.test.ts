@@ -71,7 +71,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
   const reads: ReadWaiter[] = [];
   const load = new CountedRequests();
   const fake = {
-    damage: null,
+    failure: null,
     applied: 1,
     isLeader: true,
     isReadyLeader: true,
@@ -149,7 +149,7 @@ describe('serveForwarded', () => {
 
   it.each([
     ['no replica', 2, {}, { kind: 'rejected', reason: 'no_replica', leader: null }],
-    ['damaged', 1, { damage: 'checksum' }, { kind: 'rejected', reason: 'no_replica', leader: null }],
+    ['damaged', 1, { failure: 'checksum' }, { kind: 'rejected', reason: 'no_replica', leader: null }],
     [
       'not the leader',
       1,

@@ -20,7 +20,7 @@ const itemOf = (key: Buffer, value = 'v'): ListItem => ({
   contentType: 'text/plain',
   revision: 1,
   version: 1,
-  expires_ms: 0,
+  expiresMs: 0,
 });
 
 /** The page of a shard that serves these slots. */

@@ -36,7 +36,7 @@ class FakeReplica {
   isLeader = false;
   isReadyLeader = false;
   leaderNode: string | null = null;
-  damage: string | null = null;
+  failure: string | null = null;
   staleMs = 0;
   /** Time since the last contact with the leader. */
   leaderMs = 0;
@@ -594,7 +594,7 @@ describe('a forwarded write', () => {
 describe('a read', () => {
   const found = (value: string): LookupResult => ({
     kind: 'found',
-    record: { value: Buffer.from(value), contentType: 't', revision: 1, version: 1, expires_ms: 0 },
+    record: { value: Buffer.from(value), contentType: 't', revision: 1, version: 1, expiresMs: 0 },
   });
 
   it('looks up the key only after the read barrier', () => {

@@ -16,7 +16,7 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const replica = { machine: shard.machine, applied: 2_000 } as unknown as Replica;
-  const host = { get: () => replica, damaged: () => undefined };
+  const host = { get: () => replica, failed: () => undefined };
   let job: ScanJob | null = null;
   const task = {
     shard: 1,

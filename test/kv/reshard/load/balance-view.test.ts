@@ -25,7 +25,7 @@ const lineFor = (load: Readonly<Record<number, number>>, more: Partial<BalanceSt
     settings: BALANCE_DEFAULTS,
     assessment: assessed(load),
     silent: [],
-    overloaded_ms: 200_000,
+    overloadedMs: 200_000,
     ...more,
   });
 
@@ -33,17 +33,17 @@ const HOT = { 0: 40, 1: 20, 2: 10, 3: 1, 9000: 29 };
 
 describe('balanceLine', () => {
   it.each([
-    [{ 0: 50, 9000: 50 }, { overloaded_ms: null }, 'balanced', 'no shard is more than 30 % above its fair share'],
+    [{ 0: 50, 9000: 50 }, { overloadedMs: null }, 'balanced', 'no shard is more than 30 % above its fair share'],
     [HOT, {}, 'unbalanced', "s1 carries 71 % of the load (fair: 50 %): 'quorate balance' would move 2 slots"],
     [
       HOT,
-      { overloaded_ms: 31_400 },
+      { overloadedMs: 31_400 },
       'watching',
       "s1 carries 71 % of the load (fair: 50 %) for 31 s (unbalanced after 120 s): 'quorate balance' would move 2 slots",
     ],
     [
       HOT,
-      { overloaded_ms: null },
+      { overloadedMs: null },
       'watching',
       "s1 carries 71 % of the load (fair: 50 %) while slots are migrating: 'quorate balance' would move 2 slots",
     ],

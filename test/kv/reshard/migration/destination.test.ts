@@ -10,7 +10,7 @@ import { idleThrottle } from '../../../support/throttle.js';
 describe('importPage with a page and an install', () => {
   const encoded = [
     encodeCommand({ kind: 'page', move: 7, slots: [[0, 9]], records: [] }, 0),
-    encodeCommand({ kind: 'bar', move: 7, slots: [[0, 9]], round: 1 }, 0),
+    encodeCommand({ kind: 'fence', move: 7, slots: [[0, 9]], round: 1 }, 0),
   ].map((bytes) => new Uint8Array(bytes));
 
   /** `results` are the state machine's results, in proposal order. */
@@ -40,17 +40,17 @@ describe('importPage with a page and an install', () => {
     // Both are proposed synchronously, so that they share a commit.
     expect(proposed.map((data) => (decodeCommand(data) as { command: { kind: string } }).command.kind)).toEqual([
       'page',
-      'bar',
+      'fence',
     ]);
     for (const settle of later) settle();
     return [await response, changes];
   }
-  const sums = { keys: 1, bytes: 1, digest: '0'.repeat(32), idempotencyRecords: 0 };
-  const installed: SlotResponse = { kind: 'installed', index: 4, sums };
+  const totals = { keys: 1, bytes: 1, digest: '0'.repeat(32), idempotencyRecords: 0 };
+  const installed: SlotResponse = { kind: 'installed', index: 4, totals };
 
   it('returns the result of the install', async () => {
     expect(await responseTo({ kind: 'ok' }, installed)).toEqual([{ ok: true, value: installed }, 1]);
-    expect(await responseTo({ kind: 'ok' }, { kind: 'mismatch', sums })).toMatchObject([
+    expect(await responseTo({ kind: 'ok' }, { kind: 'mismatch', totals })).toMatchObject([
       { value: { kind: 'mismatch' } },
       0,
     ]);
@@ -65,7 +65,7 @@ describe('importPage with a page and an install', () => {
   });
 
   it('asks for a retry if either proposal fails', async () => {
-    expect(await responseTo('rejected', { kind: 'mismatch', sums })).toEqual([{ ok: false, leader: 'n2' }, 0]);
+    expect(await responseTo('rejected', { kind: 'mismatch', totals })).toEqual([{ ok: false, leader: 'n2' }, 0]);
     expect(await responseTo({ kind: 'ok' }, 'rejected')).toEqual([{ ok: false, leader: 'n2' }, 0]);
   });
 });

@@ -6,7 +6,7 @@ import { decodeCommand, type KvStateMachine } from '../../../../src/kv/storage/s
 import { ShardUnavailable, type SlotCommand, type SlotResponse, SlotState } from '../../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
-const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
+const totals = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
 
 /** Move 7 has frozen slot 1 for s2, and move 8 has frozen slot 2 for s3. */
 function setup(s2: SlotResponse | null, commitMs = 0) {
@@ -59,7 +59,7 @@ function setup(s2: SlotResponse | null, commitMs = 0) {
 }
 
 it.each([
-  ['has installed', { kind: 'installed', index: 4, sums } as SlotResponse],
+  ['has installed', { kind: 'installed', index: 4, totals } as SlotResponse],
   ['does not answer', null],
 ])('thaws one move while the destination of another %s', async (_, s2) => {
   const { scheduler, states, maintain } = setup(s2);

@@ -14,7 +14,7 @@ async function copy({
   page = SMALL_RECORDS as Uint8Array[],
   commitMs = 5,
   mayCompress = true,
-  answer = (_number: number): SlotResponse => ({ kind: 'ok' }),
+  response = (_number: number): SlotResponse => ({ kind: 'ok' }),
 }) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
@@ -24,7 +24,7 @@ async function copy({
     const number = sent.push({ commands, inflight: ++inflight });
     await delay(clock, commitMs + number / 10);
     inflight--;
-    return answer(number);
+    return response(number);
   };
   const stream = new PageStream({ clock, move: 7, slots: [[0, 9]], mayCompress, send });
   const run = async () => {
@@ -53,16 +53,16 @@ describe('PageStream', () => {
   });
 
   it('does not install after a rejected page', async () => {
-    const { result, sent } = await copy({ answer: (number) => ({ kind: number === 11 ? 'stale' : 'ok' }) });
+    const { result, sent } = await copy({ response: (number) => ({ kind: number === 11 ? 'stale' : 'ok' }) });
     expect([result, sent.length]).toEqual([{ kind: 'stale' }, 11]);
   });
 
   it('waits for pages in flight before rejecting', async () => {
     const error = new ShardUnavailable('unreachable');
-    const answer = () => {
+    const response = () => {
       throw error;
     };
-    expect((await copy({ answer })).result).toEqual({ error, inflight: 0 });
+    expect((await copy({ response })).result).toEqual({ error, inflight: 0 });
   });
 
   it('compresses once the path has proved slow', async () => {

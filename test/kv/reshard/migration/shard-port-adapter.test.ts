@@ -11,7 +11,7 @@ it('gives a leader that is found late only the remaining copy timeout', async ()
   const clock = new SimClock(scheduler);
   const electedMs = clock.monotonicMs() + 3_000;
   const givenMs: number[] = [];
-  const copy = async ({ timeout_ms: timeoutMs }: CopyRequest) => {
+  const copy = async ({ timeoutMs }: CopyRequest) => {
     if (clock.monotonicMs() < electedMs) return { ok: false, leader: null };
     givenMs.push(timeoutMs);
     return { ok: true, value: { kind: 'copied' } };
@@ -26,7 +26,7 @@ it('gives a leader that is found late only the remaining copy timeout', async ()
   } as unknown as ShardClientOptions);
   const port = new ShardPortAdapter({ clock, shardClient, rpc } as unknown as ShardPortOptions);
   const copied = port.copy(
-    { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, notesMax: null },
+    { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, dirtyKeysMax: null },
     10_000,
   );
   await scheduler.runFor(4_000);

@@ -73,7 +73,7 @@ describe('copy to a slow or unreachable destination', () => {
       isReadyLeader: true,
       leaderNode: 'n1',
       term: 1,
-      damage: null,
+      failure: null,
       machine,
       settled: async () => undefined,
       read: ({ ready }: { ready: () => void }) => ready(),
@@ -88,10 +88,10 @@ describe('copy to a slow or unreachable destination', () => {
         slots: [[0, 9]],
         since: null,
         maxRate: null,
-        notesMax: null,
-        timeout_ms: 600_000,
+        dirtyKeysMax: null,
+        timeoutMs: 600_000,
       })
-      .then((answer) => responses.push([answer, scheduler.nowMs]));
+      .then((response) => responses.push([response, scheduler.nowMs]));
     return { scheduler, replica, responses };
   }
 
@@ -121,20 +121,20 @@ describe('copy to a slow or unreachable destination', () => {
 
 describe('cutover', () => {
   const slots: SlotRanges = [[0, 9]];
-  const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
-  const receipt = { ...sums, revision: 1, clock_ms: 5, index: 3 };
-  const installed: SlotResponse = { kind: 'installed', index: 4, sums };
-  const since = { by: 'n1/1', note: 0 };
+  const totals = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
+  const receipt = { ...totals, revision: 1, clockMs: 5, index: 3 };
+  const installed: SlotResponse = { kind: 'installed', index: 4, totals };
+  const since = { issuer: 'n1/1', sequence: 0 };
 
   interface Shards {
     readonly freeze?: SlotResponse;
     readonly state?: SlotState;
     /** The destination's response to the install. */
-    readonly answer?: () => Promise<SlotResponse>;
+    readonly response?: () => Promise<SlotResponse>;
   }
 
   /** A commit takes 5 ms. */
-  function setup({ freeze = { kind: 'frozen', receipt }, state = SlotState.Exporting, answer }: Shards = {}) {
+  function setup({ freeze = { kind: 'frozen', receipt }, state = SlotState.Exporting, response }: Shards = {}) {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
     const commit = <T>(what: T): Promise<T> => new Promise((resolve) => clock.after(5, () => resolve(what)));
@@ -143,7 +143,7 @@ describe('cutover', () => {
       isReadyLeader: true,
       leaderNode: 'n1',
       term: 1,
-      damage: null,
+      failure: null,
       machine: {
         handoffs: new Map(),
         txns: new TxnTable(),
@@ -160,9 +160,9 @@ describe('cutover', () => {
       },
     };
     const hints: object[] = [];
-    const shardClient = { page: answer ?? (() => commit(installed)) } as unknown as ShardClient;
+    const shardClient = { page: response ?? (() => commit(installed)) } as unknown as ShardClient;
     const source = createSource(clock, replica, shardClient, hints);
-    const cutOver = () => source.cutOver({ from: 1, to: 2, move: 7, round: 1, slots, since, max_pause_ms: 50 });
+    const cutOver = () => source.cutOver({ from: 1, to: 2, move: 7, round: 1, slots, since, maxPauseMs: 50 });
     const timedCutover = async () => {
       const [startedMs, response] = [scheduler.nowMs, cutOver()];
       let tookMs = 0;
@@ -177,14 +177,14 @@ describe('cutover', () => {
 
   it('freezes, installs, reports the pause and broadcasts the new owner', async () => {
     const { timedCutover, hints } = setup();
-    const value = { kind: 'installed', frozen: receipt, installed, pause_ms: 10 };
+    const value = { kind: 'installed', frozen: receipt, installed, pauseMs: 10 };
     expect(await timedCutover()).toEqual([{ ok: true, value }, 10]);
     expect(hints).toEqual([{ slots, shard: 2, epoch: 3 }]);
   });
 
   it('reports an install even after losing leadership', async () => {
     const { timedCutover, replica } = setup({
-      answer: async () => {
+      response: async () => {
         replica.isReadyLeader = false;
         return installed;
       },
@@ -193,8 +193,13 @@ describe('cutover', () => {
   });
 
   it('is late if the destination does not respond in time', async () => {
-    const { timedCutover, hints } = setup({ answer: () => Promise.reject(new ShardUnavailable('s2 is unreachable')) });
-    expect(await timedCutover()).toEqual([{ ok: true, value: { kind: 'late', frozen: receipt, mark: since } }, 5]);
+    const { timedCutover, hints } = setup({
+      response: () => Promise.reject(new ShardUnavailable('s2 is unreachable')),
+    });
+    expect(await timedCutover()).toEqual([
+      { ok: true, value: { kind: 'late', frozen: receipt, changeCursor: since } },
+      5,
+    ]);
     expect(hints).toEqual([]);
   });
 
@@ -209,20 +214,20 @@ describe('cutover', () => {
 
   it('reports no pause for slots frozen by a previous leader', async () => {
     const { timedCutover } = setup({ state: SlotState.Frozen });
-    expect(await timedCutover()).toMatchObject([{ value: { kind: 'installed', pause_ms: null } }, 10]);
+    expect(await timedCutover()).toMatchObject([{ value: { kind: 'installed', pauseMs: null } }, 10]);
   });
 
   it.each([
-    ['a rejected freeze', { freeze: { kind: 'stale' } }, { kind: 'refused', shard: 1, answer: { kind: 'stale' } }],
+    ['a rejected freeze', { freeze: { kind: 'stale' } }, { kind: 'rejected', shard: 1, response: { kind: 'stale' } }],
     [
       'a rejected install',
-      { answer: async () => ({ kind: 'aborted' }) },
-      { kind: 'refused', shard: 2, answer: { kind: 'aborted' } },
+      { response: async () => ({ kind: 'aborted' }) },
+      { kind: 'rejected', shard: 2, response: { kind: 'aborted' } },
     ],
     [
       'a digest mismatch',
-      { answer: async () => ({ kind: 'mismatch', sums }) },
-      { kind: 'mismatch', frozen: receipt, sums },
+      { response: async () => ({ kind: 'mismatch', totals }) },
+      { kind: 'mismatch', frozen: receipt, totals },
     ],
   ] as [string, Shards, object][])('reports %s', async (_, shards, value) => {
     const { timedCutover, hints } = setup(shards);

@@ -126,7 +126,7 @@ export class FakeKv implements KvService {
     const items: ListedItem[] = inside.slice(0, request.limit).map((record) => ({
       ...record,
       value: request.keysOnly ? Buffer.alloc(0) : record.value,
-      expires_ms: 0,
+      expiresMs: 0,
       expiresInMs: record.ttlMs === 0 ? null : record.ttlMs,
     }));
     return { kind: 'page', items, next: inside[request.limit]?.key ?? null };

@@ -154,7 +154,7 @@ describe('LevelDB engines', () => {
         (error: Error) => error,
       );
       expect(opened).toBeInstanceOf(EngineCorruptError);
-      expect(opened).toMatchObject({ code: 'ENGINE_DAMAGED', engine: 'e' });
+      expect(opened).toMatchObject({ code: 'ENGINE_CORRUPT', engine: 'e' });
       expect(opened?.message).toMatch(/^engine e is corrupt: /);
       expect(opened?.message).toMatch(reason);
     };
@@ -254,7 +254,7 @@ describe('LevelDB engines', () => {
   });
 
   describe('corruption in an open engine', () => {
-    const damage = { code: 'ENGINE_DAMAGED', engine: 'e' };
+    const corruption = { code: 'ENGINE_CORRUPT', engine: 'e' };
     const rows = (value: string) =>
       Array.from({ length: 2000 }, (_, i) => ({ key: Buffer.from(`row ${i}`), value: Buffer.from(value.repeat(30)) }));
 
@@ -264,9 +264,9 @@ describe('LevelDB engines', () => {
       await engine.flush();
       corruptBlock(sandbox.directory);
       await engine.write(rows('two'));
-      await expect(engine.reclaim(0)).rejects.toMatchObject(damage);
-      await expect(engine.write(batchOf(1))).rejects.toMatchObject(damage);
-      await expect(engine.flush()).rejects.toMatchObject(damage);
+      await expect(engine.reclaim(0)).rejects.toMatchObject(corruption);
+      await expect(engine.write(batchOf(1))).rejects.toMatchObject(corruption);
+      await expect(engine.flush()).rejects.toMatchObject(corruption);
       await engine.close();
     });
   });

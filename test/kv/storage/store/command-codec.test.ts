@@ -51,9 +51,9 @@ const digest = fc.uint8Array({ minLength: 16, maxLength: 16 }).map((b) => Buffer
 const kind = <K extends string>(name: K) => fc.constant(name);
 
 const words = fc.uint32Array({ minLength: 4, maxLength: 4 });
-const sums = fc.record({ keys: count, bytes: count, idempotency: count, digest: words });
+const totals = fc.record({ keys: count, bytes: count, idempotency: count, digest: words });
 const part = fc
-  .record({ key, expiresMs: count, tokens: fc.array(idempotencyKey, { maxLength: 2 }), digest: words, left: sums })
+  .record({ key, expiresMs: count, tokens: fc.array(idempotencyKey, { maxLength: 2 }), digest: words, left: totals })
   .map(({ key, expiresMs, tokens, digest, left }) => ({
     slot: slotOfKey(key),
     digest,
@@ -99,9 +99,9 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
     slots,
     digest,
     revision: fc.maxSafeNat().map((n) => Math.floor(n / 2)),
-    clock_ms: count,
+    clockMs: count,
   }),
-  fc.record({ kind: kind('bar'), move, round, slots }),
+  fc.record({ kind: kind('fence'), move, round, slots }),
   fc.record({ kind: kind('thaw'), move, round, slots }),
   fc.record({ kind: kind('abort_import'), move, slots }),
   fc.record({ kind: kind('unfreeze'), move, slots }),
@@ -169,16 +169,16 @@ const RESULTS: readonly KvResult[] = [
   { kind: 'not_serving', slot: 16_383, state: 3, move: 2 ** 40 },
   { kind: 'malformed', detail: 'grün' },
   { kind: 'busy' },
-  { kind: 'installed', index: 3, sums: { keys: 1, bytes: 2, digest: '0'.repeat(32), idempotencyRecords: 0 } },
+  { kind: 'installed', index: 3, totals: { keys: 1, bytes: 2, digest: '0'.repeat(32), idempotencyRecords: 0 } },
   { kind: 'expired', keys: 3 },
   { kind: 'purged', left: 0 },
   { kind: 'marked', index: 9 },
 ];
 
-const record = { value: Buffer.from('v'), contentType: 'text/plain', revision: 5, version: 2, expires_ms: 9 };
+const record = { value: Buffer.from('v'), contentType: 'text/plain', revision: 5, version: 2, expiresMs: 9 };
 const LOOKUPS: readonly LookupResult[] = [
   { kind: 'found', record },
-  { kind: 'found', record: { ...record, value: Buffer.alloc(0), contentType: 'a/ü', expires_ms: 0 } },
+  { kind: 'found', record: { ...record, value: Buffer.alloc(0), contentType: 'a/ü', expiresMs: 0 } },
   { kind: 'missing' },
   { kind: 'not_serving', slot: 0, state: 0, move: 0 },
 ];

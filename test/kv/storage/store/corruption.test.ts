@@ -128,7 +128,7 @@ describe('open', () => {
 it('reports a truncated meta row with the error code that the runtime expects', async () => {
   const shard = await Machine.create();
   await shard.engine.write([{ key: Buffer.of(0x01), value: Buffer.of(1, 0) }]);
-  await expect(shard.reopen()).rejects.toMatchObject({ name: 'CorruptStateError', code: 'DAMAGED_STATE' });
+  await expect(shard.reopen()).rejects.toMatchObject({ name: 'CorruptStateError', code: 'STATE_CORRUPT' });
 });
 
 it('screens out an undecodable proposal and changes nothing', async () => {

@@ -34,11 +34,11 @@ describe('a read', () => {
     await world.put(['x=1']);
     const before = register(n1, 'x');
     const unreadable = n1.read(() => {
-      throw Object.assign(new Error('a block cannot be decoded'), { code: 'ENGINE_DAMAGED' });
+      throw Object.assign(new Error('a block cannot be decoded'), { code: 'ENGINE_CORRUPT' });
     });
     const behind = [register(n1, 'x'), register(n1, 'x')];
-    await world.until(() => n1.replica.damage !== null);
-    expect(n1.replica.damage).toBe('a block cannot be decoded');
+    await world.until(() => n1.replica.failure !== null);
+    expect(n1.replica.failure).toBe('a block cannot be decoded');
     expect(before).toEqual({ value: '1', rejected: false });
     for (const read of [unreadable, ...behind]) expect(read).toEqual({ value: null, rejected: true });
     await world.put(['x=2']);
@@ -54,7 +54,7 @@ describe('a read', () => {
       return 'reported';
     });
     const behind = [register(n1, 'x'), register(n1, 'x')];
-    await world.until(() => n1.replica.damage !== null);
+    await world.until(() => n1.replica.failure !== null);
     expect(reporting).toEqual({ value: 'reported', rejected: false });
     for (const read of behind) expect(read).toEqual({ value: null, rejected: true });
     await world.end();

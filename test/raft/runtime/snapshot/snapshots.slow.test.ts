@@ -120,7 +120,7 @@ describe('a crash of the receiver', () => {
       await world.scheduler.runWhile(() => left-- > 0);
       n3.crash(kind);
       await world.run(n3.start());
-      expect(n3.host.damaged(GROUP)).toBeUndefined();
+      expect(n3.host.failed(GROUP)).toBeUndefined();
       expect(await n3.engines.list()).toHaveLength(1);
       // The old state may lack its last write, which the log has.
       if (n3.chain.count <= 1) old++;

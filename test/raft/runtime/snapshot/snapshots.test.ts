@@ -41,8 +41,8 @@ describe('a replica that needs a snapshot', () => {
     const flipped = corrupt.engines.flipBit(name, world.random, (key) => key.equals(registerKey('k7')));
     expect(flipped).not.toBeNull();
     await world.run(n3.start());
-    await world.until(() => corrupt.host.damaged(GROUP) !== undefined);
-    expect(corrupt.host.damaged(GROUP)?.reason).toMatch(/rotten/);
+    await world.until(() => corrupt.host.failed(GROUP) !== undefined);
+    expect(corrupt.host.failed(GROUP)?.reason).toMatch(/rotten/);
     await world.until(() => world.leader !== null && n3.replica.applied === world.leader.replica.applied);
     for (const command of commands) {
       const [register, value] = command.split('=');
@@ -59,8 +59,8 @@ describe('a replica that needs a snapshot', () => {
     // No client reads these rows, so only the snapshot finds the corruption.
     expect(corrupt.engines.corruptBlock(name, { next: () => 0.5 })).not.toBeNull();
     await world.run(n3.start());
-    await world.until(() => corrupt.host.damaged(GROUP) !== undefined);
-    expect(corrupt.host.damaged(GROUP)?.reason).toMatch(/cannot be decoded/);
+    await world.until(() => corrupt.host.failed(GROUP) !== undefined);
+    expect(corrupt.host.failed(GROUP)?.reason).toMatch(/cannot be decoded/);
     await world.until(() => world.leader !== null && n3.replica.applied === world.leader.replica.applied);
     expect(world.leader).not.toBe(corrupt);
     for (let i = 0; i < 30; i++) expect(n3.chain.register(`k${i}`)).toBe(`${i}${BIG}`);
@@ -203,7 +203,7 @@ describe('a replica that needs a snapshot', () => {
     n3.machine = {
       beforeOpen: (engine) => {
         if (engine.get(registerKey('k0')) !== undefined)
-          throw Object.assign(new Error('it is of another version'), { code: 'DAMAGED_STATE' });
+          throw Object.assign(new Error('it is of another version'), { code: 'STATE_CORRUPT' });
       },
     };
     await world.run(n3.start());
@@ -219,13 +219,13 @@ describe('a replica that needs a snapshot', () => {
     let opened = 0;
     n3.machine = {
       beforeOpen: () => {
-        if (++opened === 2) throw Object.assign(new Error('a row is corrupt'), { code: 'DAMAGED_STATE' });
+        if (++opened === 2) throw Object.assign(new Error('a row is corrupt'), { code: 'STATE_CORRUPT' });
       },
     };
     await world.run(n3.start());
     await world.converged();
     expect(n3.events).toContain('error cannot open received snapshot: a row is corrupt');
-    expect(n3.replica.damage).toBeNull();
+    expect(n3.replica.failure).toBeNull();
     await world.scheduler.runFor(1000);
     expect(await n3.engines.list()).toHaveLength(1);
     await world.end();

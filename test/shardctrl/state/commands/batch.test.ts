@@ -30,7 +30,7 @@ describe('batches', () => {
     const first = startBatch(controller, 'm1', 8192, 8200);
     expect(controller.apply(start)).toMatchObject({ kind: 'nothing' });
     controller.apply({ kind: 'cancel_batch', move: first, reason: 'slow' });
-    controller.apply({ kind: 'batch_aborted', move: first, pause_ms: 40 });
+    controller.apply({ kind: 'batch_aborted', move: first, pauseMs: 40 });
     const second = startBatch(controller, 'm1', 8192, 8200);
     expect(second).toBeGreaterThan(first);
     const settled = () => ({ map: controller.map, plan: controller.latest, batches: controller.machine.batches() });
@@ -39,9 +39,9 @@ describe('batches', () => {
     for (const stale of [
       { kind: 'publish', move: first, receipt },
       { kind: 'cancel_batch', move: first, reason: 'x' },
-      { kind: 'batch_aborted', move: first, pause_ms: 1 },
-      { kind: 'batch_aborted', move: second, pause_ms: 1 },
-      { kind: 'batch_done', move: second, pause_ms: 1 },
+      { kind: 'batch_aborted', move: first, pauseMs: 1 },
+      { kind: 'batch_aborted', move: second, pauseMs: 1 },
+      { kind: 'batch_done', move: second, pauseMs: 1 },
       { kind: 'plan_failed', plan: 'p0', reason: 'x' },
       { kind: 'plan_finished', plan: 'p1', warnings: [] },
     ] satisfies ControllerCommand[]) {
@@ -52,8 +52,8 @@ describe('batches', () => {
     expect(controller.apply({ kind: 'publish', move: second, receipt })).toEqual(published);
     expect(controller.apply({ kind: 'cancel_batch', move: second, reason: 'late' })).toMatchObject({ kind: 'nothing' });
     expect(controller.machine.receipts('p1')).toHaveLength(1);
-    controller.apply({ kind: 'batch_done', move: second, pause_ms: 5 });
-    expect(controller.apply({ kind: 'batch_done', move: second, pause_ms: 5 })).toMatchObject({ kind: 'nothing' });
+    controller.apply({ kind: 'batch_done', move: second, pauseMs: 5 });
+    expect(controller.apply({ kind: 'batch_done', move: second, pauseMs: 5 })).toMatchObject({ kind: 'nothing' });
     expect(controller.apply(start)).toMatchObject({ kind: 'nothing' });
   });
 
@@ -62,7 +62,7 @@ describe('batches', () => {
     const move = startBatch(controller, 'm1', 8192, 8200);
     controller.apply({ kind: 'cancel_batch', move, reason: 'slow' });
     expect(controller.apply({ kind: 'publish', move, receipt: receiptOf() })).toMatchObject({ kind: 'published' });
-    expect(controller.apply({ kind: 'batch_aborted', move, pause_ms: null })).toMatchObject({ kind: 'nothing' });
+    expect(controller.apply({ kind: 'batch_aborted', move, pauseMs: null })).toMatchObject({ kind: 'nothing' });
   });
 
   it('are rejected for slots outside the move', async () => {
@@ -84,14 +84,14 @@ describe('batches', () => {
     controller.apply({
       kind: 'publish',
       move: a,
-      receipt: receiptOf({ keys: 2, bytes: 20, digest: high, pause_ms: 4 }),
+      receipt: receiptOf({ keys: 2, bytes: 20, digest: high, pauseMs: 4 }),
     });
-    controller.apply({ kind: 'publish', move: b, receipt: receiptOf({ keys: 3, bytes: 30, pause_ms: null }) });
-    controller.apply({ kind: 'batch_done', move: a, pause_ms: 9 });
+    controller.apply({ kind: 'publish', move: b, receipt: receiptOf({ keys: 3, bytes: 30, pauseMs: null }) });
+    controller.apply({ kind: 'batch_done', move: a, pauseMs: 9 });
     // Batch b reported no pause, so it is estimated from timestamps: 1,000 - 900.
-    expect(controller.latest.moves[0]).toMatchObject({ keys: 5, bytes: 50, digest: '0'.repeat(32), pause_ms: 100 });
+    expect(controller.latest.moves[0]).toMatchObject({ keys: 5, bytes: 50, digest: '0'.repeat(32), pauseMs: 100 });
     const receipts = controller.machine.receipts('p1');
-    expect(receipts.map((receipt) => [receipt.move, receipt.keys, receipt.pause_ms])).toEqual([
+    expect(receipts.map((receipt) => [receipt.move, receipt.keys, receipt.pauseMs])).toEqual([
       [a, 2, 9],
       [b, 3, 100],
     ]);
@@ -103,13 +103,13 @@ describe('batches', () => {
     for (let attempt = 1; attempt <= 2; attempt++) {
       const move = startBatch(controller, 'm1', 8192, 8200);
       controller.apply({ kind: 'cancel_batch', move, reason: `slow ${attempt}` });
-      controller.apply({ kind: 'batch_aborted', move, pause_ms: 50 * attempt });
-      const failed = { failures: attempt, lastFailure: `slow ${attempt}`, pause_ms: 50 * attempt };
+      controller.apply({ kind: 'batch_aborted', move, pauseMs: 50 * attempt });
+      const failed = { failures: attempt, lastFailure: `slow ${attempt}`, pauseMs: 50 * attempt };
       expect(controller.latest.moves[0]).toMatchObject(failed);
     }
     const move = startBatch(controller, 'm1', 8192, 8200);
     controller.apply({ kind: 'publish', move, receipt: receiptOf() });
-    expect(controller.latest.moves[0]).toMatchObject({ failures: 0, lastFailure: null, pause_ms: 100 });
+    expect(controller.latest.moves[0]).toMatchObject({ failures: 0, lastFailure: null, pauseMs: 100 });
     expect(isMoved(controller.latest.moves[0]!)).toBe(false);
   });
 });

@@ -34,9 +34,9 @@ describe('init', () => {
     const init = (nodes: ReturnType<typeof nodesOf>, replicas: number | null) =>
       controller.apply({ kind: 'init', clusterId: 'c', nodes, shards: 1, replicas });
     expect(init(nodesOf(2), 3)).toMatchObject({ kind: 'plan_impossible' });
-    expect(init([nodeOf('n1'), nodeOf('n1')], null)).toMatchObject({ kind: 'refused' });
+    expect(init([nodeOf('n1'), nodeOf('n1')], null)).toMatchObject({ kind: 'rejected' });
     expect(init([nodeOf('n1'), { ...nodeOf('n2'), incarnation: 'incarnation-n1' }], null)).toMatchObject({
-      kind: 'refused',
+      kind: 'rejected',
     });
     expect(controller.machine.map()).toBeNull();
     expect(controller.apply({ kind: 'reshard', shards: 2 })).toEqual({ kind: 'not_initialised' });
@@ -48,9 +48,9 @@ describe('register_node', () => {
     const controller = await MemoryController.cluster(3, 1);
     const wiped = { ...nodeOf('n2'), incarnation: 'new' };
     const result = controller.apply({ kind: 'register_node', node: wiped });
-    expect(result).toMatchObject({ kind: 'refused', reason: expect.stringContaining('n2') });
+    expect(result).toMatchObject({ kind: 'rejected', reason: expect.stringContaining('n2') });
     const copied = { ...nodeOf('n9'), incarnation: 'incarnation-n2' };
-    expect(controller.apply({ kind: 'register_node', node: copied })).toMatchObject({ kind: 'refused' });
+    expect(controller.apply({ kind: 'register_node', node: copied })).toMatchObject({ kind: 'rejected' });
     expect(controller.map.epoch).toBe(1);
   });
 
@@ -78,39 +78,39 @@ describe('register_node', () => {
 describe('settings', () => {
   it('disable rebuilding by default', async () => {
     const controller = await MemoryController.cluster(3, 1);
-    expect(controller.machine.settings()).toMatchObject({ rebuildAfter_ms: null });
-    expect((await controller.reopened()).machine.settings()).toMatchObject({ rebuildAfter_ms: null });
+    expect(controller.machine.settings()).toMatchObject({ rebuildAfterMs: null });
+    expect((await controller.reopened()).machine.settings()).toMatchObject({ rebuildAfterMs: null });
   });
 
   it('persist across restarts', async () => {
     const controller = await MemoryController.cluster(3, 1);
-    expect(controller.apply({ kind: 'change_settings', rebuildAfter_ms: MINUTE_MS })).toEqual({ kind: 'ok' });
+    expect(controller.apply({ kind: 'change_settings', rebuildAfterMs: MINUTE_MS })).toEqual({ kind: 'ok' });
     const other = await controller.reopened();
-    expect(other.machine.settings()).toMatchObject({ rebuildAfter_ms: MINUTE_MS });
+    expect(other.machine.settings()).toMatchObject({ rebuildAfterMs: MINUTE_MS });
     expect(other.machine.stateHash()).toBe(controller.machine.stateHash());
-    other.apply({ kind: 'change_settings', rebuildAfter_ms: null });
-    expect((await other.reopened()).machine.settings()).toMatchObject({ rebuildAfter_ms: null });
+    other.apply({ kind: 'change_settings', rebuildAfterMs: null });
+    expect((await other.reopened()).machine.settings()).toMatchObject({ rebuildAfterMs: null });
   });
 
   it('are idempotent and create no epoch', async () => {
     const controller = await MemoryController.cluster(3, 1);
-    controller.apply({ kind: 'change_settings', rebuildAfter_ms: MINUTE_MS }, 5_000);
+    controller.apply({ kind: 'change_settings', rebuildAfterMs: MINUTE_MS }, 5_000);
     const before = controller.machine.stateHash();
-    controller.apply({ kind: 'change_settings', rebuildAfter_ms: MINUTE_MS }, 5_000);
+    controller.apply({ kind: 'change_settings', rebuildAfterMs: MINUTE_MS }, 5_000);
     expect(controller.machine.stateHash()).toBe(before);
     expect(controller.map.epoch).toBe(1);
   });
 
   it.each([0, -1, 999, 1_000.5])('reject a rebuild delay of %s', async (rebuildAfterMs) => {
     const controller = await MemoryController.cluster(3, 1);
-    expect(controller.apply({ kind: 'change_settings', rebuildAfter_ms: rebuildAfterMs })).toMatchObject({
+    expect(controller.apply({ kind: 'change_settings', rebuildAfterMs })).toMatchObject({
       kind: 'malformed',
     });
-    expect(controller.machine.settings()).toMatchObject({ rebuildAfter_ms: null });
+    expect(controller.machine.settings()).toMatchObject({ rebuildAfterMs: null });
   });
 
   it('cannot be changed before init', async () => {
     const controller = await MemoryController.open();
-    expect(controller.apply({ kind: 'change_settings', rebuildAfter_ms: null })).toEqual({ kind: 'not_initialised' });
+    expect(controller.apply({ kind: 'change_settings', rebuildAfterMs: null })).toEqual({ kind: 'not_initialised' });
   });
 });

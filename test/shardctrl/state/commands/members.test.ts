@@ -35,9 +35,9 @@ describe('change_members', () => {
   it('starts a rebuild only while enabled, and lets a running one continue', async () => {
     const controller = await withSpareNode();
     expect(controller.apply({ ...proposal, rebuild: true })).toMatchObject({ kind: 'nothing' });
-    controller.apply({ kind: 'change_settings', rebuildAfter_ms: MINUTE_MS });
+    controller.apply({ kind: 'change_settings', rebuildAfterMs: MINUTE_MS });
     expect(controller.apply({ ...proposal, rebuild: true })).toMatchObject({ kind: 'change_started' });
-    controller.apply({ kind: 'change_settings', rebuildAfter_ms: null });
+    controller.apply({ kind: 'change_settings', rebuildAfterMs: null });
     expect(controller.machine.changes()).toMatchObject([{ group: 1, rebuild: true, givenUp: null }]);
     expect((await controller.reopened()).machine.changes()).toEqual(controller.machine.changes());
   });

@@ -93,8 +93,8 @@ describe('plans', () => {
     const controller = await MemoryController.cluster(3, 3);
     expect(controller.apply({ kind: 'reshard', shards: 3 })).toEqual({ kind: 'plan_started', plan: 'p1', done: true });
     expect(controller.apply({ kind: 'move', slots: [[0, 9]], to: 1 })).toMatchObject({ plan: 'p2', done: true });
-    // The legacy default for an entry without max_pause_ms.
-    expect(controller.latest.max_pause_ms).toBe(5_000);
+    // The legacy default for an entry without maxPauseMs.
+    expect(controller.latest.maxPauseMs).toBe(5_000);
     expect(controller.map.epoch).toBe(1);
     expect(controller.machine.history().map((plan) => [plan.id, plan.state])).toEqual([
       ['p2', 'done'],
@@ -152,7 +152,7 @@ describe('plans', () => {
     expect(control('pause')).toMatchObject({ kind: 'conflict' });
     controller.apply({ kind: 'publish', move, receipt: receiptOf() });
     expect(controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] })).toMatchObject({ kind: 'nothing' });
-    controller.apply({ kind: 'batch_done', move, pause_ms: null });
+    controller.apply({ kind: 'batch_done', move, pauseMs: null });
     expect(controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] })).toEqual({ kind: 'ok' });
     expect(controller.latest.status).toBe('cancelled');
     expect(slotCounts(controller)).toEqual([16375, 9]);
@@ -173,7 +173,7 @@ describe('plans', () => {
     const move = startBatch(controller, 'm1', 8192, 16383);
     controller.apply({ kind: 'publish', move, receipt: receiptOf() });
     expect(controller.apply({ kind: 'shard_retired', shard: 2 })).toMatchObject({ detail: 's2 is not purged yet' });
-    controller.apply({ kind: 'batch_done', move, pause_ms: 4 });
+    controller.apply({ kind: 'batch_done', move, pauseMs: 4 });
     expect(controller.apply(finish)).toMatchObject({ kind: 'nothing' });
     expect(controller.apply({ kind: 'shard_retired', shard: 2 })).toEqual({ kind: 'ok' });
     expect(controller.apply({ kind: 'shard_retired', shard: 2 })).toEqual({ kind: 'ok' });
@@ -200,7 +200,7 @@ describe('a reshard by size', () => {
       controller.apply({ kind: 'move', slots: [[0, 9]], to: 2 - (i % 2) });
       executePlan(controller);
     }
-    expect(controller.machine.plan('p1')).toMatchObject({ forgotten: true, by: 'bytes' });
+    expect(controller.machine.plan('p1')).toMatchObject({ pruned: true, by: 'bytes' });
     expect(controller.machine.slotStats('p1')).toBeNull();
     expect([...controller.rows.byHex.keys()].some((key) => key.startsWith(RowKind.SlotStats.toString(16)))).toBe(false);
     expect(controller.machine.slotStats('p999')).toBeNull();
@@ -329,7 +329,7 @@ describe('an ending plan', () => {
     controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
     for (const move of [late, undone]) controller.apply({ kind: 'cancel_batch', move, reason: 'the plan ends' });
     controller.apply({ kind: 'publish', move: late, receipt: receiptOf() });
-    controller.apply({ kind: 'batch_aborted', move: undone, pause_ms: null });
+    controller.apply({ kind: 'batch_aborted', move: undone, pauseMs: null });
     const [move] = (await controller.reopened()).latest.moves;
     expect(move).toMatchObject({ moved: [[8_192, 8_209]], forward: [[8_200, 8_209]], undone: [[8_210, 8_219]] });
     expect(controller.latest.moves[0]).toEqual(move);
@@ -339,7 +339,7 @@ describe('an ending plan', () => {
     const controller = await growing();
     const failed = start(controller, 8_192, 8_199);
     controller.apply({ kind: 'cancel_batch', move: failed, reason: 'slow' });
-    controller.apply({ kind: 'batch_aborted', move: failed, pause_ms: 4 });
+    controller.apply({ kind: 'batch_aborted', move: failed, pauseMs: 4 });
     controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
     expect(controller.latest.moves[0]).toMatchObject({ moved: [], forward: [], undone: [] });
   });
@@ -349,7 +349,7 @@ describe('an ending plan', () => {
     const all = start(controller, 8_192, 16_383);
     controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
     controller.apply({ kind: 'publish', move: all, receipt: receiptOf() });
-    controller.apply({ kind: 'batch_done', move: all, pause_ms: 3 });
+    controller.apply({ kind: 'batch_done', move: all, pauseMs: 3 });
     controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
     expect(controller.latest).toMatchObject({
       status: 'done',
@@ -363,9 +363,9 @@ describe('an ending plan', () => {
     const move = start(controller, 8_192, 16_383);
     controller.nowMs = 2_500;
     controller.apply({ kind: 'publish', move, receipt: receiptOf({ keys: 1_000 }) });
-    controller.apply({ kind: 'batch_done', move, pause_ms: 9 });
-    expect(controller.machine.receipts('p1')).toMatchObject([{ started_ms: 2_000, published_ms: 2_500, pause_ms: 9 }]);
-    expect(controller.machine.throughput()).toMatchObject({ plan: 'p1', batches: 1, pause_ms: 9 });
+    controller.apply({ kind: 'batch_done', move, pauseMs: 9 });
+    expect(controller.machine.receipts('p1')).toMatchObject([{ startedMs: 2_000, publishedMs: 2_500, pauseMs: 9 }]);
+    expect(controller.machine.throughput()).toMatchObject({ plan: 'p1', batches: 1, pauseMs: 9 });
     // A no-op plan does not replace the measurement.
     controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
     controller.apply({ kind: 'reshard', shards: 2 });
@@ -388,12 +388,12 @@ describe('balance commands', () => {
     again.apply({ kind: 'balance_settings', auto: false });
     expect(again.machine.settings().balance).toEqual({ auto: false, limit_percent: 50, hold_s: 60 });
     expect(again.apply({ kind: 'balance_settings', limit_percent: 1 })).toMatchObject({ kind: 'malformed' });
-    again.apply({ kind: 'change_settings', rebuildAfter_ms: 60_000 });
+    again.apply({ kind: 'change_settings', rebuildAfterMs: 60_000 });
     again.apply({ kind: 'balance_settings', auto: true });
     const balance = { auto: true, limit_percent: 50, hold_s: 60 };
-    expect((await again.reopened()).machine.settings()).toEqual({ rebuildAfter_ms: 60_000, balance });
+    expect((await again.reopened()).machine.settings()).toEqual({ rebuildAfterMs: 60_000, balance });
     // A settings row from a version without balancing.
-    expect(withSettingsDefaults({ rebuildAfter_ms: 5_000 }).balance).toEqual({
+    expect(withSettingsDefaults({ rebuildAfterMs: 5_000 }).balance).toEqual({
       ...balance,
       auto: false,
       limit_percent: 30,

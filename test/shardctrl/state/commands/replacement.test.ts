@@ -44,7 +44,7 @@ it('replaces automatically only while the setting is on, which other changes pre
   const controller = await cluster();
   expect(controller.apply({ ...REPLACE, automatic: true }).kind).toBe('nothing');
   controller.apply({ kind: 'change_settings', autoReplace: true });
-  controller.apply({ kind: 'change_settings', rebuildAfter_ms: 5_000 });
+  controller.apply({ kind: 'change_settings', rebuildAfterMs: 5_000 });
   expect(controller.apply({ ...REPLACE, automatic: true })).toMatchObject({ changed: true });
 });
 

@@ -27,13 +27,13 @@ it('needs feature level 1', async () => {
 
 it('never lets the new shard bootstrap itself, or receive a copy before its split', async () => {
   const { controller, shard, start } = await planned();
-  expect(shard(3)).toMatchObject({ splitFrom: 1, asFounded: false, slots: [] });
+  expect(shard(3)).toMatchObject({ splitFrom: 1, hasInitialMembers: false, slots: [] });
   expect(start(1)).toBe('nothing');
   expect(start(0, firstSlots(controller.latest.moves[0]!.slots, 5))).toBe('nothing');
   expect(start()).toBe('batch_started');
   controller.apply({ kind: 'publish', move: controller.index, receipt: receiptOf() });
   expect(shard(3)).not.toHaveProperty('splitFrom');
-  expect(shard(3).asFounded).toBe(false);
+  expect(shard(3).hasInitialMembers).toBe(false);
   expect(start(1)).toBe('batch_started');
   expect((await controller.reopened()).map).toEqual(controller.map);
 });
@@ -53,7 +53,7 @@ it("follows a change of the source's members between attempts", async () => {
   const move = controller.index;
   controller.apply({ kind: 'cancel_batch', move, reason: SPLIT_DEFERRED });
   expect(shrink(1)).toBe('change_conflict');
-  controller.apply({ kind: 'batch_aborted', move, pause_ms: null });
+  controller.apply({ kind: 'batch_aborted', move, pauseMs: null });
   expect(controller.latest.moves[0]!.failures).toBe(0);
   expect(shrink(1)).toBe('change_started');
   const change = controller.index;

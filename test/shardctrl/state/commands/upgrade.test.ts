@@ -25,7 +25,7 @@ it('refuses old nodes from the commit on, and activates only a committed level',
   const activate = () => controller.apply({ kind: 'activate_level', level: 1 }).kind;
   expect(activate()).toBe('nothing');
   expect(controller.apply(raiseOf(controller)).kind).toBe('ok');
-  expect(controller.apply({ kind: 'register_node', node: nodeOf('n4') }).kind).toBe('refused');
+  expect(controller.apply({ kind: 'register_node', node: nodeOf('n4') }).kind).toBe('rejected');
   expect([activate(), activate(), controller.apply(raiseOf(controller)).kind]).toEqual(['ok', 'nothing', 'ok']);
   expect((await controller.reopened()).map).toMatchObject({ epoch: 3, level: 1 });
 });

@@ -87,10 +87,10 @@ export class ConcurrentVerification {
   }
 
   #check({ id, shards }: VerifyView): void {
-    const isDamaged = (name: string): boolean =>
-      this.#options.nodes.some((node) => node.id === name && node.diskDamage !== 'none');
+    const hasDiskFault = (name: string): boolean =>
+      this.#options.nodes.some((node) => node.id === name && node.diskFault !== 'none');
     for (const { id: shard, differences } of shards) {
-      const mismatch = differences.find(({ nodes }) => !nodes.some(isDamaged));
+      const mismatch = differences.find(({ nodes }) => !nodes.some(hasDiskFault));
       if (mismatch !== undefined)
         this.#options.failed(
           `verification ${id} of ${shard}: ${mismatch.kind} on ${mismatch.nodes}: ${mismatch.detail}`,

@@ -121,18 +121,18 @@ export class DiskNemesis {
   #mayLose(node: SimNode): boolean {
     const { replicas, spared } = this.#options;
     if (replicas < 3 || (this.#victim !== null && this.#victim !== node) || spared(node)) return false;
-    return node.diskDamage === 'none' || node.diskDamage === 'corrupt';
+    return node.diskFault === 'none' || node.diskFault === 'corrupt';
   }
 
   /** A node may be rolled back repeatedly, since what it has persisted in between is tracked. */
   #mayRollBack(node: SimNode): boolean {
-    if (node.diskDamage === 'rolled_back') return !this.#options.spared(node);
-    return this.#mayLose(node) && node.diskDamage === 'none';
+    if (node.diskFault === 'rolled_back') return !this.#options.spared(node);
+    return this.#mayLose(node) && node.diskFault === 'none';
   }
 
   /** Selects the node as this run's victim. It must be undamaged, so that any loss can be attributed. */
   #claim(node: SimNode): boolean {
-    if (!this.#mayLose(node) || node.diskDamage !== 'none') return false;
+    if (!this.#mayLose(node) || node.diskFault !== 'none') return false;
     this.#victim = node;
     return true;
   }

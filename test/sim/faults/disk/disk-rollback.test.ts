@@ -43,7 +43,7 @@ class Trio {
     const members = ALL.map((node) => ({ node }));
     const replica = {
       members,
-      damage: null,
+      failure: null,
       get role() {
         return other.role;
       },
@@ -68,7 +68,7 @@ class Trio {
       persisted: () => new Map(this.groups.map((group) => [group, PERSISTED])),
       node: {
         host: {
-          get: () => ({ damage: null, conf: confOf(ALL, this.own.learners), confIndex: this.own.confIndex }),
+          get: () => ({ failure: null, conf: confOf(ALL, this.own.learners), confIndex: this.own.confIndex }),
         },
       },
       copy: () => {

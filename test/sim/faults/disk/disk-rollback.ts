@@ -62,7 +62,7 @@ export class DiskRollback {
   begin(node: SimNode): void {
     const { allowed, random, scheduler, trace } = this.#options;
     // A replica that detects an earlier rollback is rebuilt, which changes the members too.
-    const membersChange = this.#options.membersChange || node.diskDamage === 'rolled_back';
+    const membersChange = this.#options.membersChange || node.diskFault === 'rolled_back';
     if (this.#taken || !allowed(node)) return;
     const configurations = membersChange ? configurationsOf(node) : null;
     // A configuration is changing or unknown.
@@ -120,7 +120,7 @@ export class DiskRollback {
   #holdsAll(other: SimNode, group: GroupId, forgotten: PersistedState, isOver: boolean): boolean {
     const replica = other.node?.host.get(group);
     const own = other.persisted().get(group);
-    if (replica === undefined || replica.damage !== null || own === undefined) return false;
+    if (replica === undefined || replica.failure !== null || own === undefined) return false;
     const committed = this.#options.committed(group);
     if (committed !== null && !other.holds(group, committed.index, committed.term)) return false;
     if (isOver) return true;
@@ -136,7 +136,7 @@ export class DiskRollback {
 /** Returns the configuration of the node's replica, or null if it is unknown or changing. */
 function configurationOf(node: SimNode, group: GroupId): string | null {
   const replica = node.node?.host.get(group);
-  return replica === undefined || replica.damage !== null ? null : textOf(replica.conf);
+  return replica === undefined || replica.failure !== null ? null : textOf(replica.conf);
 }
 
 function textOf({ voters, outgoing, learners }: ConfState): string | null {

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
-import type { DiskDamage, SimNode } from '../../cluster/sim-node.js';
+import type { DiskFault, SimNode } from '../../cluster/sim-node.js';
 import { Trace } from '../../common/trace.js';
 import { MembershipNemesis } from './membership-nemesis.js';
 
@@ -13,8 +13,8 @@ interface Requests {
 
 /** Creates nodes n1 to n4, with a shard on the first three. `disk` is the damage to n1. */
 async function setup(
-  diskDamage: boolean,
-  disk: DiskDamage = 'none',
+  diskFault: boolean,
+  disk: DiskFault = 'none',
   change: (controller: MemoryController) => void = () => {},
 ) {
   const controller = await MemoryController.cluster(4, 1);
@@ -38,7 +38,7 @@ async function setup(
       id,
       started: true,
       paused: false,
-      diskDamage: id === 'n1' ? disk : 'none',
+      diskFault: id === 'n1' ? disk : 'none',
       clock,
       node: { admin, maps: { map: controller.map } },
     }) as unknown as SimNode;
@@ -49,7 +49,7 @@ async function setup(
     nodes,
     random: new SimRandom(5),
     trace: new Trace(scheduler, false),
-    diskLoss: diskDamage,
+    diskLoss: diskFault,
     restart: () => {},
     failed: (what) => {
       throw new Error(what);

@@ -173,7 +173,7 @@ export class MembershipNemesis {
 
   #drain(): void {
     const { diskLoss, nodes } = this.#options;
-    const lost = nodes.find((node) => node.diskDamage !== 'none');
+    const lost = nodes.find((node) => node.diskFault !== 'none');
     if (diskLoss && lost === undefined) return this.#change();
     this.#drainNode((lost ?? this.#random.pick(nodes)).id);
   }
@@ -202,7 +202,7 @@ export class MembershipNemesis {
     const shard = given ?? this.#random.pick(map.shards);
     const members = shard.members.map((member) => member.node);
     const isLost = (id: string): boolean =>
-      this.#options.nodes.some((node) => node.id === id && node.diskDamage !== 'none');
+      this.#options.nodes.some((node) => node.id === id && node.diskFault !== 'none');
     const others = map.nodes.flatMap(({ id }) => (members.includes(id) || isLost(id) ? [] : [id]));
     const add = others.length > 0 && this.#random.chance(0.7) ? [this.#random.pick(others)] : [];
     // Keep three members, so that the shard still tolerates a failure.

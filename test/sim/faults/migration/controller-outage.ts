@@ -3,7 +3,7 @@
  * The source must thaw the slots on its own, because the write pause may not depend on the controller
  * (docs/design/migration.md).
  *
- * Sometimes the Bar is delayed too. The slots must then stay frozen, since the Install could still succeed.
+ * Sometimes the Fence is delayed too. The slots must then stay frozen, since the Install could still succeed.
  */
 import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { type ControllerStateMachine, SlotState } from '../../../../src/shardctrl/index.js';
@@ -28,8 +28,8 @@ export interface ControllerOutageOptions {
 type Freeze = Extract<KvCommand, { readonly kind: 'freeze' }>;
 
 const PROBABILITY = 0.5;
-/** Probability that the Bar is delayed as well. */
-const LATE_BAR_PROBABILITY = 0.3;
+/** Probability that the Fence is delayed as well. */
+const LATE_FENCE_PROBABILITY = 0.3;
 /** A 5 s pause budget, the driver's 2 s to thaw, and a few retries. */
 const THAWED_MS = 16_000;
 const INTERVAL_MS = 10_000;
@@ -70,12 +70,14 @@ export class ControllerOutage {
     // Local calls cannot be delayed.
     if (newestLeaderOf(leaders(), from)?.node === newestLeaderOf(leaders(), to)?.node) return;
     this.#nextMs = scheduler.nowMs + THAWED_MS + INTERVAL_MS;
-    const late: readonly KvCommand['kind'][] = random.chance(LATE_BAR_PROBABILITY) ? ['install', 'bar'] : ['install'];
+    const late: readonly KvCommand['kind'][] = random.chance(LATE_FENCE_PROBABILITY)
+      ? ['install', 'fence']
+      : ['install'];
     trace.add('nemesis', `controller loses its quorum; delaying ${late.join(', ')} of move ${freeze.move}`);
     network.filterRaft((frame) => dropMessages(frame, 0, () => true));
     network.delayRpc((frame) => isStepOf(frame, freeze.move, late), THAWED_MS);
     // A thaw is only required if both shards keep a leader that can commit.
-    let mustThaw = !late.includes('bar');
+    let mustThaw = !late.includes('fence');
     const logs: (readonly number[])[] = [];
     for (let afterMs = 0; afterMs <= THAWED_MS; afterMs += POLL_MS) {
       scheduler.after(afterMs, () => {

@@ -16,11 +16,11 @@ const RECEIPT = {
   idempotencyRecords: 0,
   digest: 'ab'.repeat(16),
   revision: 9,
-  clock_ms: 3,
+  clockMs: 3,
 };
 const frozen: KvResult = { kind: 'frozen', receipt: RECEIPT };
 const freeze = (round: number): KvCommand => ({ kind: 'freeze', move: 7, round, slots });
-const bar = (round: number): KvCommand => ({ kind: 'bar', move: 7, round, slots });
+const fence = (round: number): KvCommand => ({ kind: 'fence', move: 7, round, slots });
 
 /** Reports each [shard, command, result] as applied, and returns the steps replayed to shard 2. */
 async function late(faults: readonly Fault[], ...applied: readonly [number, KvCommand, KvResult][]): Promise<string[]> {
@@ -52,13 +52,13 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
 
 const rounds = Array.from({ length: 10 }, (_, i): [number, KvCommand, KvResult][] => [
   [1, freeze(i + 1), frozen],
-  [2, bar(i + 1), { kind: 'ok' }],
+  [2, fence(i + 1), { kind: 'ok' }],
 ]).flat();
 
 describe('ReplayedSteps', () => {
-  it('replays earlier Bars, and the Install of a barred round', async () => {
+  it('replays earlier Fences, and the Install of a fenced round', async () => {
     const found = await late(['replayed_step'], ...rounds);
-    expect(found.filter((step) => step.startsWith('bar')).length).toBeGreaterThan(1);
+    expect(found.filter((step) => step.startsWith('fence')).length).toBeGreaterThan(1);
     expect(found.filter((step) => step.startsWith('install')).length).toBeGreaterThan(1);
     expect(found.filter((step) => step.startsWith('freeze'))).toEqual([]);
   });
@@ -69,7 +69,7 @@ describe('ReplayedSteps', () => {
   });
 
   it('does not cascade, and does nothing unless enabled', async () => {
-    const again = Array.from({ length: 50 }, (): [number, KvCommand, KvResult] => [2, bar(1), { kind: 'ok' }]);
+    const again = Array.from({ length: 50 }, (): [number, KvCommand, KvResult] => [2, fence(1), { kind: 'ok' }]);
     expect((await late(['replayed_step'], ...again)).length).toBeLessThanOrEqual(1);
     expect(await late(['late_install'], ...rounds)).toEqual([]);
   });

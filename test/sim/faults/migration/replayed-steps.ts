@@ -116,8 +116,8 @@ export class ReplayedSteps {
   }
 
   #recordInstall(group: number, { move, round, slots }: Freeze, receipt: FreezeReceipt): void {
-    const { digest, revision, clock_ms: clockMs } = receipt;
-    const install = { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs } as const;
+    const { digest, revision, clockMs } = receipt;
+    const install = { kind: 'install', move, round, slots, digest, revision, clockMs } as const;
     const source = newestLeaderOf(this.#options.leaders(), group)?.replica.machine as KvStateMachine | undefined;
     if (source === undefined) return;
     // A replayed Install of a later round can take effect, so it must be what the source would send.
@@ -131,9 +131,9 @@ export class ReplayedSteps {
     const alike = earlier.filter((other) => other.kind === command.kind);
     const among = [alike, earlier].find((steps) => steps.length > 0 && random.chance(0.6)) ?? kept;
     const late: Step[] = among.length > 0 ? [random.pick(among)] : [];
-    // A barred round must reject its Install, whatever else is replayed.
+    // A fenced round must reject its Install, whatever else is replayed.
     const install = this.#installs.get(command.move);
-    if (command.kind === 'bar' && install !== undefined) late.push(install);
+    if (command.kind === 'fence' && install !== undefined) late.push(install);
     scheduler.after(random.between(0, random.pick(DELAYS_MS)), () => {
       for (const step of late) this.#propose(group, step, `${step.kind} of move ${step.move}, round ${roundOf(step)}`);
     });

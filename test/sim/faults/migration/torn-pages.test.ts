@@ -15,7 +15,7 @@ const RECORDS = ['a', 'b', 'c'].map((text) => Buffer.from(text));
 /** An Install that is sent together with the last page. */
 const INSTALL = new Uint8Array(
   encodeCommand(
-    { kind: 'install', move: 7, slots: [[1, 2]], round: 1, digest: '0'.repeat(32), revision: 1, clock_ms: 0 },
+    { kind: 'install', move: 7, slots: [[1, 2]], round: 1, digest: '0'.repeat(32), revision: 1, clockMs: 0 },
     0,
   ),
 );

@@ -80,7 +80,7 @@ describe('late_install', () => {
       round: 1,
       digest: '0'.repeat(32),
       revision: 1,
-      clock_ms: 0,
+      clockMs: 0,
     } as const;
     return Buffer.concat([header, pack({ shard: 2, commands: [new Uint8Array(encodeCommand(command, 0))] })]);
   };
@@ -92,7 +92,7 @@ describe('late_install', () => {
     idempotencyRecords: 0,
     digest: '0'.repeat(32),
     revision: 1,
-    clock_ms: 0,
+    clockMs: 0,
   };
 
   it('delays every Install of the frozen move for a limited time', async () => {

@@ -27,7 +27,7 @@ const FROZEN: FreezeReceipt = {
   idempotencyRecords: 1,
   digest: DIGEST,
   revision: 12,
-  clock_ms: 900,
+  clockMs: 900,
   index: 40,
 };
 const RECEIPT: BatchReceipt = {
@@ -39,8 +39,8 @@ const RECEIPT: BatchReceipt = {
   freezeIndex: 40,
   installIndex: 50,
   revision: 12,
-  freeze_clock_ms: 900,
-  pause_ms: 20,
+  freezeClockMs: 900,
+  pauseMs: 20,
 };
 
 class Fixture {
@@ -92,8 +92,8 @@ class Fixture {
   }
 
   install(): void {
-    const sums = { keys: 3, bytes: 30, digest: DIGEST, idempotencyRecords: 1 };
-    this.shard({ kind: 'install', round: 1, digest: DIGEST }, { kind: 'installed', index: 50, sums });
+    const totals = { keys: 3, bytes: 30, digest: DIGEST, idempotencyRecords: 1 };
+    this.shard({ kind: 'install', round: 1, digest: DIGEST }, { kind: 'installed', index: 50, totals });
   }
 
   publish(receipt: Partial<BatchReceipt> = {}): void {
@@ -101,7 +101,7 @@ class Fixture {
   }
 
   done(pauseMs = 20): void {
-    this.apply({ kind: 'batch_done', move: this.move, pause_ms: pauseMs });
+    this.apply({ kind: 'batch_done', move: this.move, pauseMs });
   }
 
   /** Completes each move of the latest plan in one successful batch. */
@@ -229,7 +229,7 @@ describe('ControllerAccounting', () => {
   });
 
   it('detects a wrong receipt, and a publish without an install', async () => {
-    for (const falsify of [{ keys: 4 }, { installIndex: 49 }, { revision: 11 }, { freeze_clock_ms: 0 }]) {
+    for (const falsify of [{ keys: 4 }, { installIndex: 49 }, { revision: 11 }, { freezeClockMs: 0 }]) {
       const violations = await audited((fixture) => {
         fixture.apply(move);
         fixture.start();
@@ -255,7 +255,7 @@ describe('ControllerAccounting', () => {
         fixture.start();
         fixture.apply({ kind: 'cancel_batch', move: fixture.move, reason: 'r' });
         for (const [kind, result] of steps) fixture.shard({ kind }, result);
-        fixture.apply({ kind: 'batch_aborted', move: fixture.move, pause_ms: null });
+        fixture.apply({ kind: 'batch_aborted', move: fixture.move, pauseMs: null });
       });
     expect(await undo(['abort_import', { kind: 'aborted' }], ['unfreeze', { kind: 'ok' }])).toEqual([]);
     expect(await undo(['abort_import', { kind: 'aborted' }])).toEqual([
@@ -274,7 +274,7 @@ describe('ControllerAccounting', () => {
           fixture.shard({ kind }, { kind: kind === 'unfreeze' ? 'ok' : 'aborted' });
         }
         fixture.count(...counted);
-        fixture.apply({ kind: 'batch_aborted', move: fixture.move, pause_ms: null });
+        fixture.apply({ kind: 'batch_aborted', move: fixture.move, pauseMs: null });
       });
     expect(await fail('r', 2, 3)).toEqual([]);
     expect(await fail(DRIVER_ENDED, 2, 2)).toEqual([]);
@@ -343,7 +343,7 @@ describe('ControllerAccounting', () => {
     expect(await overlapped(() => {})).toEqual([
       expect.stringMatching(/s1 froze something else while slots of move \d+ were/),
     ]);
-    expect(await overlapped((fixture) => fixture.shard({ kind: 'bar', round: 1 }, { kind: 'busy' }))).toEqual([]);
+    expect(await overlapped((fixture) => fixture.shard({ kind: 'fence', round: 1 }, { kind: 'busy' }))).toEqual([]);
     expect(await overlapped((fixture) => fixture.accounting.newDriver())).toEqual([]);
   });
 
@@ -448,7 +448,7 @@ describe('ControllerAccounting at the end of a plan', () => {
 
 describe('ControllerAccounting at the start of a plan', () => {
   it('detects an executed dry run', async () => {
-    const dryRun = { max_pause_ms: DRY_RUN_PAUSE_MS };
+    const dryRun = { maxPauseMs: DRY_RUN_PAUSE_MS };
     for (const command of [
       { kind: 'reshard', shards: 3, ...dryRun },
       { ...move, ...dryRun },

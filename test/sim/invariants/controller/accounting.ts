@@ -63,7 +63,7 @@ export interface ControllerAccountingOptions {
 interface Attempt {
   /** By round. */
   readonly frozen: Map<number, FreezeReceipt>;
-  installed: { readonly round: number; readonly index: number; readonly sums: SlotTotals } | null;
+  installed: { readonly round: number; readonly index: number; readonly totals: SlotTotals } | null;
   aborted: boolean;
   undone: boolean;
   /** When the slots were frozen, excluding suspended time; null if they are not frozen. */
@@ -73,7 +73,7 @@ interface Attempt {
   source: GroupId | null;
   /** True if the source froze another batch at the same time. */
   overlapped: boolean;
-  /** True if the driver barred a round or aborted the import. */
+  /** True if the driver fenced a round or aborted the import. */
   givenUp: boolean;
   /** The driver generation that started the attempt. */
   readonly driver: number;
@@ -166,17 +166,17 @@ export class ControllerAccounting {
       if (!attempt.frozen.has(command.round)) this.#freeze(attempt, group);
       attempt.frozen.set(command.round, result.receipt);
     } else if (command.kind === 'install' && result.kind === 'installed') {
-      attempt.installed ??= { round: command.round, index: result.index, sums: result.sums };
+      attempt.installed ??= { round: command.round, index: result.index, totals: result.totals };
       this.#endPause(attempt);
     } else if (command.kind === 'split' && result.kind === 'frozen') {
       attempt.frozen.set(SPLIT_ROUND, result.receipt);
-    } else if (command.kind === 'bar' && result.kind === 'installed' && attempt.frozen.has(SPLIT_ROUND)) {
+    } else if (command.kind === 'fence' && result.kind === 'installed' && attempt.frozen.has(SPLIT_ROUND)) {
       // A shard that is split off has no Install entry.
-      attempt.installed ??= { round: SPLIT_ROUND, index: result.index, sums: result.sums };
+      attempt.installed ??= { round: SPLIT_ROUND, index: result.index, totals: result.totals };
     } else if (command.kind === 'abort_import' && result.kind === 'aborted') attempt.aborted = true;
     else if (command.kind === 'unfreeze' && (result.kind === 'ok' || result.kind === 'undone')) attempt.undone = true;
     if (command.kind === 'thaw' || command.kind === 'unfreeze') this.#endPause(attempt);
-    if (command.kind === 'bar' || command.kind === 'abort_import') attempt.givenUp = true;
+    if (command.kind === 'fence' || command.kind === 'abort_import') attempt.givenUp = true;
     return null;
   }
 
@@ -286,7 +286,7 @@ export class ControllerAccounting {
     if (plan.moves.some(({ from, to }) => from === to)) return `plan ${plan.id} moves slots to their current owner`;
     if (plan.moves.length > 0) this.#moving.add(plan.id);
     const { request, before } = running;
-    if (plan.max_pause_ms === DRY_RUN_PAUSE_MS) return `plan ${plan.id} was a dry run`;
+    if (plan.maxPauseMs === DRY_RUN_PAUSE_MS) return `plan ${plan.id} was a dry run`;
     if (request.kind === 'balance' && request.auto && !machine.settings().balance.auto)
       return `plan ${plan.id} started while automatic balancing is disabled`;
     const violation =
@@ -327,9 +327,9 @@ export class ControllerAccounting {
       froze.idempotencyRecords,
       froze.digest,
       froze.revision,
-      froze.clock_ms,
+      froze.clockMs,
       froze.index,
-      installed.sums.digest,
+      installed.totals.digest,
       installed.index,
     ];
     const found = [
@@ -338,7 +338,7 @@ export class ControllerAccounting {
       receipt.idempotencyRecords,
       receipt.sourceDigest,
       receipt.revision,
-      receipt.freeze_clock_ms,
+      receipt.freezeClockMs,
       receipt.freezeIndex,
       receipt.destinationDigest,
       receipt.installIndex,
@@ -363,7 +363,7 @@ export class ControllerAccounting {
     const { longestMs, driver } = this.#attempt(move);
     // A driver that took over can only estimate the pause from timestamps.
     if (driver !== this.#driver || this.#options.clocksDiffer()) return null;
-    const { pause_ms: pauseMs } = machine.receipts(plan)[receipt - 1] ?? { pause_ms: null };
+    const { pauseMs } = machine.receipts(plan)[receipt - 1] ?? { pauseMs: null };
     return (pauseMs ?? 0) + PAUSE_TOLERANCE_MS < longestMs
       ? `move ${move} reports a pause of ${pauseMs} ms; its slots were frozen for ${longestMs} ms`
       : null;

@@ -49,7 +49,7 @@ describe('SlotsCovered', () => {
   const mapOf = (epoch: number, ...slots: [number, number][][]): ReplicaView =>
     view(
       {
-        damage: null,
+        failure: null,
         snapshotIncoming: false,
         machine: { map: () => ({ epoch, shards: slots.map((each) => ({ slots: each })) }) },
       },
@@ -82,7 +82,7 @@ describe('SlotsCovered', () => {
 });
 
 describe('ImmutableMaps', () => {
-  const mapped = (machine: object) => view({ damage: null, snapshotIncoming: false, machine }, 0);
+  const mapped = (machine: object) => view({ failure: null, snapshotIncoming: false, machine }, 0);
   const maps = [0, 1, 2].map((epoch) => ({ epoch, shards: [] }));
 
   it('detects an epoch whose map changes', () => {
@@ -98,7 +98,7 @@ describe('ImmutableMaps', () => {
 });
 
 describe('ProposedOnce', () => {
-  const command: ControllerCommand = { kind: 'change_settings', rebuildAfter_ms: 1_000 };
+  const command: ControllerCommand = { kind: 'change_settings', rebuildAfterMs: 1_000 };
   const { apply } = ControllerStateMachine.prototype;
   const { propose } = ControllerClient.prototype;
 
@@ -137,7 +137,7 @@ describe('SettingsKept', () => {
   async function violationsOf(command: ControllerCommand, after: object): Promise<string[]> {
     const { apply, settings } = ControllerStateMachine.prototype;
     const failed: string[] = [];
-    let found: object = { rebuildAfter_ms: 5_000, balance };
+    let found: object = { rebuildAfterMs: 5_000, balance };
     ControllerStateMachine.prototype.settings = () => found as never;
     ControllerStateMachine.prototype.apply = () => {
       found = after;
@@ -158,12 +158,12 @@ describe('SettingsKept', () => {
   it('detects a change to a setting that the command does not name', async () => {
     const set = { kind: 'balance_settings', auto: true } as ControllerCommand;
     const expected = { ...balance, auto: true };
-    expect(await violationsOf(set, { rebuildAfter_ms: 5_000, balance: expected })).toEqual([]);
-    expect(await violationsOf(set, { rebuildAfter_ms: null, balance: expected })).toEqual([
+    expect(await violationsOf(set, { rebuildAfterMs: 5_000, balance: expected })).toEqual([]);
+    expect(await violationsOf(set, { rebuildAfterMs: null, balance: expected })).toEqual([
       expect.stringContaining('settings:'),
     ]);
-    const allow = { kind: 'change_settings', rebuildAfter_ms: null } as ControllerCommand;
-    expect(await violationsOf(allow, { rebuildAfter_ms: null, balance })).toEqual([]);
-    expect(await violationsOf(allow, { rebuildAfter_ms: null, balance: expected })).toHaveLength(1);
+    const allow = { kind: 'change_settings', rebuildAfterMs: null } as ControllerCommand;
+    expect(await violationsOf(allow, { rebuildAfterMs: null, balance })).toEqual([]);
+    expect(await violationsOf(allow, { rebuildAfterMs: null, balance: expected })).toHaveLength(1);
   });
 });

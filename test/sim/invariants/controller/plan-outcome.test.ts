@@ -28,7 +28,7 @@ const COMMAND: ReshardCommand = {
   kind: 'reshard',
   shards: 2,
   replicas: null,
-  max_pause_ms: null,
+  maxPauseMs: null,
   maxRate: null,
   by: 'slots',
   weights: [],

@@ -47,10 +47,10 @@ function checkChange(before: Settings, after: Settings, entry: Entry): string | 
 
 function changed(before: Settings, command: CheckedCommand): Settings {
   if (command.kind === 'change_settings') {
-    const { rebuildAfter_ms = before.rebuildAfter_ms, autoReplace, autoSplitBytes } = command;
+    const { rebuildAfterMs = before.rebuildAfterMs, autoReplace, autoSplitBytes } = command;
     return {
       ...before,
-      rebuildAfter_ms,
+      rebuildAfterMs,
       ...(autoReplace !== undefined && { autoReplace }),
       ...(autoSplitBytes !== undefined && { autoSplitBytes }),
     };

@@ -47,7 +47,7 @@ function changedUnnoticed(intact: Recovered, corrupted: Recovered | null): Group
   if (corrupted === null) return null;
   for (const [group, was] of intact) {
     const is = corrupted.get(group);
-    if (is === undefined || (is.damaged === null && !isSame(was, is))) return group;
+    if (is === undefined || (is.corruption === null && !isSame(was, is))) return group;
   }
   return null;
 }

@@ -18,8 +18,8 @@ export const INITIAL_SYNCS = 4;
 export function checkPowerCut(disk: SimDisk, durable: DurableLog, random: SimRandom): string | null {
   try {
     const found = recoverFrom(disk.randomCrashCopy(random), random);
-    for (const [group, { damaged }] of found)
-      if (damaged !== null) return `would report ${groupName(group)} as corrupt: ${damaged}`;
+    for (const [group, { corruption }] of found)
+      if (corruption !== null) return `would report ${groupName(group)} as corrupt: ${corruption}`;
     const missing = durable.missingIn(found);
     return missing === null ? null : `would lose data: ${missing}`;
   } catch (error) {

@@ -30,7 +30,7 @@ export class CheckQuorum implements Invariant {
 
   check(state: ClusterState): string | null {
     for (const view of state.replicas) {
-      if (view.replica.role !== 'leader' || view.replica.damage !== null || this.#hasQuorum(view)) {
+      if (view.replica.role !== 'leader' || view.replica.failure !== null || this.#hasQuorum(view)) {
         this.#quorumLostMs.delete(view.replica);
         continue;
       }

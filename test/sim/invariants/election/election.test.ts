@@ -7,7 +7,7 @@ import { FullDiskStepDown } from './full-disk-step-down.js';
 import { SlowDiskStepDown } from './slow-disk-step-down.js';
 
 describe('SlowDiskStepDown', () => {
-  const log = { role: 'leader', damage: null, commit: 9, stableIndex: 9, term: 3 };
+  const log = { role: 'leader', failure: null, commit: 9, stableIndex: 9, term: 3 };
   const replica = {
     get isLeader() {
       return log.role === 'leader';
@@ -60,7 +60,7 @@ describe('FullDiskStepDown', () => {
     id,
     role: id === 1 ? 'leader' : 'follower',
     term: 2,
-    damage: null,
+    failure: null,
     conf: { voters, outgoing: [] },
     lastIndex: 9,
     stableIndex: 9,
@@ -109,7 +109,7 @@ describe('FullDiskStepDown', () => {
 
 describe('CheckQuorum', () => {
   const voters = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
-  const seen = view({ role: 'leader', damage: null, conf: { voters, outgoing: [] } });
+  const seen = view({ role: 'leader', failure: null, conf: { voters, outgoing: [] } });
   const near = new Set<string>();
   const isPaused = new Set<string>();
   let awakeSinceMs = 0;

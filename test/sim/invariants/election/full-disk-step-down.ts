@@ -67,7 +67,7 @@ export class FullDiskStepDown implements Invariant {
   #shouldLeave({ node, group, replica }: ReplicaView, replicas: readonly ReplicaView[]): boolean {
     const { isPaused, full, reaches } = this.#options;
     if (replica.role !== 'leader' || this.#rejectedInTerm.get(replica) !== replica.term) return false;
-    if (replica.damage !== null || isPaused(node) || !full(node)) return false;
+    if (replica.failure !== null || isPaused(node) || !full(node)) return false;
     const { voters, outgoing } = replica.conf;
     // A follower with a stalled disk does not count, since it has not synced the probe entry.
     const able = replicas.filter(
@@ -75,7 +75,7 @@ export class FullDiskStepDown implements Invariant {
         other.group === group &&
         other.node !== node &&
         voters.some(({ id }) => id === other.replica.id) &&
-        other.replica.damage === null &&
+        other.replica.failure === null &&
         other.replica.status().stableIndex >= replica.lastIndex &&
         !full(other.node) &&
         reaches(node, other.node) &&

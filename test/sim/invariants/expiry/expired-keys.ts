@@ -102,10 +102,9 @@ export class ExpiredKeys {
     if (found === null || meta === undefined) return;
     const { clockMs } = decodeMeta(meta.value);
     const gone = found.items.find(
-      ({ key, expires_ms: expiresMs }) =>
-        expiresMs !== 0 && expiresMs <= clockMs && !locked.some((held) => held.equals(key)),
+      ({ key, expiresMs }) => expiresMs !== 0 && expiresMs <= clockMs && !locked.some((held) => held.equals(key)),
     );
     if (gone !== undefined)
-      this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, but expired at ${gone.expires_ms}`);
+      this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, but expired at ${gone.expiresMs}`);
   }
 }

@@ -5,7 +5,7 @@ import { NoUnsafeRetry } from './no-unsafe-retry.js';
 const lost = new Error('timed out');
 
 it.each([
-  [{}, new NotSent('refused'), true],
+  [{}, new NotSent('rejected'), true],
   [{}, lost, false],
   [{ 'If-Match': '*' }, lost, false],
   [{ 'If-None-Match': '*' }, lost, false],

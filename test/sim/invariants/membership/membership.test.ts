@@ -42,7 +42,7 @@ describe('OutdatedReplicas', () => {
 describe('ReplicaIds', () => {
   const conf = (confIndex: number, ...members: readonly (readonly [id: number, node: string])[]) =>
     view({
-      damage: null,
+      failure: null,
       snapshotIncoming: false,
       commit: 100,
       confIndex,
@@ -71,7 +71,7 @@ describe('SettledMembers', () => {
   const conf = (confIndex: number, voters: readonly string[], outgoing: readonly string[] = []): ReplicaView => {
     const members = (nodes: readonly string[]) => nodes.map((node) => ({ id: Number(node.slice(1)), node }));
     return view({
-      damage: null,
+      failure: null,
       snapshotIncoming: false,
       role: 'follower',
       confIndex,
@@ -108,7 +108,7 @@ describe('Promotions', () => {
     { id: 2, node: 'n2' },
   ];
   const lead = {
-    damage: null,
+    failure: null,
     snapshotIncoming: false,
     role: 'leader',
     commit: 50,
@@ -125,7 +125,7 @@ describe('Promotions', () => {
     const learner: ReplicaView = {
       node: 'n2',
       group: 1,
-      replica: { lastIndex: endsAt, damage: null } as unknown as Replica,
+      replica: { lastIndex: endsAt, failure: null } as unknown as Replica,
     };
     const invariant = new Promotions();
     const at = (nowMs: number): string | null => invariant.check({ nowMs, replicas: [seen, learner], changed: [seen] });

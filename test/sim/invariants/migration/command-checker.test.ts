@@ -70,15 +70,15 @@ describe('CommandChecker', () => {
     const fixture = new Fixture();
     const source = await fixture.replica(1);
     await source.run(...exporting, ...exporting, step('begin_export', MOVE - 1), freezing(1), freezing(1), thaw(1));
-    await source.run(put(KEY, 'later'), freezing(1), freezing(2), put(KEY, 'refused'), thaw(1));
+    await source.run(put(KEY, 'later'), freezing(1), freezing(2), put(KEY, 'rejected'), thaw(1));
     const records = (await exportAll(source.shard, SLOTS)).flat();
     const target = await fixture.replica(2);
     const page = (move: number): KvCommand => ({ kind: 'page', move, slots: SLOTS, records });
     await target.run(page(MOVE - 1), step('abort_import', MOVE - 1), page(MOVE), page(MOVE - 1));
     await purge(target.shard, MOVE - 1, SLOTS);
-    await target.run(page(MOVE), { kind: 'bar', move: MOVE, round: 1, slots: SLOTS });
+    await target.run(page(MOVE), { kind: 'fence', move: MOVE, round: 1, slots: SLOTS });
     const { digest } = target.shard.machine.slotTotals(SLOTS);
-    const install = { kind: 'install', move: MOVE, slots: SLOTS, digest, revision: 9, clock_ms: 1 } as const;
+    const install = { kind: 'install', move: MOVE, slots: SLOTS, digest, revision: 9, clockMs: 1 } as const;
     await target.run({ ...install, round: 1 }, { ...install, round: 2, digest: '00'.repeat(16) });
     expect((await target.run({ ...install, round: 2 }, { ...install, round: 2 }, page(MOVE))).kind).toBe('ok');
     await source.run(step('delete'), step('delete'), step('unfreeze'));
@@ -131,13 +131,13 @@ describe('CommandChecker', () => {
     const fake: KvResult = {
       kind: 'installed',
       index: 1,
-      sums: { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 },
+      totals: { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 },
     };
     const fixture = new Fixture();
     const target = await fixture.replica(2, returning('install', fake));
     const digest = 'ab'.repeat(16);
     await target.run({ kind: 'page', move: MOVE, slots: SLOTS, records: [] });
-    await target.run({ kind: 'install', move: MOVE, round: 1, slots: SLOTS, digest, revision: 0, clock_ms: 0 });
+    await target.run({ kind: 'install', move: MOVE, round: 1, slots: SLOTS, digest, revision: 0, clockMs: 0 });
     expect(fixture.violations).toEqual([expect.stringContaining('returned installed, but digests differ')]);
   });
 

@@ -132,7 +132,7 @@ export class CommandChecker {
     const serves = state === SlotState.Own || state === SlotState.Exporting;
     if (serves === (result.kind === 'not_serving'))
       this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, returned ${result.kind}`);
-    const expiresMs = result.kind === 'found' ? result.record.expires_ms : 0;
+    const expiresMs = result.kind === 'found' ? result.record.expiresMs : 0;
     if (expiresMs !== 0 && expiresMs <= machine.clockMs && !machine.txns?.isLocked(key))
       this.#failed(`expiry: a key that expired at ${expiresMs} was read at ${machine.clockMs}`);
     return result;

@@ -6,7 +6,7 @@ export class DeleteAfterInstall {
 
   applied(command: KvCommand, result: KvResult): string | null {
     if (isWrite(command)) return null;
-    // The new shard of a split has no `install`, but confirms its slots in a committed `bar`.
+    // The new shard of a split has no `install`, but confirms its slots in a committed `fence`.
     if ('move' in command && result.kind === 'installed') this.#installed.add(command.move);
     if (command.kind !== 'delete' || result.kind !== 'ok' || this.#installed.has(command.move)) return null;
     return `delete after install: move ${command.move} was deleted at its source but never installed`;

@@ -83,7 +83,7 @@ const notSplit: Test = (status, step) => !isSplit(status, step);
 const laterThanLast: Test = (status, { round }) => round > status.freezeRound;
 const isLast: Test = (status, { round }) => round === status.freezeRound;
 const beforeLast: Test = (status, { round }) => round < status.freezeRound;
-const notBarred: Test = (status, { round }) => round > status.fencedRound;
+const notFenced: Test = (status, { round }) => round > status.fencedRound;
 
 const enters =
   (state: SlotStateName) =>
@@ -155,7 +155,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   },
   /** Assumes equal digests. Otherwise the result is `mismatch` and nothing changes. */
   install: {
-    accepted: both(inMove('importing'), notBarred),
+    accepted: both(inMove('importing'), notFenced),
     result: 'installed',
     effect: ends('own', 'installed'),
     otherwise: [
@@ -165,8 +165,8 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
       ['stale', always],
     ],
   },
-  bar: {
-    accepted: both(inMove('importing'), notBarred),
+  fence: {
+    accepted: both(inMove('importing'), notFenced),
     result: 'ok',
     effect: (_, { round }) => ({ fencedRound: round }),
     otherwise: [

@@ -18,8 +18,8 @@ describe('migration ordering rules', () => {
     ['freeze 1, unfreeze', false],
     ['freeze 1, abort_import, unfreeze', true],
     ['freeze 1, thaw 1', false],
-    ['freeze 1, bar 1, thaw 1, unfreeze', true],
-    ['freeze 1, bar 1, thaw 1, freeze 2, thaw 2', false],
+    ['freeze 1, fence 1, thaw 1, unfreeze', true],
+    ['freeze 1, fence 1, thaw 1, freeze 2, thaw 2', false],
     ['freeze 1000000, unfreeze', true],
   ])('ThawAfterFence: "%s" is valid: %s', (steps, valid) => {
     const rule = new ThawAfterFence();
@@ -62,9 +62,9 @@ describe('DeleteAfterInstall', () => {
     const remove: KvCommand = { kind: 'delete', move: 7, slots };
     expect(invariant.applied(remove, { kind: 'stale' })).toBeNull();
     expect(invariant.applied(remove, { kind: 'ok' })).toMatch(/move 7 was deleted/);
-    const sums = { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 };
-    const install: KvCommand = { kind: 'install', move: 7, slots, round: 1, digest: '', revision: 0, clock_ms: 0 };
-    expect(invariant.applied(install, { kind: 'installed', index: 3, sums })).toBeNull();
+    const totals = { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 };
+    const install: KvCommand = { kind: 'install', move: 7, slots, round: 1, digest: '', revision: 0, clockMs: 0 };
+    expect(invariant.applied(install, { kind: 'installed', index: 3, totals })).toBeNull();
     expect(invariant.applied(remove, { kind: 'ok' })).toBeNull();
   });
 });
@@ -74,14 +74,14 @@ describe('OneOwner', () => {
     const invariant = new OneOwner();
     const serving = (group: number, role: string, applied: number, slots: SlotRanges, more: object = {}): ReplicaView =>
       view(
-        { damage: null, snapshotIncoming: false, role, applied, machine: { servedSlots: () => slots }, ...more },
+        { failure: null, snapshotIncoming: false, role, applied, machine: { servedSlots: () => slots }, ...more },
         group,
       );
     expect(check(invariant, serving(2, 'follower', 5, [[0, 9]]))).toBeNull();
     // Slot 3 would appear to have two owners if the first of these were skipped, or either of the next two were not.
     expect(check(invariant, serving(2, 'leader', 6, [[5, 9]], { snapshotIncoming: true }))).toBeNull();
     expect(check(invariant, serving(2, 'follower', 7, [[0, 9]], { snapshotIncoming: true }))).toBeNull();
-    expect(check(invariant, serving(2, 'leader', 8, [[0, 9]], { damage: 'rot' }))).toBeNull();
+    expect(check(invariant, serving(2, 'leader', 8, [[0, 9]], { failure: 'rot' }))).toBeNull();
     expect(check(invariant, serving(1, 'leader', 3, [[0, 4]]))).toBeNull();
     expect(check(invariant, serving(1, 'leader', 4, [[0, 5]]))).toMatch(/slot 5 is served by s1 and by s2/);
   });

@@ -10,12 +10,12 @@ const install: KvCommand = {
   slots: [[0, 60]],
   digest: '',
   revision: 9,
-  clock_ms: 9,
+  clockMs: 9,
 };
 const installed: KvResult = {
   kind: 'installed',
   index: 1,
-  sums: { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 },
+  totals: { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 },
 };
 
 describe('MonotonicCounters', () => {

@@ -23,7 +23,7 @@ export class MonotonicCounters {
     if (isNew(command, result) && !(result.revision > before.revision))
       return `a write was given revision ${result.revision} after ${before.revision}`;
     if (command.kind !== 'install' || result.kind !== 'installed') return null;
-    if (clockMs < command.clock_ms) return `${violation('clockMs', command.clock_ms)}, which its source had reached`;
+    if (clockMs < command.clockMs) return `${violation('clockMs', command.clockMs)}, which its source had reached`;
     if (revision < command.revision) return `${violation('revision', command.revision)}, which its source had reached`;
     return null;
   }

@@ -82,8 +82,8 @@ export class SlotModel {
   inherit({ move, slots }: SplitCommand, { keys, bytes, digest, idempotencyRecords, index }: FreezeReceipt): void {
     const installed: SlotStatus = { ...UNOWNED, state: 'own', outcome: 'installed', highestMove: move };
     for (const slot of each(slots)) this.#statuses[slot] = installed;
-    const sums = { keys, bytes, digest, idempotencyRecords };
-    this.#receipts.set(`installed ${move}`, JSON.stringify({ kind: 'installed', index, sums }));
+    const totals = { keys, bytes, digest, idempotencyRecords };
+    this.#receipts.set(`installed ${move}`, JSON.stringify({ kind: 'installed', index, totals }));
   }
 
   /** Call before the command is applied. */

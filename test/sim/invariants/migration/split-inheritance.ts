@@ -42,7 +42,7 @@ function compare(machine: KvStateMachine, split: Split): string | null {
     slots: [machine.servedSlots(), split.slots],
     digest: [machine.slotTotals(ALL_SLOTS).digest, split.digest],
     revision: [machine.revision, split.revision],
-    clock: [machine.clockMs, split.clock_ms],
+    clock: [machine.clockMs, split.clockMs],
     handoff: [machine.handoffs.get(split.from), split.index],
     'transaction bytes': [machine.txns.bytes, 0],
     'pending splits': [machine.pendingSplits().length, 0],

@@ -17,7 +17,7 @@ export class ThawAfterFence {
     const { kind, move } = command;
     if (kind === 'freeze' && result.kind === 'frozen' && command.round < OWN_ROUND)
       raise(this.#frozen, move, command.round);
-    if (kind === 'bar' && result.kind === 'ok') raise(this.#fenced, move, command.round);
+    if (kind === 'fence' && result.kind === 'ok') raise(this.#fenced, move, command.round);
     if (result.kind === 'aborted') raise(this.#fenced, move, OWN_ROUND);
     if (result.kind !== 'thawed' && (kind !== 'unfreeze' || result.kind !== 'ok')) return null;
     const round = kind === 'thaw' ? command.round : (this.#frozen.get(move) ?? 0);

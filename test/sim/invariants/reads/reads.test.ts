@@ -96,7 +96,7 @@ describe('StalenessBound', () => {
   const states = (nowMs: number, applied: number, ageMs: number, lateMs = 0): string | null => {
     const fresh = new StalenessBound({ isPaused: () => false, lateMs: () => lateMs });
     const at = (commit: number, more: object): ReplicaView[] => {
-      const leader = { role: 'leader', damage: null, commit, applied: commit, stalenessMs: () => 0 };
+      const leader = { role: 'leader', failure: null, commit, applied: commit, stalenessMs: () => 0 };
       return [view(leader), { ...view({ ...leader, role: 'follower', snapshotIncoming: false, ...more }), node: 'n2' }];
     };
     const before = at(7, {});

@@ -33,7 +33,7 @@ export class StalenessBound implements Invariant {
   check({ nowMs, replicas }: ClusterState): string | null {
     const { isPaused, lateMs } = this.#options;
     const latestMs = nowMs - lateMs() - TOLERANCE_MS;
-    for (const { group, replica } of replicas) if (replica.damage === null) this.#note(group, nowMs, replica.commit);
+    for (const { group, replica } of replicas) if (replica.failure === null) this.#note(group, nowMs, replica.commit);
     for (const { node, group, replica } of replicas) {
       if (!hasUsableState(replica) || isPaused(node)) continue;
       const ageMs = replica.stalenessMs();

@@ -28,7 +28,7 @@ export class MatchIndexHeld implements Invariant {
 
   check(state: ClusterState): string | null {
     for (const leader of state.replicas) {
-      if (leader.replica.role !== 'leader' || leader.replica.damage !== null) continue;
+      if (leader.replica.role !== 'leader' || leader.replica.failure !== null) continue;
       for (const { id, match } of leader.replica.status().progress) {
         const node = leader.replica.nodeOf(id);
         const follower = state.replicas.find((view) => view.group === leader.group && view.node === node);
@@ -43,8 +43,9 @@ export class MatchIndexHeld implements Invariant {
   }
 
   #lostEntries(leader: ReplicaView, { node, replica }: ReplicaView, match: number): boolean {
-    const { damage, lastIndex, term } = replica;
-    if (damage !== null || term !== leader.replica.term || match <= lastIndex || this.#options.lost(node)) return false;
+    const { failure, lastIndex, term } = replica;
+    if (failure !== null || term !== leader.replica.term || match <= lastIndex || this.#options.lost(node))
+      return false;
     if (!this.#options.isRolledBack(node)) return true;
     // The follower can only notice once it receives a commit index beyond its log.
     if (leader.replica.commit <= lastIndex || replica.leaderAgeMs() > RECENT_CONTACT_MS) return false;

@@ -63,12 +63,12 @@ describe('LeaderAppendOnly', () => {
 });
 
 describe('MatchIndexHeld', () => {
-  const follower = { role: 'follower', term: 4, damage: null, lastIndex: 9, leaderAgeMs: () => 20 };
+  const follower = { role: 'follower', term: 4, failure: null, lastIndex: 9, leaderAgeMs: () => 20 };
   const progress = [{ id: 2, match: 12 }];
   const leader = {
     role: 'leader',
     term: 4,
-    damage: null,
+    failure: null,
     commit: 12,
     status: () => ({ progress }),
     nodeOf: () => 'n2',
@@ -85,7 +85,7 @@ describe('MatchIndexHeld', () => {
     expect(create(false, false).check(cluster({}, { lastIndex: 12 }))).toBeNull();
     // Exempt: a follower in another term, one already marked damaged, and one with a corrupt disk.
     expect(create(false, false).check(cluster({}, { term: 5 }))).toBeNull();
-    expect(create(false, false).check(cluster({}, { damage: 'the log lost entries' }))).toBeNull();
+    expect(create(false, false).check(cluster({}, { failure: 'the log lost entries' }))).toBeNull();
     expect(create(false, true).check(cluster({}, {}))).toBeNull();
   });
 

@@ -80,7 +80,7 @@ async function prepareIdleShard(
   if (!(await inRounds(context, entryNode, [[compacting], [put(key, 10)], small]))) return;
   const controller = leaderOf(context.cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
   if (controller === undefined) return;
-  const { rebuildAfter_ms: rebuildAfterMs } = controller.settings();
+  const { rebuildAfterMs } = controller.settings();
   await submitAdmin(context, (admin) => [
     admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, TIMEOUT_MS),
   ]);

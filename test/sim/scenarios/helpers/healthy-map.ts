@@ -8,7 +8,7 @@ export function healthyMap({ cluster }: RunContext): ShardMap | null {
   const map = newestMap(cluster.nodes)!;
   const nodes = map.nodes.map(({ id }) => cluster.node(id));
   const areHealthy = nodes.every(
-    (one) => one.node !== null && one.diskDamage === 'none' && !one.fatalErrorPending && cluster.mustServe(one),
+    (one) => one.node !== null && one.diskFault === 'none' && !one.fatalErrorPending && cluster.mustServe(one),
   );
   return areHealthy ? map : null;
 }

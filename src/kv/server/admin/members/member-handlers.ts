@@ -233,7 +233,7 @@ async function transferUntilLeader(
     if (deadline.isExpired(POLL_MS)) return fail('unavailable', detail);
     try {
       const step = await shards.memberStep(shard.id, confIndex, { kind: 'transfer', to }, leaderTimeoutMs(deadline));
-      if (step.kind === 'refused') detail = step.detail;
+      if (step.kind === 'rejected') detail = step.detail;
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
     }

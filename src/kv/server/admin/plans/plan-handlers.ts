@@ -78,7 +78,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const response = await controller.receipts(id, after, limit, timeoutMs);
       if (response === null) return controllerTimeout(context, 'unavailable');
       if (response.plan === null) return noPlan(id);
-      if (response.plan.forgotten) return fail('not_found', `the receipts of plan ${id} are no longer kept`);
+      if (response.plan.pruned) return fail('not_found', `the receipts of plan ${id} are no longer kept`);
       return ok(receiptsView(response.plan, response.receipts, after));
     },
 
@@ -97,7 +97,7 @@ async function statusOf(context: AdminContext, plan: PlanState, { batches, lates
 }
 
 const historyOf = ({ history }: PlanReport) =>
-  history.map(({ id, state, created_ms }) => ({ id, state, created: new Date(created_ms).toISOString() }));
+  history.map(({ id, state, createdMs }) => ({ id, state, created: new Date(createdMs).toISOString() }));
 
 /** Proposes a command that starts or controls a plan, and returns the plan. */
 export async function proposePlanCommand(
@@ -114,7 +114,7 @@ export async function proposePlanCommand(
 }
 
 export const planLimits = ({ maps }: AdminContext, request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
-  max_pause_ms: request.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
+  maxPauseMs: request.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
   ...(request.max_pause_ms === undefined && maps.level > 0 && { adaptivePause: true }),
   maxRate: request.max_rate_bytes ?? null,
 });

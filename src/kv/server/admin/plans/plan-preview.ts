@@ -77,17 +77,10 @@ export function predictedView(
   };
 }
 
-const splitSourceOf = ({ plan, duration_ms: durationMs }: SplitCost): string =>
+const splitSourceOf = ({ plan, durationMs }: SplitCost): string =>
   `a whole split takes ${Math.round(durationMs)} ms (${plan === null ? 'default' : `as in plan ${plan}`})`;
 
-function sourceOf({
-  plan,
-  batches,
-  around_ms: overheadMs,
-  batch_ms: batchMs,
-  keys_per_s: keysPerSecond,
-  bytes_per_s: bytesPerSecond,
-}: PlanThroughput): string {
+function sourceOf({ plan, batches, overheadMs, batchMs, keysPerSecond, bytesPerSecond }: PlanThroughput): string {
   const rates = [
     `${Math.round(batchMs)} ms per batch`,
     `${Math.round(keysPerSecond)} keys/s`,

@@ -28,17 +28,17 @@ export function planView(plan: PlanState, batches: readonly Batch[], nowMs: numb
     state: plan.status,
     ...(reason === null ? {} : { reason }),
     ...(plan.cause === undefined ? {} : { cause: plan.cause }),
-    created: new Date(plan.created_ms).toISOString(),
-    max_pause_ms: plan.max_pause_ms,
+    created: new Date(plan.createdMs).toISOString(),
+    max_pause_ms: plan.maxPauseMs,
     ...(plan.adaptivePause && { adaptive_pause: true }),
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
     moves: plan.moves.map((move) => moveView(plan, move, batches, nowMs)),
     batches_in_flight: batches.filter((batch) => batch.plan === plan.id).length,
-    serving: plan.forgotten ? plan.status === 'done' : plan.moves.every(isMoved),
+    serving: plan.pruned ? plan.status === 'done' : plan.moves.every(isMoved),
     shares: sharesOf(plan.shares),
     new_shards: plan.newShards.map(newShardView),
     retired_shards: plan.retiring.map(shardName),
-    warnings: plan.forgotten ? ['the moves and receipts of this old plan are no longer kept'] : plan.warnings,
+    warnings: plan.pruned ? ['the moves and receipts of this old plan are no longer kept'] : plan.warnings,
     ...commonFields(plan),
     ...replicaChanges(plan, plan.status),
   };
@@ -118,8 +118,8 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
   const phase = phaseOf(plan, move, moveBatches);
   const slotCount = countSlots(move.slots);
   const movedCount = countSlots(move.moved);
-  const running = !isMoved(move) && move.started_ms !== null && plan.status === 'running';
-  const elapsedMs = move.started_ms === null ? 0 : (running ? nowMs : (move.published_ms ?? nowMs)) - move.started_ms;
+  const running = !isMoved(move) && move.startedMs !== null && plan.status === 'running';
+  const elapsedMs = move.startedMs === null ? 0 : (running ? nowMs : (move.publishedMs ?? nowMs)) - move.startedMs;
   const { keys, bytes, share } = progressOf(move, moveBatches);
   const timed = running && elapsedMs > 0 && share > 0;
   const ending = endingOf(plan, move, moveBatches);
@@ -136,7 +136,7 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
     rate: timed ? Math.round((keys * 1000) / elapsedMs) : null,
     // A plan that is stopping will not move the remaining slots.
     eta_ms: timed && plan.ending === null ? Math.round((elapsedMs * (1 - share)) / share) : null,
-    pause_ms: move.pause_ms === null ? null : Math.round(move.pause_ms),
+    pause_ms: move.pauseMs === null ? null : Math.round(move.pauseMs),
     checksum: movedCount === 0 ? null : move.digest,
     ...(ending === null ? {} : { ending }),
   };
@@ -178,7 +178,7 @@ export function receiptsView(plan: PlanState, receipts: readonly StoredReceipt[]
         install_index: receipt.installIndex,
         revision: String(receipt.revision),
         epoch: receipt.epoch,
-        pause_ms: receipt.pause_ms,
+        pause_ms: receipt.pauseMs,
       };
     }),
     ...(last < plan.receipts ? { next: last } : {}),
@@ -190,6 +190,6 @@ function phaseOf(plan: PlanState, move: PlanMove, batches: readonly Batch[]): st
   if (batches.some((batch) => batch.phase === 'running')) return 'moving';
   if (batches.some((batch) => batch.phase === 'published')) return isMoved(move) ? 'purging' : 'moving';
   if (isMoved(move)) return 'done';
-  if (plan.status === 'running' || plan.status === 'paused') return move.started_ms === null ? 'waiting' : 'moving';
+  if (plan.status === 'running' || plan.status === 'paused') return move.startedMs === null ? 'waiting' : 'moving';
   return plan.status;
 }

@@ -71,7 +71,7 @@ async function mapAt(context: AdminContext, epoch: number, timeoutMs: number): P
 function localMapAt({ maps, host }: AdminContext, epoch: number): ShardMap | null {
   if (maps.map?.epoch === epoch) return maps.map;
   const replica = host.get(CONTROLLER_GROUP);
-  if (replica === undefined || replica.damage !== null) return null;
+  if (replica === undefined || replica.failure !== null) return null;
   return controllerMachineOf(replica).mapAt(epoch);
 }
 

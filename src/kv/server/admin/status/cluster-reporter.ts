@@ -93,7 +93,7 @@ export class ClusterReporter {
     return [...hosted, ...host.unopenedGroups().map(unopenedReport)].map((report) => ({
       ...report,
       ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
-      unsupported: host.damaged(report.group)?.unsupported === true,
+      unsupported: host.failed(report.group)?.unsupported === true,
     }));
   }
 
@@ -237,7 +237,7 @@ function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_
     applied: status.applied,
     last: status.lastIndex,
     leader: replica.leaderNode,
-    state: replica.damage !== null ? 'damaged' : replica.snapshotIncoming ? 'snapshot' : 'ok',
+    state: replica.failure !== null ? 'damaged' : replica.snapshotIncoming ? 'snapshot' : 'ok',
     keys: totals?.keys ?? null,
     bytes: totals?.bytes ?? null,
   };

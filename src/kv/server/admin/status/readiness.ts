@@ -23,7 +23,7 @@ function replicaChecks({ self, host, maps }: AdminContext): ReadinessView['check
   const fail = (group: GroupId, detail: string) => checks.set(group, { ok: false, detail });
   for (const group of [...host.groups(), ...host.unopenedGroups()]) {
     const leader = host.get(group)?.leaderNode ?? null;
-    if (leader === null) fail(group, host.damaged(group)?.reason ?? 'no leader known');
+    if (leader === null) fail(group, host.failed(group)?.reason ?? 'no leader known');
     else checks.set(group, { ok: true, detail: `led by ${leader}` });
   }
   for (const { id } of maps.map?.shards ?? []) {

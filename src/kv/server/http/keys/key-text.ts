@@ -59,7 +59,7 @@ export const revisionMembers = ({ revision, version }: Pick<ListedItem, 'revisio
   `"revision":"${revision}","version":${version}`;
 
 /** Returns the members of a list item other than its key, without braces. */
-export function recordMembers(record: Omit<ListedItem, 'key' | 'expires_ms'>, withValue: boolean): string {
+export function recordMembers(record: Omit<ListedItem, 'key' | 'expiresMs'>, withValue: boolean): string {
   const value = withValue ? `${valueMembers(record.value)},` : '';
   const expiry = record.expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(record.expiresInMs))}`;
   return `${value}${revisionMembers(record)},"content_type":${JSON.stringify(record.contentType)}${expiry}`;

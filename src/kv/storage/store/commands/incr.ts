@@ -28,7 +28,7 @@ export const incr = defineWrite<IncrCommand>({
     const count = old === null ? 0n : parseInt64(old.value.toString('latin1', 0, EXAMINED_BYTES));
     if (count === null || !isInt64(count + by)) return { kind: 'not_a_number' };
     const value = String(count + by);
-    const expiresMs = old?.expires_ms ?? key.expiryFor(ttlMs);
+    const expiresMs = old?.expiresMs ?? key.expiryFor(ttlMs);
     const revision = key.put(Buffer.from(value), old?.contentType ?? 'text/plain', expiresMs);
     return { kind: 'incremented', value, revision, version: key.version };
   },

@@ -2,7 +2,7 @@
  * The header of a log command and the fields that several commands share. Numbers are little-endian, and `f64` is a
  * non-negative integer stored as a double. Readers throw `DecodeError`.
  *
- *   command := version:u8=1 tag:u8 stamp_ms:f64 body    -- the module that defines a command documents its body
+ *   command := version:u8=1 tag:u8 timestamp_ms:f64 body    -- the module that defines a command documents its body
  *   list(x) := count:u32 x*
  *   slots   := count:u16 (first:u16 last:u16)+          -- sorted, disjoint, not adjacent
  *   key     := length:u16 bytes

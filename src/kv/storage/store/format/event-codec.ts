@@ -66,7 +66,7 @@ export function writeEvent(writer: ByteWriter, index: number, event: NewEvent): 
 /** Returns null if the value is small enough to keep. */
 function withoutLargeValue(key: Uint8Array, row: Buffer): Buffer | null {
   if (row.length <= VALUE_BYTES_MAX) return null;
-  const { value, expires_ms: expiresMs, ...fields } = decodeRecord(row);
+  const { value, expiresMs, ...fields } = decodeRecord(row);
   if (value.length <= VALUE_BYTES_MAX) return null;
   return encodeRecord(key, { ...fields, expiresMs, slot: slotOf(row) }, NO_VALUE);
 }

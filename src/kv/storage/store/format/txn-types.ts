@@ -26,7 +26,7 @@ export interface Decision {
   readonly participants: readonly LogPosition[];
 }
 
-interface Read extends Omit<KvRecord, 'value' | 'expires_ms'> {
+interface Read extends Omit<KvRecord, 'value' | 'expiresMs'> {
   readonly kind: 'found';
   readonly base64: string;
   readonly expiresInMs: number | null;

@@ -65,7 +65,7 @@ export function checkInstall(control: SlotControl, slot: number, move: number, r
   return round > control.fencedRound[slot]! ? 'do' : 'round_over';
 }
 
-export function checkBar(control: SlotControl, slot: number, move: number, round: number): Verdict {
+export function checkFence(control: SlotControl, slot: number, move: number, round: number): Verdict {
   if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
   if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
   if (control.state[slot] !== Importing || !inMove(control, slot, move)) return 'stale';

@@ -49,9 +49,9 @@ export const restoreClose = defineCommand<Step<'restore_close'>, SlotResponse>({
   apply(state, command, index) {
     const { move, slots } = command;
     const progress = progressOf(state, command);
-    const sums = state.slots.rangeTotals(slots);
+    const totals = state.slots.rangeTotals(slots);
     if (progress === 'do') {
-      if (sums.keys > 0) return { kind: 'mismatch', sums };
+      if (totals.keys > 0) return { kind: 'mismatch', totals };
       // A prepared transaction may still create keys.
       if (state.txns.hasLocksIn(slots)) return { kind: 'busy' };
       stepSlots(state, slots, startMove(SlotState.Importing, move));
@@ -60,7 +60,7 @@ export const restoreClose = defineCommand<Step<'restore_close'>, SlotResponse>({
     } else if (progress !== 'frozen') {
       return { kind: progress === 'busy' ? 'busy' : 'stale' };
     }
-    return { kind: 'frozen', receipt: { ...sums, revision: state.revision, clock_ms: state.clockMs, index } };
+    return { kind: 'frozen', receipt: { ...totals, revision: state.revision, clockMs: state.clockMs, index } };
   },
 });
 

@@ -4,7 +4,7 @@
  *
  *   begin_export, abort_import, unfreeze := move:f64 slots
  *   delete            := move:f64 slots [install:position]
- *   freeze, bar, thaw := move:f64 round:f64 slots
+ *   freeze, fence, thaw := move:f64 round:f64 slots
  *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 [freeze:position list(position)]
  *   init              := slots
  */
@@ -122,7 +122,7 @@ export const install = defineStep<Step<'install'>>({
       ROUND_CODEC.write(writer, command);
       const digest = Buffer.from(command.digest, 'hex');
       if (digest.length !== 16) throw new Error('invariant: a digest must have 32 hexadecimal digits');
-      writer.raw(digest).f64(command.revision).f64(command.clock_ms);
+      writer.raw(digest).f64(command.revision).f64(command.clockMs);
       if (command.handoff === undefined) return;
       writePosition(writer, command.handoff.freeze);
       writeList(writer, command.handoff.inherited, (position) => writePosition(writer, position));
@@ -132,7 +132,7 @@ export const install = defineStep<Step<'install'>>({
       const digest = reader.raw(16, 'digest').toString('hex');
       const revision = reader.count('revision');
       if (revision > REVISION_MAX) throw new DecodeError('has a revision out of range');
-      const fields = { ...common, digest, revision, clock_ms: reader.count('clock') };
+      const fields = { ...common, digest, revision, clockMs: reader.count('clock') };
       if (reader.remaining < POSITION_BYTES) return fields;
       const freeze = readPosition(reader);
       return { ...fields, handoff: { freeze, inherited: readList(reader, () => readPosition(reader)) } };
@@ -141,26 +141,26 @@ export const install = defineStep<Step<'install'>>({
   guard: guards.checkInstall,
   apply(state, command, index) {
     const { move, round, slots, handoff } = command;
-    const sums = state.slots.rangeTotals(slots);
-    if (sums.digest !== command.digest) return { kind: 'mismatch', sums };
+    const totals = state.slots.rangeTotals(slots);
+    if (totals.digest !== command.digest) return { kind: 'mismatch', totals };
     endImport(state, slots);
     stepSlots(state, slots, { state: SlotState.Own, outcome: MoveOutcome.Installed, move: 0 });
     // Revisions and time must not go backwards for the moved keys.
     state.revision = Math.max(state.revision, command.revision);
-    state.clockMs = Math.max(state.clockMs, command.clock_ms);
+    state.clockMs = Math.max(state.clockMs, command.clockMs);
     if (handoff !== undefined) recordArrival(state, handoff);
     const { revision, clockMs } = state;
-    state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
-    return { kind: 'installed', index, sums };
+    state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, totals });
+    return { kind: 'installed', index, totals };
   },
 });
 
 /** Destination: fences a cutover round, so that a delayed `install` of that round fails. */
-export const bar = defineStep<Step<'bar'>>({
-  kind: 'bar',
+export const fence = defineStep<Step<'fence'>>({
+  kind: 'fence',
   tag: 13,
   codec: ROUND_CODEC,
-  guard: guards.checkBar,
+  guard: guards.checkFence,
   apply(state, { round, slots }) {
     stepSlots(state, slots, { fencedRound: round });
     return { kind: 'ok' };

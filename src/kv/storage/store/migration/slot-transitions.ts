@@ -56,7 +56,9 @@ export function resultOf(state: StoreState, move: MoveId, verdict: Exclude<Verdi
   if (verdict !== 'frozen' && verdict !== 'installed') return { kind: verdict };
   const receipt = state.receipts.get(move);
   if (receipt === null) throw new Error(`invariant: no receipt of move ${move}`);
-  return verdict === 'frozen' ? frozenResult(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
+  return verdict === 'frozen'
+    ? frozenResult(receipt)
+    : { kind: 'installed', index: receipt.index, totals: receipt.totals };
 }
 
 /** Stores and returns the receipt of slots that the entry at `index` has frozen. */
@@ -66,7 +68,7 @@ export function recordFreeze(
   index: number,
 ): SlotResponse {
   const { revision, clockMs } = state;
-  const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };
+  const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, totals: state.slots.rangeTotals(slots) };
   state.receipts.put(state.rows, move, receipt);
   return frozenResult(receipt);
 }
@@ -77,9 +79,9 @@ export function recordArrival(state: StoreState, { freeze, inherited }: NonNulla
   state.history.append({ kind: 'arrived', freeze });
 }
 
-const frozenResult = ({ sums, revision, clockMs, index }: Receipt): SlotResponse => ({
+const frozenResult = ({ totals, revision, clockMs, index }: Receipt): SlotResponse => ({
   kind: 'frozen',
-  receipt: { ...sums, revision, clock_ms: clockMs, index },
+  receipt: { ...totals, revision, clockMs, index },
 });
 
 /** Returns the step that starts an export or an import. */

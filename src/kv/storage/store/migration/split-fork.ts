@@ -64,9 +64,9 @@ function inherit(child: StoreState, source: StoreState, { move, from, slots, lev
   child.level = level;
   child.revision = frozen.revision;
   child.clockMs = frozen.clockMs;
-  const sums = source.slots.rangeTotals(slots);
-  if (sums.digest !== frozen.sums.digest) throw new CorruptStateError(`the slots of split ${move} have changed`);
-  child.receipts.put(child.rows, move, { ...frozen, kind: 'install', sums });
+  const totals = source.slots.rangeTotals(slots);
+  if (totals.digest !== frozen.totals.digest) throw new CorruptStateError(`the slots of split ${move} have changed`);
+  child.receipts.put(child.rows, move, { ...frozen, kind: 'install', totals });
   child.history.beginEntry(frozen.index, frozen.clockMs);
   recordArrival(child, { freeze: [from, frozen.index], inherited });
 }

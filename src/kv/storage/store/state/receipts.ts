@@ -19,16 +19,16 @@ export interface Receipt {
   /** The shard's revision and clock at that index. */
   readonly revision: number;
   readonly clockMs: number;
-  readonly sums: SlotTotals;
+  readonly totals: SlotTotals;
 }
 
 const RECEIPT_ROW: RowFormat<Receipt> = {
   table: Table.Receipt,
   name: 'a receipt',
-  write(writer, { kind, round, index, revision, clockMs, sums }) {
+  write(writer, { kind, round, index, revision, clockMs, totals }) {
     writer.u8(kind === 'freeze' ? 1 : 2);
     writer.f64(round).f64(index).f64(revision).f64(clockMs);
-    writer.f64(sums.keys).f64(sums.bytes).f64(sums.idempotencyRecords).raw(Buffer.from(sums.digest, 'hex'));
+    writer.f64(totals.keys).f64(totals.bytes).f64(totals.idempotencyRecords).raw(Buffer.from(totals.digest, 'hex'));
   },
   read(reader) {
     const kind = reader.u8('kind') === 1 ? 'freeze' : 'install';
@@ -40,7 +40,7 @@ const RECEIPT_ROW: RowFormat<Receipt> = {
     const bytes = reader.count('bytes');
     const idempotencyRecords = reader.count('idempotency records');
     const digest = reader.raw(16, 'digest').toString('hex');
-    return { kind, round, index, revision, clockMs, sums: { keys, bytes, digest, idempotencyRecords } };
+    return { kind, round, index, revision, clockMs, totals: { keys, bytes, digest, idempotencyRecords } };
   },
 };
 

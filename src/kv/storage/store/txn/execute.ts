@@ -88,7 +88,7 @@ function matches(key: KeyHandle, compare: Compare): boolean {
 function read(key: KeyHandle, clockMs: number): StepResult {
   const record = key.read();
   if (record === null) return { kind: 'missing' };
-  const { value, contentType, revision, version, expires_ms: expiresMs } = record;
+  const { value, contentType, revision, version, expiresMs } = record;
   const expiresInMs = expiresMs === 0 ? null : expiresMs - clockMs;
   return { kind: 'found', base64: value.toString('base64'), contentType, revision, version, expiresInMs };
 }

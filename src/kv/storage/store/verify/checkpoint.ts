@@ -52,7 +52,7 @@ export interface CheckpointReport {
 const LEFTOVER_SLOTS_MAX = 1_000;
 
 const isUnreadable = (error: unknown): error is Error =>
-  error instanceof Error && (error as Error & { readonly code?: unknown }).code === 'ENGINE_DAMAGED';
+  error instanceof Error && (error as Error & { readonly code?: unknown }).code === 'ENGINE_CORRUPT';
 
 const slotsOfBlock = (block: number): SlotRange => [block * BLOCK_SLOTS, (block + 1) * BLOCK_SLOTS - 1];
 

@@ -29,7 +29,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
       }),
   });
   const replica = {
-    damage: null,
+    failure: null,
     leads: true,
     machine: controller.machine,
     read: ({ ready }: { ready: () => void }) => ready(),

@@ -212,7 +212,7 @@ describe('parameters', () => {
       contentType: 'text/plain',
       revision: 1,
       version: 1,
-      expires_ms: 0,
+      expiresMs: 0,
       expiresInMs: null,
     };
     kv.list = async () => ({ kind: 'page', items: [item], next: Buffer.from('a\0') });

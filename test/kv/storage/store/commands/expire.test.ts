@@ -40,7 +40,7 @@ describe('expiry', () => {
     expect(await shard.run(put('b', '1', { ttlMs: 10 }))).toMatchObject({ kind: 'stored' });
     expect(shard.machine.clockMs).toBe(1_001_000);
     expect(lookup('a')).toEqual({ kind: 'missing' });
-    expect(lookup('b')).toMatchObject({ record: { expires_ms: 1_001_010 } });
+    expect(lookup('b')).toMatchObject({ record: { expiresMs: 1_001_010 } });
   });
 
   it('is replaced or cleared by a later put', async () => {

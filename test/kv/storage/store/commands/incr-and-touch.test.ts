@@ -19,8 +19,8 @@ beforeEach(async () => {
 
 it('covers the whole range of 64 bits and rejects overflow', () => {
   const results = [MAX, 1n, -MAX, -MAX, -1n, -1n, 0n].map((by) => shard.apply(incr(by)));
-  const sums = results.map((result) => (result.kind === 'incremented' ? BigInt(result.value) : result.kind));
-  expect(sums).toEqual([MAX, 'not_a_number', 0n, -MAX, -MAX - 1n, 'not_a_number', -MAX - 1n]);
+  const totals = results.map((result) => (result.kind === 'incremented' ? BigInt(result.value) : result.kind));
+  expect(totals).toEqual([MAX, 'not_a_number', 0n, -MAX, -MAX - 1n, 'not_a_number', -MAX - 1n]);
 });
 
 it.each(['', 'x', '1.5', ' 1', '1\n', '+1', '01', '0x1', `${MAX + 1n}`, `${-MAX}0`])(
@@ -35,11 +35,11 @@ it.each(['', 'x', '1.5', ' 1', '1\n', '+1', '01', '0x1', `${MAX + 1n}`, `${-MAX}
 it('applies the TTL of an increment only when it creates the key', () => {
   shard.apply(incr(1n, 100));
   shard.apply(incr(1n, 900));
-  expect(lookup()).toMatchObject({ record: { expires_ms: shard.nowMs + 100 } });
+  expect(lookup()).toMatchObject({ record: { expiresMs: shard.nowMs + 100 } });
   shard.nowMs += 100;
   expect(shard.apply(incr(1n))).toMatchObject({ value: '1', version: 1 });
   shard.apply(incr(1n, 900));
-  expect(lookup()).toMatchObject({ record: { expires_ms: 0 } });
+  expect(lookup()).toMatchObject({ record: { expiresMs: 0 } });
 });
 
 it('does not record a failed increment under its idempotency key', () => {
@@ -54,7 +54,7 @@ it('keeps value and type on touch, and does not revive an expired key', () => {
   shard.apply(put('k', '1', { contentType: 'a/b', ttlMs: 10 }));
   shard.apply(incr(1n));
   expect(shard.apply(touch(500))).toEqual({ kind: 'touched', revision: 3, version: 3 });
-  const record = { value: Buffer.from('2'), contentType: 'a/b', expires_ms: shard.nowMs + 500 };
+  const record = { value: Buffer.from('2'), contentType: 'a/b', expiresMs: shard.nowMs + 500 };
   expect(lookup()).toMatchObject({ record });
   shard.nowMs += 500;
   expect(shard.apply(touch(500))).toEqual({ kind: 'missing' });

@@ -35,7 +35,7 @@ describe('change history', () => {
   it('receives puts with their record, and deletes', async () => {
     await shard.run(put('a', 'v', { contentType: 'text/plain' }));
     await shard.run(del('a'));
-    const record = { value: Buffer.from('v'), contentType: 'text/plain', revision: 1, version: 1, expires_ms: 0 };
+    const record = { value: Buffer.from('v'), contentType: 'text/plain', revision: 1, version: 1, expiresMs: 0 };
     expect(changes()).toEqual([
       { kind: 'put', index: 3, key, record, valueOmitted: false },
       { kind: 'delete', index: 4, key, revision: 2 },

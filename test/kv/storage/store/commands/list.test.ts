@@ -60,7 +60,7 @@ describe('list', () => {
 
   it('returns metadata with or without values', async () => {
     await shard.run(put('a', 'value', { contentType: 'text/plain', ttlMs: 1_000 }));
-    const item = { revision: 1, version: 1, contentType: 'text/plain', expires_ms: shard.nowMs + 1_000 };
+    const item = { revision: 1, version: 1, contentType: 'text/plain', expiresMs: shard.nowMs + 1_000 };
     expect((await list()).items).toEqual([{ key: Buffer.from('a'), value: Buffer.from('value'), ...item }]);
     expect((await list({ keysOnly: true })).items).toEqual([
       { key: Buffer.from('a'), value: Buffer.alloc(0), ...item },

@@ -29,7 +29,7 @@ describe('put and delete', () => {
     const found = lookup('a');
     expect(found).toMatchObject({
       kind: 'found',
-      record: { contentType: 'text/x-weird; q="ü"', revision: 1, version: 1, expires_ms: 0 },
+      record: { contentType: 'text/x-weird; q="ü"', revision: 1, version: 1, expiresMs: 0 },
     });
     expect(textOf('a')).toBe('one');
     expect(shard.machine.revision).toBe(1);

@@ -123,10 +123,10 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
   [{ kind: 'begin_export', move: 2, slots: SLOTS }, bytesOf('010a', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'freeze', move: 2, round: 3, slots: SLOTS }, bytesOf('010b', STAMP, TWO, THREE, SLOTS_BYTES)],
   [
-    { kind: 'install', move: 2, round: 3, slots: SLOTS, digest: DIGEST, revision: 1, clock_ms: 5 },
+    { kind: 'install', move: 2, round: 3, slots: SLOTS, digest: DIGEST, revision: 1, clockMs: 5 },
     bytesOf('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, ONE, FIVE),
   ],
-  [{ kind: 'bar', move: 2, round: 3, slots: SLOTS }, bytesOf('010d', STAMP, TWO, THREE, SLOTS_BYTES)],
+  [{ kind: 'fence', move: 2, round: 3, slots: SLOTS }, bytesOf('010d', STAMP, TWO, THREE, SLOTS_BYTES)],
   [{ kind: 'thaw', move: 2, round: 3, slots: SLOTS }, bytesOf('010e', STAMP, TWO, THREE, SLOTS_BYTES)],
   [{ kind: 'abort_import', move: 2, slots: SLOTS }, bytesOf('010f', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'unfreeze', move: 2, slots: SLOTS }, bytesOf('0110', STAMP, TWO, SLOTS_BYTES)],
@@ -161,7 +161,7 @@ describe('command encoding', () => {
         slots: SLOTS,
         digest: DIGEST,
         revision: 1,
-        clock_ms: 5,
+        clockMs: 5,
         handoff: { freeze: [1, 2], inherited: [[3, 5]] },
       },
       bytesOf('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, ONE, FIVE, ONE, TWO, '01000000', THREE, FIVE),
@@ -255,7 +255,7 @@ describe('command encoding', () => {
       expect(encoded({ kind: 'mark', token: mark })).toThrow('invalid mark');
     }
     expect(encoded({ kind: 'init', slots: [[5, 4]] })).toThrow('in order');
-    const install = { kind: 'install', move: 1, round: 1, slots: SLOTS, revision: 1, clock_ms: 1 } as const;
+    const install = { kind: 'install', move: 1, round: 1, slots: SLOTS, revision: 1, clockMs: 1 } as const;
     expect(encoded({ ...install, digest: 'abc' })).toThrow('32 hexadecimal digits');
   });
 
@@ -305,7 +305,7 @@ describe('content types', () => {
 
 describe('result encoding', () => {
   it('is stable', () => {
-    const record = { value: Buffer.from('v'), contentType: 'a/b', revision: 2, version: 3, expires_ms: 5 };
+    const record = { value: Buffer.from('v'), contentType: 'a/b', revision: 2, version: 3, expiresMs: 5 };
     expect([
       hex(encodeResult({ kind: 'stored', created: true, revision: 2, version: 3 })),
       hex(encodeResult({ kind: 'stored', created: false, revision: 2, version: 3 })),
@@ -349,8 +349,8 @@ describe('result encoding', () => {
     expect(result('0106', '3412', '06', TWO)).toEqual(wrong('result has unknown slot state 6'));
     expect(result('0106', '3412', '05', TWO)).toMatchObject({ kind: 'not_serving', state: 5 });
     expect(result('010a', text('{'))).toEqual(wrong('result is not valid JSON'));
-    for (const answer of ['null', '1', '{}', '{"kind":"found"}']) {
-      expect(result('010a', text(answer)), answer).toEqual(wrong('result has an unknown JSON kind'));
+    for (const response of ['null', '1', '{}', '{"kind":"found"}']) {
+      expect(result('010a', text(response)), response).toEqual(wrong('result has an unknown JSON kind'));
     }
     expect(lookup('0108', '08', TWO, THREE, FIVE)).toEqual(wrong('result has unknown content type 8'));
     expect(lookup('0108', '00', TWO, THREE)).toEqual(wrong('result is truncated in expiry'));

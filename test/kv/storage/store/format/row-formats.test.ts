@@ -61,7 +61,7 @@ describe('row keys', () => {
       meta: hex(META_KEY),
       table: hex(tableStart(0x11)),
       control: hex(controlKey(7)),
-      sums: hex(totalsKey(63)),
+      totals: hex(totalsKey(63)),
       receipt: hex(receiptKey(BIG)),
       journal: hex(journalKey(BIG)),
       record: hex(recordKey(AB)),
@@ -79,7 +79,7 @@ describe('row keys', () => {
       meta: '01',
       table: '11',
       control: '0207',
-      sums: '033f',
+      totals: '033f',
       receipt: '040001000100000005',
       journal: '050001000100000005',
       record: '106162',
@@ -162,7 +162,7 @@ describe('a record', () => {
     expect(recordFault(AB, row)).toBeNull();
     expect(contentFault(row)).toBeNull();
     const { slot, expiresMs, ...rest } = fields;
-    expect(decodeRecord(row)).toEqual({ ...rest, expires_ms: expiresMs, value: Buffer.from('hello') });
+    expect(decodeRecord(row)).toEqual({ ...rest, expiresMs, value: Buffer.from('hello') });
     expect([slotOf(row), revisionOf(row), versionOf(row), expiresOf(row)]).toEqual([slot, 258, 2, 1_000_000]);
   });
 

@@ -102,7 +102,7 @@ describe('large change tables', BUSY, () => {
     expect(await changeRows(from)).toBe(MANY + 3);
     const receipt = await freeze(from, 8, SLOTS);
     await importPages(to, 8, SLOTS, await exportAll(from, SLOTS, 30_000));
-    expect(await install(to, 8, SLOTS, receipt)).toMatchObject({ kind: 'installed', sums: { keys: 3 } });
+    expect(await install(to, 8, SLOTS, receipt)).toMatchObject({ kind: 'installed', totals: { keys: 3 } });
     expect(to.machine.lookup(Buffer.from('{a}5')).kind).toBe('found');
   });
 

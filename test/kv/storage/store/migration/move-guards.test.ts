@@ -28,7 +28,7 @@ const step = (kind: 'begin_export' | 'abort_import' | 'unfreeze' | 'delete', mov
   ({ kind, move, slots: SLOTS }) as KvCommand;
 const freezing = (round: number, move = MOVE): KvCommand => ({ kind: 'freeze', move, round, slots: SLOTS });
 const thaw = (round: number, move = MOVE): KvCommand => ({ kind: 'thaw', move, round, slots: SLOTS });
-const bar = (round: number, move = MOVE): KvCommand => ({ kind: 'bar', move, round, slots: SLOTS });
+const fence = (round: number, move = MOVE): KvCommand => ({ kind: 'fence', move, round, slots: SLOTS });
 
 async function after(shard: Machine, ...commands: KvCommand[]): Promise<Machine> {
   for (const command of commands) await shard.run(command);
@@ -72,7 +72,7 @@ const SITUATIONS = {
   'FROZEN 10, round 2': async () => after(await owner(), step('begin_export'), freezing(1), thaw(1), freezing(2)),
   'PURGING 10': async () => after(await owner(), step('begin_export'), freezing(1), step('delete')),
   'IMPORTING 10': () => importer(),
-  'IMPORTING 10, barred round 1': async () => after(await importer(), bar(1)),
+  'IMPORTING 10, fenced round 1': async () => after(await importer(), fence(1)),
 } as const;
 type Situation = keyof typeof SITUATIONS;
 
@@ -152,7 +152,7 @@ const TABLE: Readonly<Record<Situation, readonly [same: Row, newer: Row, older: 
     NEWER_AT_BUSY,
     OLDER,
   ],
-  'IMPORTING 10, barred round 1': [
+  'IMPORTING 10, fenced round 1': [
     'stale ok stale stale round_over installed* ok ok* stale stale aborted* stale stale',
     NEWER_AT_BUSY,
     OLDER,
@@ -172,11 +172,11 @@ function command(column: Column, move: number, shard: Machine): KvCommand {
     case 'install1':
     case 'install2': {
       const round = column === 'install1' ? 1 : 2;
-      return { kind: 'install', move, round, slots: SLOTS, digest, revision: 1, clock_ms: 1 };
+      return { kind: 'install', move, round, slots: SLOTS, digest, revision: 1, clockMs: 1 };
     }
     case 'bar1':
     case 'bar2':
-      return bar(column === 'bar1' ? 1 : 2, move);
+      return fence(column === 'bar1' ? 1 : 2, move);
     case 'thaw1':
     case 'thaw2':
       return thaw(column === 'thaw1' ? 1 : 2, move);
@@ -225,8 +225,8 @@ describe('move guards', () => {
   }
 });
 
-it('keeps a later round fenced when a bar arrives late', async () => {
-  const shard = await after(await importer(), bar(2), bar(1));
+it('keeps a later round fenced when a fence arrives late', async () => {
+  const shard = await after(await importer(), fence(2), fence(1));
   expect(await shard.run(command('install2', MOVE, shard))).toEqual({ kind: 'round_over' });
 });
 

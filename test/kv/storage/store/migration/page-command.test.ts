@@ -61,7 +61,7 @@ describe('records created and removed twice during a copy', () => {
         const note = from.machine.changeSequence;
         const write = put('{a}', 'v', { ttlMs: 1, idempotency: token('t', 1) });
         await from.run((await from.machine.nextExpireCommand(from.nowMs, 9)) ?? write);
-        history.push({ pages: await exportSince(from, A, note), sums: from.machine.slotTotals(A) });
+        history.push({ pages: await exportSince(from, A, note), totals: from.machine.slotTotals(A) });
         from.nowMs += IDEMPOTENCY_TTL_MS;
       }
       const [to, restarting] = [await Machine.create(), await Machine.create()];
@@ -70,7 +70,7 @@ describe('records created and removed twice during a copy', () => {
         for (const shard of [to, restarting]) await importPages(shard, 7, A, history[i]!.pages);
         await restarting.reopen();
       }
-      expect(to.machine.slotTotals(A)).toEqual(history[Math.max(...sent)]!.sums);
+      expect(to.machine.slotTotals(A)).toEqual(history[Math.max(...sent)]!.totals);
       expect(restarting.machine.stateHash()).toBe(to.machine.stateHash());
     },
   );
@@ -81,7 +81,7 @@ describe('a page', () => {
     const [from, to] = [await shardAfter(put('{a}', 'v'), BEGIN), await Machine.create()];
     const [receipt, pages] = [await freeze(from, 7, BOTH), await exportSince(from, BOTH, null)];
     await importPages(to, 7, BOTH, pages);
-    await to.run({ kind: 'bar', move: 7, round: 1, slots: BOTH });
+    await to.run({ kind: 'fence', move: 7, round: 1, slots: BOTH });
     await importPages(to, 7, BOTH, pages);
     expect(await install(to, 7, BOTH, receipt, 1)).toEqual({ kind: 'round_over' });
     await install(to, 7, BOTH, receipt, 2);

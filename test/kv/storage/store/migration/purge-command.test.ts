@@ -73,9 +73,9 @@ describe('a purge', () => {
     await from.run((await pass.next(2))!);
     await purge(from, MOVE, SLOTS);
     await moveSlots(to, from, MOVE + 1, SLOTS);
-    const sums = from.machine.slotTotals(SLOTS);
+    const totals = from.machine.slotTotals(SLOTS);
     expect(await pass.next(100)).toBeNull();
-    expect(from.machine.slotTotals(SLOTS)).toEqual(sums);
+    expect(from.machine.slotTotals(SLOTS)).toEqual(totals);
   });
 
   it('detects corrupt records and mismatched totals', async () => {

@@ -34,8 +34,8 @@ describe('a move', () => {
   it('transfers values, metadata and idempotency records, and leaves nothing behind', async () => {
     const [from, to] = [await source(), await Machine.create()];
     const before = KEYS.map((key) => lookup(from, key));
-    const sums = from.machine.slotTotals(SLOTS);
-    expect(await moveSlots(from, to, 7, SLOTS)).toMatchObject({ kind: 'installed', sums });
+    const totals = from.machine.slotTotals(SLOTS);
+    expect(await moveSlots(from, to, 7, SLOTS)).toMatchObject({ kind: 'installed', totals });
     expect(KEYS.map((key) => lookup(to, key))).toEqual(before);
     expect(KEYS.map((key) => lookup(from, key).kind)).toEqual(KEYS.map(() => 'not_serving'));
     expect(await to.run(put(KEYS[0]!, 'x', { idempotency: token('t0', 0) }))).toMatchObject({
@@ -135,7 +135,7 @@ describe('a move', () => {
     const receipt = await freeze(from, 7, SLOTS);
     const records = (await exportAll(from, SLOTS)).flat();
     await importPages(to, 7, SLOTS, [records.slice(1)]);
-    expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'mismatch', sums: { keys: 19 } });
+    expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'mismatch', totals: { keys: 19 } });
     expect(to.machine.stateOf(0)).toBe(SlotState.Importing);
     await importPages(to, 7, SLOTS, [records]);
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
@@ -146,7 +146,7 @@ describe('a move', () => {
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     await freeze(from, 7, SLOTS, 1);
     await importPages(to, 7, SLOTS, await exportAll(from, SLOTS));
-    expect(await to.run({ kind: 'bar', move: 7, round: 1, slots: SLOTS })).toEqual({ kind: 'ok' });
+    expect(await to.run({ kind: 'fence', move: 7, round: 1, slots: SLOTS })).toEqual({ kind: 'ok' });
     await from.run({ kind: 'thaw', move: 7, round: 1, slots: SLOTS });
     await from.run(del(KEYS[1]!));
     await from.run(put(KEYS[2]!, 'newer', { idempotency: token('new', 1) }));

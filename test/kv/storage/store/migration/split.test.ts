@@ -28,7 +28,7 @@ const arrival = (tag: string, move: number, from: number): KvCommand[] => {
   const handoff = { freeze: [from, 70], inherited: [] } as const;
   return [
     { kind: 'page', ...step, records: [] },
-    { kind: 'install', ...step, round: 1, digest: '0'.repeat(32), revision: 0, clock_ms: 0, handoff },
+    { kind: 'install', ...step, round: 1, digest: '0'.repeat(32), revision: 0, clockMs: 0, handoff },
   ];
 };
 
@@ -80,13 +80,13 @@ it('hands over records, expiries, idempotency records, counters and the handoff 
   await run(put('b', '2', { ttlMs: 5_000 }), ...arrival('x', 3, 7));
   const frozen = await source.run(SPLIT);
   assert(frozen.kind === 'frozen');
-  const { index, revision, clock_ms: clockMs, ...sums } = frozen.receipt;
+  const { index, revision, clockMs, ...totals } = frozen.receipt;
   const child = (await source.fork())!;
 
   expect(await source.run(SPLIT)).toEqual(frozen);
   expect([child.machine.clockMs, child.machine.level]).toEqual([clockMs, 1]);
   expect(Object.fromEntries(child.machine.handoffs)).toEqual({ 1: index, 7: 70 });
-  expect(await child.run({ kind: 'bar', ...STEP, round: 0 })).toEqual({ kind: 'installed', index, sums });
+  expect(await child.run({ kind: 'fence', ...STEP, round: 0 })).toEqual({ kind: 'installed', index, totals });
   expect(await child.run(write)).toMatchObject(stored);
   expect(await child.run(put('{a}2', '3'))).toMatchObject({ revision: revision + 1 });
   expect(child.machine.lookup(Buffer.from('b')).kind).toBe('not_serving');

@@ -129,8 +129,8 @@ describe('a slot control row', () => {
 });
 
 describe('a receipt', () => {
-  const sums = { keys: 1, bytes: 2, digest: '0123456789abcdef0123456789abcdef', idempotencyRecords: 3 };
-  const freeze = { kind: 'freeze' as const, round: 4, index: 5, revision: 6, clockMs: 7, sums };
+  const totals = { keys: 1, bytes: 2, digest: '0123456789abcdef0123456789abcdef', idempotencyRecords: 3 };
+  const freeze = { kind: 'freeze' as const, round: 4, index: 5, revision: 6, clockMs: 7, totals };
 
   class OneRow implements StateRows {
     key = Buffer.alloc(0);
@@ -161,7 +161,7 @@ describe('a receipt', () => {
     for (const receipt of [freeze, { ...freeze, kind: 'install' as const }]) {
       const { rows } = written(receipt);
       const numbers = [4, 5, 6, 7, 1, 2, 3].map(double).join('');
-      expect(hex(rows.row!.subarray(5))).toBe(`${receipt.kind === 'freeze' ? '01' : '02'}${numbers}${sums.digest}`);
+      expect(hex(rows.row!.subarray(5))).toBe(`${receipt.kind === 'freeze' ? '01' : '02'}${numbers}${totals.digest}`);
       expect([hex(rows.key), rows.row![0]]).toEqual([hex(receiptKey(9)), 1]);
       expect(decodeReceipt(rows.key, rows.row!)).toEqual(receipt);
     }

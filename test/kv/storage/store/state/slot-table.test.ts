@@ -205,10 +205,10 @@ describe('slot comparison', () => {
   it('hashes each total of an otherwise empty slot', () => {
     const empty = { keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) };
     const digests = [0, 1, 2, 3].map((word) => ({ digest: empty.digest.with(word, 1) }));
-    const hashes = [{}, { keys: 1 }, { bytes: 1 }, { idempotency: 1 }, ...digests].map((sums) => {
+    const hashes = [{}, { keys: 1 }, { bytes: 1 }, { idempotency: 1 }, ...digests].map((totals) => {
       const table = new SlotTable();
       table.step(SLOT_COUNT - 1, { state: SlotState.Own });
-      table.setTotals(SLOT_COUNT - 1, { ...empty, ...sums });
+      table.setTotals(SLOT_COUNT - 1, { ...empty, ...totals });
       return table.stateHash();
     });
     expect(new Set(hashes).size).toBe(hashes.length);

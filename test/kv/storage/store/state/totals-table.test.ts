@@ -14,18 +14,18 @@ class Rows extends MemoryRows {
   }
 
   read(): TotalsTable {
-    const sums = new TotalsTable();
-    sums.open(this.of(Table.Totals), this.of(Table.TotalsJournal));
-    return sums;
+    const totals = new TotalsTable();
+    totals.open(this.of(Table.Totals), this.of(Table.TotalsJournal));
+    return totals;
   }
 }
 
-function set(sums: TotalsTable, slot: number, value: number): void {
-  sums.keys[slot] = value;
-  sums.bytes[slot] = value * 1_000_003;
-  sums.idempotency[slot] = value % 3;
-  for (let i = 0; i < 4; i++) sums.digest[slot * 4 + i] = value * 2_654_435_761 + i;
-  sums.changed(slot);
+function set(totals: TotalsTable, slot: number, value: number): void {
+  totals.keys[slot] = value;
+  totals.bytes[slot] = value * 1_000_003;
+  totals.idempotency[slot] = value % 3;
+  for (let i = 0; i < 4; i++) totals.digest[slot * 4 + i] = value * 2_654_435_761 + i;
+  totals.changed(slot);
 }
 
 function expectSame(read: TotalsTable, expected: TotalsTable): void {
@@ -41,66 +41,66 @@ describe('TotalsTable', () => {
     fc.assert(
       fc.property(fc.array(round, { maxLength: 30, size: 'max' }), (rounds) => {
         const rows = new Rows();
-        let sums = new TotalsTable();
+        let totals = new TotalsTable();
         for (const { changes, restart } of rounds) {
-          for (const [slot, value] of changes) set(sums, slot, value);
-          sums.write(rows);
+          for (const [slot, value] of changes) set(totals, slot, value);
+          totals.write(rows);
           if (!restart) continue;
           const read = rows.read();
-          expectSame(read, sums);
-          sums = read;
+          expectSame(read, totals);
+          totals = read;
         }
-        expectSame(rows.read(), sums);
+        expectSame(rows.read(), totals);
       }),
     );
   });
 
   it('bounds its row count and drops the rows of empty slots', () => {
     const rows = new Rows();
-    let sums = new TotalsTable();
+    let totals = new TotalsTable();
     let most = 0;
     for (let i = 0; i < 100_000; i++) {
-      set(sums, (i * 7_919) % SLOT_COUNT, 1 + (i % 50));
-      if (i % 16 === 0) sums.write(rows);
+      set(totals, (i * 7_919) % SLOT_COUNT, 1 + (i % 50));
+      if (i % 16 === 0) totals.write(rows);
       if (i === 70_000) {
-        sums.write(rows);
-        sums = rows.read();
+        totals.write(rows);
+        totals = rows.read();
       }
       most = Math.max(most, rows.all.size);
     }
-    sums.write(rows);
-    expectSame(rows.read(), sums);
+    totals.write(rows);
+    expectSame(rows.read(), totals);
     expect(rows.of(Table.Totals)).toHaveLength(64);
     expect(most).toBeLessThan(64 + 520);
-    for (let slot = 0; slot < SLOT_COUNT; slot++) set(sums, slot, 0);
+    for (let slot = 0; slot < SLOT_COUNT; slot++) set(totals, slot, 0);
     for (let i = 0; i < 40_000; i++) {
-      set(sums, (i * 7_919) % SLOT_COUNT, 0);
-      if (i % 16 === 0) sums.write(rows);
+      set(totals, (i * 7_919) % SLOT_COUNT, 0);
+      if (i % 16 === 0) totals.write(rows);
     }
     expect(rows.of(Table.Totals)).toEqual([]);
-    expectSame(rows.read(), sums);
+    expectSame(rows.read(), totals);
   });
 
   it('uses one row for repeated writes to one slot', () => {
     const rows = new Rows();
-    const sums = new TotalsTable();
+    const totals = new TotalsTable();
     for (let i = 0; i < 1_000; i++) {
-      set(sums, 5, i);
-      sums.write(rows);
+      set(totals, 5, i);
+      totals.write(rows);
     }
     expect(rows.all.size).toBe(1);
   });
 
   it('detects a flipped bit in a block or the journal', () => {
     const rows = new Rows();
-    const sums = new TotalsTable();
-    for (let i = 0; i < 33_000; i++) set(sums, (i * 7_919) % SLOT_COUNT, 1 + i);
-    sums.write(rows);
+    const totals = new TotalsTable();
+    for (let i = 0; i < 33_000; i++) set(totals, (i * 7_919) % SLOT_COUNT, 1 + i);
+    totals.write(rows);
     for (let i = 0; i < 33_000; i++) {
-      set(sums, (i * 7_919) % SLOT_COUNT, 1 + i);
-      if (i % 64 === 0) sums.write(rows);
+      set(totals, (i * 7_919) % SLOT_COUNT, 1 + i);
+      if (i % 64 === 0) totals.write(rows);
     }
-    sums.write(rows);
+    totals.write(rows);
     for (const table of [Table.Totals, Table.TotalsJournal]) {
       const { key, value } = rows.of(table)[0]!;
       expect(totalsFault(key, value)).toBeNull();

@@ -26,7 +26,7 @@ export class ClientModel {
   /** Returns the key's record. Expiry is permanent. */
   recordOf(key: Uint8Array, clockMs: number): KvRecord | undefined {
     const record = this.#records.get(textOf(key));
-    if (record === undefined || record.expires_ms === 0 || record.expires_ms > clockMs) return record;
+    if (record === undefined || record.expiresMs === 0 || record.expiresMs > clockMs) return record;
     this.#records.delete(textOf(key));
     return undefined;
   }
@@ -103,10 +103,10 @@ const recordAfter = (
   contentType,
   revision,
   version: (old?.version ?? 0) + 1,
-  expires_ms: ttlMs === 0 ? 0 : clockMs + ttlMs,
+  expiresMs: ttlMs === 0 ? 0 : clockMs + ttlMs,
 });
 
 const textOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1');
 
-const describeRecord = ({ value, contentType, revision, version, expires_ms: expiresMs }: KvRecord): string =>
+const describeRecord = ({ value, contentType, revision, version, expiresMs }: KvRecord): string =>
   `'${value}' (${contentType}), revision ${revision}, version ${version}, expires ${expiresMs}`;

@@ -174,13 +174,15 @@ export class Machine {
     const others = rows.filter(
       (row) => !blocks.includes(row) && !journal.includes(row) && row.key[0] !== Table.History,
     );
-    const sums = new TotalsTable();
-    sums.open(blocks, journal);
+    const totals = new TotalsTable();
+    totals.open(blocks, journal);
     const lines = others.map(({ key, value }) => `${key.toString('hex')}=${value.toString('hex')}`);
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      if (sums.isEmpty(slot)) continue;
-      const digest = [...sums.digest.subarray(slot * 4, slot * 4 + 4)];
-      lines.push(`sums ${slot}=${[sums.keys[slot], sums.bytes[slot], sums.idempotency[slot], ...digest].join(' ')}`);
+      if (totals.isEmpty(slot)) continue;
+      const digest = [...totals.digest.subarray(slot * 4, slot * 4 + 4)];
+      lines.push(
+        `totals ${slot}=${[totals.keys[slot], totals.bytes[slot], totals.idempotency[slot], ...digest].join(' ')}`,
+      );
     }
     const { history } = this.machine;
     for (let after: number | null = history.floor; after !== null; ) {

@@ -66,20 +66,20 @@ function expectOk(result: KvResult): void {
 }
 
 export async function freeze(source: Shard, move: MoveId, slots: SlotRanges, round = 1): Promise<FreezeReceipt> {
-  const answer = await source.run({ kind: 'freeze', move, round, slots });
-  if (answer.kind !== 'frozen') throw new Error(`Freeze was answered with ${JSON.stringify(answer)}`);
-  return answer.receipt;
+  const response = await source.run({ kind: 'freeze', move, round, slots });
+  if (response.kind !== 'frozen') throw new Error(`Freeze was answered with ${JSON.stringify(response)}`);
+  return response.receipt;
 }
 
 export function install(
   destination: Shard,
   move: MoveId,
   slots: SlotRanges,
-  receipt: Pick<FreezeReceipt, 'digest' | 'revision' | 'clock_ms'>,
+  receipt: Pick<FreezeReceipt, 'digest' | 'revision' | 'clockMs'>,
   round = 1,
 ): Promise<KvResult> {
-  const { digest, revision, clock_ms: clockMs } = receipt;
-  return destination.run({ kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs });
+  const { digest, revision, clockMs } = receipt;
+  return destination.run({ kind: 'install', move, round, slots, digest, revision, clockMs });
 }
 
 /** Returns the record count of each command. */
@@ -98,9 +98,9 @@ export async function moveSlots(from: Shard, to: Shard, move: MoveId, slots: Slo
   await from.run({ kind: 'begin_export', move, slots });
   const receipt = await freeze(from, move, slots);
   await importPages(to, move, slots, await exportAll(from, slots));
-  const answer = await install(to, move, slots, receipt);
-  if (answer.kind !== 'installed') throw new Error(`Install was answered with ${JSON.stringify(answer)}`);
+  const response = await install(to, move, slots, receipt);
+  if (response.kind !== 'installed') throw new Error(`Install was answered with ${JSON.stringify(response)}`);
   await from.run({ kind: 'delete', move, slots });
   await purge(from, move, slots);
-  return answer;
+  return response;
 }

@@ -86,13 +86,13 @@ export class RandomMove {
         ? machine.exportRecords(this.slots, this.#position)
         : machine.exportChanges(this.slots, this.#since);
     const records = await source.next({ rows: 100, bytes: this.#pageBytes() });
-    const answer = await this.#to.run({ kind: 'page', move: this.#id, slots: this.slots, records });
-    if (answer.kind === 'busy') {
+    const response = await this.#to.run({ kind: 'page', move: this.#id, slots: this.slots, records });
+    if (response.kind === 'busy') {
       // Leftovers of an earlier move must be purged first.
       expect(this.#to.machine.purged(this.slots)).toBe(false);
       return;
     }
-    expect(answer).toEqual({ kind: 'ok' });
+    expect(response).toEqual({ kind: 'ok' });
     this.#sent.push(records);
     const { position } = source;
     if (Buffer.isBuffer(position)) this.#position = position;
@@ -122,8 +122,8 @@ export class RandomMove {
   async #cutOver(): Promise<void> {
     const drained = this.#random.chance(0.7);
     if (drained) await this.#drain();
-    const { digest, revision, clock_ms: clockMs } = this.#receipt!;
-    this.#to.sendLate({ kind: 'install', ...this.#inRound(), digest, revision, clock_ms: clockMs });
+    const { digest, revision, clockMs } = this.#receipt!;
+    this.#to.sendLate({ kind: 'install', ...this.#inRound(), digest, revision, clockMs });
     if (this.#random.chance(0.15)) this.phase = 'aborting';
     else if (this.#random.chance(0.25)) await this.#thaw();
     else await this.#install(drained);
@@ -135,9 +135,9 @@ export class RandomMove {
 
   /** If `drained`, the destination has all changes and the install must succeed. */
   async #install(drained: boolean): Promise<void> {
-    const answer = await install(this.#to, this.#id, this.slots, this.#receipt!, this.#round);
-    if (answer.kind === 'installed') this.phase = 'installed';
-    else expect([answer.kind, drained]).toEqual(['mismatch', false]);
+    const response = await install(this.#to, this.#id, this.slots, this.#receipt!, this.#round);
+    if (response.kind === 'installed') this.phase = 'installed';
+    else expect([response.kind, drained]).toEqual(['mismatch', false]);
   }
 
   /** Delivers the changes in random order, mixed with old pages. */
@@ -152,13 +152,13 @@ export class RandomMove {
 
   async #thaw(): Promise<void> {
     const step = this.#inRound();
-    const barred = await this.#to.run({ kind: 'bar', ...step });
-    if (barred.kind === 'installed') {
+    const fenced = await this.#to.run({ kind: 'fence', ...step });
+    if (fenced.kind === 'installed') {
       // A delayed install succeeded.
       this.phase = 'installed';
       return;
     }
-    expect(barred).toEqual({ kind: 'ok' });
+    expect(fenced).toEqual({ kind: 'ok' });
     expect(await this.#from.run({ kind: 'thaw', ...step })).toEqual({ kind: 'thawed' });
     // The source accepts writes again, so late commands of this round must have no effect.
     expect(await install(this.#to, this.#id, this.slots, this.#receipt!, this.#round)).toEqual({ kind: 'round_over' });
@@ -167,14 +167,14 @@ export class RandomMove {
 
   async #abort(): Promise<void> {
     const step = { move: this.#id, slots: this.slots };
-    const answer = await this.#to.run({ kind: 'abort_import', ...step });
-    if (answer.kind === 'installed') {
+    const response = await this.#to.run({ kind: 'abort_import', ...step });
+    if (response.kind === 'installed') {
       this.phase = 'installed';
       return;
     }
     // Leftovers of an earlier move must be purged first.
-    if (answer.kind === 'busy') return;
-    expect(answer).toEqual({ kind: 'aborted' });
+    if (response.kind === 'busy') return;
+    expect(response).toEqual({ kind: 'aborted' });
     expect(await this.#from.run({ kind: 'unfreeze', ...step })).toEqual({ kind: 'ok' });
     this.phase = 'aborted';
   }

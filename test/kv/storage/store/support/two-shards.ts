@@ -35,7 +35,7 @@ type MoveStep =
   | 'install'
   | 'delete'
   | 'purge'
-  | 'bar'
+  | 'fence'
   | 'thaw'
   | 'abort'
   | 'unfreeze'
@@ -75,7 +75,7 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
         'install',
         'delete',
         'purge',
-        'bar',
+        'fence',
         'thaw',
         'abort',
         'unfreeze',
@@ -87,7 +87,7 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
 
 /**
  * The driver reorders and repeats steps and loses results, but obeys the protocol: unfreeze only after the abort, thaw
- * after the bar, delete after the install is published, and a new move only after this one has ended on both shards.
+ * after the fence, delete after the install is published, and a new move only after this one has ended on both shards.
  */
 export class TwoShards {
   readonly shards: Machine[] = [];
@@ -96,9 +96,9 @@ export class TwoShards {
   owner = 0;
   move = 1;
   round = 1;
-  receipt: { digest: string; revision: number; clock_ms: number } | null = null;
+  receipt: { digest: string; revision: number; clockMs: number } | null = null;
   phase: 'running' | 'published' | 'aborted' | 'ended' = 'running';
-  barred = false;
+  fenced = false;
   done = 0;
   pages: Awaited<ReturnType<typeof exportAll>> = [];
 
@@ -158,16 +158,16 @@ export class TwoShards {
         if (answer.kind === 'installed' && this.phase === 'running') this.phase = 'published';
         return;
       }
-      case 'bar': {
-        const answer = await this.run(to, { kind: 'bar', move, round, slots });
-        this.barred = answer.kind === 'ok';
+      case 'fence': {
+        const answer = await this.run(to, { kind: 'fence', move, round, slots });
+        this.fenced = answer.kind === 'ok';
         return;
       }
       case 'thaw':
-        if (!this.barred) return;
+        if (!this.fenced) return;
         if ((await this.run(from, { kind: 'thaw', move, round, slots })).kind !== 'thawed') return;
         this.round++;
-        this.barred = false;
+        this.fenced = false;
         this.receipt = null;
         return;
       default:
@@ -209,7 +209,7 @@ export class TwoShards {
         this.round = 1;
         this.phase = 'running';
         this.receipt = null;
-        this.barred = false;
+        this.fenced = false;
         this.pages = [];
     }
   }

@@ -124,7 +124,7 @@ it('does not expire a locked key', async () => {
   const { items } = await shard.machine.listPage({ start: KEY, end: null, limit: 9, maxBytes: 99, keysOnly: true });
   expect([value(), items.length]).toEqual(['v', 1]);
   await shard.run(commit);
-  expect(shard.machine.lookup(KEY)).toMatchObject({ record: { version: 2, expires_ms: shard.nowMs + 900 } });
+  expect(shard.machine.lookup(KEY)).toMatchObject({ record: { version: 2, expiresMs: shard.nowMs + 900 } });
 });
 
 it('expires a key after an abort, and before locking it', async () => {

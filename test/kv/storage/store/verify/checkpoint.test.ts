@@ -306,7 +306,7 @@ describe('a checkpoint of corrupt rows reports', () => {
   it('an unreadable block instead of partial totals', async () => {
     const shard = await filled();
     const view = await mark(shard);
-    const broken = Object.assign(new Error('Corruption: bad block'), { code: 'ENGINE_DAMAGED' });
+    const broken = Object.assign(new Error('Corruption: bad block'), { code: 'ENGINE_CORRUPT' });
     const snapshot: EngineSnapshot = {
       range: async (range) => {
         if (range.gte[0] === Table.SlotIndex) throw broken;
