@@ -23,7 +23,7 @@ export async function transferLeader(ports: AdminContext, random: SimRandom): Pr
   journal.end(span, outcome.kind === 'ok' ? `in term ${outcome.value.term}` : describeFailure(outcome));
 }
 
-export function drawTransfer(
+function drawTransfer(
   view: ClusterView | null,
   random: SimRandom,
 ): { readonly shard: string; readonly to: string } | null {

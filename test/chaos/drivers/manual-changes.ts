@@ -102,14 +102,14 @@ const describe = ({ add, remove }: Change): string =>
   [...add.map((node) => `${node} in`), ...remove.map((node) => `${node} out`)].join(', ');
 
 /** Describes the result, or returns null while the change is pending. */
-export function changeResult({ add, remove }: Change, { members, waits_for }: MembersView): string | null {
+function changeResult({ add, remove }: Change, { members, waits_for }: MembersView): string | null {
   if (waits_for?.startsWith(MANUAL_CAUSE) === true) return null;
   const done = add.every((node) => members.includes(node)) && !remove.some((node) => members.includes(node));
   return done ? 'done' : `not applied: members are ${members.join(', ')}`;
 }
 
 /** Picks a random valid change; null if there is none. */
-export function drawChange(members: readonly string[], bounds: ChangeBounds, random: SimRandom): Change | null {
+function drawChange(members: readonly string[], bounds: ChangeBounds, random: SimRandom): Change | null {
   const { eligible, replicas, preferred } = bounds;
   const others = eligible.filter((node) => !members.includes(node));
   const kinds: ('add' | 'replace' | 'remove')[] = [];

@@ -18,7 +18,7 @@ export const isMember = (view: ClusterView | null, id: string): boolean =>
  * True once the node has joined and votes in a shard. No replica is expected if no node has two, or while a node is
  * lost, which suspends rebalancing.
  */
-export function hasSettled(view: ClusterView | null, id: string, nodeLost: boolean): boolean {
+function hasSettled(view: ClusterView | null, id: string, nodeLost: boolean): boolean {
   if (view === null || !isMember(view, id)) return false;
   if (nodeLost || view.shards.some((shard) => votersOf(shard).includes(id))) return true;
   const load = view.nodes.map((node) => view.shards.filter(({ members }) => isOn(members, node.id)).length);

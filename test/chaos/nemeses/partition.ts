@@ -63,9 +63,6 @@ const nemesis = (variant: string, description: string, draw: Draw): Nemesis => (
   },
 });
 
-/** Exported for tests. */
-export const SHAPES = { isolate, oneWay, halves, ring, bridge } as const;
-
 export const PARTITIONS: readonly Nemesis[] = [
   nemesis('isolate', 'one node cut off from all others', isolate),
   nemesis('one-way', 'inbound or outbound links of one node cut', oneWay),

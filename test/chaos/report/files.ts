@@ -14,7 +14,7 @@ const snakeCaseKeys = (event: object): object =>
   Object.fromEntries(Object.entries(event).map(([key, value]) => [key.replace(/Ms$/, '_ms'), value]));
 
 /** Renders `events.json`, whose time fields end in `_ms`. */
-export function renderEvents(journal: RunRecord['journal']): string {
+function renderEvents(journal: RunRecord['journal']): string {
   const sections = ['faults', 'leaders', 'epochs', 'notes', 'crashes', 'stalls'] as const;
   const events = Object.fromEntries(sections.map((name) => [name, journal[name].map(snakeCaseKeys)]));
   return `${JSON.stringify(events, null, 1)}\n`;

@@ -73,7 +73,7 @@ function section(title: string, lines: readonly string[]): string[] {
 }
 
 /** Downsamples per-second availability to at most `width` characters. */
-export function stripOf({ seconds: all }: Pick<ShardAvailability, 'seconds'>, width = STRIP): string {
+function stripOf({ seconds: all }: Pick<ShardAvailability, 'seconds'>, width = STRIP): string {
   const cells = Math.min(width, all.length);
   return Array.from({ length: cells }, (_, i) => {
     const part = all.slice(Math.floor((i * all.length) / cells), Math.floor(((i + 1) * all.length) / cells));

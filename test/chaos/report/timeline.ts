@@ -91,7 +91,7 @@ function serviceBand(_record: RunRecord, { shards }: Summary, x: X, top: number)
 }
 
 /** Run-length encodes cells as `[from, to, value]`. */
-export function runsOf<T>(cells: readonly T[]): [number, number, T][] {
+function runsOf<T>(cells: readonly T[]): [number, number, T][] {
   const runs: [number, number, T][] = [];
   cells.forEach((value, i) => {
     const last = runs.at(-1);
@@ -180,7 +180,7 @@ interface SecondCounts {
 }
 
 /** Buckets operations by return time, or by call time if they never returned. */
-export function countBySecond(operations: readonly TimedOperation[], runMs: number): SecondCounts[] {
+function countBySecond(operations: readonly TimedOperation[], runMs: number): SecondCounts[] {
   const counts = Array.from({ length: Math.ceil(runMs / 1000) }, () => ({
     answered: 0,
     failed: 0,

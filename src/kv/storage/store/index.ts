@@ -32,7 +32,6 @@ export type { ListPage, ListRequest, LookupResult, NotServing } from './format/t
 export { type Blocked, LOCKED } from './format/types.js';
 export { KvStateMachine } from './kv-state-machine.js';
 export type { ForgetCommand } from './migration/forget-command.js';
-export type { PageCommand } from './migration/page-command.js';
 export type { PurgeCommand, SlotPurge } from './migration/purge-command.js';
 export type { Export } from './migration/record-export.js';
 export { SLOT_RESULTS } from './migration/slot-transitions.js';

@@ -105,7 +105,7 @@ export class JointPartition {
  * Returns a minimal majority of the new voters, preferring the leader and added members. Returns null if it would also
  * be a majority of the old voters.
  */
-export function sideOf(leader: string, { voters, outgoing }: ConfState): readonly string[] | null {
+function sideOf(leader: string, { voters, outgoing }: ConfState): readonly string[] | null {
   if (outgoing.length === 0) return null;
   const isOld = (id: number): boolean => outgoing.some((member) => member.id === id);
   const rank = ({ id, node }: ConfState['voters'][number]): number => (node === leader ? 0 : isOld(id) ? 2 : 1);

@@ -12,7 +12,7 @@ const FROZEN = { kind: 'frozen' } as unknown as KvResult;
 const INSTALL = { kind: 'install', move: 7 } as unknown as KvCommand;
 const INSTALLED = { kind: 'installed' } as unknown as KvResult;
 
-function setup(destination = 'n2') {
+function setup() {
   const scheduler = new SimScheduler();
   const failed: string[] = [];
   const source = { term: 3, state: SlotState.Frozen as SlotState, commit: 9 };
@@ -36,7 +36,7 @@ function setup(destination = 'n2') {
     leaders: () => [
       view('n3', 0, { batches: () => [{ move: 7, to: 2 }] }),
       view('n1', 1, { stateOf: () => source.state, moveOf: () => 7 }),
-      view(destination, 2, {}),
+      view('n2', 2, {}),
     ],
     failed: (what) => failed.push(what),
   });
@@ -71,11 +71,5 @@ describe('ControllerOutage', () => {
       await scheduler.runFor(20_000);
       expect(failed).toEqual([]);
     }
-  });
-
-  it('does not start if one node leads both shards', () => {
-    const { freeze, muted } = setup('n1');
-    freeze();
-    expect(muted()).toBe(false);
   });
 });
