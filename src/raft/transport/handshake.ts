@@ -13,8 +13,9 @@
  * connections are rechecked before the next frame (`clusterIdStillMatches`).
  */
 import { crc32c } from '@node-rs/crc32';
+import type { ByteReader } from '../byte-reader.js';
 import type { NodeId } from '../core/index.js';
-import { MalformedFrame } from './malformed-frame.js';
+import { frameReader, MalformedFrame } from './malformed-frame.js';
 
 export const PROTOCOL_VERSION = 1;
 
@@ -189,12 +190,12 @@ export class HandshakeReader {
 
 /** Throws `MalformedFrame`. The version must have been checked. */
 export function decodeHello(body: Buffer): Hello {
-  const r = new FieldReader(body);
+  const r = frameReader(body);
   const hello = {
-    clusterId: r.textOrNull(),
-    node: r.text(),
-    incarnation: r.text(),
-    target: r.textOrNull(),
+    clusterId: readText(r, 'clusterId') || null,
+    node: readText(r, 'node'),
+    incarnation: readText(r, 'incarnation'),
+    target: readText(r, 'target') || null,
   };
   r.end();
   if (hello.node === '') throw new MalformedFrame('hello has no node id');
@@ -203,14 +204,14 @@ export function decodeHello(body: Buffer): Hello {
 
 /** Throws `MalformedFrame`. The version must have been checked. */
 export function decodeHelloResponse(body: Buffer): HelloResponse {
-  const r = new FieldReader(body);
-  const code = r.u8();
-  const detail = r.text();
+  const r = frameReader(body);
+  const code = r.u8('rejection');
+  const detail = readText(r, 'detail');
   const response = {
-    clusterId: r.textOrNull(),
-    node: r.text(),
-    incarnation: r.text(),
-    maxFrameBytes: r.u32(),
+    clusterId: readText(r, 'clusterId') || null,
+    node: readText(r, 'node'),
+    incarnation: readText(r, 'incarnation'),
+    maxFrameBytes: r.u32('maxFrameBytes'),
   };
   r.end();
   if (response.node === '') throw new MalformedFrame('hello response has no node id');
@@ -220,41 +221,4 @@ export function decodeHelloResponse(body: Buffer): HelloResponse {
   return { ...response, rejection: { name, detail } };
 }
 
-class FieldReader {
-  readonly #body: Buffer;
-  #at = 0;
-
-  constructor(body: Buffer) {
-    this.#body = body;
-  }
-
-  #take(bytes: number): number {
-    const at = this.#at;
-    if (bytes > this.#body.length - at) throw new MalformedFrame('handshake is truncated');
-    this.#at = at + bytes;
-    return at;
-  }
-
-  u8(): number {
-    return this.#body[this.#take(1)]!;
-  }
-
-  u32(): number {
-    return this.#body.readUInt32LE(this.#take(4));
-  }
-
-  text(): string {
-    const length = this.#body.readUInt16LE(this.#take(2));
-    const at = this.#take(length);
-    return this.#body.toString('utf8', at, at + length);
-  }
-
-  textOrNull(): string | null {
-    const text = this.text();
-    return text === '' ? null : text;
-  }
-
-  end(): void {
-    if (this.#at !== this.#body.length) throw new MalformedFrame('handshake has trailing bytes');
-  }
-}
+const readText = (r: ByteReader, field: string): string => r.bytes16(field).toString('utf8');

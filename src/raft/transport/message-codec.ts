@@ -12,6 +12,8 @@
  *
  * Checksums are added by wire-frame.ts.
  */
+
+import type { ByteReader } from '../byte-reader.js';
 import {
   type ConfState,
   type Entry,
@@ -25,7 +27,7 @@ import {
   type SnapshotMeta,
   type Term,
 } from '../core/index.js';
-import { MalformedFrame } from './malformed-frame.js';
+import { frameReader, MalformedFrame } from './malformed-frame.js';
 
 const MESSAGE_FORMAT_VERSION = 1;
 
@@ -47,7 +49,6 @@ const ENTRY_HEAD_BYTES = 8 + 1 + 4;
 const SNAPSHOT_HEAD_BYTES = 8 + 8 + 1;
 const MEMBER_HEAD_BYTES = 8 + 2;
 const U32 = 0x1_0000_0000;
-const HIGH_MAX = 0x1f_ffff;
 const TYPE_MAX = MessageType.TimeoutNow;
 const KIND_MAX = EntryKind.Noop;
 
@@ -211,56 +212,56 @@ class FrameWriter {
  * frame's length, whatever counts it contains.
  */
 export function decodeMessages(frame: Buffer, deliver: (group: GroupId, message: Message) => void): void {
-  const reader = new FrameReader(frame);
-  const version = reader.u8();
+  const reader = frameReader(frame);
+  const version = reader.u8('version');
   if (version !== MESSAGE_FORMAT_VERSION) throw new MalformedFrame(`unknown message format version ${version}`);
-  while (reader.at < frame.length) {
-    const group = reader.u32();
+  while (reader.remaining > 0) {
+    const group = reader.u32('group');
     deliver(group, readMessage(reader));
   }
 }
 
-function readMessage(r: FrameReader): Message {
-  const type = r.u8();
+function readMessage(r: ByteReader): Message {
+  const type = r.u8('type');
   if (type < 1 || type > TYPE_MAX) throw new MalformedFrame(`unknown message type ${type}`);
-  const flags = r.u8();
+  const flags = r.u8('flags');
   if (flags > 7) throw new MalformedFrame(`unknown message flags ${flags}`);
   return {
     type: type as MessageType,
-    from: r.u53(),
-    to: r.u53(),
-    term: r.u53() as Term,
-    index: r.u53() as Index,
-    logTerm: r.u53() as Term,
-    commit: r.u53() as Index,
-    hint: r.u53() as Index,
-    context: r.u53(),
+    from: r.u53('from'),
+    to: r.u53('to'),
+    term: r.u53('term') as Term,
+    index: r.u53('index') as Index,
+    logTerm: r.u53('logTerm') as Term,
+    commit: r.u53('commit') as Index,
+    hint: r.u53('hint') as Index,
+    context: r.u53('context'),
     reject: (flags & FLAG_REJECT) !== 0,
     entries: (flags & FLAG_ENTRIES) !== 0 ? readEntries(r) : NO_ENTRIES,
     snapshot: (flags & FLAG_SNAPSHOT) !== 0 ? readSnapshot(r) : null,
   };
 }
 
-function readEntries(r: FrameReader): readonly Entry[] {
-  const first = r.u53();
-  const count = r.u32();
+function readEntries(r: ByteReader): readonly Entry[] {
+  const first = r.u53('first');
+  const count = r.u32('count');
   if (count === 0) throw new MalformedFrame('empty entry list');
-  r.need(count * ENTRY_HEAD_BYTES);
+  r.need(count * ENTRY_HEAD_BYTES, 'entries');
   if (first + count > Number.MAX_SAFE_INTEGER) throw new MalformedFrame('entry index exceeds 2^53');
   const entries = new Array<Entry>(count);
   for (let i = 0; i < count; i++) {
-    const term = r.u53() as Term;
-    const kind = r.u8();
+    const term = r.u53('term') as Term;
+    const kind = r.u8('kind');
     if (kind > KIND_MAX) throw new MalformedFrame(`unknown entry kind ${kind}`);
-    entries[i] = { term, index: (first + i) as Index, kind: kind as EntryKind, data: r.raw(r.u32()) };
+    entries[i] = { term, index: (first + i) as Index, kind: kind as EntryKind, data: r.bytes32('data') };
   }
   return entries;
 }
 
-function readSnapshot(r: FrameReader): SnapshotMeta {
-  const index = r.u53() as Index;
-  const term = r.u53() as Term;
-  const autoLeave = r.u8();
+function readSnapshot(r: ByteReader): SnapshotMeta {
+  const index = r.u53('index') as Index;
+  const term = r.u53('term') as Term;
+  const autoLeave = r.u8('autoLeave');
   if (autoLeave > 1) throw new MalformedFrame(`invalid autoLeave flag ${autoLeave}`);
   const conf: ConfState = {
     voters: readMembers(r),
@@ -272,66 +273,13 @@ function readSnapshot(r: FrameReader): SnapshotMeta {
   return { index, term, conf };
 }
 
-function readMembers(r: FrameReader): readonly Member[] {
-  const count = r.u16();
-  r.need(count * MEMBER_HEAD_BYTES);
+function readMembers(r: ByteReader): readonly Member[] {
+  const count = r.u16('count');
+  r.need(count * MEMBER_HEAD_BYTES, 'members');
   const members: Member[] = [];
   for (let i = 0; i < count; i++) {
-    const id = r.u53();
-    members.push({ id, node: r.raw(r.u16()).toString('utf8') });
+    const id = r.u53('id');
+    members.push({ id, node: r.bytes16('node').toString('utf8') });
   }
   return members;
-}
-
-/** A bounds-checked reader. */
-class FrameReader {
-  readonly #frame: Buffer;
-  readonly #view: DataView;
-  at = 0;
-
-  constructor(frame: Buffer) {
-    this.#frame = frame;
-    this.#view = new DataView(frame.buffer, frame.byteOffset, frame.length);
-  }
-
-  need(bytes: number): void {
-    if (bytes > this.#frame.length - this.at) {
-      throw new MalformedFrame(`frame is truncated: need ${bytes} bytes at ${this.at} of ${this.#frame.length}`);
-    }
-  }
-
-  u8(): number {
-    this.need(1);
-    return this.#frame[this.at++]!;
-  }
-
-  u16(): number {
-    this.need(2);
-    const value = this.#view.getUint16(this.at, true);
-    this.at += 2;
-    return value;
-  }
-
-  u32(): number {
-    this.need(4);
-    const value = this.#view.getUint32(this.at, true);
-    this.at += 4;
-    return value;
-  }
-
-  u53(): number {
-    this.need(8);
-    const high = this.#view.getUint32(this.at + 4, true);
-    if (high > HIGH_MAX) throw new MalformedFrame(`a number at ${this.at} is beyond 2^53`);
-    const value = high * U32 + this.#view.getUint32(this.at, true);
-    this.at += 8;
-    return value;
-  }
-
-  raw(length: number): Buffer {
-    this.need(length);
-    const from = this.at;
-    this.at = from + length;
-    return this.#frame.subarray(from, this.at);
-  }
 }

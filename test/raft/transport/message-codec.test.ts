@@ -142,7 +142,7 @@ describe('message codec', () => {
     const countAt = frame.length - 4 - 13 - 4;
     expect(frame.readUInt32LE(countAt)).toBe(1);
     frame.writeUInt32LE(0xffff_ffff, countAt);
-    expect(() => decodeMessages(frame, () => {})).toThrow(/frame is truncated: need/);
+    expect(() => decodeMessages(frame, () => {})).toThrow(/frame is truncated in entries/);
   });
 
   it('throws when encoding out-of-range values', () => {

@@ -3,7 +3,7 @@
  *
  *   page := (length:u32 page_record)*    -- see page-codec.ts
  */
-import { ByteReader, DecodeError } from './byte-reader.js';
+import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { ByteWriter } from './byte-writer.js';
 import { addHash, digestText } from './digest.js';
 import { hashIdempotency } from './idempotency-codec.js';

@@ -9,9 +9,10 @@
  *
  * Rows are copied verbatim, so their checksums protect them end to end.
  */
+
+import { asBuffer, ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { KEY_BYTES_MAX } from '../cluster-limits.js';
-import { asBuffer, ByteReader, DecodeError } from './byte-reader.js';
 import { CorruptStateError } from './corrupt-state-error.js';
 import {
   idempotencyFault,

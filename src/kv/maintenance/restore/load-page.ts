@@ -1,7 +1,8 @@
 /** Distributes an uploaded page of backup records to the shards that own their slots. */
+
+import { DecodeError } from '../../../raft/byte-reader.js';
 import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.js';
 import { decodeStoredItem, splitRecords } from '../../api/format/backup-page.js';
-import { DecodeError } from '../../api/format/byte-reader.js';
 import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
 import { setRevision } from '../../api/format/record-codec.js';
 import { type Failure, fail } from '../../api/result.js';

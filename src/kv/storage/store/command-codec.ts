@@ -1,6 +1,6 @@
 /** Encodes, decodes and inspects log commands through their definitions in the registry. */
 
-import { asBuffer, DecodeError, wholeNumber } from '../../api/format/byte-reader.js';
+import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
 import type { Idempotency } from '../../api/keys.js';
 import { COMMAND_HEAD_BYTES, COMMAND_VERSION, malformed, STAMP_AT, TAG_AT, Trait } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';

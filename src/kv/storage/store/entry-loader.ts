@@ -1,6 +1,7 @@
 /** Gets log entries ready to apply: decodes each command once, and loads the rows that it reads. */
+
+import { asBuffer } from '../../../raft/byte-reader.js';
 import { type Entry, type RowHold, UnsupportedFormatError } from '../../../raft/index.js';
-import { asBuffer } from '../../api/format/byte-reader.js';
 import { decodeHeader } from './command-codec.js';
 import { malformed } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';

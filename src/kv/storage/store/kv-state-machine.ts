@@ -3,6 +3,7 @@
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
 
+import { asBuffer } from '../../../raft/byte-reader.js';
 import type { EngineRow, Entry, Fork, StateEngine, StateMachine, ViewableRows } from '../../../raft/index.js';
 import {
   type MoveId,
@@ -15,7 +16,6 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../../shardctrl/index.js';
-import { asBuffer } from '../../api/format/byte-reader.js';
 import { decodeCheckedRecord } from '../../api/format/record-codec.js';
 import { BackupView } from './backup/backup-view.js';
 import { stampOf } from './command-codec.js';

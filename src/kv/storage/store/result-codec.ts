@@ -12,8 +12,9 @@
  *   missing, conflict   :=
  *   json                := JSON of any other result
  */
+
+import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { SlotState } from '../../../shardctrl/index.js';
-import { ByteReader, DecodeError } from '../../api/format/byte-reader.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from '../../api/format/content-type.js';
 import type { LookupResult, NotServing } from './format/types.js';
 import { type KvResult, RESULT_KINDS } from './registry.js';

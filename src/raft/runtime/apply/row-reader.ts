@@ -5,6 +5,7 @@
  * A load starts only for a row that is not in the write buffer, so the engine has its current value. A later write
  * updates the held row, and the loaded value is then discarded.
  */
+import { asBuffer } from '../../byte-reader.js';
 import type { EngineOp, RowHold, RowLoader, StateEngine } from '../../ports.js';
 import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
 import { LoadQueue } from './load-queue.js';
@@ -182,10 +183,6 @@ export class RowReader implements RowLoader {
 /** Wraps I/O errors so that they are not mistaken for corruption. */
 const asReadError = (error: unknown): Error =>
   isCorruption(error) ? error : new EngineReadError(asError(error).message, { cause: error });
-
-/** Wraps the bytes without copying. */
-export const asBuffer = (bytes: Uint8Array): Buffer =>
-  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 /** Returns a row's key as a string, for use in maps. */
 export const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');

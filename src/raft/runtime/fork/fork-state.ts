@@ -1,8 +1,10 @@
 /** Turns a checkpoint into the first state and log of a forked group. */
+
+import { asBuffer } from '../../byte-reader.js';
 import { type GroupId, type HardState, index, type SnapshotMeta, term } from '../../core/index.js';
 import type { EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../../ports.js';
 import { encodeMeta, META_KEY } from '../apply/applied-state.js';
-import { asBuffer, nameOf } from '../apply/row-reader.js';
+import { nameOf } from '../apply/row-reader.js';
 
 /** Ends the name of an engine that began as a checkpoint. */
 export const FORK_SUFFIX = '-fork';

@@ -21,9 +21,9 @@
 import { readFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
+import { ByteReader } from '../../../../raft/byte-reader.js';
 import { LevelFileError } from '../errors.js';
 import { BLOCK_BYTES, hasRecordAfter, RecordWalker } from './record-format.js';
-import { VarintReader } from './varint-reader.js';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';
 /** An edit names only a few tables, so a longer invalid tail is not a torn write. */
@@ -62,38 +62,40 @@ interface Draft {
   readonly tables: Map<number, LevelTable>;
 }
 
-function applyEdit(draft: Draft, edit: VarintReader): void {
-  while (!edit.done) {
-    const from = edit.at;
-    const tag = edit.number();
-    if (tag === 1) draft.comparator = edit.string().toString();
-    else if (tag === 2) draft.logNumber = edit.number();
-    else if (tag === 3) draft.nextFile = edit.number();
-    else if (tag === 4) draft.lastSequence = edit.number();
-    else if (tag === 9) draft.prevLogNumber = edit.number();
+function applyEdit(draft: Draft, record: Buffer): void {
+  const edit = new ByteReader(record);
+  const readString = (field: string): Buffer => edit.raw(edit.varint(field), field);
+  while (edit.remaining > 0) {
+    const from = edit.offset;
+    const tag = edit.varint('tag');
+    if (tag === 1) draft.comparator = readString('comparator').toString();
+    else if (tag === 2) draft.logNumber = edit.varint('log number');
+    else if (tag === 3) draft.nextFile = edit.varint('next file number');
+    else if (tag === 4) draft.lastSequence = edit.varint('last sequence number');
+    else if (tag === 9) draft.prevLogNumber = edit.varint('previous log number');
     else if (tag === 5) {
-      edit.number();
-      edit.string();
+      edit.varint('level');
+      readString('compaction key');
     } else if (tag === 6) {
-      edit.number();
-      draft.tables.delete(edit.number());
+      edit.varint('level');
+      draft.tables.delete(edit.varint('table number'));
     } else if (tag === 7) {
-      edit.number();
-      const number = edit.number();
-      const sizeBytes = edit.number();
-      edit.string();
-      edit.string();
-      draft.tables.set(number, { sizeBytes, field: Buffer.from(edit.since(from)) });
-    } else throw new RangeError(`unknown field ${tag}`);
+      edit.varint('level');
+      const number = edit.varint('table number');
+      const sizeBytes = edit.varint('table size');
+      readString('first key');
+      readString('last key');
+      draft.tables.set(number, { sizeBytes, field: Buffer.from(record.subarray(from, edit.offset)) });
+    } else throw new RangeError(`has the unknown field ${tag}`);
   }
 }
 
 function tryEdit(draft: Draft, record: Buffer): string | null {
   try {
-    applyEdit(draft, new VarintReader(record));
+    applyEdit(draft, record);
     return null;
   } catch (error) {
-    if (error instanceof RangeError) return `an edit cannot be read: ${error.message}`;
+    if (error instanceof RangeError) return `an edit cannot be read: it ${error.message}`;
     throw error;
   }
 }

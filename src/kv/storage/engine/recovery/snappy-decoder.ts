@@ -4,11 +4,16 @@
  *   block    := length varint, element*
  *   element  := literal | copy, told apart by the low two bits of the first byte
  */
-import { VarintReader } from './varint-reader.js';
+import { ByteReader } from '../../../../raft/byte-reader.js';
 
-function literalLength(reader: VarintReader, tag: number): number {
+function literalLength(reader: ByteReader, tag: number): number {
   const short = tag >>> 2;
-  return short < 60 ? short + 1 : reader.fixed(short - 59) + 1;
+  return short < 60 ? short + 1 : reader.raw(short - 59, 'literal length').readUIntLE(0, short - 59) + 1;
+}
+
+function copyOffset(reader: ByteReader, tag: number): number {
+  if ((tag & 3) === 1) return ((tag >>> 5) << 8) | reader.u8('copy offset');
+  return (tag & 3) === 2 ? reader.u16('copy offset') : reader.u32('copy offset');
 }
 
 /** Copies byte by byte, because an overlapping copy encodes a run. */
@@ -19,26 +24,25 @@ function copyWithin(out: Buffer, at: number, offset: number, length: number): vo
 
 /** Throws `RangeError` on invalid input. */
 export function decodeSnappy(packed: Buffer): Buffer {
-  const reader = new VarintReader(packed);
-  const length = reader.number();
+  const reader = new ByteReader(packed);
+  const length = reader.varint('length');
   // An element expands to at most 64 bytes. Reject an impossible length before allocating it.
   if (length > packed.length * 64) throw new RangeError('declared length is too large');
   const out = Buffer.alloc(length);
   let at = 0;
-  while (!reader.done) {
-    const tag = reader.fixed(1);
+  while (reader.remaining > 0) {
+    const tag = reader.u8('tag');
     const kind = tag & 3;
     if (kind === 0) {
       const count = literalLength(reader, tag);
-      const from = reader.skip(count);
+      const from = reader.skip(count, 'literal');
       if (at + count > length) throw new RangeError('more data than declared');
       // Most literals are too short to be worth a native copy.
       for (let i = 0; i < count; i++) out[at++] = packed[from + i]!;
       continue;
     }
     const copied = kind === 1 ? ((tag >>> 2) & 7) + 4 : (tag >>> 2) + 1;
-    const offset = kind === 1 ? ((tag >>> 5) << 8) | reader.fixed(1) : reader.fixed(kind === 2 ? 2 : 4);
-    copyWithin(out, at, offset, copied);
+    copyWithin(out, at, copyOffset(reader, tag), copied);
     at += copied;
   }
   if (at !== length) throw new RangeError('less data than declared');

@@ -8,9 +8,10 @@
  *   content  := entry* restart* count       restarts and their count are u32le; an index's values are handles
  *   entry    := shared varint, rest varint, valueLength varint, key bytes (rest), value
  */
+
+import { ByteReader } from '../../../../raft/byte-reader.js';
 import { maskedCrc } from './record-format.js';
 import { decodeSnappy } from './snappy-decoder.js';
-import { VarintReader } from './varint-reader.js';
 
 export const FOOTER_BYTES = 48;
 const TRAILER_BYTES = 5;
@@ -39,9 +40,9 @@ export function tableNames(number: number): [string, string] {
   return [`${stem}.ldb`, `${stem}.sst`];
 }
 
-function readHandle(reader: VarintReader, tableBytes: number): Handle {
-  const offset = reader.number();
-  const end = offset + reader.number() + TRAILER_BYTES;
+function readHandle(reader: ByteReader, tableBytes: number): Handle {
+  const offset = reader.varint('block offset');
+  const end = offset + reader.varint('block size') + TRAILER_BYTES;
   if (end > tableBytes - FOOTER_BYTES) throw new RangeError('a block lies outside the file');
   return { offset, end };
 }
@@ -49,7 +50,7 @@ function readHandle(reader: VarintReader, tableBytes: number): Handle {
 export function readFooter(footer: Buffer, tableBytes: number): { metaIndex: Handle; index: Handle } {
   if (footer.length < FOOTER_BYTES) throw new RangeError('it is too short');
   if (footer.readBigUInt64LE(FOOTER_BYTES - 8) !== MAGIC) throw new RangeError('bad table magic number');
-  const reader = new VarintReader(footer);
+  const reader = new ByteReader(footer);
   return { metaIndex: readHandle(reader, tableBytes), index: readHandle(reader, tableBytes) };
 }
 
@@ -68,13 +69,14 @@ export function entriesIn(block: Buffer, handle: Handle): BlockEntry[] {
   const content = type === PLAIN ? stored : decodeSnappy(stored);
   const end = content.length - 4 - content.readUInt32LE(content.length - 4) * 4;
   if (end < 0) throw new RangeError('a block is too short for its restarts');
-  const reader = new VarintReader(content.subarray(0, end));
+  const reader = new ByteReader(content.subarray(0, end));
   const entries: BlockEntry[] = [];
-  while (!reader.done) {
-    const shared = reader.number();
-    const keyBytes = reader.number();
-    const valueBytes = reader.number();
-    entries.push({ shared, keyRest: reader.bytes(keyBytes), value: reader.bytes(valueBytes), end: reader.at });
+  while (reader.remaining > 0) {
+    const shared = reader.varint('shared length');
+    const keyBytes = reader.varint('key length');
+    const valueBytes = reader.varint('value length');
+    const keyRest = reader.raw(keyBytes, 'key');
+    entries.push({ shared, keyRest, value: reader.raw(valueBytes, 'value'), end: reader.offset });
   }
   return entries;
 }
@@ -91,4 +93,4 @@ export function emptyTable(): Buffer {
 
 /** Returns the handles in an index or meta index block. */
 export const handlesIn = (block: Buffer, handle: Handle, tableBytes: number): Handle[] =>
-  entriesIn(block, handle).map(({ value }) => readHandle(new VarintReader(value), tableBytes));
+  entriesIn(block, handle).map(({ value }) => readHandle(new ByteReader(value), tableBytes));

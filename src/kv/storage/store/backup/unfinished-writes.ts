@@ -1,6 +1,7 @@
 /** Computes what committed transactions have yet to write on a shard, without changing its state. */
+
+import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import { asBuffer } from '../../../api/format/byte-reader.js';
 import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-codec.js';
 import type { WriteCommand } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';

@@ -1,8 +1,8 @@
 /** The interface that every log command implements. Definitions are listed in ../registry.ts. */
 
+import { ByteReader } from '../../../../raft/byte-reader.js';
 import type { RowHold } from '../../../../raft/index.js';
 import type { SlotRanges } from '../../../../shardctrl/index.js';
-import { ByteReader } from '../../../api/format/byte-reader.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
 import type { StoreState } from '../state/store-state.js';

@@ -1,6 +1,7 @@
 /** The `incr` command: adds to a counter. A missing key counts as 0; an existing one keeps its type and expiry. */
+
+import { DecodeError } from '../../../../raft/byte-reader.js';
 import { isInt64, parseInt64 } from '../../../api/counter.js';
-import { DecodeError } from '../../../api/format/byte-reader.js';
 import type { IncrCommand } from '../../../api/keys.js';
 import { defineWrite } from './write.js';
 

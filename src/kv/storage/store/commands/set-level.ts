@@ -3,8 +3,9 @@
  *
  *   body := level:u8
  */
+
+import { DecodeError } from '../../../../raft/byte-reader.js';
 import { NEWEST_LEVEL } from '../../../../shardctrl/index.js';
-import { DecodeError } from '../../../api/format/byte-reader.js';
 import { defineCommand } from './definition.js';
 
 export const setLevel = defineCommand<{ readonly kind: 'set_level'; readonly level: number }, { readonly kind: 'ok' }>({

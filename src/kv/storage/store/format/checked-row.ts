@@ -3,7 +3,7 @@
  *
  *   row := version:u8=1 crc:u32 body
  */
-import { ByteReader } from '../../../api/format/byte-reader.js';
+import { ByteReader } from '../../../../raft/byte-reader.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';

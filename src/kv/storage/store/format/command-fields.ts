@@ -9,8 +9,9 @@
  *   token   := length:u8 ascii                          -- an idempotency key
  *   position := shard:f64 index:f64
  */
+
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import { isNormalized, type LogPosition, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
-import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
 import type { ByteWriter } from '../../../api/format/byte-writer.js';
 import { isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
 import { checkKeyLength } from '../../../api/format/page-codec.js';

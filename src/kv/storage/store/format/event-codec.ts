@@ -7,8 +7,9 @@
  *   arrived        := freeze:position
  *   departed       := slots install:position
  */
+
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
-import { ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
 import type { ByteWriter } from '../../../api/format/byte-writer.js';
 import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.js';
 import type { KvRecord } from '../../../api/keys.js';

@@ -5,7 +5,7 @@
  *   plain   := count:u32 (length:u32 page_record)*             -- see page-codec.ts
  */
 import { constants, deflateRawSync, inflateRawSync } from 'node:zlib';
-import { ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import type { PageRecord } from '../../../api/format/page-codec.js';
 import { writeList } from './command-fields.js';

@@ -4,7 +4,7 @@
  *   id       := home:u32 index:f64
  *   decision := succeeded:u8 revision:f64 list(position)
  */
-import type { ByteReader } from '../../../api/format/byte-reader.js';
+import type { ByteReader } from '../../../../raft/byte-reader.js';
 import type { ByteWriter } from '../../../api/format/byte-writer.js';
 import { readList, readPosition, writeList, writePosition } from './command-fields.js';
 import type { Decision, TxnId } from './txn-types.js';

@@ -1,6 +1,7 @@
 /** The keys that a transaction declares, all of which it locks. */
+
+import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import { asBuffer } from '../../../api/format/byte-reader.js';
 import type { TxnRequest } from '../../../api/keys.js';
 
 export interface LockKey {

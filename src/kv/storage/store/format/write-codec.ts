@@ -9,8 +9,9 @@
  *
  * Fields that a command does not use are zero.
  */
+
+import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.js';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
-import { DecodeError, wholeNumber } from '../../../api/format/byte-reader.js';
 import {
   CONTENT_TYPE_MAX_BYTES,
   contentTypeCode,

@@ -11,8 +11,9 @@
  *
  *   body := list(length:u16 row_key)
  */
+
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import { eachSlot, SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.js';
-import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
 import { defineCommand } from '../commands/definition.js';
 import { readList, writeList } from '../format/command-fields.js';
 import { Table } from '../format/key-layout.js';

@@ -6,6 +6,8 @@
  *
  *   body := move:f64 slots records    -- see ../format/record-list.ts
  */
+
+import { DecodeError } from '../../../../raft/byte-reader.js';
 import {
   containsSlot,
   type MoveId,
@@ -14,7 +16,6 @@ import {
   type SlotResponse,
   SlotState,
 } from '../../../../shardctrl/index.js';
-import { DecodeError } from '../../../api/format/byte-reader.js';
 import { idempotencyExpires, idempotencyId } from '../../../api/format/idempotency-codec.js';
 import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.js';
 import { revisionOf } from '../../../api/format/record-codec.js';

@@ -11,8 +11,9 @@
  *   totals := keys:f64 bytes:f64 idempotency:f64 digest
  *   digest := 4*u32
  */
+
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import { type MoveId, SLOT_COUNT, slotOfKey, slotsOf } from '../../../../shardctrl/index.js';
-import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
 import type { ByteWriter } from '../../../api/format/byte-writer.js';
 import { idempotencyId } from '../../../api/format/idempotency-codec.js';
 import { defineCommand } from '../commands/definition.js';

@@ -8,6 +8,8 @@
  *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 [freeze:position list(position)]
  *   init              := slots
  */
+
+import { DecodeError } from '../../../../raft/byte-reader.js';
 import {
   eachSlot,
   type MoveId,
@@ -17,7 +19,6 @@ import {
   type SlotResponse,
   SlotState,
 } from '../../../../shardctrl/index.js';
-import { DecodeError } from '../../../api/format/byte-reader.js';
 import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.js';
 import {
   POSITION_BYTES,

@@ -1,6 +1,7 @@
 /** A small table of checked rows that are all held in memory in decoded form, and count towards the state hash. */
+
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { StateRows } from '../../../../raft/index.js';
-import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
 import type { ByteWriter } from '../../../api/format/byte-writer.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';

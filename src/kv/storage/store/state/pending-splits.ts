@@ -5,9 +5,10 @@
  *   split := move:f64 from:f64 to:f64 slots list(replica:f64 length:u16 node)
  *   body  := split level:u8 list(position)    -- framed by checked-row.ts
  */
+
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { GroupId } from '../../../../raft/index.js';
 import type { LogPosition, MoveId, ShardMember, SlotRanges } from '../../../../shardctrl/index.js';
-import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
 import type { ByteWriter } from '../../../api/format/byte-writer.js';
 import { readList, readPosition, readSlots, writeList, writePosition, writeSlots } from '../format/command-fields.js';
 import { Table } from '../format/key-layout.js';

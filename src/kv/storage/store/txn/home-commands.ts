@@ -7,8 +7,9 @@
  *   txn_resolve := id
  *   txn_forget  := list(id)
  */
+
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { GroupId } from '../../../../raft/index.js';
-import { type ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
 import { defineCommand } from '../commands/definition.js';
 import { readList, writeList } from '../format/command-fields.js';
 import { readDecision, readId, writeDecision, writeId } from '../format/txn-codec.js';

@@ -7,7 +7,7 @@
  *   op      := 0 key | tag:u8 length:u32 command    -- a get, or a write encoded as on its own, with a zeroed header
  */
 
-import { ByteReader, DecodeError } from '../../../api/format/byte-reader.js';
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type { Compare, TxnOp } from '../../../api/keys.js';

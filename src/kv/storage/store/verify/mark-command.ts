@@ -5,7 +5,7 @@
  *   body := length:u16 ascii
  */
 
-import { DecodeError } from '../../../api/format/byte-reader.js';
+import { DecodeError } from '../../../../raft/byte-reader.js';
 import { defineCommand } from '../commands/definition.js';
 
 export interface MarkCommand {

@@ -1,8 +1,8 @@
 /** Reads and verifies a backup, one file at a time. Every method rejects with `BackupError`. */
 import { gunzipSync } from 'node:zlib';
+import { DecodeError } from '../../../../raft/byte-reader.js';
 import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
 import { decodeStoredItem, RecordTally, splitRecords } from '../../../api/format/backup-page.js';
-import { DecodeError } from '../../../api/format/byte-reader.js';
 import { Cipher, sha256 } from './cipher.js';
 import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
 import { BackupError, type Target } from './target.js';
