@@ -48,7 +48,10 @@ export class CoreState {
   candidateTicks = 0;
   /** Remaining election attempts with a short timeout. */
   fastElections = 0;
-  /** A TimeoutNow is deferred until a committed membership change is applied. */
+  /**
+   * Set if TimeoutNow arrived while a committed membership change was not applied. The campaign starts once it is,
+   * because votes must be counted under the current configuration.
+   */
   campaignWhenApplied = false;
   /** Read results for the next Ready. */
   reads: ReadState[] = [];
@@ -61,7 +64,7 @@ export class CoreState {
   constructor(options: CoreOptions) {
     checkOptions(options);
     this.id = options.id;
-    // Drop the reference to the entries, so that compaction can free them.
+    // The options live as long as the replica. If they kept the recovered entries, compaction could never free them.
     this.options = { ...options, entries: [] };
     this.term = options.hardState.term;
     this.vote = options.hardState.vote;
@@ -113,6 +116,13 @@ export class CoreState {
     return this.#isLearner;
   }
 
+  /** `leading`, for code that runs only on a leader. */
+  get leadership(): Leadership {
+    if (this.leading === null) throw new Error(`invariant: a ${this.role} acts as the leader of term ${this.term}`);
+    return this.leading;
+  }
+
+  /** True if `conf` is known to be outdated: a membership change is committed, but takes effect only when applied. */
   get hasUnappliedCommittedConf(): boolean {
     const first = this.log.firstUnappliedConf;
     return first !== 0 && first <= this.log.commit;
@@ -130,6 +140,10 @@ export class CoreState {
 
   // ---- Role transitions
 
+  /**
+   * Resets everything that belongs to one role. The vote is cleared only with a new term, since a replica that steps
+   * down within a term could otherwise vote twice in it.
+   */
   #enter(newTerm: Term, leader: ReplicaId): void {
     if (newTerm !== this.term) {
       this.term = newTerm;
@@ -151,14 +165,16 @@ export class CoreState {
     if (leader !== NO_REPLICA) this.fastElections = 0;
   }
 
-  /** Section 9.6: neither the term nor the vote changes. */
+  /** Starts a PreVote round (section 9.6). The term and the vote stay, so losing the round disturbs nobody. */
   becomePreCandidate(): void {
+    if (this.role === 'leader') throw new Error('invariant: the leader starts a pre-vote');
     this.#enter(this.term, NO_REPLICA);
     this.role = 'pre_candidate';
     this.#maybeShortenTimeout();
   }
 
   becomeCandidate(): void {
+    if (this.role === 'leader' || !this.#isVoter) throw new Error('invariant: a leader or non-voter campaigns');
     this.#enter(term(this.term + 1), NO_REPLICA);
     this.role = 'candidate';
     this.candidateTicks = 0;
@@ -179,7 +195,13 @@ export class CoreState {
     this.electionTimeout = FAST_ELECTION_MIN_TICKS + Math.floor(this.options.random() * 3);
   }
 
+  /**
+   * Starts leading with a no-op. Entries of earlier terms can be committed only through one of the current term
+   * (section 3.6.2), and reads must wait for that.
+   */
   becomeLeader(): void {
+    if (this.role !== 'candidate' || this.vote !== this.id)
+      throw new Error(`invariant: a ${this.role} that voted for ${this.vote} becomes the leader`);
     this.#enter(this.term, this.id);
     this.role = 'leader';
     this.fastElections = 0;
@@ -187,6 +209,7 @@ export class CoreState {
     this.leading = new Leadership(this.options, this.conf, firstOwn, this.candidateTicks);
     const self = this.leading.self;
     if (self !== undefined) {
+      // The leader counts towards a quorum only with what its own disk holds, like any other member.
       self.match = this.log.stable;
       self.becomeReplicate();
       self.next = firstOwn + 1;
@@ -196,6 +219,7 @@ export class CoreState {
 
   /** Appends a new entry as the leader. */
   appendOwn(kind: Kind, data: Uint8Array): void {
+    if (this.role !== 'leader') throw new Error(`invariant: a ${this.role} creates an entry`);
     this.log.append({ term: this.term, index: index(this.log.last + 1), kind, data });
   }
 

@@ -8,6 +8,7 @@ import { message } from './messages.js';
 import { voteResult } from './quorum.js';
 import { type Index, index, type Message, MessageType, NO_REPLICA, type ReplicaId, type Term, term } from './types.js';
 
+/** The `context` of a vote request that the leader asked for with TimeoutNow. */
 const FORCED = 1;
 
 /** A pending snapshot may change the configuration, so it blocks campaigning. */
@@ -20,7 +21,8 @@ function mayCampaign(core: CoreState): boolean {
  * slow disks and a new term would invalidate them.
  */
 export function startElection(core: CoreState): void {
-  // Majorities of an outdated configuration need not intersect those of the current one.
+  // Membership changes take effect when they are applied. A replica that lags in applying could be two changes behind,
+  // and win with a majority that does not intersect the current one.
   if (!mayCampaign(core) || core.hasUnappliedCommittedConf) return;
   if (core.role === 'candidate' && ![...core.votes.values()].includes(false)) {
     core.remainCandidate();
@@ -29,7 +31,7 @@ export function startElection(core: CoreState): void {
   }
   core.becomePreCandidate();
   requestVotes(core, MessageType.PreVote, term(core.term + 1), false);
-  // A pre-vote need not be durable.
+  // A pre-vote promises nothing, so the replica counts its own at once. A real vote counts only in `ownVotePersisted`.
   countVote(core, core.id, true);
 }
 
@@ -81,7 +83,8 @@ export function learnCommitted(core: CoreState, { commit, hint: commitTerm }: Me
   const { log } = core;
   if (core.leading !== null || log.snapshotPending || commit <= log.commit || !log.matches(commit, commitTerm)) return;
   log.commitTo(commit);
-  // The campaign was based on an outdated configuration.
+  // The new commit index may cover a membership change. The campaign would then count votes under an outdated
+  // configuration, which `startElection` forbids.
   const campaigns = core.role === 'pre_candidate' || core.role === 'candidate';
   if (campaigns && core.hasUnappliedCommittedConf) core.becomeFollower(core.term, NO_REPLICA);
 }
@@ -105,6 +108,8 @@ export function ignoresVoteRequest(core: CoreState, request: Message): boolean {
 /** Handles Vote and PreVote. Learners vote too, because they may not know yet that they were promoted. */
 export function handleVoteRequest(core: CoreState, request: Message): void {
   const isPreVote = request.type === MessageType.PreVote;
+  // A replica votes once per term (section 3.4), but repeats its grant, which may have been lost. One that knows the
+  // term's leader has no reason to vote. A pre-vote concerns a later term, in which it has not voted yet.
   const canVote =
     core.vote === request.from ||
     (core.vote === NO_REPLICA && core.leader === NO_REPLICA) ||
@@ -113,14 +118,17 @@ export function handleVoteRequest(core: CoreState, request: Message): void {
     rejectVote(core, request);
     return;
   }
-  // Respond with the request's term. A pre-candidate would ignore a grant with our lower term.
+  // A pre-vote request carries the term that its sender would start, which is above ours. The grant must repeat that
+  // term, or the sender would drop it as outdated.
   const grant = message(responseTo(request), core.id, request.from, request.term);
   if (isPreVote) {
-    // A write in flight is usually our vote in an election that this pre-vote would disrupt.
+    // On a slow disk, our vote in another election may still be waiting for its sync. Granting a pre-vote now would
+    // start a new term and void that vote, so we stay silent. The sender retries.
     if (core.writes.idle) core.outbox.send(grant);
     return;
   }
-  // Only on the first grant: a candidate that cannot hear us must not keep us from campaigning.
+  // Granting a vote delays our own campaign, to give the candidate time. A candidate that never receives our grant
+  // repeats its request; restarting the timer each time would keep us from ever campaigning.
   if (core.vote !== request.from) core.restartElectionTimer();
   core.vote = request.from;
   core.outbox.sendAfterAppend(grant);
@@ -130,7 +138,8 @@ export function handleVoteResponse(core: CoreState, response: Message): void {
   const expected = core.role === 'pre_candidate' ? MessageType.PreVoteResponse : MessageType.VoteResponse;
   if (core.role !== 'pre_candidate' && core.role !== 'candidate') return;
   if (response.type !== expected) return;
-  // A stale grant from a pre-vote for an earlier term.
+  // A grant names the term that it was requested for. Any other than our next one is a late response to an earlier
+  // round, and says nothing about this one.
   if (core.role === 'pre_candidate' && !response.reject && response.term !== core.term + 1) return;
   countVote(core, response.from, !response.reject);
 }

@@ -21,6 +21,10 @@ function wellFormed(append: Message): boolean {
   return append.logTerm <= append.term;
 }
 
+/**
+ * Acknowledges the log up to `upTo`, once it is durable. The leader counts the acknowledgement towards a commit, so
+ * sending it earlier would let a power cut lose a committed entry.
+ */
 function accept(core: CoreState, request: Message, upTo: number): void {
   core.outbox.sendAfterAppend(
     message(MessageType.AppendResponse, core.id, request.from, core.term, { index: index(upTo) }),
@@ -30,13 +34,14 @@ function accept(core: CoreState, request: Message, upTo: number): void {
 export function handleAppend(core: CoreState, append: Message): void {
   const { log } = core;
   if (!wellFormed(append)) return;
-  // Committed entries match every leader's log. The previous entry may be compacted, which is not a conflict.
+  // A delayed Append can start below our commit index, where its previous entry may be compacted and cannot be
+  // compared. Every leader holds all committed entries, so we acknowledge those, and it continues from there.
   if (append.index < log.commit) {
     accept(core, append, log.commit);
     return;
   }
-  // The initial configuration is not in the log. A joining replica rejects even index 0, which makes the leader send a
-  // snapshot.
+  // A group's initial configuration is not in its log, so a joining replica cannot learn it from entries. It rejects
+  // every Append, even at index 0, which makes the leader send a snapshot with the configuration.
   const joining = core.conf.voters.length === 0;
   if (joining || !log.matches(append.index, append.logTerm)) {
     reject(core, append);
@@ -44,7 +49,8 @@ export function handleAppend(core: CoreState, append: Message): void {
   }
   appendEntries(core, append.entries);
   const lastNew = append.index + append.entries.length;
-  // Past `lastNew`, our log may diverge from the leader's.
+  // This Append proves only that our log equals the leader's up to `lastNew`. Later entries may be left from an earlier
+  // leader, and must not be committed by this leader's commit index.
   log.commitTo(Math.min(append.commit, lastNew));
   accept(core, append, lastNew);
 }
@@ -103,6 +109,8 @@ export function handleInstallSnapshot(core: CoreState, install: Message): void {
   const { log } = core;
   const snapshot = install.snapshot;
   if (snapshot === null || snapshot.term > install.term) return;
+  // Restoring a snapshot at or below the commit index would move the state backwards. One whose configuration lacks
+  // this replica dates from before it was added; the leader sends a newer one.
   if (snapshot.index <= log.commit || !isMember(snapshot.conf, core.id)) {
     accept(core, install, log.commit);
     return;

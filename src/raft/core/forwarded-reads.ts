@@ -27,8 +27,12 @@ export class ForwardedReads {
     return true;
   }
 
-  /** Moves the waiting reads into a new request and returns its id. */
+  /**
+   * Moves the waiting reads into a new request and returns its id. They could not join the previous request, whose read
+   * index may have been fixed before they arrived.
+   */
   start(): number {
+    if (this.#inFlight !== null) throw new Error('invariant: a forwarded read is still in flight');
     this.#inFlight = this.#waiting;
     this.#waiting = [];
     this.#ticks = 0;

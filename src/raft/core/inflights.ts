@@ -30,7 +30,9 @@ export class Inflights {
     return this.#maxBytes - this.#bytes;
   }
 
+  /** Records an Append whose last entry is `end`. It may exceed the byte limit, since an entry cannot be split. */
   add(end: number, sizeBytes: number): void {
+    if (this.full) throw new Error('invariant: an Append was sent although the in-flight window is full');
     this.#ends.push(end);
     this.#sizes.push(sizeBytes);
     this.#bytes += sizeBytes;

@@ -47,7 +47,8 @@ export class Leadership {
     this.settlesAt = firstOwn;
     this.caughtUpMark = this.nextCaughtUpMark = firstOwn;
     this.setConf(conf, firstOwn);
-    // No member has responded yet. CheckQuorum gives them one election timeout.
+    // `setConf` has given every member one election timeout to respond before CheckQuorum fails. None has responded
+    // yet, though, so none may be sent a snapshot or chosen as a successor.
     for (const member of this.members) member.recentActive = member.id === this.#self;
   }
 
@@ -131,6 +132,7 @@ export class Leadership {
     this.nextCaughtUpMark = Math.max(this.nextCaughtUpMark, commit);
   }
 
+  /** True if a quorum has responded to a heartbeat of this ReadIndex round. The leader counts itself. */
   roundConfirmed(round: number): boolean {
     return quorumHolds(this.voters, this.outgoing, (voter) => voter.ackedRound === round || voter.id === this.#self);
   }

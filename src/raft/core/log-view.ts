@@ -51,12 +51,7 @@ export class LogView {
       throw new Error(`invariant: applied up to ${applied}, but the log starts after ${compacted.index}`);
     }
     this.#commit = this.#applied = this.#handedToApply = applied;
-    for (const entry of entries) {
-      if (entry.index !== this.last + 1 || entry.term < this.lastTerm) {
-        throw new Error(`invariant: the log given at start has entry ${entry.index} after ${this.last}`);
-      }
-      this.append(entry);
-    }
+    for (const entry of entries) this.append(entry);
     if (this.#applied > this.last) {
       throw new Error(`invariant: applied up to ${this.#applied}, but the log ends at ${this.last}`);
     }
@@ -144,8 +139,14 @@ export class LogView {
     return low;
   }
 
-  /** `entry.index` must be `last + 1`. */
+  /**
+   * Appends the next entry. Positions are computed from indexes, and the search for conflicts relies on ordered terms.
+   */
   append(entry: Entry): void {
+    if (entry.index !== this.last + 1 || entry.term < this.lastTerm)
+      throw new Error(
+        `invariant: entry ${entry.index} after ${this.last}, with term ${entry.term} after ${this.lastTerm}`,
+      );
     const size = entryBytes(entry);
     this.#entries.push(entry);
     this.#bytes += size;
@@ -182,6 +183,8 @@ export class LogView {
 
   /** Marks entries up to `to` as durable. */
   stableTo(to: number): void {
+    if (to > this.#handedToWrite)
+      throw new Error(`invariant: entry ${to} is durable, but only ${this.#handedToWrite} was handed out for writing`);
     if (to > this.#stable) this.#stable = to;
   }
 
@@ -198,6 +201,10 @@ export class LogView {
     return this.slice(from, Number.POSITIVE_INFINITY);
   }
 
+  /**
+   * An entry is applied only once it is durable here, even if others have committed it. Otherwise a crash could leave
+   * the applied state ahead of the log.
+   */
   get hasEntriesToApply(): boolean {
     return this.#handedToApply < Math.min(this.#commit, this.#stable);
   }
@@ -242,7 +249,10 @@ export class LogView {
     this.#pack();
   }
 
-  /** Packs at least half of the entries or none, which keeps the cost per entry constant during a long replay. */
+  /**
+   * Moves applied entries into the compact form. Doing so copies the array of the remaining ones, so it waits until at
+   * least half can go. During a long replay, the cost would otherwise be quadratic.
+   */
   #pack(): void {
     // The last applied entry is left, because its term is read often.
     const count = this.#position(this.#applied);
@@ -279,6 +289,8 @@ export class LogView {
 
   /** Discards all entries and restarts the log after `snapshot`. */
   restore(snapshot: SnapshotMeta): void {
+    if (snapshot.index <= this.#commit)
+      throw new Error(`invariant: the snapshot at ${snapshot.index} is not above the commit index ${this.#commit}`);
     this.#entries = [];
     this.#packed.discard(this.#packedLast);
     this.#base = this.#packedLast = snapshot.index;

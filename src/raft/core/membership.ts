@@ -36,11 +36,14 @@ export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: n
   if (lead === null) return reject('not_leader', 'only the leader can change the membership');
   if (lead.transferTo !== NO_REPLICA)
     return reject('transferring', `leadership is being transferred to ${lead.transferTo}`);
-  // A previous leader's change may be committed without our knowledge (raft-dev, July 2015).
+  // An earlier leader may have appended a change that we never received. If we committed another one, that leader could
+  // still be elected with a majority that does not intersect ours. Committing an entry of our term first rules out its
+  // election (Ongaro, "bug in single-server membership changes", raft-dev, July 2015).
   if (!core.committedInTerm) {
     return reject('term_not_committed', "the leader's first entry of its term is not committed yet");
   }
   const pending = core.log.firstUnappliedConf;
+  // Majorities are certain to intersect only between consecutive configurations, so changes must not overlap.
   if (pending !== 0) return reject('change_in_progress', `the change at ${pending} is not applied yet`);
   if (seenAt !== null && seenAt !== core.confIndex) {
     return reject('outdated', `the configuration index is ${core.confIndex}, not ${seenAt}`);
@@ -102,7 +105,8 @@ function switchTo(core: CoreState, conf: ConfState): void {
   lead.setConf(conf, core.log.last + 1);
   if (quorumChanges(before, conf)) lead.settlesAt = 0;
   if (!transferContinues(lead, conf)) lead.transferTo = NO_REPLICA;
-  // The new quorum may already have what it needs to commit or to confirm reads.
+  // With fewer voters, the acknowledgements that have already arrived may form a quorum. No further response need come
+  // to trigger the commit or the pending reads, so both are checked now.
   maybeCommit(core);
   finishRound(core, lead);
 }

@@ -20,6 +20,12 @@ export class PackedEntries {
 
   /** Takes the `CHUNK_ENTRIES` entries that follow the last one. */
   append(entries: readonly Entry[]): void {
+    const newest = this.#chunks.at(-1);
+    if (
+      entries.length !== CHUNK_ENTRIES ||
+      (newest !== undefined && entries[0]!.index !== newest.first + CHUNK_ENTRIES)
+    )
+      throw new Error('invariant: packed chunks must be full and consecutive');
     const fields = new Float64Array(FIELDS * CHUNK_ENTRIES);
     let at = 0;
     for (const entry of entries) {

@@ -103,7 +103,13 @@ export class MemberProgress {
     return this.match < lastIndex && (!this.paused || this.canSendEntries(lastIndex));
   }
 
+  /**
+   * Records an Append of `entries` entries that start at `next`. Only in `replicate` does `next` advance before the
+   * acknowledgement; a probe may still be rejected.
+   */
   sent(entries: number, sizeBytes: number, commit: number): void {
+    if (this.state === 'snapshot')
+      throw new Error(`invariant: an Append to replica ${this.id}, which awaits a snapshot`);
     if (this.state === 'replicate' && entries > 0) {
       this.next += entries;
       this.inflights.add(this.next - 1, sizeBytes);
@@ -129,10 +135,12 @@ export class MemberProgress {
   backTrack(rejected: number, hint: number): boolean {
     if (this.state === 'snapshot') return false;
     if (this.state === 'replicate') {
+      // Responses can be reordered. The member has acknowledged this index since it sent the rejection.
       if (rejected <= this.match) return false;
       this.becomeProbe();
       return true;
     }
+    // Only the latest probe counts. Acting on a duplicate would move `next` back twice.
     if (this.next - 1 !== rejected) return false;
     this.sentTo = 0;
     const next = Math.max(Math.min(rejected, hint + 1), this.match + 1);

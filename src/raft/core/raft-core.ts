@@ -197,6 +197,8 @@ export class RaftCore {
     lead.beat++;
     lead.markCaughtUp(core.log.commit);
     for (const member of lead.members) {
+      // The driver may have dropped the request for a snapshot, for example while other transfers ran, so it is
+      // repeated.
       if (member.state === 'snapshot' && member.recentActive) member.snapshotDue = true;
     }
     sendHeartbeats(core);
@@ -234,7 +236,8 @@ export class RaftCore {
     const { log } = core;
     let bytes = 0;
     for (const payload of payloads) bytes += payload.length + ENTRY_OVERHEAD_BYTES;
-    // With no backlog, accept any size, or an oversized entry could never be proposed.
+    // The limit bounds the memory of a leader that cannot commit. With no backlog it does not apply, or an entry larger
+    // than the limit could never be proposed.
     if (log.uncommittedBytes > 0 && log.uncommittedBytes + bytes > core.options.maxUncommittedBytes) {
       return { ok: false, reason: 'too_many_uncommitted' };
     }
@@ -340,7 +343,8 @@ export class RaftCore {
       seq = this.#pushWrite(entries, hardState, snapshot);
       messagesAfterAppend = afterAppend;
     } else if (afterAppend.length > 0) {
-      // No new write: the messages depend at most on writes already in flight.
+      // This Ready writes nothing, but its messages may acknowledge entries or repeat a vote that an earlier Ready is
+      // still writing. They wait for those writes.
       if (core.writes.idle) outbox.sendAll(afterAppend);
       else core.writes.hold(afterAppend);
     }
@@ -359,7 +363,10 @@ export class RaftCore {
     };
   }
 
-  /** Term and vote are written whenever they change. The commit index is only written along with other data. */
+  /**
+   * Returns the hard state if it must be written. Term and vote are written whenever they change. A lost commit index
+   * can be learned again from the leader, so it is not worth a sync of its own and goes only with other data.
+   */
   #takeHardState(withOthers: boolean): HardState | null {
     const { term, vote } = this.#core;
     const saved = this.#saved;

@@ -52,6 +52,7 @@ export class ReadRounds {
 
   /** Returns the number of the new round. */
   start(commit: number): number {
+    if (this.#current !== null) throw new Error(`invariant: ReadIndex round ${this.#round} is still in flight`);
     this.#current = this.#waiting;
     this.#waiting = new ReadBatch();
     this.#index = commit;
@@ -65,7 +66,8 @@ export class ReadRounds {
 
   /** Ends the round in flight and returns its requests. */
   finish(): ReadBatch {
-    const batch = this.#current as ReadBatch;
+    const batch = this.#current;
+    if (batch === null) throw new Error('invariant: no ReadIndex round is in flight');
     this.#current = null;
     return batch;
   }

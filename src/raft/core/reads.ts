@@ -27,7 +27,8 @@ export function startReads(core: CoreState): void {
     if (core.forwarded.due) forwardRead(core, core.forwarded.start());
     return;
   }
-  // A leader's commit index may be stale until it has committed an entry of its own term.
+  // A new leader holds all committed entries, but does not know which they are until it has committed one of its own
+  // term. A read at its current commit index could miss an acknowledged write.
   if (!lead.reads.due || !core.committedInTerm) return;
   lead.reads.start(core.log.commit);
   if (lead.isOnlyVoter) respond(core, lead.reads.finish(), lead.reads.index);
@@ -44,7 +45,10 @@ export function retryForwardedRead(core: CoreState): void {
   if (requestId !== 0) forwardRead(core, requestId);
 }
 
-/** Counts a heartbeat response towards the round. A deposed leader never reaches a quorum. */
+/**
+ * Counts a heartbeat response towards the round. A response to an earlier round does not count: it may have been sent
+ * before the reads arrived, and another leader may have been elected since.
+ */
 export function countRoundAck(core: CoreState, lead: Leadership, member: MemberProgress, round: number): void {
   if (round === 0 || round !== lead.reads.inFlight) return;
   member.ackedRound = round;

@@ -13,7 +13,7 @@ import { index, type Message, MessageType, NO_ENTRIES, type ReplicaId, term } fr
  * (section 3.6.2; Figure 8 of the Raft paper).
  */
 export function maybeCommit(core: CoreState): boolean {
-  const lead = core.leading as Leadership;
+  const lead = core.leadership;
   const replicated = Math.min(lead.quorumIndex(), core.log.last);
   if (replicated <= core.log.commit || core.log.termOrZero(replicated) !== core.term) return false;
   return core.log.commitTo(replicated);
@@ -31,11 +31,12 @@ function needsSnapshot(core: CoreState, member: MemberProgress): boolean {
 
 function wantsAppend(core: CoreState, member: MemberProgress): boolean {
   if (!member.wantsAppend(core.log.last, core.log.commit)) return false;
+  // A snapshot is expensive and holds back log compaction, so none is started for a member that appears to be down.
   return member.recentActive || !needsSnapshot(core, member);
 }
 
 export function hasAppends(core: CoreState): boolean {
-  const lead = core.leading as Leadership;
+  const lead = core.leadership;
   for (const member of lead.members) {
     if (member.snapshotDue || (member.id !== core.id && wantsAppend(core, member))) return true;
   }
@@ -44,7 +45,7 @@ export function hasAppends(core: CoreState): boolean {
 
 /** Sends all Appends that flow control allows. */
 export function sendAppends(core: CoreState): void {
-  for (const member of (core.leading as Leadership).members) {
+  for (const member of core.leadership.members) {
     if (member.id === core.id) continue;
     while (wantsAppend(core, member)) {
       if (needsSnapshot(core, member)) member.becomeSnapshot();
@@ -56,6 +57,11 @@ export function sendAppends(core: CoreState): void {
 function sendAppend(core: CoreState, member: MemberProgress): void {
   const { log, options } = core;
   const previous = member.next - 1;
+  const logTerm = log.termAt(previous);
+  if (logTerm === null || previous < member.match)
+    throw new Error(
+      `invariant: replica ${member.id} has matched ${member.match}, and is sent what follows ${previous} in (${log.base}, ${log.last}]`,
+    );
   let entries = NO_ENTRIES;
   let bytes = 0;
   if (member.canSendEntries(log.last)) {
@@ -66,8 +72,9 @@ function sendAppend(core: CoreState, member: MemberProgress): void {
   core.outbox.send(
     message(MessageType.Append, core.id, member.id, core.term, {
       index: index(previous),
-      logTerm: term(log.termOrZero(previous)),
-      // Capped at what the follower will have matched; its log may diverge after that.
+      logTerm,
+      // The follower's log may hold entries of an earlier leader after this Append's last one. It must not commit
+      // those.
       commit: index(Math.min(log.commit, previous + entries.length)),
       entries,
     }),
@@ -76,13 +83,13 @@ function sendAppend(core: CoreState, member: MemberProgress): void {
 }
 
 export function sendHeartbeats(core: CoreState): void {
-  const lead = core.leading as Leadership;
+  const lead = core.leadership;
   for (const member of lead.members) if (member.id !== core.id) sendHeartbeat(core, lead, member);
 }
 
 /** Skips learners, whose responses do not count towards a ReadIndex round. */
 export function sendHeartbeatsToVoters(core: CoreState): void {
-  const lead = core.leading as Leadership;
+  const lead = core.leadership;
   for (const member of lead.members) {
     if (member.id === core.id) continue;
     if (lead.voters.includes(member) || lead.outgoing.includes(member)) sendHeartbeat(core, lead, member);
@@ -90,11 +97,12 @@ export function sendHeartbeatsToVoters(core: CoreState): void {
 }
 
 function sendHeartbeat(core: CoreState, lead: Leadership, member: MemberProgress): void {
-  // The follower's log may diverge after `match`.
+  // A heartbeat has no consistency check. Beyond `match`, the follower may hold entries of an earlier leader, which a
+  // higher commit index would make it apply.
   const commit = Math.min(member.match, core.log.commit);
   core.outbox.send(
     message(MessageType.Heartbeat, core.id, member.id, core.term, {
-      // Used only by the runtime, to bound follower staleness.
+      // Heartbeats reuse the fields of other messages; `Message` gives their meanings.
       index: index(core.commitBound),
       commit: index(commit),
       reject: core.log.termOrZero(commit) === core.term,
@@ -105,17 +113,19 @@ function sendHeartbeat(core: CoreState, lead: Leadership, member: MemberProgress
 }
 
 export function handleAppendResponse(core: CoreState, response: Message): void {
-  const lead = core.leading as Leadership;
+  const lead = core.leadership;
   const member = lead.member(response.from);
-  // Ignore non-members and acknowledgements past the end of our log.
+  // A removed member may still respond. An acknowledgement past the end of our log must never count towards a commit.
   if (member === undefined || (!response.reject && response.index > core.log.last)) return;
   lead.markActive(member);
   if (response.reject) {
     backTrack(core, member, response);
     return;
   }
+  // An acknowledgement that ends just before `next` responds to an Append without entries.
   const empty = response.index === member.next - 1;
   const advanced = member.acknowledge(response.index);
+  // A repeated acknowledgement changes nothing, unless it responds to a probe: it then shows where the logs match.
   if (!advanced && !(member.match === response.index && member.state === 'probe')) return;
   if (member.state === 'probe') {
     member.probeAccepted(empty);
@@ -133,7 +143,7 @@ export function handleAppendResponse(core: CoreState, response: Message): void {
  * not above the follower's term there.
  */
 function backTrack(core: CoreState, member: MemberProgress, response: Message): void {
-  // All logs match at index 0, so only a joining replica rejects it.
+  // All logs match at index 0, so only a joining replica rejects that. It needs a snapshot to learn the configuration.
   if (member.state === 'probe' && member.next === 1 && response.index === 0) {
     member.becomeSnapshot();
     return;
@@ -145,11 +155,12 @@ function backTrack(core: CoreState, member: MemberProgress, response: Message): 
 
 /** Returns the sender's progress, or undefined if it is not a member. */
 export function handleHeartbeatResponse(core: CoreState, response: Message): MemberProgress | undefined {
-  const lead = core.leading as Leadership;
+  const lead = core.leadership;
   const member = lead.member(response.from);
   if (member === undefined) return undefined;
   lead.onHeartbeatAck(member, response.logTerm === 0 ? lead.now : response.logTerm - 1);
-  // Resume once per interval, since ReadIndex rounds send far more heartbeats than probing needs.
+  // A response shows that the member is reachable, so another probe may be sent. ReadIndex rounds cause many
+  // heartbeats, however, and each would trigger one. The member is therefore resumed only once per interval.
   if (member.resumedBeat !== lead.beat) {
     member.resumedBeat = lead.beat;
     member.paused = false;
@@ -171,14 +182,15 @@ export function reportSnapshot(core: CoreState, id: ReplicaId, ok: boolean, at: 
   if (member?.state !== 'snapshot') return;
   member.becomeProbe();
   member.next = Math.max(member.next, core.log.first, ok ? at + 1 : 0);
-  // Wait for the next heartbeat response before probing or requesting another snapshot.
+  // After a failed transfer, an immediate probe would be rejected and start the next snapshot in a tight loop. The next
+  // heartbeat response resumes the member.
   member.paused = true;
 }
 
 /** Followers that wait for a snapshot and were not listed in this heartbeat interval. */
 export function takeSnapshotsDue(core: CoreState): readonly ReplicaId[] {
   const due: ReplicaId[] = [];
-  for (const member of (core.leading as Leadership).members) {
+  for (const member of core.leadership.members) {
     if (!member.snapshotDue) continue;
     member.snapshotDue = false;
     due.push(member.id);

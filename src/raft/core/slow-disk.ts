@@ -14,11 +14,13 @@ import { MessageType, NO_REPLICA } from './types.js';
 /** Called on every tick. Returns true if the leader stepped down. */
 export function checkSlowDisk(core: CoreState, lead: Leadership): boolean {
   const { log, options } = core;
+  // Measure how long the quorum takes to commit: note the last index, and wait for the commit index to reach it.
   if (log.commit >= lead.latencyMark) {
     lead.quorumTicks = lead.now - lead.latencyMarkedAt;
     lead.latencyMark = log.last;
     lead.latencyMarkedAt = lead.now;
   }
+  // Measure the local disk in the same way: note the commit index, and wait for the durable index to reach it.
   if (log.stable >= lead.diskMark) {
     lead.diskMark = log.commit;
     lead.diskMarkedAt = lead.now;

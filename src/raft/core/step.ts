@@ -17,7 +17,8 @@ import { maybeSendTimeoutNow } from './transfer.js';
 import { type Message, MessageType, NO_REPLICA } from './types.js';
 
 export function step(core: CoreState, incoming: Message): void {
-  // Drop messages for a previous replica on this node, and those with an invalid sender.
+  // A node whose replica is rebuilt gets a new replica id. Messages for the old id assume its log and its votes, so
+  // they are dropped, as are those with an impossible sender.
   if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NO_REPLICA) return;
   if (isVoteMessage(incoming.type)) learnCommitted(core, incoming);
   if (incoming.term > core.term) {
@@ -41,7 +42,8 @@ const isVoteMessage = (type: MessageType): boolean =>
 function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
   const { type } = incoming;
   if (isVoteRequest(type) && ignoresVoteRequest(core, incoming)) return false;
-  // A pre-vote and its grant carry a future term. A rejection carries the sender's actual term.
+  // A pre-vote request and its grant carry a term that has not begun; adopting it would defeat the purpose of PreVote.
+  // A rejection carries the sender's actual term, which we adopt as usual.
   if (type === MessageType.PreVote || (type === MessageType.PreVoteResponse && !incoming.reject)) return true;
   core.becomeFollower(incoming.term, isFromLeader(type) ? incoming.from : NO_REPLICA);
   return true;
@@ -49,11 +51,13 @@ function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
 
 function handleLowerTerm(core: CoreState, incoming: Message): void {
   if (isFromLeader(incoming.type)) {
-    // Tell a stale leader our term. Otherwise we would ignore it and its followers would ignore us indefinitely. Index
-    // 0 acknowledges nothing.
+    // Our term can exceed that of a working leader, if we started an election just before a partition. We then ignore
+    // the leader, and its followers ignore our vote requests while they hear from it. This response tells it our term,
+    // so that it steps down. Index 0 acknowledges nothing.
     core.outbox.send(message(MessageType.AppendResponse, core.id, incoming.from, core.term));
   } else if (isVoteRequest(incoming.type)) {
-    // Prevents a deadlock between a replica with a higher term and one with a longer log.
+    // A replica with a longer log but a lower term may be the only one that can win. The rejection tells it our term;
+    // without it, neither of us would ever be elected.
     rejectVote(core, incoming);
   }
 }

@@ -24,6 +24,10 @@ export function transferLeader(core: CoreState, to: ReplicaId): TransferResult {
   return { ok: true };
 }
 
+/**
+ * Sends TimeoutNow once the target holds the whole log. With a shorter log it could lose the election, which would
+ * depose this leader without a successor.
+ */
 export function maybeSendTimeoutNow(core: CoreState): void {
   const lead = core.leading;
   if (lead === null || lead.transferTo === NO_REPLICA || lead.timeoutNowSent) return;

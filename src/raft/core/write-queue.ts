@@ -1,8 +1,9 @@
 /**
  * Tracks log writes that the driver has not yet reported durable, and the messages waiting for them.
  *
- * Truncation shrinks the range that pending writes cover, so that a late acknowledgement of replaced entries does not
- * count for the new ones (the ABA race).
+ * A new leader can replace entries while their write is still in flight. When that write completes, it must not count
+ * for the new entries at the same indexes, which are not on disk yet. Truncation therefore shrinks the range that
+ * pending writes cover.
  */
 import { type Message, MessageType, type Term } from './types.js';
 
@@ -38,7 +39,8 @@ export class WriteQueue {
    * full disk can block a write for days while the leader keeps probing.
    */
   hold(messages: readonly Message[]): void {
-    const newest = this.#writes[this.#writes.length - 1] as PendingWrite;
+    const newest = this.#writes.at(-1);
+    if (newest === undefined) throw new Error('invariant: messages are held, but no write is pending');
     newest.held ??= [];
     const held = newest.held;
     for (const message of messages) {

@@ -16,6 +16,7 @@ it('returns the appended entries across applying and compaction', () => {
       all.push({ term: term(round), index: index(log.last + 1), kind, data: memory.subarray(random.int(0, 256)) });
       log.append(all.at(-1)!);
     }
+    log.takeEntriesToWrite();
     log.stableTo(log.last);
     log.commitTo(log.last);
     log.takeEntriesToApply();
