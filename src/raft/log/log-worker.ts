@@ -94,7 +94,8 @@ function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, post
     shareStats(log, control);
     ring.release(batches.length + batchesOf(extraFrames).length);
     post(null);
-    // Under load the ring is never empty, so clean here too, in proportion to the write. The next sync covers it.
+    // Old segments are normally cleaned when the ring is empty, which never happens under load. Cleaning here as well,
+    // in proportion to the write, keeps the log from growing without bound. The next sync covers the copies.
     if (log.maintain(Math.min(SYNC_BYTES_MAX, Math.max(MAINTENANCE_BYTES, bytes)))) shareStats(log, control);
   }
 }
@@ -102,6 +103,7 @@ function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, post
 const batchesOf = (frames: readonly Frame[]): Buffer[] =>
   frames.filter((frame) => frame.kind === FrameKind.Batch).map((frame) => frame.bytes);
 
+/** Waits for the next frame. After a short idle time, it records the last sync (see `writeSyncMarker`). */
 function sleep(log: SegmentedLog, control: SharedControl, seen: number): void {
   if (control.writtenWithin(seen, SYNC_MARKER_DELAY_MS)) return;
   log.writeSyncMarker();
@@ -123,7 +125,8 @@ function waitForSpace(
   const extraFrames: Frame[] = [];
   control.full = true;
   for (let result = 'full'; result === 'full'; ) {
-    // The log has copied the blocked batches, so free their space in the ring.
+    // The log has copied the blocked batches. Their space in the ring is freed, so that the main thread can send a
+    // compaction, but none is reported as durable.
     ring.release(0);
     post(null);
     if (control.stoppedWithin(RETRY_FULL_MS)) return null;

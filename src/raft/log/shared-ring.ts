@@ -120,6 +120,8 @@ export class RingWriter {
   constructor(control: SharedControl, memory: SharedArrayBuffer, sendRing: (memory: SharedArrayBuffer) => void) {
     this.#control = control;
     this.#ring = Buffer.from(memory);
+    if ((memory.byteLength & (memory.byteLength - 1)) !== 0)
+      throw new Error('invariant: the size of a ring must be a power of two');
     this.#defaultBytes = memory.byteLength;
     this.#sendRing = sendRing;
   }
@@ -130,6 +132,8 @@ export class RingWriter {
     const start = this.#control.written;
     const used = (start - this.#control.read) >>> 0;
     this.#smallFrames = 2 * need > this.#defaultBytes ? 0 : this.#smallFrames + 1;
+    // A frame cannot wrap around, so only one of at most half the capacity is certain to fit into an empty ring. The
+    // ring is replaced only while it is empty, because the reader switches to the new one at its next frame.
     if (2 * need > this.#ring.length) {
       if (used > 0) return false;
       this.#resize(2 * need);
@@ -194,6 +198,7 @@ export class RingReader {
       const length = this.#ring.readUInt32LE(at);
       const kind = this.#ring.readUInt32LE(at + 4) as FrameKind;
       const start = at + FRAME_HEADER_BYTES;
+      if (start + length > this.#ring.length) throw new Error('invariant: a frame extends beyond the ring');
       this.#position = (this.#position + frameBytes(length)) | 0;
       bytes += length;
       if (kind !== FrameKind.Skip) frames.push({ kind, bytes: this.#ring.subarray(start, start + length) });

@@ -67,7 +67,8 @@ function opened(worker: Worker): Promise<Opened> {
     const ended = (): void => reject(new Error('the log worker ended before the log was open'));
     worker.once('exit', ended);
     worker.once('message', (message: LogWorkerMessage) => {
-      // These listeners would retain the promise, and with it all recovered entries.
+      // The listeners refer to this promise, whose result holds all recovered entries. Left on the worker, they would
+      // keep that memory for the life of the process.
       worker.off('error', reject).off('exit', ended);
       if (message?.kind === 'opened') resolve(message);
       else reject(errorOf(message));
@@ -186,7 +187,8 @@ class WorkerLogStorage implements LogStorage {
   async #close(): Promise<void> {
     if (this.#error === null) {
       this.#error = new LogClosedError('the log is closed');
-      // Only affects a worker that is waiting for disk space; it drops the blocked writes.
+      // On a full disk the worker would retry forever and never reach the Close frame. This makes it drop the blocked
+      // writes, which were not acknowledged. Otherwise it has no effect.
       this.#control.stop();
       this.#publish();
       this.#sendClose();
@@ -230,6 +232,11 @@ class WorkerLogStorage implements LogStorage {
     const durable = this.#control.durable;
     const batches = (durable - this.#durable) >>> 0;
     this.#durable = durable;
+    // Batches and their waiters are matched by count alone. If the counts drift, unsynced writes are acknowledged.
+    if (batches > this.#inFlight.length) {
+      this.#fail(new Error(`invariant: ${batches} batches are durable, but ${this.#inFlight.length} were in flight`));
+      return;
+    }
     for (const waiters of this.#inFlight.splice(0, batches)) waiters?.resolve();
     if (this.#held !== null || this.full) this.#publish();
     if (this.#closing !== null && this.#failure === null) this.#sendClose();

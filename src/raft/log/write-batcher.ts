@@ -54,6 +54,7 @@ export class WriteBatcher {
       encoder.entries(group, entries);
       known.last = before + entries.length;
     }
+    // The hard state goes last, because its commit index may refer to the entries above.
     if (hardState !== null) encoder.hardState(group, hardState);
     return this.#promise();
   }

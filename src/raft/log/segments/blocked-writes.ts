@@ -87,7 +87,8 @@ const resetsGroup = (type: RecordType): boolean => type === RecordType.Removed |
 /** True if `later` makes an earlier record of the same group unnecessary to write. */
 function supersedes(later: RecordType, earlier: RecordType): boolean {
   if (later === RecordType.Removed) return true;
-  // An earlier snapshot may create the group, and the hard state outlives a snapshot.
+  // A snapshot replaces the entries before it, but not everything: an earlier snapshot may be the record that creates
+  // the group, a removal ends an earlier replica, and the term and vote stay valid.
   return (
     later === RecordType.Snapshot &&
     earlier !== RecordType.Snapshot &&
@@ -110,7 +111,10 @@ function freesSpace(batch: Buffer): boolean {
   return false;
 }
 
-/** Stops at a snapshot or removal, since later compactions refer to entries that are not in the table. */
+/**
+ * Finds the last compaction in a group's blocked batch that covers only entries which are on disk and which the batch
+ * does not truncate. It stops at a snapshot or removal, since later compactions refer to the log after that.
+ */
 function latestCompaction(batch: Buffer, table: GroupTable): RecordView | null {
   let latest: RecordView | null = null;
   let kept = Number.POSITIVE_INFINITY;

@@ -50,7 +50,8 @@ export function placeExtent(extents: Extent[], placed: Extent, dead: (extent: Ex
     from++;
   }
   let to = from;
-  // A copy lies strictly inside an extent only if records were lost. Treat the original as missing.
+  // The cleaner copies whole extents, so a copy lies strictly inside one only if the records that trimmed it were lost.
+  // The original is dropped, and recovery reports whatever entries are then missing.
   if (before !== undefined && before.first < placed.first && before.last > placed.last) dead(extents[to++]!);
   while (to < extents.length && extents[to]!.last <= placed.last) dead(extents[to++]!);
   const after = extents[to];

@@ -105,6 +105,10 @@ export class GroupTable {
     this.#applyTo(state, record, place);
   }
 
+  /**
+   * Applies a record of an unknown group. A group begins with a snapshot whose sequence number follows from its
+   * position. Any other record shows that the group's beginning was lost.
+   */
   #applyFirst(record: RecordView, place: RecordPlace): void {
     const created = record.type === RecordType.Snapshot && record.seq === firstSeq(place);
     if (record.type === RecordType.Removed) return;
@@ -173,12 +177,15 @@ export class GroupTable {
     this.#digest = withoutGroup(this.#digest, state.group);
   }
 
+  /** Notes a gap in the group's sequence numbers. Nothing before it is trusted unless a later record rewrites it. */
   #markLoss(state: GroupState): void {
     state.rewritten = { hardState: false, base: false, from: Number.POSITIVE_INFINITY };
   }
 
   #applyState(state: GroupState, record: RecordView): void {
     const body: GroupStateBody = readStateBody(record.body);
+    // A State record is a copy in a segment's preamble, so it repeats the latest sequence number instead of advancing
+    // it.
     if (record.seq !== state.seq) this.#markLoss(state);
     state.seq = record.seq;
     state.suspect = false;
@@ -239,6 +246,8 @@ export class GroupTable {
   readonly #release = (extent: Extent): void => {
     extent.body = null;
     const left = (this.liveBytes.get(extent.segment) ?? 0) - extent.bytes;
+    // A segment without live bytes is deleted, so releasing an extent twice could delete entries that are still needed.
+    if (left < 0) throw new Error(`invariant: segment ${extent.segment} has ${left} live bytes`);
     if (left > 0) this.liveBytes.set(extent.segment, left);
     else this.liveBytes.delete(extent.segment);
   };
@@ -293,6 +302,10 @@ export class GroupTable {
     }
   }
 
+  /**
+   * Returns why the group may have lost records, or null if its vote, its snapshot and all of its entries were written
+   * after the last loss.
+   */
   #lossReason(state: GroupState): string | null {
     if (state.suspect) return this.#lastHole;
     if (state.rewritten === null) return null;

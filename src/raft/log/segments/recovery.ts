@@ -41,7 +41,10 @@ export interface Recovery {
 
 export const FIRST_SEGMENT = 1;
 
-/** Allows for descriptions of corruption in the preamble that the replay has not seen. */
+/**
+ * `provenPreamble` estimates a preamble's size from the replayed table. The real one may also hold the descriptions of
+ * corrupt groups.
+ */
 const PREAMBLE_SLACK_BYTES = 4096;
 
 interface Candidate extends OpenSegment {
@@ -147,7 +150,10 @@ function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): v
   last.file.free?.(bytes);
 }
 
-/** Returns the preamble's size if the file is so long that the preamble must have been synced, otherwise 0. */
+/**
+ * A segment grows beyond its preamble only after the preamble is synced. Returns the preamble's size if the file is
+ * long enough to prove that, otherwise 0.
+ */
 function provenPreamble(table: GroupTable, segment: number, fileBytes: number): number {
   const header = { segment, salt: Buffer.alloc(8), previousSegment: 0, previousLength: 0 };
   const preamble = encodePreamble(table, header).length;
@@ -173,7 +179,10 @@ function openCandidates(files: LogFiles, candidates: Candidate[]): void {
   }
 }
 
-/** The length recorded in the next segment's header, falling back to the file size. */
+/**
+ * Returns how much of a sealed segment was synced. The next segment's header records that, so a shortened file is
+ * noticed. If that header is unreadable, the file's size has to do.
+ */
 function sealedLength(candidate: Candidate, next: Candidate, fileBytes: number): number {
   const header = next.header;
   return header !== null && header.previousSegment === candidate.segment ? header.previousLength : fileBytes;

@@ -24,6 +24,7 @@ export class SegmentCleaner {
 
   /** Encodes about `budgetBytes` of live entries, at least one if any exist. Throws `LogCorruptError`. */
   copyFrom(segment: OpenSegment, budgetBytes: number, into: BatchEncoder): void {
+    // Every job left from an earlier call may be obsolete by now. The second round then plans again.
     for (let round = 0; round < 2 && into.empty; round++) {
       if (this.#segment !== segment.segment || this.#jobs.length === 0) this.#plan(segment.segment);
       while (this.#jobs.length > 0 && (into.empty || into.bytes < budgetBytes))

@@ -14,6 +14,10 @@ import {
 } from './record-codec.js';
 
 const PREAMBLE_BATCH_BYTES = 1024 * 1024;
+/**
+ * Once older segments are deleted, the preamble is the only record of an idle group's vote. With a single copy, one
+ * corrupt batch would lose the votes of all such groups.
+ */
 const COPIES = 2;
 
 export function encodePreamble(table: GroupTable, header: SegmentHeader): Buffer {

@@ -59,7 +59,8 @@ export function scanSegment(
     }
     synced = Math.max(synced, header.synced);
     const end = at + BATCH_HEADER_BYTES + header.payloadLength;
-    // Only preamble batches have `synced` = 0.
+    // The caller knows that the preamble was synced, but not where it ends. Its batches are those written before any
+    // sync.
     if (syncedAtLeast === 'preamble' && header.synced === 0) synced = Math.max(synced, end);
     if (payloadIsIntact(bytes, header, end)) {
       found.push({ kind: 'batch', header, end });

@@ -37,7 +37,10 @@ export const DEFAULT_SEGMENT_BYTES = 64 * 1024 * 1024;
 export const DEFAULT_ZERO_AHEAD_BYTES = 256 * 1024;
 /** Bytes copied out of an old segment per step while the disk is full. */
 const FULL_COPY_BYTES = 1024 * 1024;
-/** Copies free more space than they take, so they leave the engines only this share of their reserve. */
+/**
+ * The log stops writing before the disk is completely full, to leave the engines a reserve. Copying the live entries
+ * out of an old segment frees more than it takes, so it continues until only this share of the reserve is left.
+ */
 const COPY_RESERVE_SHARE = 1 / 2;
 
 export interface OpenedLog {
@@ -96,8 +99,9 @@ export class SegmentedLog {
     const head = segments.at(-1);
     if (head === undefined) return;
     this.#allocated = head.file.sizeBytes();
-    // Make the recovered state durable before building on it. That includes a crashed process's deletion of a later
-    // segment, which would make this one look sealed if it reappeared.
+    // After a process crash, what recovery has read may exist only in the page cache, and replicas are about to act on
+    // it. The directory is synced too: if a later segment that the crashed process deleted reappeared after a power
+    // cut, it would be replayed on top of the newer records written here.
     files.syncDirectory();
     head.file.sync();
     this.#synced = head.lengthBytes;
@@ -119,12 +123,14 @@ export class SegmentedLog {
     return this.retry();
   }
 
+  /** Frees what space it can and writes the blocked batches. Returns 'full' if any remain. */
   retry(): 'ok' | 'full' {
     // Writing some of the batches may free space for the rest.
     for (let progressed = true; progressed && !this.#blocked.empty; ) {
       this.#writeCompactions();
       this.#reclaimAll();
-      // The garbage may be in the last segment, which no write will fill up now.
+      // Only sealed segments can be deleted, and on a full disk no write will fill the last one. If it is mostly
+      // garbage, it is sealed early.
       if (this.shrink()) this.#reclaimAll();
       progressed = this.#blocked.writeTo(
         (batch, frees) => (frees && this.#writeToReserve(batch)) || this.#tryToWrite([batch]),
@@ -146,7 +152,10 @@ export class SegmentedLog {
     return fits;
   }
 
-  /** Reclaims space more aggressively than `maintain`. Does not copy the same entries twice. */
+  /**
+   * Deletes old segments on a full disk, copying their live entries where that pays. It stops at the segment that was
+   * the last one when it began, or it would copy its own copies forever.
+   */
   #reclaimAll(): void {
     for (const before = this.#head.segment; ; ) {
       this.sync();
@@ -173,7 +182,8 @@ export class SegmentedLog {
 
   /** Returns false if there is no space. */
   #tryToWrite(batches: readonly Buffer[], reserveShare = 1): boolean {
-    // The space left to the engines may be used for a write that allows an engine to be deleted.
+    // Near a full disk the log leaves the remaining space to the engines. A write that lets an engine be deleted is
+    // exempt, because waiting would keep that engine's space from ever being freed.
     if (!this.#blocked.freesEngine && this.#files.isLowOnSpace?.(reserveShare) === true) return false;
     let bytes = 0;
     for (const batch of batches) bytes += batch.length;
@@ -183,10 +193,14 @@ export class SegmentedLog {
     return true;
   }
 
-  /** The space must already be allocated. */
+  /**
+   * Writes batches at the tail. The table is updated first and cannot be rolled back, so the write must not run out of
+   * space.
+   */
   #put(batches: readonly Buffer[], bytes: number): void {
-    this.#place(batches);
     const head = this.#head;
+    if (head.lengthBytes + bytes > this.#allocated) throw new Error('invariant: a write beyond the allocated space');
+    this.#place(batches);
     head.file.write(batches, head.lengthBytes);
     head.lengthBytes += bytes;
     this.#endsWithMarker = false;
@@ -250,6 +264,9 @@ export class SegmentedLog {
   }
 
   #removeOldest(): void {
+    // The segment is dead only because of later compactions or copies. If a power cut lost those, its entries would be
+    // missing.
+    if (this.#synced !== this.#head.lengthBytes) throw new Error('invariant: a segment is deleted before a sync');
     const oldest = this.#segments.shift()!;
     oldest.file.close();
     this.#files.remove(segmentName(oldest.segment));
@@ -286,6 +303,7 @@ export class SegmentedLog {
     return this.stats().bytes > 2 * this.#table.liveBytesTotal + 3 * this.#options.segmentBytes;
   }
 
+  /** A batch larger than a segment is written to an empty one, since rolling over again would not help. */
   #mustRoll(bytes: number): boolean {
     const { lengthBytes } = this.#head;
     return lengthBytes + bytes > this.#options.segmentBytes && lengthBytes > this.#preambleEnd;
@@ -306,6 +324,9 @@ export class SegmentedLog {
   #placeRecord(batch: Buffer, blank: RecordView, place: RecordPlace): void {
     finishRecord(batch, blank.at, this.#table.nextSeq(blank.group, place));
     this.#table.apply(readRecord(batch, blank.at, batch.length)!, place);
+    // Recovery applies the same records to the same table. What it would take for corruption must not reach the disk.
+    const corruption = this.#table.groups.get(blank.group)?.corruption ?? null;
+    if (corruption !== null) throw new Error(`invariant: ${corruption}`);
     this.#records++;
   }
 
@@ -354,6 +375,7 @@ export class SegmentedLog {
     const segment = head === undefined ? FIRST_SEGMENT : head.segment + 1;
     const opened = this.#open(segment, head ?? null, bytes);
     if (opened === null) {
+      // The old segment stays the last one. Sealing has cut off its reserve, which records that free space will need.
       if (head !== undefined) this.#allocate(0);
       return 'full';
     }
@@ -389,7 +411,8 @@ export class SegmentedLog {
       const marker = Buffer.alloc(BATCH_HEADER_BYTES);
       this.#seal(marker, segment, preamble.length, preamble.length);
       file.write([marker], preamble.length);
-      // The first preamble has no batches. If the zeros were persisted without the marker, it would look corrupt.
+      // A new log has no groups, so the marker is its first batch. If a power cut kept the zeros below but lost the
+      // marker, recovery would find a long file without a valid batch and report corruption.
       if (previous === null) file.sync();
       const lengthBytes = preamble.length + marker.length;
       writeZeros(file, lengthBytes, lengthBytes + bytes + this.#reserve);
