@@ -1,5 +1,5 @@
 # Based on Debian because the LevelDB binding has no prebuilt binary for musl on arm64.
-FROM node:20-bookworm-slim AS build
+FROM node:24-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc tsconfig.json tsconfig.build.json ./
 RUN npm ci --ignore-scripts
@@ -7,12 +7,13 @@ COPY deploy deploy
 COPY src src
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 
-FROM node:20-bookworm-slim
+FROM node:24-bookworm-slim
 ENV NODE_ENV=production MALLOC_ARENA_MAX=2 QUORATE_CONFIG=/etc/quorate/node.yaml
 WORKDIR /app
 COPY --from=build --chown=root:root /app/package.json ./
 COPY --from=build --chown=root:root /app/node_modules node_modules
 COPY --from=build --chown=root:root /app/dist dist
+COPY LICENSE ./
 COPY deploy/node.yaml /etc/quorate/node.yaml
 # A named volume takes the owner of the directory that it is mounted on.
 RUN ln -s /app/dist/kv/cli/main.js /usr/local/bin/quorate \

@@ -1,9 +1,6 @@
 /** What the builds of the client and of the console share. */
-import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { BuildOptions, Plugin } from 'esbuild';
-
-const ROOT = join(import.meta.dirname, '../..');
 
 const browserTransport: Plugin = {
   name: 'browser-transport',
@@ -18,14 +15,3 @@ export const FOR_BROWSERS: BuildOptions = {
   inject: ['deploy/build/buffer-shim.ts'],
   plugins: [browserTransport],
 };
-
-/** Returns the licenses of the packages that these files belong to. */
-export function licensesOf(files: readonly string[]): string {
-  const packages = new Set(files.flatMap((file) => file.match(/^.*node_modules\/(?:@[^/]+\/)?[^/]+/) ?? []));
-  const notices = [...packages].sort().map((directory) => {
-    const names = readdirSync(join(ROOT, directory));
-    const file = names.find((name) => /^licen[sc]e/i.test(name)) ?? names.find((name) => /^readme/i.test(name));
-    return `=== ${directory} ===\n\n${readFileSync(join(ROOT, directory, file ?? 'package.json'), 'utf8')}`;
-  });
-  return notices.join('\n');
-}

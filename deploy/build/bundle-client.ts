@@ -5,7 +5,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type BuildOptions, build } from 'esbuild';
-import { FOR_BROWSERS, licensesOf } from './browser-build.js';
+import { FOR_BROWSERS } from './browser-build.js';
+import { LICENSES_FILE, licensesOf } from './licenses.js';
 import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -38,7 +39,7 @@ const results = await Promise.all(
 );
 for (const { path, contents } of results.flatMap(({ outputFiles }) => outputFiles)) writeChanged(path, contents);
 const inputs = results.flatMap(({ metafile }) => Object.keys(metafile.inputs));
-writeChanged(join(DIST, 'kv/client/THIRD-PARTY-LICENSES.txt'), licensesOf(inputs));
+writeChanged(join(DIST, 'kv/client', LICENSES_FILE), licensesOf(inputs));
 
 // TypeScript takes the format of a declaration from the nearest package.json, so CommonJS needs its own copy.
 for (const path of readdirSync(join(DIST, 'kv'), { recursive: true, encoding: 'utf8' })) {

@@ -5,7 +5,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
-import { FOR_BROWSERS, licensesOf } from './browser-build.js';
+import { FOR_BROWSERS } from './browser-build.js';
+import { LICENSES_FILE, licensesOf } from './licenses.js';
 import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -44,4 +45,4 @@ const page = `<!doctype html>
 `;
 
 writeChanged(join(OUT, 'index.html'), page);
-writeChanged(join(OUT, 'THIRD-PARTY-LICENSES.txt'), licensesOf(Object.keys(metafile.inputs)));
+writeChanged(join(OUT, LICENSES_FILE), licensesOf(Object.keys(metafile.inputs)));

@@ -5,6 +5,7 @@
 import { chmodSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build, type OutputFile, type Plugin } from 'esbuild';
+import { LICENSES_FILE, licensesOf } from './licenses.js';
 import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -20,7 +21,7 @@ const sharedClient: Plugin = {
     ),
 };
 
-const { outputFiles } = await build({
+const { outputFiles, metafile } = await build({
   absWorkingDir: ROOT,
   // The write-ahead log loads its worker from the same directory.
   entryPoints: {
@@ -35,13 +36,15 @@ const { outputFiles } = await build({
   format: 'esm',
   platform: 'node',
   target: 'node20.19',
-  // These packages load native addons or locale files relative to their own directories.
-  external: ['@node-rs/crc32', 'level', 'msgpackr', 'yargs'],
+  // These packages load native addons or locale files relative to their own directories, so they are
+  // runtime dependencies.
+  external: ['@node-rs/crc32', 'classic-level', 'level', 'msgpackr', 'yargs'],
   plugins: [sharedClient],
   // Bundled CommonJS libraries call `require` for built-in modules.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
   sourcemap: true,
   sourcesContent: false,
+  metafile: true,
   write: false,
 });
 
@@ -69,7 +72,8 @@ function replaceFiles(directory: string, files: readonly Pick<OutputFile, 'path'
     if (!made.has(path)) rmSync(path, { recursive: true, force: true });
 }
 
-replaceFiles(OUT, outputFiles);
+const licenses = { path: join(OUT, LICENSES_FILE), contents: Buffer.from(licensesOf(Object.keys(metafile.inputs))) };
+replaceFiles(OUT, [licenses, ...outputFiles]);
 const commonJs = { path: join(BIN, 'package.json'), contents: Buffer.from('{ "type": "commonjs" }\n') };
 replaceFiles(BIN, [commonJs, ...launcher.outputFiles]);
 chmodSync(join(BIN, 'main.js'), 0o755);

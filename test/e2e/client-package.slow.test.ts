@@ -1,18 +1,13 @@
 /** Packs the client, installs it in an empty project and uses it from Node.js, TypeScript, bundles and a browser. */
-import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { HAS_CHROMIUM, launchBrowser, serveBlankSite } from './support/browser.js';
 import { startCluster } from './support/embedded.js';
+import { Project, ROOT } from './support/project.js';
 
-const ROOT = join(import.meta.dirname, '../..');
-const project = mkdtempSync(join(tmpdir(), 'quorate-app-'));
-const installed = join(project, 'node_modules/quorate-client');
-const dependencies = () => Object.keys(JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8')).dependencies);
+const project = new Project();
 const site = await serveBlankSite();
 const origin = `http://app.test:${site.port}`;
 const cluster = await startCluster({ settings: { 'cors.origins': origin } });
@@ -52,17 +47,10 @@ const FILES = {
   'typed.cts': IMPORT + APP + MISTYPED,
 };
 
-async function run(program: string, ...args: string[]): Promise<string> {
-  const { stdout } = await promisify(execFile)(program, args, { cwd: project, timeout: 25_000 }).catch((error) => {
-    throw new Error(error.message + error.stdout);
-  });
-  return stdout.trim();
-}
-
 async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Promise<string> {
-  const outfile = join(project, `${platform}.${format === 'esm' ? 'mjs' : 'cjs'}`);
+  const outfile = project.path(`${platform}.${format === 'esm' ? 'mjs' : 'cjs'}`);
   const { warnings } = await build({
-    entryPoints: [join(project, 'app.mjs')],
+    entryPoints: [project.path('app.mjs')],
     bundle: true,
     platform,
     format,
@@ -73,36 +61,33 @@ async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Prom
 }
 
 beforeAll(async () => {
-  for (const [name, text] of Object.entries(FILES)) writeFileSync(join(project, name), text);
-  const tarball = await run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/build/pack-client.ts'));
-  // Installs without a registry: unpacks the client and links only the dependencies that it declares.
-  for (const folder of [installed, join(project, 'node_modules/@types')]) mkdirSync(folder, { recursive: true });
-  await run('tar', '-xzf', tarball, '-C', installed, '--strip-components=1');
-  for (const name of dependencies()) symlinkSync(join(ROOT, 'node_modules', name), join(project, 'node_modules', name));
+  for (const [name, text] of Object.entries(FILES)) writeFileSync(project.path(name), text);
+  const tarball = await project.run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/build/pack-client.ts'));
+  project.install('quorate-client', tarball);
 }, 60_000);
 
 afterAll(() => {
   site.close();
-  rmSync(project, { recursive: true });
+  project.remove();
   return cluster.close();
 });
 
 test('installs nothing of the server', () => {
-  expect(dependencies()).toEqual(['@types/node', 'zod']);
-  expect(readdirSync(join(installed, 'dist/kv'))).toEqual(['api', 'client']);
+  expect(project.dependenciesOf('quorate-client')).toEqual(['@types/node', 'zod']);
+  expect(readdirSync(project.path('node_modules/quorate-client/dist/kv'))).toEqual(['api', 'client']);
 });
 
 test.each(['app.mjs', 'app.cjs', '--no-experimental-require-module app.cjs'])('runs with node %s', async (args) => {
-  expect(await run(process.execPath, ...args.split(' '))).toBe(OUTPUT);
+  expect(await project.run(process.execPath, ...args.split(' '))).toBe(OUTPUT);
 });
 
 test('has types for ESM and CommonJS', async () => {
   const flags = '--noEmit --strict --module node16 --target es2022 typed.mts typed.cts';
-  expect(await run(join(ROOT, 'node_modules/.bin/tsc'), ...flags.split(' '))).toBe('');
+  expect(await project.run(join(ROOT, 'node_modules/.bin/tsc'), ...flags.split(' '))).toBe('');
 });
 
 test.each(['esm', 'cjs'] as const)('bundles for Node.js as %s', async (format) => {
-  expect(await run(process.execPath, await bundle('node', format))).toBe(OUTPUT);
+  expect(await project.run(process.execPath, await bundle('node', format))).toBe(OUTPUT);
 });
 
 test.skipIf(!HAS_CHROMIUM)('bundles for a browser', async () => {

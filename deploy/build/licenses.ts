@@ -1,0 +1,31 @@
+/** Collects the license texts that must accompany bundled libraries. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+const ROOT = join(import.meta.dirname, '../..');
+
+export const LICENSES_FILE = 'THIRD-PARTY-LICENSES.txt';
+
+function noticeOf(directory: string): string {
+  const files = readdirSync(directory);
+  const read = (pattern: RegExp): string[] =>
+    files.filter((file) => pattern.test(file)).map((file) => readFileSync(join(directory, file), 'utf8'));
+  const { name, version, license, author } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
+  const texts = read(/^licen[sc]e/i);
+  // A few packages declare the MIT license but have no file with its text.
+  if (texts.length === 0) {
+    if (license !== 'MIT') throw new Error(`cannot bundle ${name}: it has no license file`);
+    const copyright = read(/^readme/i)[0]?.match(/^Copyright .*/m)?.[0] ?? `Copyright (c) ${author.name ?? author}`;
+    texts.push(copyright, readFileSync(join(import.meta.dirname, 'mit-license.txt'), 'utf8'));
+  }
+  return [`=== ${name} ${version} ===`, ...texts, ...read(/^(copyright)?notice/i)].join('\n\n');
+}
+
+/** Returns the licenses and notices of the packages that a bundle's input files belong to. */
+export function licensesOf(inputs: readonly string[]): string {
+  const packages = new Set(inputs.flatMap((file) => file.match(/^.*node_modules\/(?:@[^/]+\/)?[^/]+/) ?? []));
+  return [...packages]
+    .sort()
+    .map((directory) => noticeOf(join(ROOT, directory)))
+    .join('\n');
+}

@@ -1,0 +1,63 @@
+/** Packs Quorate and uses it from a project that has only its runtime dependencies. */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { LocalCluster } from './support/local-cluster.js';
+import { Project, ROOT } from './support/project.js';
+import { rawRequest } from './support/raw-http.js';
+
+const project = new Project();
+const DIST = project.path('node_modules/quorate/dist');
+const MAIN = join(DIST, 'kv/cli/main.js');
+const LIB = join(DIST, 'kv/lib');
+
+const quorate = (...args: string[]) => project.run(process.execPath, MAIN, ...args);
+
+beforeAll(async () => {
+  const output = await project.run('npm', 'pack', '--ignore-scripts', '--loglevel=error', ROOT);
+  project.install('quorate', output.split('\n').at(-1)!);
+});
+afterAll(() => project.remove());
+
+test('runs nodes with their console, and the CLI', async () => {
+  const cluster = await LocalCluster.start({ nodes: 2, shards: 1, launch: () => ({ main: MAIN }) });
+  onTestFinished(() => cluster.close());
+  const endpoints = `--endpoints=${cluster.endpoints}`;
+  await quorate('put', 'k', 'v', endpoints);
+  expect(await quorate('get', 'k', endpoints)).toBe('v');
+  expect(`${(await rawRequest(cluster.endpoints[0]!, '/ui/')).body}`).toContain('<title>Quorate</title>');
+});
+
+test('runs a secure embedded cluster, and has types for it', async () => {
+  const app = `
+    import { QuorateClient } from 'quorate';
+    import { startCluster } from 'quorate/embedded';
+    const { client, close } = await startCluster({ nodes: 2, secure: true });
+    await client.put('k', 'v');
+    console.log(client instanceof QuorateClient, String((await client.get('k'))?.value));
+    await close();`;
+  for (const name of ['app.mjs', 'app.mts']) writeFileSync(project.path(name), app);
+  expect(await project.run(process.execPath, 'app.mjs')).toBe('true v');
+  project.link('@types/node');
+  const flags = '--noEmit --strict --module node16 --target es2022 --types node app.mts';
+  expect(await project.run(join(ROOT, 'node_modules/.bin/tsc'), ...flags.split(' '))).toBe('');
+});
+
+test('can load every part that is imported on demand, such as trace export and S3', async () => {
+  const chunks = readdirSync(LIB).filter((name) => name.endsWith('.js') && !/^(main|log-worker)\.js$/.test(name));
+  expect(chunks).toEqual(expect.arrayContaining([expect.stringMatching(/^otlp-export/), expect.stringMatching(/^s3/)]));
+  const script = 'for (const path of process.argv.slice(1)) await import(path)';
+  await project.run(process.execPath, '--input-type=module', '-e', script, ...chunks.map((name) => join(LIB, name)));
+});
+
+test.each([
+  ['kv/lib', ['express', 'pino', 'minio', '@opentelemetry/api']],
+  ['kv/client', ['axios', '@opentelemetry/api']],
+  ['console', ['preact', 'uplot', '@fontsource-variable/inter']],
+])('ships license texts for the libraries in dist/%s', (folder, libraries) => {
+  const notices = readFileSync(join(DIST, folder, 'THIRD-PARTY-LICENSES.txt'), 'utf8').split(/^=== (?=\S+ \d)/m);
+  const names = (list: string[]) => list.map((notice) => notice.split(' ')[0]);
+  expect(names(notices)).toEqual(expect.arrayContaining(libraries));
+  const grant = /permission (is hereby|to)|redistribution and use|licensed under|apache license/i;
+  expect(names(notices.slice(1).filter((notice) => !grant.test(notice)))).toEqual([]);
+});

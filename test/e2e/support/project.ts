@@ -1,0 +1,47 @@
+/** An empty application directory outside the repository, into which tests install packed packages. */
+import { execFile, execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+
+export const ROOT = join(import.meta.dirname, '../../..');
+
+export class Project {
+  readonly #dir = mkdtempSync(join(tmpdir(), 'quorate-app-'));
+
+  path(...parts: string[]): string {
+    return join(this.#dir, ...parts);
+  }
+
+  /** Runs a program in the project and returns its trimmed output. */
+  async run(program: string, ...args: string[]): Promise<string> {
+    const { stdout } = await promisify(execFile)(program, args, { cwd: this.#dir, timeout: 25_000 }).catch((error) => {
+      throw new Error(error.message + error.stdout);
+    });
+    return stdout.trim();
+  }
+
+  /** Installs without a registry: unpacks the package and links only the dependencies that it declares. */
+  install(name: string, tarball: string): void {
+    const target = this.path('node_modules', name);
+    mkdirSync(target, { recursive: true });
+    execFileSync('tar', ['-xzf', this.path(tarball), '-C', target, '--strip-components=1']);
+    for (const dependency of this.dependenciesOf(name)) this.link(dependency);
+  }
+
+  /** Installs a package from the repository's `node_modules`. */
+  link(name: string): void {
+    const target = this.path('node_modules', name);
+    mkdirSync(dirname(target), { recursive: true });
+    symlinkSync(join(ROOT, 'node_modules', name), target);
+  }
+
+  dependenciesOf(name: string): string[] {
+    return Object.keys(JSON.parse(readFileSync(this.path('node_modules', name, 'package.json'), 'utf8')).dependencies);
+  }
+
+  remove(): void {
+    rmSync(this.#dir, { recursive: true });
+  }
+}
