@@ -3,20 +3,11 @@
  * partitions nodes itself, and time advances only while it waits.
  */
 
-import type { Tracer } from '../../src/kv/api/tracing.js';
 import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
-import type { Budget } from '../../src/kv/config/resources/budget.js';
-import {
-  type ApiError,
-  ClusterNode,
-  type KvOutcome,
-  type KvRequest,
-  type RequestContext,
-  type Result,
-} from '../../src/kv/node/index.js';
+import type { ApiError, ClusterNode, KvOutcome, KvRequest, RequestContext, Result } from '../../src/kv/node/index.js';
 import type { KvStateMachine } from '../../src/kv/storage/store/index.js';
 import { EventLog } from '../../src/kv/telemetry/monitor/event-log.js';
-import type { Clock, Identity, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
+import type { RaftSettings, Replica } from '../../src/raft/index.js';
 import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
@@ -25,7 +16,7 @@ import { SimNetwork } from './network.js';
 import { SimRandom } from './random.js';
 import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
-import { SimTransport } from './transport/sim-transport.js';
+import { addressOf, SimMachine } from './sim-machine.js';
 
 const MIB = 1024 * 1024;
 const RAFT: RaftSettings = {
@@ -41,35 +32,11 @@ const RAFT: RaftSettings = {
 };
 const WAIT_MS = 60_000;
 
-export interface Machine {
-  readonly id: string;
-  /** Peer address, used from the next start. */
-  address: string;
-  disk: SimDisk;
-  engines: SimEngines;
-  labels: Readonly<Record<string, string>>;
-  /** The feature level of the build, used from the next start. */
-  supportedLevel: number;
-  /** As in `node.json`. */
-  pledgedLevel: number;
-  incarnation: string;
-  clusterId: string | null;
-  knownPeers: ReadonlyMap<string, PeerAddress>;
+class Machine extends SimMachine {
   /** Seed addresses to join through, or null for an initial member. */
-  readonly joins: readonly string[] | null;
-  /** Used from the next start. Default: no limits. */
-  budget?: Budget;
-  /** Used from the next start. */
-  tracer?: Tracer;
-  /** Wall clock error. */
-  wallOffsetMs: number;
-  clock: SimClock | null;
-  transport: SimTransport | null;
-  log: SimLog | null;
-  node: ClusterNode | null;
-  /** Calls `run` once when the current process dies. Returns an unsubscribe function. */
-  onCrash(run: () => void): () => void;
-  readonly crashListeners: Set<() => void>;
+  joins: readonly string[] | null = null;
+  /** Wall clock error, used from the next start. */
+  wallOffsetMs = 0;
 }
 
 export class SimCluster {
@@ -121,30 +88,9 @@ export class SimCluster {
   }
 
   #add(id: string, joins: readonly string[] | null, supportedLevel = NEWEST_LEVEL): void {
-    const crashListeners = new Set<() => void>();
-    this.machines.set(id, {
-      id,
-      address: addressOf(id),
-      joins,
-      disk: new SimDisk({ random: this.random.fork(`disk-${id}`), name: id }),
-      engines: new SimEngines(),
-      labels: {},
-      supportedLevel,
-      pledgedLevel: 0,
-      incarnation: `i-${id}`,
-      clusterId: null,
-      knownPeers: new Map(),
-      wallOffsetMs: 0,
-      clock: null,
-      transport: null,
-      log: null,
-      node: null,
-      crashListeners,
-      onCrash: (run) => {
-        crashListeners.add(run);
-        return () => crashListeners.delete(run);
-      },
-    });
+    const machine = new Machine(id, this.network);
+    machine.disk = new SimDisk({ random: this.random.fork(`disk-${id}`), name: id });
+    this.machines.set(id, Object.assign(machine, { joins, supportedLevel, auth: this.#auth }));
   }
 
   /** Adds and starts a node that joins through `others`. */
@@ -186,90 +132,39 @@ export class SimCluster {
     const machine = this.machine(id);
     const clock = new SimClock(this.scheduler);
     clock.jumpWall(machine.wallOffsetMs);
-    this.network.restart(id);
-    const { address, incarnation, labels } = machine;
-    const clusterId = (): string | null => machine.clusterId;
-    const admit = (peer: Identity): string | null => machine.node?.admit(peer) ?? null;
-    const transport = new SimTransport(this.network, { self: id, address, incarnation, clusterId, admit, clock });
     const random = this.random.fork(`${id}-life-${++this.#starts}`);
-    const log = new SimLog({ disk: machine.disk, clock, random: random.fork('log') });
-    machine.clock = clock;
-    machine.transport = transport;
-    machine.log = log;
     const events = new EventLog(id, clock, (level, text, fields) => {
       if (level === 'error') this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
       if (level === 'warn') this.warnings.push(`${id}: ${text}`);
     });
-    const starting = ClusterNode.start(
-      {
-        self: { id, http: `${id}:80`, peer: address, labels, incarnation },
-        clusterId: machine.clusterId,
-        supportedLevel: machine.supportedLevel,
-        pledgedLevel: machine.pledgedLevel,
+    const starting = machine.boot({
+      clock,
+      log: new SimLog({ disk: machine.disk, clock, random: random.fork('log') }),
+      random,
+      setup: {
         // Copied, because a test may change it before starting the next node.
         bootstrap: machine.joins === null ? { ...this.bootstrap } : null,
         join: machine.joins ?? [],
-        knownPeers: machine.knownPeers,
         raft: this.raft,
-        auth: this.#auth,
-        budget: machine.budget,
-        maxOperations: 10_000,
-        maxWatchers: 1_000,
-        throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
         watch: this.watch,
-        inflightBytes: 64 * MIB,
       },
-      {
-        clock,
-        random: random.fork('node'),
-        secretBytes: (length) => random.bytes(length),
-        log,
-        transport,
-        engines: machine.engines,
-        tracer: machine.tracer,
-        busyMs: () => 0,
-        diskSpace: () => machine.disk.space(),
-        nearlyFull: () => machine.disk.nearlyFull,
-        shortOfSpace: () => machine.disk.nearlyFull,
-      },
-      {
+      hooks: {
         event: events.emit,
         recentEvents: events.recent,
         audit: (_, msg, fields) => this.audited.push({ msg, ...fields }),
         fatal: (error) => this.errors.push(`${id} fatal: ${error.stack}`),
-        saveClusterId: (clusterId) => {
-          machine.clusterId = clusterId;
-        },
-        savePledge: (level) => {
-          machine.pledgedLevel = level;
-        },
-        savePeers: (peers) => {
-          machine.knownPeers = peers;
-        },
       },
-    );
-    try {
-      machine.node = await this.settle(starting);
-    } catch (error) {
-      clock.stop();
-      await transport.close();
+    });
+    await this.settle(starting).catch((error: unknown) => {
+      this.kill(id);
       throw error;
-    }
-    return machine.node;
+    });
+    return this.node(id);
   }
 
   /** Kills the process. Unsynced data survives in the page cache unless `kind` is a power cut. */
   kill(id: string, kind: CrashKind = 'kill'): void {
-    const machine = this.machine(id);
-    machine.clock?.stop();
-    this.network.crash(id, 'process');
-    if (kind === 'kill') machine.disk.kill();
-    else machine.disk.crash();
-    machine.engines.crash(this.random.fork(`crash-${this.#starts}`), kind);
-    machine.node = null;
-    const listeners = [...machine.crashListeners];
-    machine.crashListeners.clear();
-    for (const run of listeners) run();
+    this.machine(id).kill(kind, this.random.fork(`crash-${this.#starts}`));
   }
 
   /** Replaces the disk with an empty one. `everything` also loses the identity in `node.json`. */
@@ -277,11 +172,7 @@ export class SimCluster {
     const machine = this.machine(id);
     machine.disk = new SimDisk({ random: this.random.fork(`disk-${id}-2`), name: id });
     machine.engines = new SimEngines();
-    if (what === 'log and states') return;
-    machine.incarnation = `${machine.incarnation}-again`;
-    machine.clusterId = null;
-    machine.pledgedLevel = 0;
-    machine.knownPeers = new Map();
+    if (what === 'everything') machine.loseIdentity();
   }
 
   /** Partitions the node from `others` (default: all). */
@@ -384,8 +275,6 @@ export class SimCluster {
   }
 }
 
-const addressOf = (id: string): string => `${id}:7101`;
-
 export function put(key: string, value: string, more: { ttlMs?: number; token?: string } = {}): KvRequest {
   const fingerprint = new Uint8Array(16).fill(value.length);
   return {
@@ -419,11 +308,5 @@ export function unwrap<T>(result: Result<T>): T {
 
 /** Adds latency to the machine's engine operations. Call it before the machine starts. */
 export function slowDown(machine: Machine, delayMs: (operation: string, nowMs: number) => number): void {
-  const clock: Clock = {
-    monotonicMs: () => machine.clock!.monotonicMs(),
-    wallMs: () => machine.clock!.wallMs(),
-    after: (waitMs, run) => machine.clock!.after(waitMs, run),
-    soon: (run) => machine.clock!.soon(run),
-  };
-  machine.engines = new SimEngines({ clock, delayMs: (operation) => delayMs(operation, clock.monotonicMs()) });
+  machine.resetEngines({ delayMs: (operation) => delayMs(operation, machine.clock!.monotonicMs()) });
 }

@@ -10,20 +10,13 @@ import {
   QuorateClient,
 } from '../../src/kv/client/index.js';
 import type { ClientClock } from '../../src/kv/client/system-ports.js';
-import type { ClusterNode } from '../../src/kv/node/index.js';
 import type { ResponseStream } from '../../src/kv/server/http/server/response.js';
-import type { SimClock, SimScheduler } from './clock.js';
+import type { SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';
 import { serveRequest } from './sim-api.js';
+import type { SimMachine } from './sim-machine.js';
 
-/** A machine that can receive HTTP requests. */
-export interface HttpHost {
-  /** null while it is down. */
-  readonly node: ClusterNode | null;
-  readonly clock: SimClock | null;
-  /** Calls `run` once when the current process dies. Returns an unsubscribe function. */
-  onCrash(run: () => void): () => void;
-}
+type HttpHost = Pick<SimMachine, 'node' | 'clock' | 'onCrash'>;
 
 export interface HttpFaults {
   /** Probability that a request or a response is dropped. */

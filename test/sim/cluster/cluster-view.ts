@@ -72,9 +72,11 @@ export class ClusterView {
       const hosted = [...sim.node!.host.groups()].sort((a, b) => a - b);
       if (hosted.join() !== expected.join())
         left.push(`${sim.id} hosts ${hosted.join(', ')}, not ${expected.join(', ')}`);
-      const files = [...new Set(sim.engines.map((name) => Number(/^g(\d+)-/.exec(name)?.[1])))].sort((a, b) => a - b);
-      if (files.join() !== expected.join() || sim.engines.length !== expected.length)
-        left.push(`${sim.id} has files ${sim.engines.join(', ')}, for ${expected.join(', ')}`);
+      const files = [...new Set(sim.engines.names().map((name) => Number(/^g(\d+)-/.exec(name)?.[1])))].sort(
+        (a, b) => a - b,
+      );
+      if (files.join() !== expected.join() || sim.engines.names().length !== expected.length)
+        left.push(`${sim.id} has files ${sim.engines.names().join(', ')}, for ${expected.join(', ')}`);
     }
     return [...left, ...this.#corruptLeftovers(gone)];
   }

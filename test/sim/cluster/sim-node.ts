@@ -1,22 +1,18 @@
-/**
- * One simulated machine: its persistent state (log, engines, identity) and the process running on it. The process is a
- * production `ClusterNode` with simulated ports.
- */
+/** A machine of the simulator. Adds disk and process faults, and reports any error that no fault explains. */
 
-import { ClusterNode, type NodeSetup } from '../../../src/kv/node/index.js';
+import type { NodeSetup } from '../../../src/kv/node/index.js';
 import type { JournalSize } from '../../../src/kv/storage/store/index.js';
-import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../../src/raft/index.js';
+import type { GroupId, RaftSettings } from '../../../src/raft/index.js';
 import { LogFullError } from '../../../src/raft/log/index.js';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { SimClock, type SimScheduler } from '../../support/clock.js';
 import { type DiskCopy, SimDisk } from '../../support/disk.js';
 import { DurableLog, type PersistedState } from '../../support/durable-log.js';
-import { type EnginesCopy, NO_SPACE, SimEngines } from '../../support/engine/sim-engine.js';
+import { type CrashKind, type EnginesCopy, NO_SPACE } from '../../support/engine/sim-engine.js';
 import type { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import type { SimRandom } from '../../support/random.js';
 import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.js';
-import { SimTransport } from '../../support/transport/sim-transport.js';
+import { SimMachine } from '../../support/sim-machine.js';
 import { SHORT_PAUSE_MS } from '../common/constants.js';
 import type { Trace } from '../common/trace.js';
 import { CHECKED_NEW_LOGS, checkPowerCut, INITIAL_SYNCS } from '../invariants/durability/survives-power-cuts.js';
@@ -58,22 +54,12 @@ export interface SimNodeOptions {
 const STOP_LIMIT_MS = 30_000;
 const IO_ERROR = 'EIO: i/o error, fdatasync';
 
-/** A node's initial peer address. */
-export const addressOf = (id: string): string => `${id}:7101`;
-
-interface NodeProcess {
-  readonly clock: SimClock;
-  readonly transport: SimTransport;
-  readonly log: SimLog;
-  readonly node: ClusterNode | null;
-}
-
 /** Shuts down in the same order as `startNode`. */
-async function closeAll({ node, transport, log }: NodeProcess): Promise<void> {
+async function closeAll({ node, transport, log }: SimMachine): Promise<void> {
   await node!.transferLeaderships();
   await node!.close();
-  await transport.close();
-  await log.close();
+  await transport!.close();
+  await log!.close();
 }
 
 /** Where a mid-step crash happens. */
@@ -84,7 +70,7 @@ export interface CrashPoint {
   readonly after: number;
   /** For events: see `Interruption` in test/support/clock.ts. */
   readonly continuations: number | null;
-  readonly kind: 'kill' | 'power-cut';
+  readonly kind: CrashKind;
   /** Called after the crash. Responsible for restarting the node. */
   readonly died: () => void;
 }
@@ -105,30 +91,18 @@ export interface NodeCopy {
   readonly clusterId: string | null;
 }
 
-export class SimNode {
-  readonly id: string;
+export class SimNode extends SimMachine {
   /** Short enough that every run trims its history and some cursors expire. The running node sees changes. */
   readonly watch = { retentionMs: 20_000, historyBytes: 2 ** 28 };
-  /** Used from the next start. */
-  auth: NodeSetup['auth'];
   readonly #options: SimNodeOptions;
-  #disk: SimDisk;
   /** One record per disk, current last. Wiped disks are kept because earlier commits relied on them. */
   readonly #durable = [new DurableLog()];
-  #engines: SimEngines;
-  #incarnation: string;
-  #clusterId: string | null = null;
-  #knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
-  #process: NodeProcess | null = null;
-  /** The process that is shutting down gracefully. */
-  #stopping: NodeProcess | null = null;
+  /** The clock of the process that is shutting down gracefully. */
+  #stopping: SimClock | null = null;
   /** Time that earlier processes spent suspended. */
   #sleptMs = 0;
   #starts = 0;
   #addressChanges = 0;
-  /** Overrides the initial labels. */
-  #labels: SimNodeOptions['labels'] | null = null;
-  readonly #crashListeners = new Set<() => void>();
   /** True if an injected I/O error is expected to terminate the process. */
   #fatalErrorPending = false;
   /** True if an I/O error was injected into the current process. */
@@ -137,43 +111,29 @@ export class SimNode {
   #crashPoint: CrashPoint | null = null;
   /** True while a starting process is opening its log. */
   #opening = false;
-
-  /** The event loop utilization that the node reports. */
-  readonly #busyShare: number;
-  /** The feature level of the build, used from the next start. */
-  supportedLevel = NEWEST_LEVEL;
-  /** As in `node.json`. */
-  pledgedLevel = 0;
   /** Probability that creating an engine fails for lack of space. */
   engineFailureRate = 0;
   /** Called before each write to the log. */
   onLogWrite: ((bytes: Uint8Array, offset: number) => void) | null = null;
 
   constructor(options: SimNodeOptions) {
-    this.id = options.id;
+    super(options.id, options.network);
     this.#options = options;
-    this.#incarnation = `i-${options.id}`;
-    this.#disk = this.#newDisk('disk');
-    this.#engines = this.#newEngines();
+    this.labels = options.labels;
+    this.#installDisk('disk');
     const busy = options.random.fork('busy');
-    this.#busyShare = busy.chance(0.7) ? 0 : busy.between(0.3, 0.9);
+    this.busyShare = busy.chance(0.7) ? 0 : busy.between(0.3, 0.9);
   }
 
-  #newEngines(): SimEngines {
+  #installDisk(name: string): void {
+    this.disk = this.#newDisk(name);
     const { random } = this.#options;
     const delays = random.fork('engine');
     // Slow reads on some nodes let other events interleave with scans.
     const reads = random.fork('slow reads');
     const slow = reads.chance(0.15);
-    const now: Clock = {
-      monotonicMs: () => this.#process!.clock.monotonicMs(),
-      wallMs: () => this.#process!.clock.wallMs(),
-      after: (delayMs, run) => this.#process!.clock.after(delayMs, run),
-      soon: (run) => this.#process!.clock.soon(run),
-    };
     const failures = random.fork('engines refused');
-    return new SimEngines({
-      clock: now,
+    this.resetEngines({
       failsToCreate: () => failures.chance(this.engineFailureRate),
       delayMs: (operation) => (slow && operation === 'read' ? reads.between(0.02, 30) : delays.between(0.02, 0.4)),
     });
@@ -198,16 +158,7 @@ export class SimNode {
   }
 
   get up(): boolean {
-    return this.#process !== null;
-  }
-
-  /** null while it is down or starting. */
-  get node(): ClusterNode | null {
-    return this.#process?.node ?? null;
-  }
-
-  get clock(): SimClock | null {
-    return this.#process?.clock ?? null;
+    return this.clock !== null;
   }
 
   /** True if the entry is durable on this node, or was before its disk was lost. */
@@ -220,29 +171,18 @@ export class SimNode {
     return this.#durable.some((durable) => durable.hasCommitted(group, index));
   }
 
-  /** Names of all engines on disk, open or not. */
-  get engines(): readonly string[] {
-    return this.#engines.names();
-  }
-
   /** True if the log is out of space. */
   get full(): boolean {
-    return this.#process?.log.full === true;
+    return this.log?.full === true;
   }
 
   get paused(): boolean {
-    return this.#process?.clock.paused === true;
+    return this.clock?.paused === true;
   }
 
   /** Total time spent suspended, which the node's own measurements miss. */
   get sleptMs(): number {
-    return this.#sleptMs + (this.#process?.clock.sleptSoFarMs ?? 0);
-  }
-
-  /** Calls `run` once when the current process ends. Returns an unsubscribe function. */
-  onCrash(run: () => void): () => void {
-    this.#crashListeners.add(run);
-    return () => this.#crashListeners.delete(run);
+    return this.#sleptMs + (this.clock?.sleptSoFarMs ?? 0);
   }
 
   /**
@@ -254,10 +194,8 @@ export class SimNode {
   }
 
   async #start(settings: Partial<RaftSettings>): Promise<void> {
-    const { id, scheduler, network, random, trace, raft, journal, clockRate } = this.#options;
-    const { bootstrap, initialMembers, joins } = this.#options;
-    const address = initialMembers.get(id) ?? addressOf(id);
-    if (this.#process !== null) return;
+    const { id, scheduler, random, trace, raft, journal, clockRate, bootstrap, initialMembers, joins } = this.#options;
+    if (this.up) return;
     const number = ++this.#starts;
     this.#syncFails = false;
     const stream = random.fork(`life-${number}`);
@@ -265,7 +203,7 @@ export class SimNode {
     this.#arm(clock);
     trace.add(id, 'starts');
     const log = this.#openLog({
-      disk: this.#disk,
+      disk: this.disk,
       durable: this.#durable.at(-1)!,
       lost: (what) => {
         if (!this.unreliable) this.#options.failed(`${id} lost durable data: ${what}`);
@@ -278,59 +216,23 @@ export class SimNode {
       syncLatencyMaxMs: this.#options.syncMs,
     });
     if (log === null) return;
-    network.restart(id);
-    const transport = new SimTransport(network, {
-      self: id,
-      address,
-      incarnation: this.#incarnation,
-      clusterId: () => this.#clusterId,
-      admit: (peer) => this.#process?.node?.admit(peer) ?? null,
-      clock,
-    });
-    transport.onPeer((peer, event) => {
-      const violation = checkPeerIncarnation(this.#knownPeers, peer, event);
-      if (violation !== null) this.#options.failed(`peer incarnation: ${id} ${violation}`);
-    });
-    const process: { -readonly [K in keyof NodeProcess]: NodeProcess[K] } = { clock, transport, log, node: null };
-    this.#process = process;
-    const alive = (): boolean => this.#process === process;
+    const alive = (): boolean => this.clock === clock;
     const fatal = (error: Error): void => {
       if (alive()) this.#exitOnFatalError(error);
     };
     log.onFailure(fatal);
-    const labels = this.#labels ?? this.#options.labels;
-    const setup: NodeSetup = {
-      self: { id, http: `${id}:80`, peer: address, labels, incarnation: this.#incarnation },
-      clusterId: this.#clusterId,
-      supportedLevel: this.supportedLevel,
-      pledgedLevel: this.pledgedLevel,
-      bootstrap: joins === null ? { ...bootstrap, nodes: new Map(initialMembers) } : null,
-      join: joins?.map((seed) => initialMembers.get(seed)!) ?? [],
-      knownPeers: this.#knownPeers,
-      raft: { ...raft, ...settings },
-      maxOperations: 10_000,
-      maxWatchers: 100,
-      throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
-      watch: this.watch,
-      auth: this.auth,
-      inflightBytes: 64 * 1024 * 1024,
-      journal,
-    };
-    const started = ClusterNode.start(
-      setup,
-      {
-        clock,
-        random: stream.fork('node'),
-        secretBytes: (length) => stream.bytes(length),
-        log,
-        transport,
-        engines: this.#engines.forCurrentProcess(),
-        busyMs: () => this.#busyShare * clock.monotonicMs(),
-        diskSpace: () => this.#disk.space(),
-        nearlyFull: () => this.#disk.nearlyFull,
-        shortOfSpace: () => this.#disk.nearlyFull,
+    await this.boot({
+      clock,
+      log,
+      random: stream,
+      setup: {
+        bootstrap: joins === null ? { ...bootstrap, nodes: new Map(initialMembers) } : null,
+        join: joins?.map((seed) => initialMembers.get(seed)!) ?? [],
+        raft: { ...raft, ...settings },
+        watch: this.watch,
+        journal,
       },
-      {
+      hooks: {
         event: (level, text, fields) => {
           if (!alive()) return;
           this.#options.changed();
@@ -343,20 +245,12 @@ export class SimNode {
         audit: () => {},
         recentEvents: () => [],
         fatal,
-        saveClusterId: (clusterId) => {
-          if (alive()) this.#clusterId = clusterId;
-        },
-        savePledge: (level) => {
-          if (alive()) this.pledgedLevel = level;
-        },
-        savePeers: (peers) => {
-          this.#knownPeers = peers;
-        },
       },
-    );
-    const node = await started.catch((error: Error) => (alive() ? this.#onStartError(error) : null));
-    if (!alive() || node === null) return;
-    process.node = node;
+      onPeer: (peer, event) => {
+        const violation = checkPeerIncarnation(this.knownPeers, peer, event);
+        if (violation !== null) this.#options.failed(`peer incarnation: ${id} ${violation}`);
+      },
+    }).catch((error: Error) => alive() && this.#onStartError(error));
     this.#options.changed();
   }
 
@@ -364,9 +258,9 @@ export class SimNode {
   crashAt(crashPoint: CrashPoint | null): void {
     this.#crashPoint = crashPoint;
     const die = (): void => this.#crashNow(crashPoint!);
-    if (crashPoint === null || crashPoint.unit === 'steps') this.#disk.interrupt(null);
-    else this.#disk.interrupt({ after: crashPoint.after, fromNextFile: crashPoint.unit === 'segments', die });
-    if (this.#process !== null) this.#arm(this.#process.clock);
+    if (crashPoint === null || crashPoint.unit === 'steps') this.disk.interrupt(null);
+    else this.disk.interrupt({ after: crashPoint.after, fromNextFile: crashPoint.unit === 'segments', die });
+    if (this.clock !== null) this.#arm(this.clock);
   }
 
   #arm(clock: SimClock): void {
@@ -404,42 +298,42 @@ export class SimNode {
 
   /** Fails the next sync. The process must exit. */
   failSync(): void {
-    if (this.#process === null) return;
+    if (!this.up) return;
     this.#fatalErrorPending = true;
     this.#syncFails = true;
-    this.#disk.failNextSync(Object.assign(new Error(IO_ERROR), { code: 'EIO' }));
+    this.disk.failNextSync(Object.assign(new Error(IO_ERROR), { code: 'EIO' }));
   }
 
   /** Fails all writes to one engine. The process must exit and then recover from its log. */
   failEngine(random: SimRandom): void {
-    const open = this.#engines.openNames();
-    if (this.#process === null || open.length === 0) return;
+    const open = this.engines.openNames();
+    if (!this.up || open.length === 0) return;
     const name = random.pick(open);
     this.#fatalErrorPending = true;
     this.#syncFails = true;
     this.#options.trace.add('nemesis', `writes of engine ${name} on ${this.id} fail`);
-    this.#engines.failWrites(name, new Error(IO_ERROR));
+    this.engines.failWrites(name, new Error(IO_ERROR));
   }
 
   /** Limits the log to `freeBytes` more bytes. If `nearlyFull` is set, the free-space check reports it. */
   limitDisk(freeBytes: number, nearlyFull = false): void {
-    this.#disk.nearlyFull = nearlyFull;
-    this.#disk.limitTo(this.#disk.usedBytes() + freeBytes);
+    this.disk.nearlyFull = nearlyFull;
+    this.disk.limitTo(this.disk.usedBytes() + freeBytes);
   }
 
   /** Sets the sync latency of the current process. null restores the default. */
   setSyncLatency(maxMs: number | null, minMs?: number): void {
     const limitMs = maxMs ?? this.#options.syncMs;
-    this.#process?.log.setSyncLatency(minMs ?? limitMs / 4, limitMs);
+    this.log?.setSyncLatency(minMs ?? limitMs / 4, limitMs);
   }
 
   setLogStepDelay(pauseMs: number): void {
-    if (this.#process !== null) this.#process.log.stepDelayMs = pauseMs;
+    if (this.log !== null) this.log.stepDelayMs = pauseMs;
   }
 
   /** Simulates a power cut on a copy of the log, and fails the run if the copy does not recover. */
   checkPowerCutOnCopy(random: SimRandom): void {
-    const violation = this.unreliable ? null : checkPowerCut(this.#disk, this.#durable.at(-1)!, random);
+    const violation = this.unreliable ? null : checkPowerCut(this.disk, this.#durable.at(-1)!, random);
     if (violation !== null) this.#options.failed(`after a power cut the log of ${this.id} ${violation}`);
   }
 
@@ -455,14 +349,14 @@ export class SimNode {
     const before = this.#diskFault;
     this.#diskFault = 'corrupt';
     if (where === 'log') {
-      const flipped = this.#disk.flipSomewhere();
+      const flipped = this.disk.flipSomewhere();
       if (flipped !== null) return { what: `${flipped.name} at ${flipped.byte}`, row: null };
     } else {
-      for (const name of random.shuffle(this.#engines.names())) {
+      for (const name of random.shuffle(this.engines.names())) {
         const row =
           where === 'row'
-            ? this.#engines.flipBit(name, random, eligible)
-            : this.#engines.corruptBlock(name, random, eligible);
+            ? this.engines.flipBit(name, random, eligible)
+            : this.engines.corruptBlock(name, random, eligible);
         if (row !== null) return { what: `${where} ${row.toString('hex')} of ${name}`, row };
       }
     }
@@ -472,19 +366,11 @@ export class SimNode {
 
   /** Replaces the disk with an empty one, which gives the node a new incarnation. The node must be down. */
   wipe(): void {
-    if (this.#process !== null) throw new Error('cannot wipe the disk of a running node');
+    if (this.up) throw new Error('cannot wipe the disk of a running node');
     this.#diskFault = 'wiped';
-    this.#disk = this.#newDisk('second disk');
+    this.#installDisk('second disk');
     this.#durable.push(new DurableLog());
-    this.#engines = this.#newEngines();
-    this.#incarnation = `${this.#incarnation}-2`;
-    this.#clusterId = null;
-    this.pledgedLevel = 0;
-    this.#knownPeers = new Map();
-  }
-
-  get incarnation(): string {
-    return this.#incarnation;
+    this.loseIdentity();
   }
 
   /** Stays true after a replacement. */
@@ -499,20 +385,20 @@ export class SimNode {
 
   /** Copies the log files, including unsynced data. */
   logFiles(): DiskCopy {
-    return this.#disk.copy();
+    return this.disk.copy();
   }
 
   copy(): NodeCopy {
-    return { disk: this.#disk.copy(), engines: this.#engines.copy(), clusterId: this.#clusterId };
+    return { disk: this.disk.copy(), engines: this.engines.copy(), clusterId: this.clusterId };
   }
 
   /** Rolls the disk back to the copy. The node must be down. */
   rollBack(copy: NodeCopy): void {
-    if (this.#process !== null) throw new Error('cannot roll back the disk of a running node');
+    if (this.up) throw new Error('cannot roll back the disk of a running node');
     this.#diskFault = 'rolled_back';
-    this.#disk.restore(copy.disk);
-    this.#engines.restore(copy.engines);
-    this.#clusterId = copy.clusterId;
+    this.disk.restore(copy.disk);
+    this.engines.restore(copy.engines);
+    this.clusterId = copy.clusterId;
     // Data written after the copy no longer counts as durable (see disk-rollback.ts).
     this.#durable.pop();
     this.#durable.push(new DurableLog());
@@ -539,7 +425,7 @@ export class SimNode {
       syncedAgain,
       writing,
       syncing: () => {
-        if (watched && this.#disk.syncs < INITIAL_SYNCS) this.checkPowerCutOnCopy(powerCuts);
+        if (watched && this.disk.syncs < INITIAL_SYNCS) this.checkPowerCutOnCopy(powerCuts);
       },
       removed: () => this.#onSegmentRemoved(),
     });
@@ -549,7 +435,7 @@ export class SimNode {
   #onSegmentRemoved(): void {
     const { failed, random } = this.#options;
     if (this.unreliable) return;
-    const missing = this.#durable.at(-1)!.missingIn(recoverAfterPowerCut(this.#disk, random.fork('audit')));
+    const missing = this.#durable.at(-1)!.missingIn(recoverAfterPowerCut(this.disk, random.fork('audit')));
     if (missing !== null) failed(`a power cut on ${this.id} would lose durable data: ${missing}`);
   }
 
@@ -563,7 +449,7 @@ export class SimNode {
       const transient = this.#fatalErrorPending || error instanceof LogFullError;
       if (!transient && this.#diskFault !== 'corrupt') throw error;
       this.#options.trace.add(this.id, `cannot open its log: ${(error as Error).message}`);
-      if (this.#fatalErrorPending) this.#disk.crash();
+      if (this.#fatalErrorPending) this.disk.crash();
       this.#fatalErrorPending = false;
       // A full disk or failed sync is transient, so have the node restarted.
       if (transient) this.#options.ended(this);
@@ -574,13 +460,12 @@ export class SimNode {
   }
 
   /** Tolerates a startup error caused by an injected disk fault, and rethrows any other. */
-  #onStartError(error: Error): null {
+  #onStartError(error: Error): void {
     const transient = error.message.includes(NO_SPACE);
     if (!this.unreliable && !transient) throw error;
     this.#options.trace.add(this.id, `failed to start: ${error.message}`);
     this.crash('kill');
     if (transient) this.#options.ended(this);
-    return null;
   }
 
   #exitOnFatalError(error: Error): void {
@@ -625,15 +510,15 @@ export class SimNode {
   /** Kills an initial member and gives it a new address for its next start. */
   relocate(): void {
     const { initialMembers, trace } = this.#options;
-    const address = `${this.id}:${7102 + this.#addressChanges++}`;
-    initialMembers.set(this.id, address);
-    trace.add('nemesis', `${this.id} moves to ${address}`);
+    this.address = `${this.id}:${7102 + this.#addressChanges++}`;
+    initialMembers.set(this.id, this.address);
+    trace.add('nemesis', `${this.id} moves to ${this.address}`);
     this.crash('kill');
   }
 
   /** Restarts the node with different labels. */
   relabel(labels: SimNodeOptions['labels']): void {
-    this.#labels = labels;
+    this.labels = labels;
     this.crash('kill');
     this.start();
   }
@@ -643,53 +528,42 @@ export class SimNode {
    * right afterwards, which must lose nothing.
    */
   stop(ended: () => void): void {
-    const process = this.#process;
-    if (process === null || process.node === null || this.#stopping === process) return;
-    this.#stopping = process;
+    const { clock } = this;
+    if (clock === null || this.node === null || this.#stopping === clock) return;
+    this.#stopping = clock;
     const { failed, random, scheduler, trace } = this.#options;
     trace.add(this.id, 'stopping gracefully');
     this.onCrash(ended);
     const poll = (): void => {
-      if (this.#process !== process || this.#fatalErrorPending) return;
+      if (this.clock !== clock || this.#fatalErrorPending) return;
       // The time limit restarts when a paused process resumes.
-      const leftMs = process.clock.paused
-        ? STOP_LIMIT_MS
-        : process.clock.awakeSinceMs + STOP_LIMIT_MS - scheduler.nowMs;
+      const leftMs = clock.paused ? STOP_LIMIT_MS : clock.awakeSinceMs + STOP_LIMIT_MS - scheduler.nowMs;
       if (leftMs >= 1) limit = scheduler.after(leftMs, poll);
       else failed(`${this.id} did not stop within ${STOP_LIMIT_MS} ms`);
     };
     let limit = scheduler.after(STOP_LIMIT_MS, poll);
     const finish = (): void => {
       limit.cancel();
-      if (this.#process === process) this.crash(random.fork(`stop-${this.#starts}`).chance(0.5) ? 'kill' : 'power-cut');
+      if (this.clock === clock) this.crash(random.fork(`stop-${this.#starts}`).chance(0.5) ? 'kill' : 'power-cut');
     };
-    process.clock.run(() => {
-      closeAll(process).then(finish, (error: Error) => {
+    clock.run(() => {
+      closeAll(this).then(finish, (error: Error) => {
         limit.cancel();
-        if (this.#process === process && !(error instanceof ProcessGone)) this.#exitOnFatalError(error);
+        if (this.clock === clock && !(error instanceof ProcessGone)) this.#exitOnFatalError(error);
       });
     });
   }
 
   /** Kills the process. A power cut also loses some or all unsynced data. */
-  crash(kind: 'kill' | 'power-cut'): void {
-    const process = this.#process;
-    if (process === null && !this.#opening) return;
+  crash(kind: CrashKind): void {
+    if (!this.up && !this.#opening) return;
+    const { trace, changed, random } = this.#options;
     this.#fatalErrorPending = false;
     this.#crashPoint = null;
-    this.#options.trace.add(this.id, `crashes (${kind})`);
-    this.#process = null;
-    this.#sleptMs += process?.clock.sleptSoFarMs ?? 0;
-    this.#options.changed();
-    process?.clock.stop();
-    this.#options.network.crash(this.id, kind === 'kill' ? 'process' : 'host');
-    const crashRandom = this.#options.random.fork(`crash-${this.#starts}`);
-    if (kind === 'kill') this.#disk.kill();
-    else this.#disk.crash();
-    this.#engines.crash(crashRandom, kind);
-    const listeners = [...this.#crashListeners];
-    this.#crashListeners.clear();
-    for (const run of listeners) run();
+    this.#sleptMs = this.sleptMs;
+    trace.add(this.id, `crashes (${kind})`);
+    changed();
+    this.kill(kind, random.fork(`crash-${this.#starts}`), kind === 'kill' ? 'process' : 'host');
   }
 }
 

@@ -77,7 +77,8 @@ async function drainTwo(run: RunContext, { nodes, shards }: ShardMap): Promise<v
   const ids = nodes.map(({ id }) => id).sort((a, b) => load(a) - load(b));
   const leaving = [ids.at(-1)!, ids[0]!];
   if (!(await submitAdmin(run, (admin) => leaving.map((id) => admin.removeNode({ id }, TIMEOUT_MS))))) return;
-  const left = (id: string): boolean => cluster.removedNodes().includes(id) && cluster.node(id).engines.length === 0;
+  const left = (id: string): boolean =>
+    cluster.removedNodes().includes(id) && cluster.node(id).engines.names().length === 0;
   if (!(await until(() => leaving.every(left), RECOVERY_TIMEOUT_MS)))
     fail(`${leaving} were not both removed with empty disks: ${cluster.describe()}`);
 }

@@ -2,7 +2,8 @@
 
 import type { RaftSettings } from '../../../src/raft/index.js';
 import type { SimRandom } from '../../support/random.js';
-import { addressOf, type SimNodeOptions } from '../cluster/sim-node.js';
+import { addressOf } from '../../support/sim-machine.js';
+import type { SimNodeOptions } from '../cluster/sim-node.js';
 import { MAX_CLOCK_DRIFT } from '../common/constants.js';
 import type { Fault } from '../faults/catalog.js';
 

@@ -33,8 +33,8 @@ export async function drain(run: RunContext, id: NodeId, random: SimRandom, watc
   unsubscribe();
   network.clearRpcDelays();
   if (!hasLeft) return fail(`the drain of ${id} did not finish: ${cluster.describe()}`);
-  if (!(await until(() => cluster.node(id).engines.length === 0, RECOVERY_TIMEOUT_MS)))
-    fail(`${id} was removed with ${cluster.node(id).engines.join(', ')} still on its disk`);
+  if (!(await until(() => cluster.node(id).engines.names().length === 0, RECOVERY_TIMEOUT_MS)))
+    fail(`${id} was removed with ${cluster.node(id).engines.names().join(', ')} still on its disk`);
 }
 
 /** Delays controller requests as soon as any map shows the node without replicas. Returns a cancel function. */
