@@ -144,3 +144,9 @@ it('uses real time and randomness only in adapters', () => {
   );
   expect(offenders.map(({ file }) => file)).toEqual([]);
 });
+
+it('uses private methods, iterators and debug output of LevelDB only in level-binding.ts', () => {
+  const isPrivate = (call: string): boolean => /\._[a-z]\w*\(|\.iterator[(<]|'leveldb\.(?!num-files)/.test(call);
+  const users = sources.filter(({ calls }) => calls.some(isPrivate));
+  expect(users.map(({ file }) => file)).toEqual(['src/kv/storage/engine/level-binding.ts']);
+});

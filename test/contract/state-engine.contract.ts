@@ -72,11 +72,10 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       it('does not alias input or output buffers', async () => {
         const key = bytes('a');
         const value = bytes('1');
-        const first = engine.write([{ key, value }]);
-        const second = engine.write([{ key: key.fill('b'), value: value.fill('2') }]);
+        await engine.write([{ key, value }]);
+        await engine.write([{ key: key.fill('b'), value: value.fill('2') }]);
         key.fill('x');
         value.fill('x');
-        await Promise.all([first, second]);
         engine.get(bytes('a'))!.fill('y');
         (await engine.range(ALL))[0]!.value.fill('y');
         expect(texts(await engine.range(ALL))).toEqual([

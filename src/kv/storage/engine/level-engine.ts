@@ -21,11 +21,11 @@ import type {
 } from '../../../raft/index.js';
 import type { TableFile } from './compression-ratio.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
-import { type EncodedBatch, LevelBatches } from './level-batches.js';
+import { type Db, liveTables } from './level-binding.js';
 import { writeCheckpoint } from './level-checkpoint.js';
-import { type Db, LevelView, type NativeSnapshot, readRange, SENTINEL_KEY } from './level-range.js';
+import { LevelView, readRange, SENTINEL_KEY } from './level-range.js';
 import type { WriteBuffers } from './level-write-buffers.js';
-import { liveTables } from './reclaim/live-tables.js';
+import { ReadWriteLock } from './read-write-lock.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
@@ -61,9 +61,10 @@ interface SharedParts {
   readonly flushCalls: SerialQueue;
   readonly reclaims: SerialQueue;
   readonly writeBuffers: WriteBuffers;
-  /** See placeholder-db.ts. */
-  readonly latest: NativeSnapshot;
 }
+
+const toOperation = ({ key, value }: EngineOp) =>
+  value === null ? { type: 'del' as const, key } : { type: 'put' as const, key, value: value as Buffer };
 
 export class LevelEngine implements StateEngine {
   readonly #name: string;
@@ -72,7 +73,8 @@ export class LevelEngine implements StateEngine {
   readonly #shared: SharedParts;
   readonly #onClosed: () => void;
   readonly #reclaimer: Reclaimer;
-  readonly #batches: LevelBatches;
+  /** `getMany` holds a native snapshot while it runs, so it must not overlap a write. */
+  readonly #lock = new ReadWriteLock();
   /** The tail of the write queue. After a write fails, all later writes fail with the same error. */
   #lastWrite: Promise<void> = Promise.resolve();
   #hasSentinel = false;
@@ -91,7 +93,6 @@ export class LevelEngine implements StateEngine {
     this.#name = name;
     this.#directory = directory;
     this.#db = db;
-    this.#batches = new LevelBatches(db);
     this.#shared = shared;
     this.#onClosed = onClosed;
     this.#reclaimer = new Reclaimer({
@@ -137,16 +138,18 @@ export class LevelEngine implements StateEngine {
   }
 
   getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
-    const options = { keyEncoding: 'buffer', valueEncoding: 'buffer', snapshot: this.#shared.latest };
-    return this.#mapErrors(this.#db.getMany(keys as Uint8Array[], options));
+    return this.#mapErrors(this.#lock.read(() => this.#db.getMany(keys as Uint8Array[])));
   }
 
   write(ops: readonly EngineOp[]): Promise<void> {
     if (this.#closing !== null) return Promise.reject(this.#closedError());
-    for (const op of ops) this.#reclaimer.written(op);
-    const batch = this.#batches.encode(ops);
-    this.#shared.writeBuffers.grow(this, batch.bytes + ops.length * ROW_OVERHEAD_BYTES);
-    return this.#enqueue(() => this.#write(batch));
+    let bytes = 0;
+    for (const op of ops) {
+      this.#reclaimer.written(op);
+      bytes += op.key.length + (op.value?.length ?? 0) + ROW_OVERHEAD_BYTES;
+    }
+    this.#shared.writeBuffers.grow(this, bytes);
+    return this.#enqueue(() => this.#lock.write(() => this.#write(ops)));
   }
 
   #enqueue(work: () => Promise<void>): Promise<void> {
@@ -266,7 +269,7 @@ export class LevelEngine implements StateEngine {
   async #closeNow(): Promise<void> {
     this.#shared.writeBuffers.release(this);
     await this.#lastWrite.catch(() => undefined);
-    await this.#db.close();
+    await this.#lock.write(() => this.#db.close());
     this.#onClosed();
   }
 
@@ -280,13 +283,15 @@ export class LevelEngine implements StateEngine {
    * No native snapshot may be open during a write (see level-range.ts): compaction can start before the event loop sees
    * the write complete.
    */
-  async #write(batch: EncodedBatch): Promise<void> {
+  async #write(ops: readonly EngineOp[]): Promise<void> {
     for (const view of this.#views) view.releaseSnapshot();
     const before = new LevelView(this.#db);
     before.releaseSnapshot();
     this.#beforeWrite = before;
     try {
-      await this.#mapErrors(batch.write());
+      // The binding frees an array batch once it is written. It would free a chained batch only in a major garbage
+      // collection, which the batch's size does not trigger, so every byte written would stay in memory until then.
+      await this.#mapErrors(this.#db.batch(ops.map(toOperation)));
       this.#writesDone++;
     } finally {
       this.#beforeWrite = null;

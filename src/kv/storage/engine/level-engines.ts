@@ -5,16 +5,14 @@
  * A database is renamed before it is deleted, so a crash cannot leave a partial one. The trash directory is created in
  * advance, because a full disk may have no block for another directory entry.
  */
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join, sep } from 'node:path';
 import { freeBuffer, isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
 import { compressionRatio } from './compression-ratio.js';
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
+import { disableInfoLog } from './level-binding.js';
 import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
-import type { NativeSnapshot } from './level-range.js';
 import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
-import { openPlaceholder } from './placeholder-db.js';
 import { syncPath } from './recovery/file-sync.js';
 import { type LogRepair, repairLevelLogs } from './recovery/log-repair.js';
 import { readManifest } from './recovery/manifest.js';
@@ -51,16 +49,14 @@ class LevelEngines implements StateEngines {
   readonly #reclaims = new SerialQueue();
   readonly #flushCalls = Array.from({ length: FLUSH_THREADS }, () => new SerialQueue());
   readonly #sizes: LevelEngineOptions;
-  readonly #latest: NativeSnapshot;
   /** Null while an engine is opening. */
   readonly #open = new Map<string, LevelEngine | null>();
   #opened = 0;
   #trash = 0;
 
-  constructor(options: LevelEnginesOptions, latest: NativeSnapshot) {
+  constructor(options: LevelEnginesOptions) {
     const { cacheBytes = CACHE_BYTES, writeBufferBytes = SMALL_BUFFER_BYTES, memtableBytes } = options;
     this.#sizes = { cacheBytes, writeBufferBytes };
-    this.#latest = latest;
     this.#options = options;
     this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
   }
@@ -90,7 +86,6 @@ class LevelEngines implements StateEngines {
         flushCalls: this.#flushCalls[number % FLUSH_THREADS]!,
         reclaims: this.#reclaims,
         writeBuffers: this.#writeBuffers,
-        latest: this.#latest,
       };
       const engine = await LevelEngine.open(name, directory, this.#sizes, shared, () => this.#open.delete(name));
       this.#open.set(name, engine);
@@ -182,21 +177,6 @@ class LevelEngines implements StateEngines {
   }
 }
 
-/**
- * Disables LevelDB's LOG file, which grows by gigabytes a month under load. LevelDB runs without it if LOG is a
- * directory and cannot be renamed because LOG.old is a file. Synchronous for the reason in level-checkpoint.ts.
- */
-function disableInfoLog(directory: string): void {
-  const infoLog = join(directory, 'LOG');
-  try {
-    writeFileSync(`${infoLog}.old`, '');
-    rmSync(infoLog, { force: true });
-    mkdirSync(infoLog);
-  } catch {
-    // LOG is a directory already, or else LevelDB just writes it.
-  }
-}
-
 /** Unwraps LevelDB's error from the binding's generic "not open" error. */
 function asOpenError(name: string, error: unknown): unknown {
   if (error instanceof LevelFileError) return new EngineCorruptError(name, error.message, { cause: error });
@@ -213,8 +193,7 @@ export async function openLevelEngines(options: LevelEnginesOptions): Promise<Le
   // would otherwise happen under load, in the first checkpoint.
   freeBuffer(Buffer.alloc(1));
   await mkdir(options.directory, { recursive: true });
-  const { latest } = await openPlaceholder(join(options.directory, `${TRASH}-`));
-  const engines = new LevelEngines(options, latest);
+  const engines = new LevelEngines(options);
   await engines.emptyTrash();
   return engines;
 }

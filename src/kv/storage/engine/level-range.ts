@@ -11,14 +11,10 @@
  * version). `LevelView` therefore swaps its snapshot for an iterator before any write. An iterator pins the old tables
  * without affecting compaction.
  */
-import type { ClassicLevel } from 'classic-level';
-import type { EngineRange, EngineRow } from '../../../raft/index.js';
-import { SerialQueue } from './serial-queue.js';
 
-/** On Node, `Level` is `ClassicLevel`, but only the latter's type declares `compactRange` and `getProperty`. */
-export type Db = ClassicLevel<Uint8Array, Buffer>;
-export type NativeSnapshot = ReturnType<Db['snapshot']>;
-type RowIterator = ReturnType<typeof newIterator>;
+import type { EngineRange, EngineRow } from '../../../raft/index.js';
+import { type Db, type NativeSnapshot, openIterator, type RowIterator } from './level-binding.js';
+import { SerialQueue } from './serial-queue.js';
 
 const PAGE_ROWS = 1000;
 const PAGE_BYTES = 256 * 1024;
@@ -28,58 +24,21 @@ const FIRST_PAGE_ROWS = 8;
 export const SENTINEL_KEY = Buffer.alloc(17, 0xff);
 const BEFORE_SENTINEL = Buffer.concat([SENTINEL_KEY.subarray(1), Buffer.of(0)]);
 const ALL: EngineRange = { gte: Buffer.alloc(0), lt: SENTINEL_KEY };
-const NO_OP = { value: () => undefined };
 
-/**
- * The part of `AbortSignal` that the binding uses, at a third of the cost. `aborted` stays false; otherwise the binding
- * would reject without consulting the native iterator.
- */
-class LightAbortSignal {
-  readonly aborted = false;
-  #stop: (() => void) | null = null;
-
-  addEventListener(_type: 'abort', stop: () => void): void {
-    this.#stop = stop;
-  }
-
-  removeEventListener(): void {
-    this.#stop = null;
-  }
-
-  abort(): void {
-    this.#stop?.();
-  }
-}
-
-/**
- * LevelDB needs the snapshot only to create the iterator. Disabling the binding's reference counting lets the caller
- * close it immediately.
- */
-const newIterator = (
-  db: Db,
-  { gte, lt, maxBytes = PAGE_BYTES }: EngineRange,
-  snapshot: NativeSnapshot,
-  stop?: LightAbortSignal,
-) =>
-  db.iterator<Uint8Array, Buffer>({
-    gte,
-    lt,
-    // The binding stops after exceeding this value; we want to stop on reaching `maxBytes`.
-    highWaterMarkBytes: Math.max(0, Math.min(maxBytes, PAGE_BYTES) - 1),
-    ...(stop === undefined ? {} : { signal: stop as unknown as AbortSignal }),
-    snapshot: Object.create(snapshot, { ref: NO_OP, unref: NO_OP }) as NativeSnapshot,
-  });
+/** The iterator stays valid after `snapshot` is closed. */
+const iterate = (db: Db, { gte, lt, maxBytes = PAGE_BYTES }: EngineRange, snapshot: NativeSnapshot) =>
+  // The binding stops after exceeding the high-water mark; we want to stop on reaching `maxBytes`.
+  openIterator(db, snapshot, { gte, lt, highWaterMarkBytes: Math.max(0, Math.min(maxBytes, PAGE_BYTES) - 1) });
 
 /** Reads a range. Rejects with LEVEL_CORRUPTION if it encounters an undecodable block. */
 export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnapshot | null): Promise<EngineRow[]> {
   const rows: EngineRow[] = [];
   if ((range.limit ?? 1) <= 0) return rows;
-  const stop = new LightAbortSignal();
   const now = snapshot ?? db.snapshot();
-  const iterator = newIterator(db, range, now, stop);
+  const { iterator, abortAndCheck } = iterate(db, range, now);
   if (snapshot === null) void now.close();
   try {
-    if ((await readRows(iterator, range, rows)) !== null) await abortAndCheck(iterator, stop);
+    if ((await readRows(iterator, range, rows)) !== null) await abortAndCheck();
     return rows;
   } finally {
     await iterator.close();
@@ -111,16 +70,6 @@ async function readRows(
       if (bytes >= bytesMax || rows.length >= rowsMax) return key as Buffer;
     }
   }
-}
-
-async function abortAndCheck(iterator: RowIterator, stop: LightAbortSignal): Promise<void> {
-  stop.abort();
-  const more = await iterator.nextv(1).catch((error: Error & { readonly code?: unknown }) => {
-    if (error.code === 'LEVEL_ABORTED') return [];
-    throw error;
-  });
-  // An empty result means the previous page reached the end, which already checked for errors.
-  if (more.length > 0) throw new Error('LevelDB iterator returned rows after it was aborted');
 }
 
 /** A reference-counted, point-in-time view of a database. */
@@ -189,7 +138,7 @@ export class LevelView {
   /** Must be called before every write. */
   releaseSnapshot(): void {
     if (this.#snapshot === null) return;
-    this.#iterator = newIterator(this.#db, ALL, this.#snapshot);
+    this.#iterator = iterate(this.#db, ALL, this.#snapshot).iterator;
     void this.#snapshot.close();
     this.#snapshot = null;
   }

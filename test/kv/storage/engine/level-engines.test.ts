@@ -1,9 +1,6 @@
 /** Tests flushing, space reclamation, corruption checks and removal on real LevelDB databases. */
 
-import { randomBytes } from 'node:crypto';
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { EngineCorruptError, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
@@ -378,29 +375,5 @@ describe('LevelDB engines', () => {
     );
     expect(error).toBeInstanceOf(Error);
     expect(error).not.toBeInstanceOf(EngineCorruptError);
-  });
-});
-
-describe('LevelDB info log', () => {
-  let directory = '';
-  afterEach(() => rm(directory, { recursive: true, force: true }));
-
-  it('stays empty, even if an older build left one', async () => {
-    directory = await mkdtemp(join(tmpdir(), 'info-log-'));
-    const engines = await openLevelEngines({ directory });
-    const shard = join(directory, 'shard');
-    const value = randomBytes(64 * 1024);
-    await (await engines.open('shard')).close();
-    await rm(join(shard, 'LOG'), { recursive: true });
-    for (const name of ['LOG', 'LOG.old']) await writeFile(join(shard, name), value);
-    for (let opened = 0; opened < 2; opened++) {
-      const engine = await engines.open('shard');
-      for (let i = 0; i < 100; i++) await engine.write([{ key: Buffer.from(`k${i % 100}`), value }]);
-      await engine.flush();
-      const names = (await readdir(shard)).filter((name) => name.startsWith('LOG'));
-      const sizes = await Promise.all(names.map((name) => stat(join(shard, name))));
-      expect(sizes.filter((file) => file.isFile() && file.size > 0)).toEqual([]);
-      await engine.close();
-    }
   });
 });

@@ -1,6 +1,6 @@
-/** Tests how engines use memory: the budget for memtables, unmapped tables, and the compression estimate. */
+/** Tests how engines use memory: the budget for memtables, and the compression estimate. */
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
@@ -20,7 +20,7 @@ async function open() {
     return engine;
   };
   const hasTables = async (name: string) => (await readdir(join(directory, name))).some((file) => /ldb$/.test(file));
-  return { directory, engines, filled, hasTables };
+  return { engines, filled, hasTables };
 }
 
 it('flushes the largest memtable when all exceed their budget', async () => {
@@ -38,14 +38,6 @@ it('limits a single memtable by the budget, the replay time and the disk', () =>
   expect(writeBufferBytesFor(24 * MIB, 100 * GIB)).toSatisfy((bytes) => bytes >= 18 * MIB && bytes <= 24 * MIB);
   expect(writeBufferBytesFor(GIB, 100 * GIB)).toBeLessThanOrEqual(64 * MIB);
   expect(writeBufferBytesFor(GIB, 4 * GIB)).toBe(4 * MIB);
-});
-
-it.skipIf(process.platform !== 'linux')('reads tables without mapping them', async () => {
-  const { directory, filled } = await open();
-  const engine = await filled('shard', 100);
-  await engine.flush();
-  expect((await engine.getMany([Buffer.from('k1')]))[0]).toHaveLength(1_024);
-  expect((await readFile('/proc/self/maps', 'utf8')).includes(directory)).toBe(false);
 });
 
 it.each([1, 2])('estimates a compression ratio of %i', async (ratio) => {

@@ -3,7 +3,7 @@
  * prefers manual requests, so a series of them lets level 0 grow until writes stall at 12 tables.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Db } from '../level-range.js';
+import type { Db } from '../level-binding.js';
 
 /** LevelDB's compaction trigger for level 0. */
 const LEVEL0_TABLES = 4;

@@ -2,8 +2,9 @@
  * Estimates the garbage in each key range of a database. LevelDB bounds a compaction only by its upper-level input,
  * which for deletions is tiny, and frees old tables only at the end. Ranges are therefore a few tables long.
  */
+
+import type { LiveTable } from '../level-binding.js';
 import { SENTINEL_KEY } from '../level-range.js';
-import type { LiveTable } from './live-tables.js';
 
 const RANGE_BYTES = 16 * 1024 * 1024;
 /** Smaller ranges count as this large, so that a little garbage does not cause a compaction. */

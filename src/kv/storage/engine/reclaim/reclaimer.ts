@@ -8,10 +8,9 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { EngineOp, ReclaimOutcome, StateEngine, ThrottledJob } from '../../../../raft/index.js';
 import { EngineCorruptError } from '../errors.js';
-import type { Db } from '../level-range.js';
+import { type Db, type LiveTable, liveTables } from '../level-binding.js';
 import { compactAndYield } from './compaction-backlog.js';
 import { type GarbageSample, surveyRanges } from './garbage-survey.js';
-import { type LiveTable, liveTables } from './live-tables.js';
 import { sampleTable } from './table-sample.js';
 
 const MIB = 1024 * 1024;

@@ -13,7 +13,7 @@ import { encodeRecord } from './record-format.js';
 /** Enough for 200,000 live tables, or 400 GiB. */
 const REWRITE_BYTES = 16 * 1024 * 1024;
 
-export function varint(value: number): Buffer {
+function varint(value: number): Buffer {
   const bytes: number[] = [];
   let left = value;
   for (; left >= 128; left = Math.floor(left / 128)) bytes.push((left % 128) + 128);
@@ -27,13 +27,7 @@ const nextNumber = ({ nextFile }: LevelManifest): string => String(nextFile).pad
 export const nextManifestName = (manifest: LevelManifest): string => `MANIFEST-${nextNumber(manifest)}`;
 
 /** Encodes the state as a single edit, for the file `nextManifestName`. */
-export function encodeManifest({
-  logNumber,
-  prevLogNumber,
-  nextFile,
-  lastSequence,
-  tables,
-}: Omit<LevelManifest, 'file' | 'sizeBytes' | 'tornAt'>): Buffer {
+export function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tables }: LevelManifest): Buffer {
   const edit = [
     field(1, COMPARATOR.length),
     Buffer.from(COMPARATOR),

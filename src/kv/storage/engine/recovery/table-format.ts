@@ -81,16 +81,6 @@ export function entriesIn(block: Buffer, handle: Handle): BlockEntry[] {
   return entries;
 }
 
-/** Encodes a table without rows: one empty block, which serves as both indexes. */
-export function emptyTable(): Buffer {
-  const block = Buffer.of(0, 0, 0, 0, 1, 0, 0, 0, PLAIN);
-  const table = Buffer.concat([block], block.length - 1 + TRAILER_BYTES + FOOTER_BYTES);
-  table.writeUInt32LE(maskedCrc(block), block.length);
-  table.set([0, block.length - 1, 0, block.length - 1], table.length - FOOTER_BYTES);
-  table.writeBigUInt64LE(MAGIC, table.length - 8);
-  return table;
-}
-
 /** Returns the handles in an index or meta index block. */
 export const handlesIn = (block: Buffer, handle: Handle, tableBytes: number): Handle[] =>
   entriesIn(block, handle).map(({ value }) => readHandle(new ByteReader(value), tableBytes));

@@ -1,0 +1,105 @@
+/**
+ * Everything that relies on undocumented behaviour of the LevelDB binding (classic-level and abstract-level). Each
+ * function protects data or the disk in a way that the public interface cannot; nothing here exists for speed. The
+ * versions are pinned, and level-binding.test.ts fails if the behaviour changes.
+ */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { ClassicLevel, Iterator } from 'classic-level';
+import { tableNames } from './recovery/table-format.js';
+
+/** On Node, `Level` is `ClassicLevel`, but only the latter's type declares `compactRange` and `getProperty`. */
+export type Db = ClassicLevel<Uint8Array, Buffer>;
+export type NativeSnapshot = ReturnType<Db['snapshot']>;
+export type RowIterator = Iterator<Db, Uint8Array, Buffer>;
+
+interface IteratorOptions {
+  readonly gte: Uint8Array;
+  readonly lt: Uint8Array;
+  readonly highWaterMarkBytes: number;
+}
+
+interface OpenIterator {
+  readonly iterator: RowIterator;
+  /** Ends the iteration. Rejects with LEVEL_CORRUPTION if it has skipped an unreadable block. */
+  abortAndCheck(): Promise<void>;
+}
+
+const NO_OP = { value: () => undefined };
+
+/**
+ * Opens an iterator that keeps reading the rows of `snapshot` after the caller has closed it, which releases it
+ * synchronously. Through the public interface, every iterator needs an open snapshot until it is closed, and an open
+ * snapshot can resurrect old rows (level-range.ts).
+ */
+export function openIterator(db: Db, snapshot: NativeSnapshot, options: IteratorOptions): OpenIterator {
+  let abort = (): void => undefined;
+  // The binding reports a skipped block only when the native iterator ends, and aborting ends it. After a real signal
+  // has aborted, abstract-level would reject without calling the native iterator, so `aborted` stays false.
+  const signal = {
+    aborted: false,
+    addEventListener(_type: 'abort', listener: () => void): void {
+      abort = listener;
+    },
+    removeEventListener: NO_OP.value,
+  };
+  const iterator = db.iterator({
+    ...options,
+    signal: signal as unknown as AbortSignal,
+    // LevelDB needs the snapshot only to create the iterator, but abstract-level references it for every read.
+    snapshot: Object.create(snapshot, { ref: NO_OP, unref: NO_OP }) as NativeSnapshot,
+  });
+  const abortAndCheck = async (): Promise<void> => {
+    abort();
+    const more = await iterator.nextv(1).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'LEVEL_ABORTED') return [];
+      throw error;
+    });
+    // An empty result means the previous page reached the end, which already checked for errors.
+    if (more.length > 0) throw new Error('invariant: a LevelDB iterator returned rows after it was aborted');
+  };
+  return { iterator, abortAndCheck };
+}
+
+export interface LiveTable {
+  readonly name: string;
+  readonly sizeBytes: number;
+  /** LevelDB does not escape backslashes or quotes, so the keys can be inexact. They only delimit compactions. */
+  readonly firstKey: Buffer;
+  readonly lastKey: Buffer;
+}
+
+/** `number:size['first' @ sequence : type .. 'last' @ sequence : type]`, from `Version::DebugString`. */
+const TABLE_LINE = /^ (\d+):(\d+)\['(.*)' @ \d+ : \d \.\. '(.*)' @ \d+ : \d\]$/gm;
+
+function parseKey(text: string): Buffer {
+  const unescaped = text.replaceAll(/\\x([0-9a-f]{2})/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
+  return Buffer.from(unescaped, 'latin1');
+}
+
+/**
+ * Lists the tables that an iterator opened now would pin, by parsing a debug string. A checkpoint needs exactly those.
+ * The MANIFEST can be one compaction ahead of them, and the directory also has obsolete and unfinished tables.
+ */
+export const liveTables = (db: Db): LiveTable[] =>
+  Array.from(db.getProperty('leveldb.sstables').matchAll(TABLE_LINE), ([, number, size, first, last]) => ({
+    name: tableNames(Number(number))[0],
+    sizeBytes: Number(size),
+    firstKey: parseKey(first!),
+    lastKey: parseKey(last!),
+  }));
+
+/**
+ * Disables LevelDB's LOG file, which grows by gigabytes a month under load. LevelDB runs without it if LOG is a
+ * directory and cannot be renamed because LOG.old is a file. Synchronous for the reason in level-checkpoint.ts.
+ */
+export function disableInfoLog(directory: string): void {
+  const infoLog = join(directory, 'LOG');
+  try {
+    writeFileSync(`${infoLog}.old`, '');
+    rmSync(infoLog, { force: true });
+    mkdirSync(infoLog);
+  } catch {
+    // LOG is a directory already, or else LevelDB just writes it.
+  }
+}
