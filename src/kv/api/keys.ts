@@ -109,6 +109,8 @@ export interface RequestContext {
   readonly session?: Session;
   /** Set if the request is traced. */
   span?: Span | undefined;
+  /** The client's socket. Lists and watches stop retrying once it is destroyed. */
+  connection?: { readonly destroyed: boolean } | undefined;
 }
 
 export type KvWrite = WriteCommand & { readonly key: Buffer };

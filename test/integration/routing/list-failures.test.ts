@@ -2,9 +2,9 @@
 import { expect, it, vi } from 'vitest';
 import { SimCluster } from '../scenarios/helpers.js';
 
-function listAll(cluster: SimCluster, id: string) {
+function listAll(cluster: SimCluster, id: string, connection = { destroyed: false }) {
   const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true } as const;
-  const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
+  const context = { timeoutMs: 8_000, noForward: false, requestId: 'test', connection };
   return cluster.settle(
     cluster.node(id).kv.list({ ...range, consistency: 'linearizable', maxStalenessMs: null }, context),
   );
@@ -32,4 +32,18 @@ it('does not steer the throttle by a list that waited for an unavailable shard',
   cluster.isolate('n1');
   expect(await listAll(cluster, 'n1')).toMatchObject({ kind: 'failed' });
   expect(record).toHaveBeenCalledOnce();
+});
+
+it('stops retrying a list or the start of a watch once the client has gone', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  cluster.isolate('n1');
+  await cluster.scheduler.runFor(10_000);
+  const connection = { destroyed: true };
+  const startMs = cluster.scheduler.nowMs;
+  expect(await listAll(cluster, 'n1', connection)).toMatchObject({ kind: 'failed' });
+  const filter = { kind: 'prefix', bytes: Buffer.alloc(0) } as const;
+  const context = { timeoutMs: 60_000, noForward: false, requestId: 'test', connection };
+  const watch = cluster.node('n1').kv.watch({ filter, initial: false, cursor: null, encode: () => '' }, context);
+  expect(await cluster.settle(watch)).toMatchObject({ ok: false });
+  expect(cluster.scheduler.nowMs - startMs).toBeLessThan(5_000);
 });

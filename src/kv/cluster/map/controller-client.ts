@@ -8,6 +8,8 @@ import {
   type PlanThroughput,
   withSettingsDefaults,
 } from '../../../shardctrl/index.js';
+import { Deadline } from '../rpc/deadline.js';
+import type { RetryPolicy } from '../rpc/retry.js';
 import {
   controllerMethods,
   type MapResponse,
@@ -20,8 +22,9 @@ import {
 } from './controller-methods.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from './leader-call.js';
 
-const RETRY_DELAY_MS = 50;
-const QUERY_ATTEMPT_MS = 2_000;
+const QUERY: RetryPolicy = { delayMs: 50, attemptMs: () => 2_000 };
+/** A proposal that times out cannot be retried, so its attempt gets all the time. */
+const PROPOSAL: RetryPolicy = { ...QUERY, attemptMs: () => Number.POSITIVE_INFINITY };
 
 export type ControllerOutcome =
   | ({ readonly kind: 'result' } & ProposeResponse)
@@ -124,11 +127,8 @@ export class ControllerClient {
       method,
       request: () => request,
       idempotent,
-      timeoutMs,
-      // A proposal that times out cannot be retried, so its attempt gets all the time.
-      attemptMs: idempotent ? QUERY_ATTEMPT_MS : timeoutMs,
-      attemptGrowth: 1,
-      retryDelayMs: RETRY_DELAY_MS,
+      deadline: new Deadline(this.#options.clock, timeoutMs),
+      policy: idempotent ? QUERY : PROPOSAL,
     });
   }
 }

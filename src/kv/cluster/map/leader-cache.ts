@@ -83,12 +83,10 @@ export class LeaderCache {
     return reachable.length === 0 ? nodes : reachable;
   }
 
-  /** Returns the node to call: the leader if known, otherwise the other members in turn. */
-  candidate(group: GroupId, members: readonly NodeId[], attempt: number): NodeId | null {
+  /** Returns the leader to call. Null if it is unknown, or if a hint names this node although it does not lead. */
+  candidate(group: GroupId): NodeId | null {
     const { self, host } = this.#options;
     const leader = this.leaderOf(group);
-    if (leader !== null && (leader !== self || host.get(group)?.isLeader === true)) return leader;
-    const others = members.filter((node) => node !== self);
-    return others.length === 0 ? null : others[attempt % others.length]!;
+    return leader !== self || host.get(group)?.isLeader === true ? leader : null;
   }
 }

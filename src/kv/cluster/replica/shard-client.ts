@@ -4,6 +4,7 @@ import { isFormed, ShardUnavailable, type SlotResponse } from '../../../shardctr
 import type { Span } from '../../api/tracing.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../map/leader-call.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
+import { Deadline } from '../rpc/deadline.js';
 import { shardMethods } from './shard-methods.js';
 
 const RETRY_DELAY_MS = 25;
@@ -32,7 +33,7 @@ export class ShardClient {
    * Calls the shard's leader, retrying for up to `timeoutMs`.
    * @param request the request, or a function that builds it from the timeout of each attempt
    * @param attemptMs timeout of the first attempt; doubles after each timeout, so that slow commits can complete
-   * @throws ShardUnavailable if no leader responds in time
+   * @throws ShardUnavailable if no leader responds in time, or before `isCancelled` returns true
    */
   async call<Request extends object, T>(
     shard: GroupId,
@@ -40,7 +41,7 @@ export class ShardClient {
     request: NoInfer<Request> | ((attemptMs: number) => NoInfer<Request>),
     timeoutMs: number,
     attemptMs = timeoutMs,
-    span?: Span,
+    { span, isCancelled }: { span?: Span | undefined; isCancelled?: (() => boolean) | undefined } = {},
   ): Promise<T> {
     const result = await callLeader(this.#options, {
       group: shard,
@@ -48,10 +49,8 @@ export class ShardClient {
       method,
       request: typeof request === 'function' ? request : () => request,
       idempotent: true,
-      timeoutMs,
-      attemptMs,
-      attemptGrowth: 2,
-      retryDelayMs: RETRY_DELAY_MS,
+      deadline: new Deadline(this.#options.clock, timeoutMs, isCancelled),
+      policy: { delayMs: RETRY_DELAY_MS, attemptMs: (timeouts) => attemptMs * 2 ** timeouts },
       span,
     });
     if (result.kind === 'ok') return result.value;
@@ -60,8 +59,13 @@ export class ShardClient {
   }
 
   /** Appends encoded migration commands to the shard's log, in order: a page, an install, or both. */
-  page(shard: GroupId, commands: readonly Buffer[], timeoutMs: number): Promise<SlotResponse> {
+  page(
+    shard: GroupId,
+    commands: readonly Buffer[],
+    timeoutMs: number,
+    isCancelled?: () => boolean,
+  ): Promise<SlotResponse> {
     const request = { shard, commands: commands.map((command) => new Uint8Array(command)) };
-    return this.call(shard, shardMethods.page, request, timeoutMs, PAGE_ATTEMPT_MS);
+    return this.call(shard, shardMethods.page, request, timeoutMs, PAGE_ATTEMPT_MS, { isCancelled });
   }
 }

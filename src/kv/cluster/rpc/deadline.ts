@@ -1,5 +1,6 @@
 /** Time limits of requests. All steps of a request share one `Deadline`, so together they stay within its timeout. */
 import type { Clock } from '../../../raft/index.js';
+import { delay } from './waiting.js';
 
 /**
  * Writes that may be older than this are dropped. After a host suspend or process pause, the client may have retried
@@ -8,12 +9,15 @@ import type { Clock } from '../../../raft/index.js';
 export const MAX_REQUEST_AGE_MS = 60_000;
 
 export class Deadline {
-  readonly #clock: Pick<Clock, 'monotonicMs'>;
+  readonly #clock: Clock;
   readonly #atMs: number;
+  readonly #isCancelled: (() => boolean) | undefined;
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>, timeoutMs: number) {
+  /** @param isCancelled true once nobody needs the result, which expires the deadline early */
+  constructor(clock: Clock, timeoutMs: number, isCancelled?: () => boolean) {
     this.#clock = clock;
     this.#atMs = clock.monotonicMs() + timeoutMs;
+    this.#isCancelled = isCancelled;
   }
 
   /** Never negative. */
@@ -21,8 +25,23 @@ export class Deadline {
     return Math.max(0, this.#atMs - this.#clock.monotonicMs());
   }
 
-  /** True if at most `neededMs` remain. */
+  /** Shortens the timeout of a step to the time that remains, but not below 1 ms. */
+  limit(timeoutMs: number): number {
+    return Math.max(1, Math.min(timeoutMs, Math.ceil(this.remainingMs)));
+  }
+
+  /** True if at most `neededMs` remain, or after cancellation. */
   isExpired(neededMs = 0): boolean {
-    return this.remainingMs <= neededMs;
+    return this.remainingMs <= neededMs || this.#isCancelled?.() === true;
+  }
+
+  /**
+   * Waits before a retry or the next poll, and resolves to false if the deadline has expired by then. It does not wait
+   * if that would leave no more than `neededMs`.
+   */
+  async wait(delayMs: number, neededMs = 0): Promise<boolean> {
+    if (this.isExpired(delayMs + neededMs)) return false;
+    await delay(this.#clock, delayMs);
+    return !this.isExpired();
   }
 }

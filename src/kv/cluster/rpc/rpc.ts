@@ -39,7 +39,7 @@ type CallFailure =
 
 export type CallResult = { readonly kind: 'reply'; readonly body: Buffer } | CallFailure;
 type Done = (result: CallResult) => void;
-type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallFailure;
+export type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallFailure;
 
 /** Sends a call through a third node. Returns null if the direct link should be used. */
 type Relay = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) => Promise<CallResult> | null;
@@ -82,6 +82,7 @@ export class Rpc {
   /** Each direction has its own connection, so a request can arrive while the return connection is down. */
   readonly #queuedReplies = new Map<NodeId, { readonly frames: Buffer[]; bytes: number }>();
   readonly #connected = new Set<NodeId>();
+  readonly #suspects = new Set<NodeId>();
   /** Requests that arrived before their handler was registered: peers connect while a node still reads its disk. */
   #early: EarlyRequest[] = [];
   #earlyBytes = 0;
@@ -146,9 +147,16 @@ export class Rpc {
     const result = await new Promise<CallResult>((done) =>
       this.call(to, method.id, pack(request), timeoutMs, done, span),
     );
+    // A node with a stalled disk or a saturated link still responds to heartbeats, so they must not clear it.
+    if (method.id !== Method.Hello) this.#suspects[result.kind === 'reply' ? 'delete' : 'add'](to);
     if (result.kind !== 'reply') return result;
     const parsed = method.response.safeParse(unpack(result.body));
     return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
+  }
+
+  /** Moves the suspects, the peers whose latest typed request got no reply, to the end. */
+  suspectsLast(nodes: readonly NodeId[]): NodeId[] {
+    return nodes.toSorted((a, b) => Number(this.#suspects.has(a)) - Number(this.#suspects.has(b)));
   }
 
   /** Registers a raw handler. `body` shares memory with other frames: copy it to keep it. */

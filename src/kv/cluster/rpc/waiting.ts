@@ -28,12 +28,6 @@ export function readBarrier(replica: Replica, clock: Clock, timeoutMs: number): 
   });
 }
 
-/**
- * True if a failed attempt used up its timeout. Allows 10% slack: timers count from the start of the current event loop
- * iteration and can fire early.
- */
-export const timedOut = (elapsedMs: number, timeoutMs: number): boolean => elapsedMs >= 0.9 * timeoutMs;
-
 /** Settles like `promise`, or resolves to `fallback` after `timeoutMs`. */
 export function withTimeout<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: number, fallback: L): Promise<T | L> {
   return new Promise((resolve, reject) => {

@@ -12,7 +12,7 @@ const PROBE_INTERVAL_MS = 15;
  * After a node denies being the leader or is unreachable, redirects to it are verified with a single probe for this
  * long. Followers keep naming a former leader until their election timeout.
  */
-const SUSPECT_MS = 100;
+const VERIFY_REDIRECTS_MS = 100;
 /** If the local replica has no leader, every nth attempt probes anyway, in case the replica is partitioned. */
 const PROBE_EVERY = 5;
 
@@ -34,7 +34,7 @@ interface Search {
   redirect: NodeId | null;
   /** The last probe followed a redirect. The next one must wait, since two members may name each other. */
   followed: boolean;
-  readonly suspectSinceMs: Map<NodeId, number>;
+  readonly failedAtMs: Map<NodeId, number>;
 }
 
 export class LeaderSearch {
@@ -74,7 +74,7 @@ export class LeaderSearch {
   onRejection(shard: GroupId, node: NodeId, isLeader: boolean, redirect: NodeId | null): Redirect {
     if (!isLeader) {
       this.#options.leaders.invalidate(shard, node);
-      this.#markSuspect(shard, node);
+      this.#markFailed(shard, node);
     }
     if (redirect === null || redirect === node) return 'none';
     if (!this.#checkRedirect(shard, redirect)) return 'unverified';
@@ -86,7 +86,7 @@ export class LeaderSearch {
   onFailure(shard: GroupId, node: NodeId, unsent: boolean): void {
     this.#options.leaders.invalidate(shard, node);
     // Other members may still reach it and redirect to it. A mere timeout does not show that it lost leadership.
-    if (unsent) this.#markSuspect(shard, node);
+    if (unsent) this.#markFailed(shard, node);
   }
 
   #cacheLeader(shard: GroupId, node: NodeId): void {
@@ -111,15 +111,15 @@ export class LeaderSearch {
     return redirect ?? members[search.cursor++ % members.length]!;
   }
 
-  #markSuspect(shard: GroupId, node: NodeId): void {
-    this.#searchOf(shard).suspectSinceMs.set(node, this.#options.clock.monotonicMs());
+  #markFailed(shard: GroupId, node: NodeId): void {
+    this.#searchOf(shard).failedAtMs.set(node, this.#options.clock.monotonicMs());
   }
 
-  /** Returns false, and schedules a probe, if `node` was recently marked as suspect. */
+  /** Returns false, and schedules a probe, if `node` recently denied being the leader or was unreachable. */
   #checkRedirect(shard: GroupId, node: NodeId): boolean {
     const search = this.#searchOf(shard);
-    const suspectSinceMs = search.suspectSinceMs.get(node) ?? Number.NEGATIVE_INFINITY;
-    if (this.#options.clock.monotonicMs() - suspectSinceMs >= SUSPECT_MS) return true;
+    const failedAtMs = search.failedAtMs.get(node) ?? Number.NEGATIVE_INFINITY;
+    if (this.#options.clock.monotonicMs() - failedAtMs >= VERIFY_REDIRECTS_MS) return true;
     search.redirect = node;
     return false;
   }
@@ -132,7 +132,7 @@ export class LeaderSearch {
         cursor: 0,
         redirect: null,
         followed: false,
-        suspectSinceMs: new Map(),
+        failedAtMs: new Map(),
       };
       this.#searches.set(shard, search);
     }

@@ -13,17 +13,18 @@ import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import { hasReached, positionOf } from '../../cluster/replica/session-position.js';
 import { readState } from '../../cluster/replica/state-access.js';
-import { ERROR_BACKOFF_MS, type Rpc } from '../../cluster/rpc/rpc.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { delay, readBarrier, timedOut } from '../../cluster/rpc/waiting.js';
+import { readBarrier } from '../../cluster/rpc/waiting.js';
 import type { ListItem, ListPage, ListRequest } from '../../storage/store/index.js';
 import { ListCoverage } from './list-coverage.js';
 import { lockedError, sessionIndexOf, stalenessBound } from './operation.js';
 
 /** A page may end early at this size (docs/api.md). */
 const PAGE_BYTES = 4 * 1024 * 1024;
-const RETRY_MS = 25;
 /**
  * Each shard is read only for its share of a page: full pages from a thousand shards would block this node long enough
  * to trigger elections. The minimum keeps pages useful when a hash tag puts all keys in one shard.
@@ -31,8 +32,8 @@ const RETRY_MS = 25;
 const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
 /** All shards together are read for this multiple of the page. */
 const OVERFETCH = { items: 16, bytes: 2 } as const;
-/** Timeout of one attempt on one shard. It grows so that slow disks and links can still deliver a page. */
-const ATTEMPT_MS = { first: 2_000, max: 32_000 } as const;
+/** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
+const RETRY: RetryPolicy = { delayMs: 25, attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2) };
 /** Limit on concurrent lists, each of which holds several pages in memory. */
 const MAX_LISTS = 256;
 /** Limit on concurrent page reads on this node, including those for peers. */
@@ -105,15 +106,12 @@ const pageSchema: z.ZodType<PageResponse | null> = z
 
 const listMethod = defineMethod(Method.List, requestSchema, pageSchema);
 
-/** One attempt on every shard that owns missing slots. */
-interface Round {
+/** The state of one list across its rounds. A round makes one attempt on every shard that owns missing slots. */
+interface Listing {
   readonly context: RequestContext;
-  readonly attempt: number;
-  readonly attemptMs: number;
-  readonly deadlineMs: number;
-  /** Delay before the next round. Raised by an error reply. */
-  retryDelayMs: number;
-  /** The shard whose page made no progress, because a transaction holds the first key of the range. */
+  readonly deadline: Deadline;
+  readonly retry: Retry;
+  /** The first shard whose page made no progress, because a transaction holds the first key of the range. */
   lockedOn?: GroupId;
 }
 
@@ -145,19 +143,13 @@ export class ListService {
 
   async #list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
     const { clock, maps } = this.#options;
-    const deadlineMs = clock.monotonicMs() + context.timeoutMs;
+    const deadline = new Deadline(clock, context.timeoutMs, () => context.connection?.destroyed === true);
+    const listing: Listing = { context, deadline, retry: new Retry(this.#options, deadline, RETRY, context.span) };
     let coverage = new ListCoverage();
     let restore = maps.map?.restore;
-    let timeouts = 0;
-    let lockedOn: GroupId | undefined;
-    for (let attempt = 1; ; attempt++) {
-      const startMs = clock.monotonicMs();
-      // Double after every second timeout, by which time more than one replica has been tried.
-      const attemptMs = Math.min(ATTEMPT_MS.max, ATTEMPT_MS.first * 2 ** Math.floor(timeouts / 2));
-      const round: Round = { context, attempt, attemptMs, deadlineMs, retryDelayMs: RETRY_MS };
-      const failedShards = await this.#runRound(request, coverage, round);
-      if (timedOut(clock.monotonicMs() - startMs, attemptMs)) timeouts++;
-      lockedOn ??= round.lockedOn;
+    let failedShards: readonly GroupId[];
+    do {
+      failedShards = await this.#runRound(request, coverage, listing);
       // Pages from before and after a restore would together show only part of it.
       if (restore?.id !== maps.map?.restore?.id || restore?.phase !== maps.map?.restore?.phase) {
         coverage = new ListCoverage();
@@ -165,18 +157,16 @@ export class ListService {
       }
       if (coverage.complete) return this.#merge(coverage, request);
       if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
-      if (clock.monotonicMs() + round.retryDelayMs >= deadlineMs) {
-        if (lockedOn !== undefined) return { kind: 'failed', error: lockedError(lockedOn, context.timeoutMs) };
-        return { kind: 'failed', error: this.#timeoutError(coverage, failedShards, context) };
-      }
-      await delay(clock, round.retryDelayMs);
-    }
+    } while (await listing.retry.again());
+    if (listing.lockedOn !== undefined)
+      return { kind: 'failed', error: lockedError(listing.lockedOn, context.timeoutMs) };
+    return { kind: 'failed', error: this.#timeoutError(coverage, failedShards, context) };
   }
 
   /** Reads a page from every shard that owns missing slots. Returns the shards that returned none. */
-  async #runRound(request: ListRangeRequest, coverage: ListCoverage, round: Round): Promise<readonly GroupId[]> {
+  async #runRound(request: ListRangeRequest, coverage: ListCoverage, listing: Listing): Promise<readonly GroupId[]> {
     const { map } = this.#options.maps;
-    if (map === null || round.deadlineMs <= this.#options.clock.monotonicMs()) return [];
+    if (map === null || listing.deadline.remainingMs === 0) return [];
     const { start, end, limit, keysOnly } = request;
     const maxStalenessMs = stalenessBound(request);
     const share = (all: number, min: number): number => Math.max(min, Math.ceil(all / map.shards.length));
@@ -195,31 +185,28 @@ export class ListService {
     await Promise.all(
       owners.map(async ({ id }) => {
         const read = { shard: id, request: range, maxStalenessMs };
-        const page = await this.#fetchForSession(read, sessionIndexOf(request, round.context, id), round);
-        round.context.session?.observe(page?.position ?? '');
+        const page = await this.#fetchForSession(read, sessionIndexOf(request, listing.context, id), listing);
+        listing.context.session?.observe(page?.position ?? '');
         if (page === null) failedShards.push(id);
-        else if (page.next?.equals(start)) round.lockedOn = id;
+        else if (page.next?.equals(start)) listing.lockedOn ??= id;
         else coverage.add(page);
       }),
     );
     return failedShards;
   }
 
-  async #fetchForSession(read: PageRead, index: number | null, round: Round): Promise<PageResponse | null> {
-    if (index === null) return this.#fetchPage(read, round);
-    const page = await this.#fetchPage({ ...read, session_index: index }, round);
+  async #fetchForSession(read: PageRead, index: number | null, listing: Listing): Promise<PageResponse | null> {
+    if (index === null) return this.#fetchPage(read, listing);
+    const page = await this.#fetchPage({ ...read, session_index: index }, listing);
     // Overdue keys are left out of the list, but a lagging replica may only have missed their renewal.
     const hasOverdue = page?.items.some((item) => this.#options.clusterClock.isOverdue(item.expiresMs));
-    return hasOverdue ? this.#fetchPage(read, round) : page;
+    return hasOverdue ? this.#fetchPage(read, listing) : page;
   }
 
-  async #fetchPage(request: PageRead, round: Round): Promise<PageResponse | null> {
-    const { clock, host, rpc, maps, leaders, self } = this.#options;
-    const { context, attempt, attemptMs, deadlineMs } = round;
+  async #fetchPage(request: PageRead, { retry, deadline }: Listing): Promise<PageResponse | null> {
+    const { host, maps, leaders, self } = this.#options;
     const readFrom = async (node: NodeId): Promise<PageResponse | null> => {
-      const timeoutMs = Math.max(1, Math.min(attemptMs, deadlineMs - clock.monotonicMs()));
-      const result = await rpc.request(node, listMethod, { ...request, timeoutMs }, timeoutMs, context.span);
-      if (result.kind === 'error') round.retryDelayMs = ERROR_BACKOFF_MS;
+      const result = await retry.request(node, listMethod, (timeoutMs) => ({ ...request, timeoutMs }));
       return result.kind === 'reply' ? result.value : null;
     };
     const { shard } = request;
@@ -229,15 +216,15 @@ export class ListService {
       (request.maxStalenessMs !== null ||
         hasReached(replica, request.session_index ?? null) ||
         leaders.canConfirmRead(replica));
-    if (attempt % 2 === 1 && canReadLocally) {
+    if (retry.attempt % 2 === 1 && canReadLocally) {
       const page = await readFrom(self);
-      if (page !== null || clock.monotonicMs() >= deadlineMs) return page;
+      if (page !== null || deadline.isExpired()) return page;
     }
     const others = maps.replicasOf(shard).filter((node) => node !== self);
     const leader = leaders.leaderOf(shard);
     // Try the leader first, then each member: any of them can serve a list, and the leader may be unreachable.
-    const useLeader = leader !== null && leader !== self && attempt === 1;
-    const to = useLeader ? leader : others[attempt % Math.max(1, others.length)];
+    const useLeader = leader !== null && leader !== self && retry.attempt === 1;
+    const to = useLeader ? leader : retry.pick(others);
     return to === undefined ? null : readFrom(to);
   }
 

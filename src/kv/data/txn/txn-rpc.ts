@@ -38,7 +38,7 @@ const txnMethod = defineLeaderMethod(
 export class RemoteShards {
   readonly #client: ShardClient;
   /** Shards whose latest call timed out. */
-  readonly #suspects = new Set<GroupId>();
+  readonly #unreachable = new Set<GroupId>();
 
   constructor(client: ShardClient) {
     this.#client = client;
@@ -53,14 +53,17 @@ export class RemoteShards {
   ): Promise<KvResult> {
     const request = { shard, command: encodeCommand(command, 0), wait };
     const timeoutMs = CALL_MS + Math.floor(request.command.length / BYTES_PER_MS);
-    const reply = await this.#track(shard, this.#client.call(shard, txnMethod, request, timeoutMs, timeoutMs, span));
+    const reply = await this.#track(
+      shard,
+      this.#client.call(shard, txnMethod, request, timeoutMs, timeoutMs, { span }),
+    );
     const result = reply === null ? UNREACHABLE : decodeResult(reply);
     return result.kind === 'undecodable' ? UNREACHABLE : result;
   }
 
   /** Probes those of `shards` that failed recently, and returns one that still does. */
   async findUnreachable(shards: readonly GroupId[]): Promise<GroupId | null> {
-    for (const shard of shards.filter((id) => this.#suspects.has(id))) {
+    for (const shard of shards.filter((id) => this.#unreachable.has(id))) {
       const probe = this.#client.call(shard, shardMethods.ready, { kind: 'ready', shard }, CALL_MS);
       if ((await this.#track(shard, probe)) === null) return shard;
     }
@@ -70,11 +73,11 @@ export class RemoteShards {
   async #track<T>(shard: GroupId, call: Promise<T>): Promise<T | null> {
     try {
       const reply = await call;
-      this.#suspects.delete(shard);
+      this.#unreachable.delete(shard);
       return reply;
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
-      this.#suspects.add(shard);
+      this.#unreachable.add(shard);
       return null;
     }
   }

@@ -9,6 +9,7 @@ import type { Clock, GroupId } from '../../../raft/index.js';
 import type { WatchFilter } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { endOfEntry, type Position } from '../../api/watch-cursor.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import { decodeEvents, type HistoryEvent } from '../../storage/store/index.js';
 import { FilterIndex, matches } from './filter.js';
 import type { HistoryClient } from './history-client.js';
@@ -183,8 +184,8 @@ export class ShardFeed {
     // Local reads are synchronous. Yielding lets writes proceed, and lets the readers of the last page return.
     await new Promise<void>((resolve) => clock.soon(resolve));
     try {
-      const limit = { deadlineMs: clock.monotonicMs() + OUTAGE_MS, cancelled: () => this.isIdle };
-      const page = await client.read(this.#shard, { after, maxBytes, waitMs }, limit);
+      const deadline = new Deadline(clock, OUTAGE_MS, () => this.isIdle);
+      const page = await client.read(this.#shard, { after, maxBytes, waitMs }, deadline);
       if (!page.ok) return page;
       const { events, through, more } = page.value;
       return ok({ changes: withPositions(decodeEvents(events)), through, more, pageBytes: events.length });

@@ -1,17 +1,16 @@
 /** Finds the positions at which a watch begins: a consistent cut of the shards, or those of a cursor. */
 
-import type { Clock, GroupId } from '../../../raft/index.js';
+import type { GroupId } from '../../../raft/index.js';
 import { ALL_SLOTS, containsSlot, slotOfKey, subtractSlots } from '../../../shardctrl/index.js';
 import type { WatchFilter } from '../../api/index.js';
 import { rangeOf } from '../../api/key-range.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { type Cursor, endOfEntry } from '../../api/watch-cursor.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import { type HistoryClient, RETRY_MS, type RetryLimit, type ShardSample } from './history-client.js';
+import type { Deadline } from '../../cluster/rpc/deadline.js';
+import type { HistoryClient, ShardSample } from './history-client.js';
 
 export interface StartOptions {
-  readonly clock: Clock;
   readonly maps: ShardMapCache;
   readonly client: HistoryClient;
 }
@@ -44,28 +43,31 @@ export async function startAtCursor(
   { maps, client }: StartOptions,
   filter: WatchFilter,
   from: Cursor,
-  limit: RetryLimit,
+  deadline: Deadline,
 ): Promise<Result<StartPoint>> {
   const cursor = filter.kind === 'prefix' ? alignWithMap(from, maps) : from;
   const probes = await Promise.all(
-    cursor.positions.map(([shard, { index }]) => client.read(shard, { after: index, maxBytes: 0, waitMs: 0 }, limit)),
+    cursor.positions.map(([shard, { index }]) =>
+      client.read(shard, { after: index, maxBytes: 0, waitMs: 0 }, deadline),
+    ),
   );
   return probes.find((probe) => !probe.ok) ?? ok({ cursor, pinned: [] });
 }
 
 /** Samples the shards until the samples agree on who owns the watched slots. With `pin`, keeps their records. */
 export async function startNow(
-  { clock, maps, client }: StartOptions,
+  { maps, client }: StartOptions,
   filter: WatchFilter,
   pin: boolean,
-  limit: RetryLimit,
+  deadline: Deadline,
 ): Promise<Result<StartPoint>> {
   const slot = filter.kind === 'key' ? slotOfKey(filter.bytes) : null;
   const keys = { range: rangeOf(filter), pin };
-  for (let pass = 1; ; pass++) {
+  const retry = client.retryUntil(deadline);
+  for (;;) {
     const newestShard = newestShardOf(maps);
     const shards = slot === null ? maps.map!.shards.map(({ id }) => id) : [maps.ownerOf(slot)];
-    const results = await Promise.all(shards.map((shard) => client.sample(shard, keys, pass, limit)));
+    const results = await Promise.all(shards.map((shard) => client.sample(shard, keys, retry)));
     const samples = results.flatMap((result) => (result.ok ? [result.value] : []));
     const failure = results.find((result) => !result.ok);
     if (!failure && (slot === null ? isConsistentCut(samples, newestShard) : containsSlot(samples[0]!.served, slot))) {
@@ -75,10 +77,9 @@ export async function startNow(
     client.release(samples);
     if (maps.restoreError !== null) return { ok: false, error: maps.restoreError };
     if (!failure && slot !== null) maps.dropHint(slot, shards[0]!);
-    if (limit.cancelled() || clock.monotonicMs() + RETRY_MS >= limit.deadlineMs) {
+    if (!(await retry.again())) {
       return failure ?? fail('slot_moving', 'the watched slots were still migrating when the request timed out');
     }
-    await delay(clock, RETRY_MS);
   }
 }
 

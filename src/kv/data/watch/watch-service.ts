@@ -35,7 +35,7 @@ export class WatchService {
     return this.#watchers.size;
   }
 
-  async watch(request: WatchRequest, { timeoutMs }: RequestContext): Promise<Result<WatchStream>> {
+  async watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>> {
     const { maps, maxWatchers, maxStreams } = this.#options;
     const rejection = this.#closed ? SHUTTING_DOWN : maps.requireLevel(1, 'watch');
     if (rejection !== null) return { ok: false, error: rejection };
@@ -56,7 +56,7 @@ export class WatchService {
       this.eventCounts[event.kind]++;
       return request.encode(event);
     };
-    const watcher = new Watcher(this.#options, { ...request, encode }, codec, timeoutMs);
+    const watcher = new Watcher(this.#options, { ...request, encode }, codec, context);
     this.#watchers.add(watcher);
     const error = await watcher.start(cursor);
     if (error === null) return ok(watcher);

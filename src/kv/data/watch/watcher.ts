@@ -1,17 +1,19 @@
 /** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
-import type { Timer } from '../../../raft/index.js';
-import type { ApiError, ListItem, WatchRequest, WatchStream } from '../../api/index.js';
+import type { Clock, Timer } from '../../../raft/index.js';
+import type { ApiError, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
 import { rangeOf } from '../../api/key-range.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch-cursor.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { EventQueue } from './event-queue.js';
-import type { RetryLimit, ShardSample } from './history-client.js';
+import type { ShardSample } from './history-client.js';
 import type { ShardFeeds } from './shard-feed.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
 
 const PROGRESS_MS = 5_000;
 
 export interface WatcherOptions extends StartOptions {
+  readonly clock: Clock;
   readonly feeds: ShardFeeds;
   /** The cluster's Unix time. */
   readonly nowMs: () => number;
@@ -23,28 +25,31 @@ export class Watcher implements WatchStream {
   readonly #options: WatcherOptions;
   readonly #request: WatchRequest;
   readonly #codec: CursorCodec;
-  readonly #timeoutMs: number;
+  readonly #context: RequestContext;
   readonly #queue: EventQueue;
   /** Null until the initial state is complete. */
   #merger: ChangeMerger | null = null;
   #progressTimer: Timer | null = null;
 
-  /** @param timeoutMs limits each search for a start point */
-  constructor(options: WatcherOptions, request: WatchRequest, codec: CursorCodec, timeoutMs: number) {
+  /** @param context its timeout limits each search for a start point */
+  constructor(options: WatcherOptions, request: WatchRequest, codec: CursorCodec, context: RequestContext) {
     this.#options = options;
     this.#request = request;
     this.#codec = codec;
-    this.#timeoutMs = timeoutMs;
+    this.#context = context;
     this.#queue = new EventQueue(request.encode);
   }
 
   /** Resolves to null once the watch is established, or to the reason why it cannot be. */
   async start(cursor: Cursor | null): Promise<ApiError | null> {
     const { filter, initial } = this.#request;
+    const { timeoutMs, connection } = this.#context;
+    const isCancelled = (): boolean => this.#queue.isEnded || connection?.destroyed === true;
+    const deadline = new Deadline(this.#options.clock, timeoutMs, isCancelled);
     const start =
       cursor === null || cursor === UNSYNCED
-        ? await startNow(this.#options, filter, initial || cursor === UNSYNCED, this.#retryLimit())
-        : await startAtCursor(this.#options, filter, cursor, this.#retryLimit());
+        ? await startNow(this.#options, filter, initial || cursor === UNSYNCED, deadline)
+        : await startAtCursor(this.#options, filter, cursor, deadline);
     if (!start.ok) return start.error;
     if (cursor === UNSYNCED) this.#send('reset');
     if (this.#progressTimer === null && !this.#queue.isEnded) this.#scheduleProgress();
@@ -77,10 +82,6 @@ export class Watcher implements WatchStream {
     this.#options.failed(error);
     this.end({ code: 'internal', detail: 'the watch failed; see the log of this node' });
   };
-
-  #retryLimit(): RetryLimit {
-    return { deadlineMs: this.#options.clock.monotonicMs() + this.#timeoutMs, cancelled: () => this.#queue.isEnded };
-  }
 
   async #run({ cursor, pinned }: StartPoint): Promise<void> {
     const isComplete = await this.#sendInitialState(pinned);

@@ -21,7 +21,6 @@ import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { delay } from '../../cluster/rpc/waiting.js';
 import { assignParts, isSelfContained, type Part } from './assign-parts.js';
 import { backupMethods, type Sample } from './backup-methods.js';
 
@@ -42,8 +41,6 @@ interface CutCoordinatorOptions {
 /** Ends one attempt at a cut. */
 class CutFailed extends Error {}
 
-const stepMs = (deadline: Deadline): number => Math.min(STEP_MS, Math.ceil(deadline.remainingMs));
-
 export class CutCoordinator {
   readonly #options: CutCoordinatorOptions;
 
@@ -57,17 +54,18 @@ export class CutCoordinator {
     const deadline = new Deadline(clock, timeoutMs);
     // Writes run for at least as long as a failed attempt may have paused them.
     const backoffMs = Math.max(MIN_BACKOFF_MS, maxPauseMs);
-    for (;;) {
+    let cause: string;
+    do {
       const id = idGenerator(random)();
       try {
         return ok(await this.#attempt(id, maxPauseMs, deadline));
       } catch (error) {
         this.broadcast('release', id);
         if (!(error instanceof CutFailed || error instanceof ShardUnavailable)) throw error;
-        if (deadline.isExpired(2 * backoffMs)) return fail('unavailable', `cannot start the backup: ${error.message}`);
+        cause = error.message;
       }
-      await delay(clock, backoffMs);
-    }
+    } while (await deadline.wait(backoffMs, backoffMs));
+    return fail('unavailable', `cannot start the backup: ${cause}`);
   }
 
   async #attempt(id: string, maxPauseMs: number, deadline: Deadline): Promise<BackupCut> {
@@ -92,7 +90,7 @@ export class CutCoordinator {
    */
   async #probe(entry: ShardEntry, deadline: Deadline): Promise<GroupId[]> {
     const shard = entry.id;
-    const timeoutMs = isFormed(entry) ? stepMs(deadline) : UNFORMED_PROBE_MS;
+    const timeoutMs = isFormed(entry) ? deadline.limit(STEP_MS) : UNFORMED_PROBE_MS;
     try {
       await this.#options.shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard }, timeoutMs);
       return [shard];
@@ -105,7 +103,7 @@ export class CutCoordinator {
   #holdAll(id: string, shards: readonly GroupId[], maxPauseMs: number, deadline: Deadline): Promise<Sample[]> {
     const { shardClient } = this.#options;
     const hold = { kind: 'hold', id, maxPauseMs } as const;
-    const timeoutMs = Math.min(maxPauseMs + STEP_MS, Math.ceil(deadline.remainingMs));
+    const timeoutMs = deadline.limit(maxPauseMs + STEP_MS);
     return Promise.all(
       shards.map((shard) => shardClient.call(shard, backupMethods.hold, { ...hold, shard }, timeoutMs)),
     );
@@ -113,7 +111,7 @@ export class CutCoordinator {
 
   async #confirm(id: string, { shard, node, index }: Sample, deadline: Deadline): Promise<void> {
     const request = { kind: 'confirm', id, shard, index } as const;
-    const result = await this.#options.rpc.request(node, backupMethods.confirm, request, stepMs(deadline));
+    const result = await this.#options.rpc.request(node, backupMethods.confirm, request, deadline.limit(STEP_MS));
     if (result.kind === 'reply' && result.value) return;
     throw new CutFailed(`${shardName(shard)} lost its leader, or not all shards paused within the maximum pause`);
   }
@@ -121,7 +119,7 @@ export class CutCoordinator {
   /** The cached map may lack a shard that existed at the instant of the cut. */
   async #checkNoOtherShards(known: ReadonlySet<GroupId>, deadline: Deadline): Promise<void> {
     const { controller, maps } = this.#options;
-    const latest = await controller.map(null, stepMs(deadline));
+    const latest = await controller.map(null, deadline.limit(STEP_MS));
     if (latest === null || latest === 'missing') throw new CutFailed('the controller did not respond');
     maps.offer(latest.map, latest.retired, latest.histories);
     const added = [...latest.map.shards.map(({ id }) => id), ...latest.retired].find((shard) => !known.has(shard));

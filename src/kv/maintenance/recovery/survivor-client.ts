@@ -4,7 +4,6 @@ import { groupName } from '../../../shardctrl/index.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RpcMethod } from '../../cluster/rpc/typed-rpc.js';
-import { delay } from '../../cluster/rpc/waiting.js';
 import { Obstacle } from './obstacle.js';
 import type { Shard } from './ownership.js';
 import { recoveryMethods, type ShardContents } from './recovery-methods.js';
@@ -41,7 +40,7 @@ export class SurvivorClient {
   /** Runs `step` on a new survey until neither meets an obstacle. */
   withSurvey<T>(step: (survey: Survey) => Promise<T>): Promise<T> {
     const report = (node: NodeId) => this.#request(node, recoveryMethods.report, { op: 'report' });
-    const deadline = new Deadline(this.#clock, Math.min(SETTLE_MS, this.#deadline.remainingMs));
+    const deadline = new Deadline(this.#clock, this.#deadline.limit(SETTLE_MS));
     return this.#retry(async () => step(await takeSurvey(this.#rpc.self, this.#lost, report)), deadline);
   }
 
@@ -72,9 +71,8 @@ export class SurvivorClient {
       try {
         return await attempt();
       } catch (error) {
-        if (!(error instanceof Obstacle) || error.isFinal || deadline.isExpired(2 * RETRY_MS)) throw error;
+        if (!(error instanceof Obstacle) || error.isFinal || !(await deadline.wait(RETRY_MS, RETRY_MS))) throw error;
       }
-      await delay(this.#clock, RETRY_MS);
     }
   }
 
@@ -89,8 +87,7 @@ export class SurvivorClient {
   }
 
   async #request<Request, T>(node: NodeId, method: RpcMethod<Request, T | null>, request: NoInfer<Request>) {
-    const timeoutMs = Math.max(1, Math.min(CALL_TIMEOUT_MS, this.#deadline.remainingMs));
-    const result = await this.#rpc.request(node, method, request, timeoutMs);
+    const result = await this.#rpc.request(node, method, request, this.#deadline.limit(CALL_TIMEOUT_MS));
     return result.kind === 'reply' ? result.value : null;
   }
 }

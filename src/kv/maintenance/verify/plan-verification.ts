@@ -18,7 +18,7 @@ import {
 import type { VerifyDifference, VerifyPlanView } from '../../api/index.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
 import type { PlanAudit } from '../../cluster/map/controller-methods.js';
-import { delay } from '../../cluster/rpc/waiting.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { NodeReport } from './compare-replicas.js';
 import { difference, formatNodeList } from './difference.js';
 
@@ -95,8 +95,8 @@ export class PlanVerification {
 
   async #fetchPage(first: number) {
     const { clock, controller } = this.#options;
-    const startedMs = clock.monotonicMs();
-    for (;;) {
+    const deadline = new Deadline(clock, RETRY_BUDGET_MS, () => this.#cancelled);
+    do {
       const page = await controller.auditedReceipts(
         this.#initial.plan.id,
         first,
@@ -104,9 +104,7 @@ export class PlanVerification {
         REQUEST_TIMEOUT_MS,
       );
       if (page !== null) return page;
-      if (this.#cancelled || clock.monotonicMs() - startedMs >= RETRY_BUDGET_MS) break;
-      await delay(clock, RETRY_DELAY_MS);
-    }
+    } while (await deadline.wait(RETRY_DELAY_MS));
     this.#unchecked.push(
       `receipts from number ${first} on: the controller did not respond for ${RETRY_BUDGET_MS / 1_000} s`,
     );

@@ -7,8 +7,6 @@ import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 
-/** Doubles with each retry, to allow for slow disks and links. */
-const FIRST_ATTEMPT_MS = 2_000;
 const LEADERSHIP_POLL_MS = 500;
 
 interface PageSenderOptions {
@@ -28,16 +26,14 @@ export class PageSender {
   }
 
   async send(commands: readonly Buffer[]): Promise<SlotResponse> {
-    const { clock, shardClient, destination, deadlineMs } = this.#options;
-    for (let attemptMs = FIRST_ATTEMPT_MS; ; attemptMs *= 2) {
+    const { clock, shardClient, source, destination, deadlineMs } = this.#options;
+    this.#assertLeader();
+    const timeoutMs = Math.max(1, Math.ceil(deadlineMs - clock.monotonicMs()));
+    const sent = shardClient.page(destination, commands, timeoutMs, () => !source.isReadyLeader);
+    return this.#whileLeader(sent).catch((error: unknown) => {
       this.#assertLeader();
-      const remainingMs = Math.max(1, deadlineMs - clock.monotonicMs());
-      try {
-        return await this.#whileLeader(shardClient.page(destination, commands, Math.min(remainingMs, attemptMs)));
-      } catch (error) {
-        if (!(error instanceof ShardUnavailable) || remainingMs <= attemptMs) throw error;
-      }
-    }
+      throw error;
+    });
   }
 
   /** Waits for the job's turn, which can take minutes under a low rate limit. */

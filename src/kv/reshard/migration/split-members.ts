@@ -8,7 +8,7 @@ import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { delay, readBarrier } from '../../cluster/rpc/waiting.js';
+import { readBarrier } from '../../cluster/rpc/waiting.js';
 
 const STEP_MS = 3_000;
 const POLL_MS = 10;
@@ -66,9 +66,8 @@ export class SplitMembers {
   }
 
   async #until(condition: () => boolean): Promise<boolean> {
-    const { clock } = this.#options;
-    const deadline = new Deadline(clock, STEP_MS);
-    while (!condition() && !deadline.isExpired(POLL_MS)) await delay(clock, POLL_MS);
-    return condition();
+    const deadline = new Deadline(this.#options.clock, STEP_MS);
+    while (!condition()) if (!(await deadline.wait(POLL_MS))) return condition();
+    return true;
   }
 }

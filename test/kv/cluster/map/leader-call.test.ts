@@ -50,7 +50,7 @@ it('follows only the first redirect without a delay', async () => {
 it('backs off after error replies and reports the last one', async () => {
   const { calls, query } = setup(() => ERROR);
   expect(await query(1_000)).toContain('(n2: handler failed: boom)');
-  expect(calls).toEqual(['n2@0', 'n2@500', 'n2@1000']);
+  expect(calls).toEqual(['n2@0', 'n2@500', 'n2@975']);
 });
 
 it.each<[string, string, number, CallResult]>([

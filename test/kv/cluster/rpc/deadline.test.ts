@@ -11,3 +11,10 @@ it('a deadline expires when the needed time no longer fits', async () => {
   await scheduler.runFor(60);
   expect([deadline.remainingMs, deadline.isExpired()]).toEqual([0, true]);
 });
+
+it('waits only if the needed time would remain', async () => {
+  const scheduler = new SimScheduler();
+  const deadline = new Deadline(new SimClock(scheduler), 100);
+  expect(await deadline.wait(50, 50)).toBe(false);
+  expect((await Promise.all([deadline.wait(50, 49), scheduler.runFor(50)]))[0]).toBe(true);
+});

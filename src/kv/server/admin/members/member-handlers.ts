@@ -129,8 +129,6 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
 
 const nodesOf = (members: ShardEntry['members']): NodeId[] => members.map((member) => member.node);
 
-const leaderTimeoutMs = (deadline: Deadline): number => Math.max(1, Math.min(LEADER_TIMEOUT_MS, deadline.remainingMs));
-
 const notVoter = (node: NodeId, shard: string): Failure =>
   fail('invalid_argument', `to: ${node} is not a voting member of ${shard}`);
 
@@ -145,17 +143,16 @@ async function waitForJoin(
   peer: string,
   deadline: Deadline,
 ): Promise<Result<NodeView>> {
-  const { clock, maps, addressBook, registrar } = context;
+  const { maps, addressBook, registrar } = context;
   for (;;) {
     const view = findNode(context, maps.map, node);
     if (view !== null) return ok(view);
     const rejection = registrar.rejectionOf(node);
-    if (rejection !== null || deadline.isExpired(POLL_MS)) {
+    if (rejection !== null || !(await deadline.wait(POLL_MS))) {
       addressBook.uninvite(node);
       if (rejection !== null) return fail('conflict', rejection);
       return fail('outcome_unknown', `${node} at ${peer} did not join in time; it may still join`);
     }
-    await delay(clock, POLL_MS);
   }
 }
 
@@ -232,7 +229,12 @@ async function transferUntilLeader(
     if (target.id === leader) return ok({ id, leader: to, term });
     if (deadline.isExpired(POLL_MS)) return fail('unavailable', detail);
     try {
-      const step = await shards.memberStep(shard.id, confIndex, { kind: 'transfer', to }, leaderTimeoutMs(deadline));
+      const step = await shards.memberStep(
+        shard.id,
+        confIndex,
+        { kind: 'transfer', to },
+        deadline.limit(LEADER_TIMEOUT_MS),
+      );
       if (step.kind === 'rejected') detail = step.detail;
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
@@ -248,7 +250,7 @@ async function fetchMembership(
   deadline: Deadline,
 ): Promise<Result<Membership>> {
   try {
-    return ok(await shards.membership(shard.id, leaderTimeoutMs(deadline)));
+    return ok(await shards.membership(shard.id, deadline.limit(LEADER_TIMEOUT_MS)));
   } catch (error) {
     if (!(error instanceof ShardUnavailable)) throw error;
     const reason = liveness.describeUnhealthy(nodesOf(shard.members)) || 'an election may be in progress';

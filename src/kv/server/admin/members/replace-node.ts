@@ -53,8 +53,7 @@ async function checkPreconditions(
     if (id === self || liveness.lastHeartbeat(id) !== heartbeat) {
       return fail('conflict', `${id} is running with its data: stop it before replacing it`);
     }
-    if (deadline.isExpired(POLL_MS)) return fail('unavailable', `${id} may still be running: nothing changed`);
-    await delay(clock, POLL_MS);
+    if (!(await deadline.wait(POLL_MS))) return fail('unavailable', `${id} may still be running: nothing changed`);
   }
   const reason = await checkReplaceable({ map, shards, healthy }, id);
   if (reason !== null) return fail('plan_impossible', `cannot replace ${id}: ${reason}`);

@@ -72,6 +72,7 @@ export function accept(
     requestId: requestIdOf(headers),
     session: session.value,
     span: undefined,
+    connection: undefined,
   };
   const head = { target, query: query.value, headers, context, valueBytes };
   if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };

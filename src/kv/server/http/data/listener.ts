@@ -39,6 +39,7 @@ export class DataListener {
       return;
     }
     request.head.context.span = spanOf(req);
+    request.head.context.connection = req.socket;
     const call: Call = { req, res, operation: request.route.name, requestId: request.head.context.requestId, startMs };
     if (request.route.body === undefined) this.#run(call, request, EMPTY_BODY, null);
     else this.#readAndRun(call, request);

@@ -1,0 +1,85 @@
+/**
+ * Paces the attempts of one call to other nodes. The caller writes the loop, and chooses the nodes and the results that
+ * end it:
+ *
+ *   const retry = new Retry(options, deadline, policy);
+ *   do {
+ *     const result = await retry.request(node, method, () => request);
+ *     if (result.kind === 'reply') return result.value;
+ *   } while (await retry.again());
+ */
+import type { Clock, NodeId } from '../../../raft/index.js';
+import type { Span } from '../../api/tracing.js';
+import type { Deadline } from './deadline.js';
+import { ERROR_BACKOFF_MS, type Rpc, type RpcResult } from './rpc.js';
+import type { RpcMethod } from './typed-rpc.js';
+
+export interface RetryPolicy {
+  /** The delay between attempts. */
+  readonly delayMs: number;
+  /** The timeout of a request after this many attempts have timed out. It must grow if slow nodes are to succeed. */
+  readonly attemptMs: (timeouts: number) => number;
+}
+
+export interface RetryOptions {
+  readonly clock: Clock;
+  readonly rpc: Rpc;
+}
+
+export class Retry {
+  readonly #options: RetryOptions;
+  readonly #deadline: Deadline;
+  readonly #policy: RetryPolicy;
+  readonly #span: Span | undefined;
+  #attempt = 1;
+  #timeouts = 0;
+  #hasTimedOut = false;
+  #hasErrorReply = false;
+
+  constructor(options: RetryOptions, deadline: Deadline, policy: RetryPolicy, span?: Span) {
+    this.#options = options;
+    this.#deadline = deadline;
+    this.#policy = policy;
+    this.#span = span;
+  }
+
+  /** The number of the current attempt, from 1. An attempt may consist of several requests. */
+  get attempt(): number {
+    return this.#attempt;
+  }
+
+  /** Returns the node whose turn it is. Suspects are skipped only at first, because they may have recovered. */
+  pick(nodes: readonly NodeId[]): NodeId | undefined {
+    const rotated = nodes.map((_, i) => nodes[(this.#attempt + i) % nodes.length]!);
+    return (this.#attempt <= nodes.length ? this.#options.rpc.suspectsLast(rotated) : rotated)[0];
+  }
+
+  /** Sends the request that `build` makes from its timeout. `waitMs` extends the timeout, for a long poll. */
+  async request<Request, T>(
+    to: NodeId,
+    method: RpcMethod<Request, T>,
+    build: (timeoutMs: number) => NoInfer<Request>,
+    waitMs = 0,
+  ): Promise<RpcResult<T>> {
+    const { clock, rpc } = this.#options;
+    const timeoutMs = waitMs + this.#deadline.limit(this.#policy.attemptMs(this.#timeouts));
+    const startMs = clock.monotonicMs();
+    const result = await rpc.request(to, method, build(timeoutMs), timeoutMs, this.#span);
+    // Timers count from the start of the current event loop iteration, and so can fire early.
+    this.#hasTimedOut ||= clock.monotonicMs() - startMs >= 0.9 * timeoutMs;
+    this.#hasErrorReply ||= result.kind === 'error';
+    return result;
+  }
+
+  /** Waits for the next attempt. Resolves to false if there is no time for one, or if the call was cancelled. */
+  async again(skipDelay = false): Promise<boolean> {
+    const { delayMs } = this.#policy;
+    if (this.#deadline.isExpired(delayMs)) return false;
+    const backoffMs = this.#hasErrorReply ? Math.min(ERROR_BACKOFF_MS, this.#deadline.remainingMs - delayMs) : delayMs;
+    this.#attempt++;
+    if (this.#hasTimedOut) this.#timeouts++;
+    this.#hasTimedOut = false;
+    this.#hasErrorReply = false;
+    return skipDelay || this.#deadline.wait(backoffMs);
+  }
+}
