@@ -3,7 +3,6 @@
  * has an idempotency key.
  */
 import { SlotState, shardName } from '../../../shardctrl/index.js';
-import type { ApiError } from '../../api/index.js';
 import { notANumber } from '../../api/result.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
@@ -67,7 +66,7 @@ export class AttemptHandler implements AttemptOwner {
     const { operation, shard } = attempt;
     if (operation.finished) return;
     const replica = this.#options.leaders.localReplica(shard);
-    if (replica === undefined) return this.onRejected(attempt, 'not_leader');
+    if (replica === undefined) return attempt.rejected('not_leader');
     if (operation.batch?.overflow) return this.#pending.finish(operation, operation.batch.overflow);
     operation.context.session?.observe(positionOf(replica, this.#options.maps));
     const result = this.#options.executor.lookup(replica, operation.slot, operation.request.key);
@@ -80,9 +79,9 @@ export class AttemptHandler implements AttemptOwner {
     if (result.kind !== 'reply') this.#search.onFailure(attempt.shard, attempt.to, result.kind === 'unsent');
     if (attempt.operation.finished) return;
     if (result.kind === 'reply') return this.#onReply(attempt, decodeForwardReply(result.body));
-    if (result.kind === 'unsent') this.onRejected(attempt, 'not_leader');
+    if (result.kind === 'unsent') attempt.rejected('not_leader');
     else if (result.kind === 'error') this.#onErrorReply(attempt, result.message);
-    else this.onUnknown(attempt);
+    else attempt.unknown();
   }
 
   /** The peer's handler may have failed after proposing, so the outcome of a write is unknown. */
@@ -94,21 +93,21 @@ export class AttemptHandler implements AttemptOwner {
 
   #onReply(attempt: Attempt, reply: ForwardReply): void {
     const { operation, shard, to } = attempt;
-    if (reply.kind === 'unknown') return this.onUnknown(attempt);
+    if (reply.kind === 'unknown') return attempt.unknown();
     if (reply.kind === 'result') operation.context.session?.observe(reply.position);
     if (reply.kind === 'rejected') {
       const redirect = this.#search.onRejection(shard, to, LEADER_REJECTIONS.includes(reply.reason), reply.leader);
       // Follow only the first redirects at once: two nodes may name each other.
       const mayFollow = operation.attempt < 3 || (redirect === 'unverified' && operation.isWrite);
-      this.onRejected(attempt, reply.reason, redirect !== 'none' && mayFollow);
+      attempt.rejected(reply.reason, redirect !== 'none' && mayFollow);
     } else if (operation.isWrite) {
       this.#search.onSuccess(shard, to);
       const result = decodeResult(reply.body);
-      if (result.kind === 'undecodable') this.onUnknown(attempt);
-      else this.onApplied(attempt, result);
+      if (result.kind === 'undecodable') attempt.unknown();
+      else attempt.applied(result);
     } else {
       const found = decodeLookup(reply.body);
-      if (found.kind === 'undecodable') this.onUnknown(attempt);
+      if (found.kind === 'undecodable') attempt.unknown();
       else this.#onLookup(attempt, found, reply.clockMs);
     }
   }
@@ -121,20 +120,19 @@ export class AttemptHandler implements AttemptOwner {
       operation.context.session?.observe(positionOf(replica, maps));
     }
     if (operation.finished) return;
-    if (result.kind === 'not_a_number') return this.#reject(operation, notANumber(shardName(attempt.shard)));
+    if (result.kind === 'not_a_number') return operation.reject(maps.epoch, notANumber(shardName(attempt.shard)));
     if (isWriteResult(result)) return this.#pending.finish(operation, writeOutcome(result, attempt.shard));
     switch (result.kind) {
       case 'committed':
         operation.context.session?.observe(encodePositions(result.positions, maps));
         return this.#pending.finish(operation, txnOutcome(result));
       case 'txn_invalid':
-        return this.#reject(operation, { code: result.code, detail: result.detail });
+        return operation.reject(maps.epoch, { code: result.code, detail: result.detail });
       case 'blocked':
         return this.#onBlocked(attempt, result);
       case 'conflict':
         return this.#fail(operation, 'conflict', IDEMPOTENCY_CONFLICT);
       case 'not_serving':
-        operation.maybeApplied--;
         if (attempt.current) this.#onNotServing(operation, result);
         return;
       case 'malformed':
@@ -145,8 +143,6 @@ export class AttemptHandler implements AttemptOwner {
   }
 
   #onBlocked(attempt: Attempt, { cause, shard = attempt.shard, slot = attempt.operation.slot }: Blocked): void {
-    const { operation } = attempt;
-    operation.maybeApplied--;
     const reason: WaitReason =
       cause === 'slot_moving' ? { kind: cause, shard, slot, phase: 'not_served', move: 0 } : { kind: cause, shard };
     // An attempt that is still waiting at the deadline would turn a definite failure into an unknown outcome.
@@ -197,11 +193,9 @@ export class AttemptHandler implements AttemptOwner {
     this.#pending.wait(operation, { kind: 'slot_moving', shard, phase, move: result.move });
   }
 
-  onRejected(attempt: Attempt, reason: Rejection, retryNow = false): void {
+  onRejected(attempt: Attempt, reason: Rejection, retryNow: boolean): void {
     const { operation, shard } = attempt;
-    if (operation.finished) return;
-    if (operation.isWrite) operation.maybeApplied--;
-    if (!attempt.current) return;
+    if (operation.finished || !attempt.current) return;
     const kind = WAIT_REASONS.find((known) => known === reason) ?? 'no_leader';
     if (retryNow && kind === 'no_leader') {
       operation.inFlight = false;
@@ -216,12 +210,6 @@ export class AttemptHandler implements AttemptOwner {
     if (operation.isIdempotent) return this.#pending.retryLater(attempt, { kind: 'no_leader', shard });
     const detail = `shard ${shardName(shard)} lost its leader or connection: the write may have been applied`;
     this.#fail(operation, 'outcome_unknown', detail);
-  }
-
-  /** Fails the operation after the shard has rejected an attempt. */
-  #reject(operation: Operation, error: ApiError): void {
-    operation.maybeApplied--;
-    operation.reject(this.#options.maps.epoch, error);
   }
 
   #fail(operation: Operation, code: 'conflict' | 'internal' | 'outcome_unknown', detail: string): void {

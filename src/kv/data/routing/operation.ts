@@ -70,6 +70,13 @@ export interface SharedBatch {
   overflow: KvOutcome | null;
 }
 
+/** One attempt of a write, linked to earlier ones. */
+export interface WriteAttempt {
+  /** False once the attempt's own result has shown that it had no effect and never will. */
+  readonly maybeApplied: boolean;
+  readonly previous: WriteAttempt | null;
+}
+
 export class Operation {
   readonly request: RoutedRequest;
   readonly context: RequestContext;
@@ -81,6 +88,7 @@ export class Operation {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   /** Offset between the wall and monotonic clocks when the request arrived. */
   readonly #clockOffsetMs: number;
+  #latestWrite: WriteAttempt | null = null;
   /** Number of the current attempt, from 1. */
   attempt = 0;
   /** The current attempt is awaiting its response. */
@@ -89,8 +97,6 @@ export class Operation {
   to: NodeId = '';
   /** Earliest monotonic time for the next attempt. */
   retryAtMs = 0;
-  /** Number of write attempts that were sent and not rejected. */
-  maybeApplied = 0;
   waitReason: WaitReason = { kind: 'no_map' };
   shard: GroupId = 0;
   /** The shard charged for admission, even if the slot migrates later. */
@@ -144,6 +150,24 @@ export class Operation {
 
   get #isReadOnlyTxn(): boolean {
     return this.request.kind === 'txn' && this.request.isReadOnly;
+  }
+
+  /** Records a new attempt of the write, and returns the one that it must link to. */
+  addWrite(attempt: WriteAttempt): WriteAttempt | null {
+    let previous = this.#latestWrite;
+    // During an outage a write is rejected hundreds of times. Those attempts need not stay in memory.
+    while (previous?.maybeApplied === false) previous = previous.previous;
+    this.#latestWrite = attempt;
+    return previous;
+  }
+
+  /** The number of attempts that may have been applied. Above 0, a failure must be reported as `outcome_unknown`. */
+  get maybeApplied(): number {
+    let count = 0;
+    for (let attempt = this.#latestWrite; attempt !== null; attempt = attempt.previous) {
+      if (attempt.maybeApplied) count++;
+    }
+    return count;
   }
 
   get #mayHaveWritten(): boolean {

@@ -197,7 +197,6 @@ export class Router {
       ? this.#options.attemptMs
       : this.#readTimeouts.timeoutMs(to, now, operation.deadlineMs);
     operation.retryAtMs = now + timeoutMs;
-    if (operation.isWrite) operation.maybeApplied++;
     return new Attempt(this.#handler, operation, to, now, replica);
   }
 

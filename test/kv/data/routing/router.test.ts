@@ -369,6 +369,34 @@ describe('the error at the deadline', () => {
     expect(errorOf(outcomes[0]!).code).toBe('outcome_unknown');
   });
 
+  it.each<KvResult>([FROZEN, { kind: 'blocked', cause: 'locked' }, { kind: 'not_a_number' }])(
+    'is outcome_unknown after the result $kind only if an earlier attempt may have applied',
+    async (result) => {
+      for (const first of ['unknown', 'rejected'] as const) {
+        const fixture = new Fixture();
+        fixture.replica.lead();
+        const outcomes = fixture.execute(idempotent, { timeoutMs: 200 });
+        fixture.replica.proposed[0]!.waiter[first]('superseded');
+        await fixture.run(50);
+        fixture.replica.proposed[1]!.waiter.applied(result, 1 as never);
+        fixture.replica.notServing = FROZEN;
+        await fixture.run(300);
+        expect(errorOf(outcomes[0]!).code === 'outcome_unknown').toBe(first === 'unknown');
+      }
+    },
+  );
+
+  it('stays outcome_unknown if an attempt with an unknown outcome is also reported as rejected', async () => {
+    const fixture = new Fixture();
+    fixture.replica.lead();
+    const outcomes = fixture.execute(idempotent, { timeoutMs: 10 });
+    const { waiter } = fixture.replica.proposed[0]!;
+    waiter.unknown();
+    expect(() => waiter.rejected('superseded')).toThrow('invariant');
+    await fixture.run(50);
+    expect(errorOf(outcomes[0]!).code).toBe('outcome_unknown');
+  });
+
   it('is unavailable for a read that was sent', async () => {
     const fixture = new Fixture();
     fixture.replica.lead();
@@ -500,8 +528,8 @@ describe('a forwarded write', () => {
   it('does not loop between two nodes that name each other', async () => {
     const { fixture } = forwarded();
     fixture.replica.follow(null);
-    for (let i = 0; i < 10; i++) {
-      const call = fixture.calls.at(-1)!;
+    for (let i = 0; i < Math.min(10, fixture.calls.length); i++) {
+      const call = fixture.calls[i]!;
       fixture.reject(call, 'not_leader', call.to === 'n2' ? 'n3' : 'n2');
     }
     expect(fixture.calls.length).toBeLessThanOrEqual(3);
@@ -929,9 +957,9 @@ describe('load statistics', () => {
     fixture.execute(plain);
     for (let i = 0; i < 10; i++) {
       fixture.replica.proposed.at(-1)!.waiter.rejected(reason);
-      await fixture.run(1_000);
+      await fixture.run(100);
     }
-    expect(fixture.replica.proposed.length).toBeGreaterThan(5);
+    expect(fixture.replica.proposed).toHaveLength(11);
     fixture.replica.proposed.at(-1)!.waiter.applied(STORED, 1 as never);
     expect(fixture.load.counted).toEqual([`wrote ${SLOT} k`]);
   });
