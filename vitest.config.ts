@@ -1,18 +1,34 @@
 import { defineConfig } from 'vitest/config';
 
-const SLOW = 'test/**/*.slow.test.ts';
+const SLOW_FILES = 'test/**/*.slow.test.ts';
 
-export default defineConfig({
+/** Tests that need the build, processes, sockets, a real disk or a whole simulated group. */
+const NOT_UNIT = [
+  'test/{contract,e2e,integration}/**',
+  'test/kv/{auth,cli/commands,cli/dev,config/tls,server/http,storage/engine}/**',
+  'test/kv/{cli/main,cli/program,cli/common/poll,client/axios-send,client/imports,tools/backup/s3-target}.test.ts',
+  'test/raft/{log,runtime,transport}/**',
+  'test/shardctrl/*/*-driver.test.ts',
+  'test/sim/runner/**',
+];
+
+/** Files that are not loaded, by `--mode`. The scripts in package.json add a filter on the tag `slow`. */
+const EXCLUDED: Record<string, string[]> = { fast: [SLOW_FILES], unit: [SLOW_FILES, ...NOT_UNIT] };
+
+export default defineConfig(({ mode }) => ({
   test: {
+    include: ['test/**/*.test.ts'],
+    exclude: EXCLUDED[mode] ?? [],
+    tags: [{ name: 'slow', description: 'Runs in `npm run test:full` instead of `npm test`.' }],
+    runner: './test/support/tier-runner.ts',
     testTimeout: 30_000,
     hookTimeout: 30_000,
     // Tests on real processes check failover times, which more workers would distort on a small machine.
     maxWorkers: 2,
     // Sharing loaded modules halves the cost of small files. Tests must restore any global state they change.
     isolate: false,
-    projects: [
-      { extends: true, test: { name: 'fast', include: ['test/**/*.test.ts'], exclude: [SLOW] } },
-      { extends: true, test: { name: 'slow', include: [SLOW] } },
-    ],
+    // Keeps transformed modules between runs, keyed by their content. `npx vitest --clearCache` deletes them.
+    experimental: { fsModuleCache: true },
+    coverage: { include: ['src/**/*.ts'], exclude: ['src/kv/console/**'], reporter: ['text-summary', 'html'] },
   },
-});
+}));

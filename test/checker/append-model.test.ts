@@ -63,7 +63,7 @@ describe('appendModel', () => {
     );
   });
 
-  it('checks 1,600 appends from 16 clients', () => {
+  it('checks 1,600 appends from 16 clients', { tags: 'slow' }, () => {
     const recorder = new HistoryRecorder();
     const elements: string[] = [];
     for (let round = 0; round < 100; round++) {

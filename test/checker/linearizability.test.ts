@@ -20,7 +20,7 @@ const large: Omit<GeneratorOptions, 'seed'> = {
 };
 
 describe('large histories', () => {
-  it.each([1, 2, 3])('checks 10,000 operations in under two steps each (seed %i)', (seed) => {
+  it.each([1, 2, 3])('checks 10,000 operations in under two steps each (seed %i)', { tags: 'slow' }, (seed) => {
     const result = checkLinearizable(registerModel, generateHistory({ ...large, seed }));
     expect(result).toMatchObject({ ok: true, keys: 50, operations: 10_000 });
     if (result.ok) expect(result.steps).toBeLessThan(20_000);
@@ -31,7 +31,7 @@ describe('large histories', () => {
     expect(result.ok && result.steps).toBeLessThan(30_000);
   });
 
-  it('stays near linear on one key with hundreds of lost responses', () => {
+  it('stays near linear on one key with hundreds of lost responses', { tags: 'slow' }, () => {
     const result = checkLinearizable(registerModel, generateHistory({ ...large, keys: 1, clients: 16, seed: 5 }));
     expect(result.ok && result.steps).toBeLessThan(150_000);
   });
@@ -106,7 +106,7 @@ it('treats open writes as interchangeable regardless of their error text', () =>
   expect(result).toMatchObject({ ok: false, kind: 'violation' });
 });
 
-describe('checkHistory', () => {
+describe('checkHistory', { tags: 'slow' }, () => {
   it('returns null for a valid history and both reports for an invalid one', () => {
     expect(checkHistory(generateHistory({ ...large, seed: 9 }))).toBeNull();
     const report = checkHistory(parseDiagram('a: [put k one → stored 5]  [put k two → stored 4]'));

@@ -215,7 +215,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(order).toEqual(Array.from({ length: 50 }, (_, i) => i + 1));
     });
 
-    it('stores entries of any size', async () => {
+    it('stores entries of any size', { tags: 'slow' }, async () => {
       await create(1);
       const sizes = [0, 1, 7, 8, 9, 4095, 70_000, 3_000_000, 9_000_000];
       const written = sizes.map((size, i) => entry(i + 1, 2, 'x'.repeat(size)));
@@ -249,7 +249,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(log.recovered().get(1)?.entries.length).toBe(1);
     });
 
-    it('keeps the vote and entries of an idle group across many segments', async () => {
+    it('keeps the vote and entries of an idle group across many segments', { tags: 'slow' }, async () => {
       await log.append({
         group: 9,
         hardState: hard(6, 3, 1),

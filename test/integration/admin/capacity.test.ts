@@ -47,7 +47,7 @@ it.each([
   expect(cluster.controller().map()).toEqual(before);
 });
 
-it('accepts the plan after a restart with the suggested limit', async () => {
+it('accepts the plan after a restart with the suggested limit', { tags: 'slow' }, async () => {
   const { cluster, admin, restart } = await start();
   await restart('n3', files(256));
   await cluster.untilHealthy();
@@ -59,7 +59,7 @@ it.each([{ shards: 2 }, { shards: 5, exclude_nodes: ['n3'] }])('accepts %j with 
   unwrap(await cluster.settle(admin.reshard({ ...request, dry_run: false }, 5_000)));
 });
 
-it('does not rebuild a replica on a full node, and reports why', async () => {
+it('does not rebuild a replica on a full node, and reports why', { tags: 'slow' }, async () => {
   const cluster = new SimCluster({ nodes: 4, shards: 4 });
   // n4 has three shard replicas and none of the controller.
   cluster.machine('n4').budget = FEW_FILES;
@@ -74,7 +74,9 @@ it('does not rebuild a replica on a full node, and reports why', async () => {
   expect(cluster.node('n4').host.size).toBe(3);
 });
 
-it('creates no more replicas than it can reopen, if its limit was lowered after the plan began', async () => {
+it('creates no more replicas than it can reopen, if its limit was lowered after the plan began', {
+  tags: 'slow',
+}, async () => {
   const { cluster, admin, restart, pass } = await start(files(1_024));
   cluster.isolate('n3');
   unwrap(await cluster.settle(admin.reshard({ shards: 12, dry_run: false }, 5_000)));

@@ -38,7 +38,7 @@ describe('shard membership', () => {
     expect(membersOf(cluster, 1)).toHaveLength(2);
   });
 
-  it('keeps the replica count when a removal directly follows an addition', async () => {
+  it('keeps the replica count when a removal directly follows an addition', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 5, shards: 1 });
     const { admin } = cluster.node('n1');
     const out = membersOf(cluster, 1)[0]!;
@@ -60,7 +60,7 @@ describe('shard membership', () => {
     expect(membersOf(cluster, 1)).toHaveLength(3);
   });
 
-  it('replaces all members at once', async () => {
+  it('replaces all members at once', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 1 });
     await fill(cluster, 'n1');
     const remove = membersOf(cluster, 1);
@@ -113,7 +113,7 @@ describe('shard membership', () => {
     });
   });
 
-  it('rolls back if the new node is down', async () => {
+  it('rolls back if the new node is down', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
@@ -130,7 +130,7 @@ describe('shard membership', () => {
     await expectSettled(cluster);
   });
 
-  it('rolls back if the learner is corrupt', async () => {
+  it('rolls back if the learner is corrupt', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     await fill(cluster, 'n1');
     const before = membersOf(cluster, 1);
@@ -149,7 +149,7 @@ describe('shard membership', () => {
     expect(membersOf(cluster, 1)).toEqual([...before, ...add].sort());
   });
 
-  it('rolls back if the leader cannot reach the learner', async () => {
+  it('rolls back if the leader cannot reach the learner', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await cluster.until(() => cluster.leaderOf(1) !== null && cluster.leaderOf(2) !== null, 'leaders');
     // The controller's leader can still reach the learner.
@@ -180,7 +180,7 @@ describe('shard membership', () => {
     expect(errorOf(rejected)).toMatchObject({ code: 'plan_impossible', detail: expect.stringContaining('n3 is down') });
   });
 
-  it('rolls back a removal if a remaining replica is corrupt', async () => {
+  it('rolls back a removal if a remaining replica is corrupt', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const leader = cluster.leaderOf(1)!;
     const before = membersOf(cluster, 1);

@@ -37,7 +37,7 @@ describe('starting a plan', () => {
     expect(done).toMatchObject({ id: started.id, state: 'done', history: [{ id: started.id, state: 'done' }] });
   });
 
-  it('accepts only one of several concurrent plans', async () => {
+  it('accepts only one of several concurrent plans', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const call = (id: string) => cluster.node(id).admin.reshard({ shards: 3, dry_run: false }, 5_000);
     const results = await cluster.settle(Promise.all([call('n1'), call('n2'), call('n3')]));
@@ -47,7 +47,7 @@ describe('starting a plan', () => {
   });
 });
 
-describe('a plan with two replicas per shard', () => {
+describe('a plan with two replicas per shard', { tags: 'slow' }, () => {
   it('warns in the dry run, the plan and the log', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const call = (shards: number, replicas: number | undefined, dry_run: boolean) => {
@@ -88,7 +88,7 @@ describe('a running plan', () => {
     return { cluster, id, steer: control };
   };
 
-  it('can be paused and resumed from any node', async () => {
+  it('can be paused and resumed from any node', { tags: 'slow' }, async () => {
     const { cluster, steer: control } = await running();
     expect(unwrap(await control('pause')).state).toBe('paused');
     await cluster.scheduler.runFor(5_000);
@@ -121,7 +121,7 @@ describe('a running plan', () => {
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
 
-  it('is not affected by requests for another id', async () => {
+  it('is not affected by requests for another id', { tags: 'slow' }, async () => {
     const { cluster } = await running();
     const { admin } = cluster.node('n3');
     expect(errorOf(await cluster.settle(admin.cancelPlan({ id: 'p9' }, 3_000)))).toEqual({
@@ -136,7 +136,7 @@ describe('a running plan', () => {
 });
 
 describe('without a controller quorum', () => {
-  it('completes every call by its deadline', async () => {
+  it('completes every call by its deadline', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     for (const id of ['n1', 'n2', 'n3']) if (id !== 'n1') cluster.kill(id);
     await cluster.scheduler.runFor(5_000);
@@ -260,7 +260,7 @@ describe('cluster status', () => {
     expect(seen.nodes.map(({ state }) => state)).not.toContain('down');
   });
 
-  it('shows shards that are being created or retired', async () => {
+  it('shows shards that are being created or retired', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const seen = new Set<string>();
     const watch = async (shards: number): Promise<void> => {

@@ -41,14 +41,14 @@ it('raises and lowers the factor as the dry run shows, and keeps it', async () =
   }
 });
 
-it('changes the shard count in the same plan and leaves excluded shards alone', async () => {
+it('changes the shard count in the same plan and leaves excluded shards alone', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   unwrap(await reshard(cluster, { shards: 3, replicas: 2, exclude_shards: ['s1'] }));
   await cluster.untilPlanEnds();
   expect(voters(cluster).map(({ length }) => length)).toEqual([3, 2, 2]);
 });
 
-it('waits while paused, removes a node that failed meanwhile, and cannot grow onto it', async () => {
+it('waits while paused, removes a node that failed meanwhile, and cannot grow onto it', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const { admin } = cluster.node('n1');
   const { id } = unwrap(await reshard(cluster, { replicas: 2 }));
@@ -62,7 +62,7 @@ it('waits while paused, removes a node that failed meanwhile, and cannot grow on
   expect(await reshard(cluster, { replicas: 3 })).toMatchObject({ error: { code: 'plan_impossible' } });
 });
 
-it('starts no change after a cancellation', async () => {
+it('starts no change after a cancellation', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const { id } = unwrap(await reshard(cluster, { replicas: 2 }));
   unwrap(await cluster.settle(cluster.node('n1').admin.cancelPlan({ id }, TIMEOUT_MS)));

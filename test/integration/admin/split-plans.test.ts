@@ -45,7 +45,7 @@ it('doubles the shards without waiting for any timer, whatever the copy rate', a
   for (const move of moves) expect(move.publishedMs! - createdMs).toBeLessThan(300);
 });
 
-it('spreads the leaders of the new shards within seconds', async () => {
+it('spreads the leaders of the new shards within seconds', { tags: 'slow' }, async () => {
   const { cluster, reshard, finish } = await start(3, 1);
   await cluster.scheduler.runFor(15_000);
   await reshard({ shards: 6 });
@@ -57,7 +57,7 @@ it('spreads the leaders of the new shards within seconds', async () => {
   await cluster.until(() => leaders().join() === 'n1,n1,n2,n2,n3,n3', 'even leaders', 10_000);
 });
 
-it('shows the method in the dry run, the plan and the receipts', async () => {
+it('shows the method in the dry run, the plan and the receipts', { tags: 'slow' }, async () => {
   const { cluster, admin, reshard, finish } = await start(3, 2);
   expect(methodsOf((await reshard({ shards: 3, method: 'copy', dry_run: true })).moves)).toEqual(['copy', 'copy']);
   for (const dry_run of [true, false])
@@ -101,14 +101,14 @@ it('copies from a shard whose node cannot host the new shards even briefly', asy
   ]);
 });
 
-it('moves the new shard to its own nodes before the plan is done', async () => {
+it('moves the new shard to its own nodes before the plan is done', { tags: 'slow' }, async () => {
   const { reshard, finish, membersOf } = await start(6, 1);
   expect((await reshard({})).replica_changes).toMatchObject([{ shard: 's2', phase: 'waiting' }]);
   await finish();
   expect([1, 2].map(membersOf)).toEqual(['n1,n2,n3', 'n4,n5,n6']);
 });
 
-it('stays ready and healthy while a paused plan has not split yet', async () => {
+it('stays ready and healthy while a paused plan has not split yet', { tags: 'slow' }, async () => {
   const { cluster, admin, reshard, finish } = await start(3, 1);
   await reshard({ shards: 4 });
   unwrap(await cluster.settle(admin.pausePlan({ id: 'p1' }, 5_000)));
@@ -121,7 +121,7 @@ it('stays ready and healthy while a paused plan has not split yet', async () => 
   await finish();
 });
 
-it('rebuilds a lost replica of the source while its split is deferred', async () => {
+it('rebuilds a lost replica of the source while its split is deferred', { tags: 'slow' }, async () => {
   const { cluster, admin, reshard, finish, membersOf } = await start(4, 1);
   unwrap(await cluster.settle(admin.changeSettings({ rebuild_after: '1s' }, 5_000)));
   const deferral = deferSplits();

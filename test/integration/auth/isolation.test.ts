@@ -145,7 +145,9 @@ it('stores no idempotency record for a caller that only has read access', async 
   expect((await secure.call(ROOT_TOKEN, 'DELETE /v1/kv/shared/b', { headers })).status).toBe(404);
 });
 
-it('lets the client coalesce and route without a denial, and without learning key counts', async () => {
+it('lets the client coalesce and route without a denial, and without learning key counts', {
+  tags: 'slow',
+}, async () => {
   const { cluster } = secure;
   const denials = () => cluster.nodes.map(({ auth }) => ({ ...auth.audit.denials }));
   const denied = denials();

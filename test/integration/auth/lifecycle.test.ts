@@ -37,7 +37,9 @@ it('accepts a new token at once, and ends its watches within 2 s, even if no nod
   for (const { auth, watches } of cluster.nodes) expect([auth.rechecks.size, watches.watcherCount]).toEqual([0, 0]);
 });
 
-it('ends only the watches that a smaller grant no longer covers, and the rest on expiry', async () => {
+it('ends only the watches that a smaller grant no longer covers, and the rest on expiry', {
+  tags: 'slow',
+}, async () => {
   const { cluster, asRoot, issue, watch, statusAt } = await secureCluster();
   const { token } = await issue('app', APP_GRANTS, '5s');
   const [wide, narrow] = [await watch(token, 'prefix=app/', 'n2'), await watch(token, 'prefix=app/a', 'n2')];
@@ -52,7 +54,9 @@ it('ends only the watches that a smaller grant no longer covers, and the rest on
   expect((await asRoot('GET /v1/admin/tokens')).json()).toEqual({ tokens: [] });
 });
 
-it('trusts its cache for a bounded time when cut off, although it has a controller replica', async () => {
+it('trusts its cache for a bounded time when cut off, although it has a controller replica', {
+  tags: 'slow',
+}, async () => {
   const { cluster, issue, statusAt } = await secureCluster();
   const { token } = await issue();
   const node = cluster.leaderOf(0)!;
@@ -66,7 +70,7 @@ it('trusts its cache for a bounded time when cut off, although it has a controll
   expect([await statusAt(node, token), await statusAt(node, UNKNOWN)]).toEqual([200, 401]);
 });
 
-it('counts a host suspend toward the age of the cache', async () => {
+it('counts a host suspend toward the age of the cache', { tags: 'slow' }, async () => {
   const { cluster, issue, statusAt } = await secureCluster();
   const { token } = await issue();
   cluster.isolate('n3');
@@ -86,7 +90,7 @@ it('serves the root token after a restart without a quorum', async () => {
   expect(await statusAt('n1', token)).toBe(503);
 });
 
-it('bounds the controller reads that unknown tokens cause', async () => {
+it('bounds the controller reads that unknown tokens cause', { tags: 'slow' }, async () => {
   const { cluster } = await secureCluster();
   const reads = vi.spyOn(ControllerClient.prototype, 'access');
   const origin = { address: 'attacker', method: 'GET', target: '/' };
@@ -110,14 +114,14 @@ it('accepts only the root token at feature level 0, and sends older nodes nothin
   reads.mockRestore();
 });
 
-it('calls no token invalid on a node that was removed before the upgrade', async () => {
+it('calls no token invalid on a node that was removed before the upgrade', { tags: 'slow' }, async () => {
   const { cluster, asRoot, statusAt } = await secureCluster({ nodes: 4, level: 0 });
   await asRoot('DELETE /v1/admin/nodes/n4');
   await cluster.until(() => !cluster.node('n4').admin.readiness().ready, 'n4 to leave', 120_000);
   expect(await statusAt('n4', UNKNOWN)).toBe(503);
 });
 
-it("imports another cluster's tokens and keeps its own", async () => {
+it("imports another cluster's tokens and keeps its own", { tags: 'slow' }, async () => {
   const source = await secureCluster();
   const imported = await source.issue();
   const snapshot = (await source.asRoot('GET /v1/admin/access')).json();

@@ -110,7 +110,7 @@ describe('the cut', () => {
     expect(await values(backup)).toEqual(['1', '1']);
   });
 
-  it('is not confirmed by a deposed leader that has not noticed', async () => {
+  it('is not confirmed by a deposed leader that has not noticed', { tags: 'slow' }, async () => {
     const { cluster, x, y, start, values, reach, putMs } = await setUp();
     const gate = gateHold(2);
     const backup = start({ maxPauseMs: 2_000 });
@@ -163,7 +163,7 @@ describe('the cut', () => {
     expect(await putMs(x, '1')).toBeCloseTo(200, -2);
   });
 
-  it('names an unavailable shard, and does not pause the others', async () => {
+  it('names an unavailable shard, and does not pause the others', { tags: 'slow' }, async () => {
     const { cluster, start } = await setUp();
     const holds = gateHold(1);
     for (const id of ['n1', 'n2', 'n3']) void cluster.replica(id, 2).stop();
@@ -171,7 +171,7 @@ describe('the cut', () => {
     expect(holds.arrivals).toBe(0);
   });
 
-  it('needs neither the controller nor a log entry', async () => {
+  it('needs neither the controller nor a log entry', { tags: 'slow' }, async () => {
     const { cluster, start, values } = await setUp();
     for (const id of ['n1', 'n2', 'n3']) void cluster.replica(id, 0).stop();
     const { lastIndex } = cluster.replica('n1', 1);
@@ -243,7 +243,7 @@ describe('resharding', () => {
     expect(isFrozen()).toBe(true);
   });
 
-  it('does not take a frozen slot that a shard missing from its map serves', async () => {
+  it('does not take a frozen slot that a shard missing from its map serves', { tags: 'slow' }, async () => {
     const { cluster, start, reach, putMs } = await setUp();
     const holds = gateRequests((method) => method === backupMethods.hold);
     const backup = start();
@@ -257,7 +257,7 @@ describe('resharding', () => {
     expect((await cluster.settle(backup)).records.has(moved)).toBe(true);
   });
 
-  it('keeps its views while a plan reclaims space and retires a shard', async () => {
+  it('keeps its views while a plan reclaims space and retires a shard', { tags: 'slow' }, async () => {
     const { cluster, x, restarts, start, values, reach, putMs } = await setUp();
     cluster.watch.retentionMs = 1_000;
     const gate = new Gate();
@@ -294,7 +294,9 @@ describe('failures', () => {
     await expect(cluster.settle(start())).rejects.toThrow('s1 on n1 returned 0 keys instead of 1');
   });
 
-  it('serves an abandoned backup through any node until its lease expires, and allows another', async () => {
+  it('serves an abandoned backup through any node until its lease expires, and allows another', {
+    tags: 'slow',
+  }, async () => {
     const { cluster, start, values } = await setUp();
     const { id } = unwrap(
       await cluster.settle(cluster.node('n1').admin.startBackup({ max_pause_ms: 500 }, TIMEOUT_MS)),

@@ -33,7 +33,7 @@ test('sends a lone call at once, and a burst as one batch per shard', () =>
     expect(pathsOf(tap)).toEqual(Array(4).fill('/v1/batch'));
   }));
 
-test.each([true, false])('coalesces the first burst of a new client with direct: %s', (direct) =>
+test.each([true, false])('coalesces the first burst of a new client with direct: %s', { tags: 'slow' }, (direct) =>
   simulate(async ({ cluster }) => {
     const tap = new TappedClient(cluster, { direct, endpoints: ['http://n2'] });
     await putAll(tap.client);
@@ -42,7 +42,7 @@ test.each([true, false])('coalesces the first burst of a new client with direct:
   }),
 );
 
-test('coalesces a burst while the shard map has not arrived', () =>
+test('coalesces a burst while the shard map has not arrived', { tags: 'slow' }, () =>
   simulate(async ({ cluster }) => {
     let requests = 0;
     const send: HttpSend = async (request) => {
@@ -52,7 +52,8 @@ test('coalesces a burst while the shard map has not arrived', () =>
     };
     await putAll(new TappedClient(cluster, { send }).client);
     expect(requests).toBeLessThan(15);
-  }));
+  }),
+);
 
 test('returns the results and errors of single calls, and shares their idempotency records', () =>
   simulate(async ({ cluster, client, tap }) => {
@@ -79,24 +80,27 @@ test('returns the results and errors of single calls, and shares their idempoten
     expect(coalesced).toEqual(await run(new TappedClient(cluster, { coalesce: false }).client));
   }));
 
-test('applies each write once if the response to a batch is lost', () =>
+test('applies each write once if the response to a batch is lost', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
     tap.interceptOnce(loseResponse);
     const counters = await Promise.all(KEYS.map((key) => client.incr(key)));
     expect(counters.map(({ value }) => value)).toEqual(KEYS.map(() => 1n));
-  }));
+  }),
+);
 
-test('does not merge writes of one key, or reads of keys with the same path', () =>
+test('does not merge writes of one key, or reads of keys with the same path', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     const counters = await Promise.all(['{t}a', '{t}b', '{t}a', '{t}b'].map((key) => client.incr(key)));
     expect(counters.map(({ value }) => value).sort()).toEqual([1n, 1n, 2n, 2n]);
     const keys = keysNamed('/', 20).flatMap((key) => [key, Buffer.from(key).toString('base64url')]);
     await putAll(client, keys);
     expect(await Promise.all(keys.map(async (key) => `${(await client.get(key))?.value}`))).toEqual(keys);
-  }));
+  }),
+);
 
 test.each([problem(501, 'not_implemented'), problem(409, 'upgrade_required')])(
   'sends single requests for a while after $status',
+  { tags: 'slow' },
   (rejection) =>
     simulate(async ({ client, tap, sleep }) => {
       tap.intercept = async ({ url }, forward) => (url.includes('/v1/batch') ? rejection : forward());
@@ -137,7 +141,7 @@ test('keeps the deadline of each call', () =>
     );
   }));
 
-test('hanging requests hold up neither another shard nor later calls', () =>
+test('hanging requests hold up neither another shard nor later calls', { tags: 'slow' }, () =>
   simulate(async ({ cluster, client, tap }) => {
     const [stuck, healthy] = [1, 2].map((shard) => KEYS.filter((key) => ownerOf(mapOf(cluster), key) === shard));
     const startMs = tap.clock.monotonicMs();
@@ -149,9 +153,10 @@ test('hanging requests hold up neither another shard nor later calls', () =>
     await allHang;
     await putAll(client, stuck!.slice(1));
     expect(tap.clock.monotonicMs() - startMs).toBeLessThan(500);
-  }));
+  }),
+);
 
-test('keeps batches large when responses are slow and calls begin at different times', () =>
+test('keeps batches large when responses are slow and calls begin at different times', { tags: 'slow' }, () =>
   simulate(async ({ client, tap, sleep }) => {
     tap.intercept = (_, forward) => sleep(60).then(forward);
     const rounds = 20;
@@ -161,7 +166,8 @@ test('keeps batches large when responses are slow and calls begin at different t
     };
     await Promise.all(keysNamed('{t}', 60).map(caller));
     expect(tap.sent.length).toBeLessThan(3 * rounds);
-  }));
+  }),
+);
 
 test('sends the repeated keys of a large batch with the next one, even if the first hangs', () =>
   simulate(async ({ client, tap }) => {

@@ -50,13 +50,14 @@ test('a batch keeps the order of one key across a retry, and reports failures se
     ]);
   }));
 
-test('writes and deletes more keys than fit in one request', () =>
+test('writes and deletes more keys than fit in one request', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
     await client.batch([...keysNamed('a/', 2_100), 'b'].map((key) => ({ op: 'put', key, value: '' })));
     expect(tap.sent.length).toBeLessThan(20);
     expect(await client.deletePrefix('a/')).toBe(2_100);
     expect((await client.listPage()).items.map(({ key }) => `${key}`)).toEqual(['b']);
-  }));
+  }),
+);
 
 test('a joined session covers concurrent writes to all shards', () =>
   simulate(async ({ cluster, client, sleep }) => {

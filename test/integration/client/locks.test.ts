@@ -41,13 +41,14 @@ test('does not trust an acquisition that is replayed after it has expired', () =
     expect(await other.get('l')).not.toBeNull();
   }));
 
-test('keeps a slow acquisition that is still valid', () =>
+test('keeps a slow acquisition that is still valid', { tags: 'slow' }, () =>
   simulate(async ({ client, tap, sleep }) => {
     tap.interceptOnce((_, forward) => sleep(2_000).then(forward));
     expect((await client.tryLock('l', { ttl: 1_000 }))?.held).toBe(true);
-  }));
+  }),
+);
 
-test.each(['pause', 'suspend'] as const)('fences a holder after a %s', (how) =>
+test.each(['pause', 'suspend'] as const)('fences a holder after a %s', { tags: 'slow' }, (how) =>
   simulate(async ({ client, other, tap }) => {
     const old = await client.lock('l', TTL);
     tap.clock[how]();
@@ -59,7 +60,7 @@ test.each(['pause', 'suspend'] as const)('fences a holder after a %s', (how) =>
   }),
 );
 
-test('fences a holder whose lock expires early because the cluster clock jumps', () =>
+test('fences a holder whose lock expires early because the cluster clock jumps', { tags: 'slow' }, () =>
   simulate(async ({ cluster, client, other }) => {
     const old = await client.lock('l', { ttl: '2m' });
     for (const { clock } of cluster.machines.values()) clock!.jumpWall(180_000);
@@ -67,7 +68,8 @@ test('fences a holder whose lock expires early because the cluster clock jumps',
     expect([old.held, await guardedWrite(client, old)]).toEqual([true, false]);
     await once(old.signal, 'abort');
     expect(old.signal.reason.message).toBe('lock l was lost: its key expired or was changed');
-  }));
+  }),
+);
 
 test('a late release does not remove the successor', () =>
   simulate(async ({ client, other, tap }) => {
@@ -99,8 +101,9 @@ test('withLock reports a takeover between two renewals', () =>
     expect(await other.get('l')).not.toBeNull();
   }));
 
-test('withLock succeeds if the response to its release is lost', () =>
-  simulate(({ client, tap }) => client.withLock('l', () => tap.interceptOnce(loseResponse))));
+test('withLock succeeds if the response to its release is lost', { tags: 'slow' }, () =>
+  simulate(({ client, tap }) => client.withLock('l', () => tap.interceptOnce(loseResponse))),
+);
 
 test('withLock succeeds if the lock expires during a slow release', () =>
   simulate(async ({ client, tap, sleep }) => {
@@ -159,8 +162,9 @@ test('an election reports each leader once, regardless of renewals', () =>
     expect([await next(), await next(), await next()]).toEqual(['ada', null, 'bob']);
   }));
 
-test('an election rejects a key that is not a lock', () =>
+test('an election rejects a key that is not a lock', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     await client.putJson('e', { name: 'ada' });
     await expect(client.election('e').leader()).rejects.toThrow('the value of e is not a lock');
-  }));
+  }),
+);

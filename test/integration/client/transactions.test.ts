@@ -30,14 +30,15 @@ test('returns the typed results of the branch that ran, once', () =>
     expect(await txn.commit()).toMatchObject({ succeeded: false, results: [{ value: Buffer.from('5') }] });
   }));
 
-test('retries a snapshot, which may exceed the limit of an idempotent response', () =>
+test('retries a snapshot, which may exceed the limit of an idempotent response', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
     await client.put('a', 'x'.repeat(100_000));
     tap.interceptOnce(loseResponse);
     const [a, b] = await client.snapshot(['a', 'b']);
     expect([a?.value.length, b]).toEqual([100_000, null]);
     expect(await client.snapshot([])).toEqual([]);
-  }));
+  }),
+);
 
 test('does not retry a write without an idempotency key', () =>
   simulate(async ({ client, tap }) => {

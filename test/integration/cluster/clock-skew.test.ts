@@ -8,7 +8,7 @@ describe('expiry', () => {
   it.each([
     ['ahead', HOUR_MS],
     ['behind', -HOUR_MS],
-  ])('is on time if the leader has a clock an hour %s', async (_, skewMs) => {
+  ])('is on time if the leader has a clock an hour %s', { tags: 'slow' }, async (_, skewMs) => {
     const cluster = new SimCluster({ nodes: 3, shards: 3 });
     cluster.machine('n2').wallOffsetMs = skewMs;
     for (const id of cluster.machines.keys()) await cluster.start(id);
@@ -35,7 +35,7 @@ describe('expiry', () => {
   });
 });
 
-it('restores the preferred leader after all clocks are set back', async () => {
+it('restores the preferred leader after all clocks are set back', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
   await cluster.scheduler.runFor(30_000);
   const first = cluster.controller().map()!.shards[0]!.members[0]!.node;

@@ -27,7 +27,7 @@ describe('shard maps', () => {
     expect(new Set(views).size).toBe(1);
   });
 
-  it('of every past epoch are available from every node', async () => {
+  it('of every past epoch are available from every node', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     unwrap(await cluster.settle(cluster.node('n4').admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000)));
     await cluster.untilPlanEnds();

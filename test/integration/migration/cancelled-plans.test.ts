@@ -98,7 +98,7 @@ const NOTHING = { forward: 0, undoing: 0, undone: 0, not_begun: 0 };
 const CANCELLED = { state: 'cancelled', reason: 'cancelled by request' } as const;
 
 describe('cancelling a plan', () => {
-  it('before it starts moves nothing', async () => {
+  it('before it starts moves nothing', { tags: 'slow' }, async () => {
     const fixture = await startMove();
     const response = await cancel(fixture);
     expect(counts(response.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undone', not_begun: 100 });
@@ -111,7 +111,7 @@ describe('cancelling a plan', () => {
     });
   });
 
-  it('while it is paused moves nothing', async () => {
+  it('while it is paused moves nothing', { tags: 'slow' }, async () => {
     const fixture = await startMove();
     const at = fixture.cluster.leaderOf(0)!;
     unwrap(await fixture.cluster.settle(fixture.cluster.node(at).admin.pausePlan({ id: fixture.id }, 5_000)));
@@ -145,7 +145,7 @@ describe('cancelling a plan', () => {
     });
   });
 
-  it('after an install that the controller has not seen completes the move', async () => {
+  it('after an install that the controller has not seen completes the move', { tags: 'slow' }, async () => {
     const fixture = await startMove();
     await fixture.cluster.until(() => fixture.states()[1] === SlotState.Own, 'the installation');
     expect(fixture.batch()!.phase).toBe('running');
@@ -161,7 +161,7 @@ describe('cancelling a plan', () => {
     });
   });
 
-  it('during the purge completes the move', async () => {
+  it('during the purge completes the move', { tags: 'slow' }, async () => {
     const fixture = await startMove();
     await fixture.cluster.until(() => fixture.batch()?.phase === 'published', 'the publication');
     const response = await cancel(fixture);
@@ -170,7 +170,7 @@ describe('cancelling a plan', () => {
     expect(await awaitOutcome(fixture)).toMatchObject({ state: 'done', outcome: 'forward', forward: 100 });
   });
 
-  it('is not reported for a plan that completes normally', async () => {
+  it('is not reported for a plan that completes normally', { tags: 'slow' }, async () => {
     const fixture = await startMove();
     await fixture.cluster.untilPlanEnds();
     const view = unwrap(await fixture.cluster.settle(fixture.cluster.node('n4').admin.plan({ id: fixture.id }, 5_000)));
@@ -178,7 +178,7 @@ describe('cancelling a plan', () => {
   });
 });
 
-describe('cancelling a plan with many batches', () => {
+describe('cancelling a plan with many batches', { tags: 'slow' }, () => {
   it('accounts for every slot of each move', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 13 });
     const { id } = unwrap(

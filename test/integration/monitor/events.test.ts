@@ -45,7 +45,7 @@ it('explains a lost quorum from the surviving node', async () => {
   expect((await events('n3', 'warn', 2)).events).toEqual(view.events.slice(0, 2));
 });
 
-it('reports each state of a plan once, and not again when a node replays its log', async () => {
+it('reports each state of a plan once, and not again when a node replays its log', { tags: 'slow' }, async () => {
   const { admin } = cluster.node('n1');
   const { id } = unwrap(await cluster.settle(admin.reshard({ shards: 2, method: 'copy', dry_run: false }, 8_000)));
   for (const control of [admin.pausePlan, admin.resumePlan]) unwrap(await cluster.settle(control({ id }, 8_000)));

@@ -37,7 +37,7 @@ it('sums the history of all nodes on the first request', async () => {
   expect((await stats(cluster, 21)).samples).toEqual(samples.slice(-11));
 });
 
-it('responds without a quorum, and keeps the past traffic of failed nodes', async () => {
+it('responds without a quorum, and keeps the past traffic of failed nodes', { tags: 'slow' }, async () => {
   const cluster = await clusterWithTraffic();
   await stats(cluster);
   cluster.isolate('n1');

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { SimCluster } from '../../support/sim-cluster.js';
 
-test('admits a node that began to join before the cluster existed', async () => {
+test('admits a node that began to join before the cluster existed', { tags: 'slow' }, async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   await cluster.join('n4', ['n1', 'n2', 'n3']);
   for (const id of ['n1', 'n2', 'n3']) {

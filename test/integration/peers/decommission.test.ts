@@ -25,7 +25,7 @@ describe('a node removed while running', () => {
     }
   });
 
-  it('completes forwarded requests, with no unknown outcomes', async () => {
+  it('completes forwarded requests, with no unknown outcomes', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 2 });
     const ends = new Set<string>();
     let over = false;

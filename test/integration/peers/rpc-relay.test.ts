@@ -13,7 +13,7 @@ const links: [string, Link][] = [
   ['inbound', ({ network }, from, to) => network.sever(to, from, HOURS_MS)],
 ];
 
-describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink) => {
+describe.each(links)('a node whose link to a leader is broken %s', { timeout: 60_000 }, (_, breakLink) => {
   const broken = async (group: GroupId) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed: 1 });
     await cluster.scheduler.runFor(15_000);
@@ -30,16 +30,16 @@ describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink
     const { cluster, leader, entry, key } = await broken(1);
     for (const value of ['a', 'b', 'c']) expect(await cluster.put(entry, key, value)).toMatchObject({ kind: 'stored' });
     expect(await cluster.value(leader, key)).toBe('c');
-  }, 60_000);
+  });
 
   it('forwards controller commands', async () => {
     const { cluster, entry } = await broken(0);
     const { admin } = cluster.node(entry);
     const changed = await cluster.settle(admin.changeSettings({ rebuild_after: '600s' }, 5_000));
     expect(unwrap(changed)).toEqual({ rebuild_after: '10m', auto_replace: false, auto_split_bytes: null });
-  }, 60_000);
+  });
 
-  it('reads and lists without delay', async () => {
+  it('reads and lists without delay', { tags: 'slow' }, async () => {
     const { cluster, leader, entry, key } = await broken(1);
     await cluster.put(leader, key, 'v');
     const fromMs = cluster.scheduler.nowMs;
@@ -49,13 +49,13 @@ describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink
     const listing = cluster.node(entry).kv.list({ ...range, kind: 'list', consistency: 'linearizable' }, context);
     expect(await cluster.settle(listing)).toMatchObject({ kind: 'page', items: [{ key: Buffer.from(key) }] });
     expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(200);
-  }, 60_000);
+  });
 
-  it('reports all shards as available', async () => {
+  it('reports all shards as available', { tags: 'slow' }, async () => {
     const { cluster, leader, entry } = await broken(0);
     const view = unwrap(await cluster.settle(cluster.node(entry).admin.cluster({}, 5_000)));
     expect(view.health).toBe(`${leader} is unreachable from ${entry} but reachable from other nodes`);
     expect([view.controller.leader, view.missing_replicas]).toEqual([leader, []]);
     expect(view.shards.map(({ state }) => state)).toEqual(['ok', 'ok', 'ok']);
-  }, 60_000);
+  });
 });

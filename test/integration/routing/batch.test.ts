@@ -66,7 +66,7 @@ describe('a batch', () => {
     expect(results.map(({ value, status }) => value ?? status)).toEqual([404, '1', '1', '2', '2', 200, 404]);
   });
 
-  it('resends only the rejected operations when a move splits it', async () => {
+  it('resends only the rejected operations when a move splits it', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const at = followerOf(cluster, 1);
     cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.WriteBundle, 5_000);
@@ -98,7 +98,7 @@ describe('a batch', () => {
     expect(values(await batch(cluster, at, [get('a'), get('b')]))).toEqual(['1', '1']);
   });
 
-  it('stops reading at 4 MiB, locally and on a peer, and still writes', async () => {
+  it('stops reading at 4 MiB, locally and on a peer, and still writes', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
     for (const key of keys(8)) await cluster.put('n1', key, 'x'.repeat(MIB));
     const lookup = vi.spyOn(KvStateMachine.prototype, 'lookup');
@@ -110,7 +110,7 @@ describe('a batch', () => {
     }
   });
 
-  it('does not buffer all the large values that it touches at once', async () => {
+  it('does not buffer all the large values that it touches at once', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, raft: { rowCacheBytes: 64 * MIB } });
     for (const key of keys(20)) await cluster.put('n1', key, 'x'.repeat(MIB));
     await cluster.scheduler.runFor(500);
@@ -152,7 +152,7 @@ it('rejects an increment whose amount is in the body, instead of adding 1', asyn
   expect(await incr('{}')).toMatchObject({ value: '1' });
 });
 
-it('deletes a prefix across shards, 1,000 keys at a time', async () => {
+it('deletes a prefix across shards, 1,000 keys at a time', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 2, shards: 3 });
   await batch(cluster, 'n1', keys(1_000, 'p/').map(put));
   await batch(cluster, 'n1', ['p', 'p/', 'p0'].map(put));

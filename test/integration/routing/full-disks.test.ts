@@ -46,7 +46,7 @@ it('accepts writes if only one disk is nearly full', async () => {
   expect((await cluster.put('n1', 'a', 'v')).kind).toBe('stored');
 });
 
-it('logs a nearly full disk once, even if the free space hovers around the limit', async () => {
+it('logs a nearly full disk once, even if the free space hovers around the limit', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 37 });
   const warnings = () => cluster.warnings.filter((line) => line.startsWith('n1: disk space is low'));
   for (const nearlyFull of [true, false, true, false]) await setNearlyFull(cluster, ['n1'], nearlyFull);
@@ -56,7 +56,7 @@ it('logs a nearly full disk once, even if the free space hovers around the limit
   expect(warnings()).toHaveLength(2);
 });
 
-it('delays a migration to a shard with nearly full disks', async () => {
+it('delays a migration to a shard with nearly full disks', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 38 });
   const { maps, admin } = cluster.node('n1');
   const [from, to] = [maps.shard(1)!, maps.shard(2)!];
@@ -79,7 +79,7 @@ it('delays a migration to a shard with nearly full disks', async () => {
   expect(cluster.errors).toEqual([]);
 });
 
-it('neither reads nor lists an expired key whose deletion cannot commit', async () => {
+it('neither reads nor lists an expired key whose deletion cannot commit', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 36 });
   expect((await cluster.put('n1', 'session', 'secret', { ttlMs: 5_000 })).kind).toBe('stored');
   expect((await cluster.put('n1', 'other', 'v')).kind).toBe('stored');

@@ -30,7 +30,7 @@ async function page(cluster: SimCluster, id: string, query: ListRangeRequest) {
 }
 
 describe('a list', () => {
-  it('limits pages to 4 MiB and reads little more from the shards', async () => {
+  it('limits pages to 4 MiB and reads little more from the shards', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 4 });
     const value = 'x'.repeat(512 * 1024);
     const keys = Array.from({ length: 24 }, (_, i) => `big-${String(i).padStart(2, '0')}`);
@@ -56,7 +56,7 @@ describe('a list', () => {
     read.mockRestore();
   });
 
-  it('reads only a share of the page from each of many shards', async () => {
+  it('reads only a share of the page from each of many shards', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 64 });
     const keys = Array.from({ length: 1_200 }, (_, i) => `key-${String(i).padStart(4, '0')}`);
     await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, 'v')))));
@@ -80,24 +80,28 @@ describe('a list', () => {
     expect(listed).toEqual(tagged);
   });
 
-  it.each(['auto', 'copy'] as const)('includes installed slots without a controller quorum (%s)', async (method) => {
-    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
-    const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
-    for (const key of keys) await cluster.put('n1', key, 'v');
-    cluster.network.setFaults({ delayMinMs: 5, delayMaxMs: 6 });
-    unwrap(
-      await cluster.settle(
-        cluster.node('n1').admin.reshard({ shards: 3, method, dry_run: false, max_pause_ms: 5_000 }, 5_000),
-      ),
-    );
-    const installed = (): boolean => cluster.leaderOf(3) !== null && cluster.shard(3).servedSlots().length > 0;
-    await cluster.until(installed, 'the first batch to be installed');
-    cluster.network.filterRaft((frame) => dropMessages(frame, 0, () => true));
-    cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
-    await cluster.scheduler.runFor(5_000);
-    expect(cluster.nodes.map(({ maps }) => maps.shard(3)!.slots)).toEqual([[], [], [], []]);
-    for (const id of ['n1', 'n4']) expect((await page(cluster, id, request())).items).toHaveLength(keys.length);
-  });
+  it.each(['auto', 'copy'] as const)(
+    'includes installed slots without a controller quorum (%s)',
+    { tags: 'slow' },
+    async (method) => {
+      const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
+      const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
+      for (const key of keys) await cluster.put('n1', key, 'v');
+      cluster.network.setFaults({ delayMinMs: 5, delayMaxMs: 6 });
+      unwrap(
+        await cluster.settle(
+          cluster.node('n1').admin.reshard({ shards: 3, method, dry_run: false, max_pause_ms: 5_000 }, 5_000),
+        ),
+      );
+      const installed = (): boolean => cluster.leaderOf(3) !== null && cluster.shard(3).servedSlots().length > 0;
+      await cluster.until(installed, 'the first batch to be installed');
+      cluster.network.filterRaft((frame) => dropMessages(frame, 0, () => true));
+      cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
+      await cluster.scheduler.runFor(5_000);
+      expect(cluster.nodes.map(({ maps }) => maps.shard(3)!.slots)).toEqual([[], [], [], []]);
+      for (const id of ['n1', 'n4']) expect((await page(cluster, id, request())).items).toHaveLength(keys.length);
+    },
+  );
 
   it('omits values if only keys are requested', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
@@ -107,7 +111,7 @@ describe('a list', () => {
     expect(items.every((item) => item.value.length === 0)).toBe(true);
   });
 
-  it('is rejected beyond 256 concurrent lists', async () => {
+  it('is rejected beyond 256 concurrent lists', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const all = Array.from({ length: 300 }, () => cluster.node('n1').kv.list(request(), context));
@@ -177,7 +181,7 @@ describe('a list', () => {
   });
 });
 
-it('completes many lists on time under overload', async () => {
+it('completes many lists on time under overload', { tags: 'slow' }, async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 1 });
   let readMs = 0;
   for (const machine of cluster.machines.values()) {
@@ -205,7 +209,7 @@ it('completes many lists on time under overload', async () => {
   expect([aloneMs, answered]).toEqual([aloneMs, expect.toSatisfy((n: number) => n >= 8_000 / aloneMs / 2)]);
 });
 
-it('extends the attempt timeout of a list on slow disks', async () => {
+it('extends the attempt timeout of a list on slow disks', { tags: 'slow' }, async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 1 });
   let readMs = 0.1;
   for (const machine of cluster.machines.values()) {

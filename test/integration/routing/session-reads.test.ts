@@ -112,7 +112,7 @@ describe('a session token', () => {
     }
   });
 
-  it('trades a retired shard for an epoch', async () => {
+  it('trades a retired shard for an epoch', { tags: 'slow' }, async () => {
     const { cluster } = await start();
     const before = await call(cluster, 'n1', 'GET /v1/kv');
     unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 8_000)));

@@ -73,7 +73,7 @@ it('shows an isolated leader, its successor and its failed proposal', async () =
   expect(await scrape('raft_proposals_failed_total')).toMatchObject({ superseded: 1 });
 });
 
-it('follows a plan, and drops the series of the shard that it retires', async () => {
+it('follows a plan, and drops the series of the shard that it retires', { tags: 'slow' }, async () => {
   const { cluster, leader, scrape } = await start(0);
   const groupMetrics = ['raft_leader_changes_total', 'raft_damaged', 'state_bytes', 'shard_keys'];
   for (const metric of groupMetrics) expect(await scrape(metric), metric).toHaveProperty('s2');
@@ -88,7 +88,7 @@ it('follows a plan, and drops the series of the shard that it retires', async ()
   for (const metric of groupMetrics) expect(await scrape(metric), metric).not.toHaveProperty('s2');
 });
 
-it('drops the series of a removed peer and of its replicas', async () => {
+it('drops the series of a removed peer and of its replicas', { tags: 'slow' }, async () => {
   const { cluster, leader, scrape } = await start(0, { nodes: 4 });
   const scrapeRemoved = scraperOf(cluster, 'n4');
   expect(await scrape('peer_up')).toHaveProperty('n4');

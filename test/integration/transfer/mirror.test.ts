@@ -44,11 +44,15 @@ async function createScene() {
   return { from, to, source, destination, warnings, sleep, start, until, expectEqual };
 }
 
-const scenario = (title: string, play: (scene: Awaited<ReturnType<typeof createScene>>) => Promise<void>) =>
-  it(title, { timeout: 60_000 }, async () => {
+type Play = (scene: Awaited<ReturnType<typeof createScene>>) => Promise<void>;
+
+const scenario = (title: string, play: Play, tags: string[] = []) =>
+  it(title, { timeout: 60_000, tags }, async () => {
     const scene = await createScene();
     await scene.from.settle(play(scene), 120_000);
   });
+
+const slowScenario = (title: string, play: Play) => scenario(title, play, ['slow']);
 
 const putAll = (client: QuorateClient, keys: string[], value = 'v') =>
   Promise.all(keys.map((key) => client.put(key, value)));
@@ -71,7 +75,7 @@ scenario('leaves keys outside the prefix alone', async ({ source, destination, s
   expect((await contentsOf(destination)).map((line) => line.slice(0, 3))).toEqual(['a/1', 'c/1']);
 });
 
-scenario('writes only the differences, deletions too, after its cursor has expired', async (scene) => {
+slowScenario('writes only the differences, deletions too, after its cursor has expired', async (scene) => {
   const { from, source, start, sleep, warnings, expectEqual } = scene;
   await putAll(source, keysNamed('k', 1_200));
   await start({ once: true }).ended;
@@ -115,7 +119,7 @@ scenario('applies a change once if the response is lost', async ({ source, desti
 });
 
 for (const side of ['from', 'to'] as const) {
-  scenario(`reports growing lag while the cluster it copies ${side} has no quorum`, async (scene) => {
+  slowScenario(`reports growing lag while the cluster it copies ${side} has no quorum`, async (scene) => {
     const { mirror } = scene.start();
     await scene.expectEqual(mirror);
     for (const id of ['n1', 'n2']) scene[side].isolate(id);
@@ -127,7 +131,7 @@ for (const side of ['from', 'to'] as const) {
   });
 }
 
-scenario('converges after restarts during writes and reshards on both sides', async (scene) => {
+slowScenario('converges after restarts during writes and reshards on both sides', async (scene) => {
   const { from, to, source, start, sleep, expectEqual } = scene;
   const keys = keysNamed('k', 1_100);
   await putAll(source, keys);

@@ -45,7 +45,7 @@ async function finalizeWithout(cluster: SimCluster, ids: readonly string[]) {
   return unwrap(await cluster.settle(finalizing));
 }
 
-it('starts a new cluster and its later shards at the newest level', async () => {
+it('starts a new cluster and its later shards at the newest level', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   expect(await cluster.execute('n2', INCREMENT)).toMatchObject({ kind: 'incremented' });
   expect(pledges(cluster)).toEqual([1, 1, 1]);
@@ -77,7 +77,7 @@ it('keeps a new command out of the log until finalization, and then accepts it o
   expect(cluster.errors).toEqual([]);
 });
 
-it('takes no pledge while a node is old or down, or a plan is unfinished', async () => {
+it('takes no pledge while a node is old or down, or a plan is unfinished', { tags: 'slow' }, async () => {
   const cluster = await upgraded();
   const expectBlocked = async (cause: string) => {
     expect(errorOf(await finalize(cluster))).toEqual({ code: 'conflict', detail: expect.stringContaining(cause) });
@@ -93,7 +93,9 @@ it('takes no pledge while a node is old or down, or a plan is unfinished', async
   await expectBlocked('plan is not finished');
 });
 
-it('does not commit the level if a node is downgraded between its heartbeat and its pledge', async () => {
+it('does not commit the level if a node is downgraded between its heartbeat and its pledge', {
+  tags: 'slow',
+}, async () => {
   const cluster = await upgraded({ nodes: 4 });
   const finalizing = admin(cluster).finalizeUpgrade({}, TIMEOUT_MS);
   await cluster.until(() => cluster.machine('n1').pledgedLevel === 1, 'the first pledge');
@@ -105,7 +107,9 @@ it('does not commit the level if a node is downgraded between its heartbeat and 
   expect(unwrap(await finalize(cluster)).state).toBe('finalized');
 });
 
-it('holds back features and plans until a shard has logged the level, also under a new leader', async () => {
+it('holds back features and plans until a shard has logged the level, also under a new leader', {
+  tags: 'slow',
+}, async () => {
   const cluster = await upgraded({ nodes: 4, shards: 4, replicas: 2 });
   expect((await finalizeWithout(cluster, ['n4'])).state).toBe('finalizing');
   expect(errorOf(await cluster.execute('n1', INCREMENT)).code).toBe('unavailable');
@@ -118,24 +122,28 @@ it('holds back features and plans until a shard has logged the level, also under
 it.each([
   ['replay', 16_000_000, false],
   ['a snapshot', 500, true],
-])('reaches the same state through %s across the change of level', async (_, snapshotLogBytes, restored) => {
-  const cluster = await upgraded({ shards: 1, raft: { snapshotLogBytes, catchUpLogBytes: 0 } });
-  await cluster.put('n1', 'old', 'v');
-  const absent = ['n2', 'n3'].find((id) => id !== cluster.leaderOf(0))!;
-  expect((await finalizeWithout(cluster, [absent])).state).toBe('finalized');
-  expect(await cluster.execute('n1', INCREMENT)).toMatchObject({ kind: 'incremented' });
-  for (let i = 0; i < 50; i++) await cluster.put('n1', `new${i}`, 'v');
-  await cluster.scheduler.runFor(3_000);
+])(
+  'reaches the same state through %s across the change of level',
+  { tags: 'slow' },
+  async (_, snapshotLogBytes, restored) => {
+    const cluster = await upgraded({ shards: 1, raft: { snapshotLogBytes, catchUpLogBytes: 0 } });
+    await cluster.put('n1', 'old', 'v');
+    const absent = ['n2', 'n3'].find((id) => id !== cluster.leaderOf(0))!;
+    expect((await finalizeWithout(cluster, [absent])).state).toBe('finalized');
+    expect(await cluster.execute('n1', INCREMENT)).toMatchObject({ kind: 'incremented' });
+    for (let i = 0; i < 50; i++) await cluster.put('n1', `new${i}`, 'v');
+    await cluster.scheduler.runFor(3_000);
 
-  await cluster.start(absent);
-  const replica = cluster.replica(absent, 1);
-  const stored = kvMachineOf(replica);
-  // After the power cut, only the pledge keeps an older build out.
-  expect([stored.level, cluster.machine(absent).pledgedLevel]).toEqual([0, 1]);
-  const hashes = (group: number) => new Set(cluster.nodes.map(({ host }) => host.get(group)!.machine.stateHash()));
-  await cluster.until(() => hashes(0).size === 1 && hashes(1).size === 1, 'equal states');
-  expect([kvMachineOf(replica).level, replica.machine !== stored]).toEqual([1, restored]);
-});
+    await cluster.start(absent);
+    const replica = cluster.replica(absent, 1);
+    const stored = kvMachineOf(replica);
+    // After the power cut, only the pledge keeps an older build out.
+    expect([stored.level, cluster.machine(absent).pledgedLevel]).toEqual([0, 1]);
+    const hashes = (group: number) => new Set(cluster.nodes.map(({ host }) => host.get(group)!.machine.stateHash()));
+    await cluster.until(() => hashes(0).size === 1 && hashes(1).size === 1, 'equal states');
+    expect([kvMachineOf(replica).level, replica.machine !== stored]).toEqual([1, restored]);
+  },
+);
 
 it('admits a joining node only once it supports the level', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
@@ -146,7 +154,7 @@ it('admits a joining node only once it supports the level', async () => {
   await cluster.until(() => cluster.machine('n4').pledgedLevel === 1, 'n4 to join and pledge');
 });
 
-it('sends nothing to a member that was downgraded before it could pledge', async () => {
+it('sends nothing to a member that was downgraded before it could pledge', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const joining = await cluster.join('n4', ['n1']);
   vi.spyOn(joining.maps, 'offer').mockReturnValue();

@@ -64,7 +64,7 @@ it('fails only the request if a write encodes to bytes that do not decode', asyn
   expect(cluster.errors).toEqual([]);
 });
 
-it('does not start or rebuild a replica whose state has a newer level', async () => {
+it('does not start or rebuild a replica whose state has a newer level', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   await cluster.put('n1', 'k', 'v');
   await cluster.value('n3', 'k');

@@ -42,7 +42,7 @@ describe('verifying a corrupt replica', () => {
     expect(cluster.errors).toEqual([expect.stringContaining('verification finished')]);
   });
 
-  it('reports a missing record', async () => {
+  it('reports a missing record', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     const victim = followerOf(cluster, 1);
     const key = keyOf(cluster, 1);
@@ -61,7 +61,7 @@ describe('verifying a corrupt replica', () => {
     expect(found[3]!.detail.split('; ').sort()).toEqual(has.sort());
   });
 
-  it('reports an extra record', async () => {
+  it('reports an extra record', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     const victim = cluster.leaderOf(1)!;
     const key = Buffer.from(`{${keyOf(cluster, 1)}}ghost`);
@@ -76,7 +76,7 @@ describe('verifying a corrupt replica', () => {
     });
   });
 
-  it('names both replicas of a two-replica shard', async () => {
+  it('names both replicas of a two-replica shard', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, replicas: 2 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await tamper(cluster, 'n2', 1, [recordKey(Buffer.from(KEYS[0]!)), null]);
@@ -107,7 +107,7 @@ describe('plan receipts', () => {
     return { cluster, plan: id, keys };
   }
 
-  it('match the slot owners', async () => {
+  it('match the slot owners', { tags: 'slow' }, async () => {
     const { cluster, plan, keys } = await moved();
     const view = await verify(cluster, 'n2', { plan });
     expect([view.result, view.plan?.differences, view.plan?.unchecked]).toEqual(['clean', [], []]);
@@ -123,7 +123,7 @@ describe('plan receipts', () => {
     expect([both.result, both.shards.map(({ scope }) => scope)]).toEqual(['clean', ['slots', 'records']]);
   });
 
-  it('verify after later plans and shard retirement', async () => {
+  it('verify after later plans and shard retirement', { tags: 'slow' }, async () => {
     const { cluster, plan } = await moved();
     unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's1', dry_run: false }, 5_000)));
     await cluster.untilPlanEnds();
@@ -137,7 +137,7 @@ describe('plan receipts', () => {
     }
   });
 
-  it('reveal a record left on the source', async () => {
+  it('reveal a record left on the source', { tags: 'slow' }, async () => {
     const { cluster, plan, keys } = await moved();
     const victim = followerOf(cluster, 1);
     await cluster.until(() => kvMachineOf(cluster.replica(victim, 1)).unowned.phase === null, 'the cleanup');
@@ -157,7 +157,7 @@ describe('plan receipts', () => {
     ]);
   });
 
-  it('cannot be fully verified while slots move', async () => {
+  it('cannot be fully verified while slots move', { tags: 'slow' }, async () => {
     const { cluster, plan } = await moved();
     const started = await startRun(cluster, 'n1', { plan, shards: ['s2'], mib_per_s: 1 });
     unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-999', to: 's1', dry_run: false }, 5_000)));
@@ -173,7 +173,7 @@ describe('plan receipts', () => {
     expect(view.result).toBe('incomplete');
   });
 
-  it('are unaffected by a concurrent empty plan', async () => {
+  it('are unaffected by a concurrent empty plan', { tags: 'slow' }, async () => {
     const { cluster, plan } = await moved();
     const { id } = await startRun(cluster, 'n1', { plan, shards: ['s2'], mib_per_s: 1 });
     const empty = await cluster.settle(

@@ -62,7 +62,7 @@ describe('events', () => {
   });
 });
 
-describe('initial state', () => {
+describe('initial state', { tags: 'slow' }, () => {
   it('is that of the start, and later changes follow synced', async () => {
     const keys = await fill();
     const watch = await TestWatch.connect(cluster, 'n2', 'prefix=k&initial=true');
@@ -105,7 +105,7 @@ describe('cursors', () => {
     expect(await (await open(`key=a&cursor=${watch.events[2]!.id}`)).read(1)).toEqual(['a=2']);
   });
 
-  it('keeps an idle watch resumable with progress events', async () => {
+  it('keeps an idle watch resumable with progress events', { tags: 'slow' }, async () => {
     cluster.watch.retentionMs = 1_000;
     const watch = await open('prefix=idle');
     const first = watch.cursor;
@@ -145,7 +145,7 @@ describe('transactions', () => {
       JSON.stringify({ success: keys.map((key) => ({ op: 'put', key, value: '1' })) }),
     );
 
-  it('resumes in the middle of one', async () => {
+  it('resumes in the middle of one', { tags: 'slow' }, async () => {
     const watch = await open('prefix=');
     await write(['{a}1', '{a}2', '{a}3', '{b}1', '{b}2']);
     const all = await watch.read(5);
@@ -168,7 +168,7 @@ describe('transactions', () => {
 });
 
 describe('limits', () => {
-  it('buffers little for a slow watcher, which loses nothing and delays nobody', async () => {
+  it('buffers little for a slow watcher, which loses nothing and delays nobody', { tags: 'slow' }, async () => {
     const [slow, fast] = [await open('prefix=k'), await open('prefix=k')];
     const keys = await fill();
     for (const watch of [fast, slow]) {
@@ -178,7 +178,7 @@ describe('limits', () => {
     expect(slow.largestChunk).toBeLessThan(70 * 1024);
   });
 
-  it('trims by size, and ends a watch that has fallen below the floor', async () => {
+  it('trims by size, and ends a watch that has fallen below the floor', { tags: 'slow' }, async () => {
     cluster.watch.historyBytes = 65_536;
     const slow = await open('prefix=k');
     await fill();
@@ -188,14 +188,16 @@ describe('limits', () => {
     expect(await slow.stream.next()).toBeNull();
   });
 
-  it('trims within seconds if a member is short of disk space', async () => {
+  it('trims within seconds if a member is short of disk space', { tags: 'slow' }, async () => {
     await cluster.put('n1', 'a', '1');
     const follower = cluster.leaderOf(ownerOf(cluster, 'a')) === 'n1' ? 'n2' : 'n1';
     cluster.machine(follower).disk.nearlyFull = true;
     expect(await cluster.until(() => historyOf('a').bytes === 0, 'the history to be trimmed')).toBeGreaterThan(9_000);
   });
 
-  it('serves 1,000 watchers with one read, wakes only the one concerned, and rejects more', async () => {
+  it('serves 1,000 watchers with one read, wakes only the one concerned, and rejects more', {
+    tags: 'slow',
+  }, async () => {
     const watches: TestWatch[] = [];
     for (let i = 0; i < 1_000; i++) watches.push(await open(`prefix=${i}/`));
     await cluster.scheduler.runFor(10);

@@ -146,7 +146,7 @@ describe('config print', () => {
     expect(JSON.parse(out)).toContainEqual({ path: 'data_dir', value: '/d', source: 'flag', origin: '--data-dir' });
   });
 
-  test('exits with 1 on invalid configuration, as does node', async () => {
+  test('exits with 1 on invalid configuration, as does node', { tags: 'slow' }, async () => {
     const wrong = [...settings, '--raft-heartbeat-ms', '600'];
     const line = 'quorate: raft.heartbeat_ms: must be less than election_timeout_ms / 2\n';
     expect(await runInProcess(['config', 'print', ...wrong])).toMatchObject({ exit: 1, out: '', err: line });

@@ -67,7 +67,7 @@ test('reuses connections', async () => {
   expect(ports.size).toBe(1);
 });
 
-test('reports NotSent for a refused connection, but not for a reset or timeout', async () => {
+test('reports NotSent for a refused connection, but not for a reset or timeout', { tags: 'slow' }, async () => {
   const base = await serve((request, response) => {
     if (request.url === '/break') response.socket?.destroy();
   });
@@ -136,7 +136,7 @@ test.each(['TLSv1.2', 'TLSv1.3'] as const)('reports NotSent for an untrusted cer
   expect(error).toBeInstanceOf(NotSent);
 });
 
-test('reports NotSent after a timeout in the connection queue', async () => {
+test('reports NotSent after a timeout in the connection queue', { tags: 'slow' }, async () => {
   const open: ServerResponse[] = [];
   const urls = new Set<string | undefined>();
   let full = (): void => undefined;
@@ -173,7 +173,7 @@ const NEVER_ACCEPTS = `require('node:net').createServer()
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 })`;
 
-test('reports NotSent after a connect timeout', async () => {
+test('reports NotSent after a connect timeout', { tags: 'slow' }, async () => {
   const listener: ChildProcess = spawn(process.execPath, ['-e', NEVER_ACCEPTS], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });

@@ -40,7 +40,7 @@ function checkConf(conf: ConfState): void {
 }
 
 describe('membership changes', () => {
-  it('keep configurations valid and change at most one voter directly', () => {
+  it('keep configurations valid and change at most one voter directly', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(fc.array(change, { maxLength: 12 }), (changes) => {
         let conf = confOf([1, 2, 3]);

@@ -90,7 +90,7 @@ function compare(log: LogView, model: Model): void {
 }
 
 describe('LogView', () => {
-  it('matches the model after random operations', () => {
+  it('matches the model after random operations', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(fc.array(op, { maxLength: 120, size: 'max' }), (ops) => {
         const log = empty();
@@ -153,7 +153,7 @@ describe('LogView', () => {
   });
 });
 
-describe('Inflights', () => {
+describe('Inflights', { tags: 'slow' }, () => {
   it('counts messages and bytes, and is freed from the front', () => {
     const limits = fc.constantFrom([8, 200] as const, [200, 20_000] as const);
     const sizes = fc.constantFrom(0, 10, 20, 50);

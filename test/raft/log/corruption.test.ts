@@ -162,7 +162,7 @@ describe('recovery from corruption', () => {
     expect(() => reopened(inMemory, log, segment, corrupt)).toThrow(/0000000001.wal is unreadable/);
   });
 
-  it('tolerates corruption in one copy of the preamble', () => {
+  it('tolerates corruption in one copy of the preamble', { tags: 'slow' }, () => {
     const log = written('closed', SMALL);
     const last = log.segments.at(-1)!;
     for (let at = 1024; at < 1024 + 64; at++) {

@@ -192,7 +192,7 @@ describe('a failing disk', () => {
   });
 });
 
-describe('a log in a directory', () => {
+describe('a log in a directory', { tags: 'slow' }, () => {
   let directory: string;
 
   beforeEach(async () => {

@@ -74,7 +74,7 @@ describe('create and remove', () => {
 });
 
 describe('close', () => {
-  it('completes all waiters and closes all engines at any step', async () => {
+  it('completes all waiters and closes all engines at any step', { tags: 'slow' }, async () => {
     for (let step = 0; step < 40; step++) {
       const world = await World.ready(`close ${step}`, { snapshotLogBytes: 500 });
       const pending = world.nodes.flatMap((node) =>

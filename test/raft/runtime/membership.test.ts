@@ -100,7 +100,7 @@ describe('a replica that joins', () => {
   });
 });
 
-describe('a learner', () => {
+describe('a learner', { tags: 'slow' }, () => {
   it.each([60, 100, 150])('is promoted under load with a sync latency of %i ms', async (syncMs) => {
     const { world, n4, change } = await withFourth('slow learner');
     const { replica } = world.leader!;

@@ -109,7 +109,7 @@ describe('three replicas', () => {
     expect(tookMs.sort((a, b) => a - b)[8]).toBeLessThan(1000);
   });
 
-  it('keep acknowledged writes when a majority loses power', async () => {
+  it('keep acknowledged writes when a majority loses power', { tags: 'slow' }, async () => {
     for (let seed = 0; seed < 8; seed++) {
       const world = await World.ready(`power ${seed}`);
       const acknowledged: string[] = [];
@@ -130,7 +130,7 @@ describe('three replicas', () => {
     }
   });
 
-  it('never elect two leaders in a term across power losses', async () => {
+  it('never elect two leaders in a term across power losses', { tags: 'slow' }, async () => {
     const world = await World.ready('terms');
     const leaders = new Map<number, string>();
     const check = (): void => {
@@ -258,7 +258,7 @@ describe('an election with a timeout of 1,000 ms', () => {
 
 const MISSED = 5_000;
 
-it('applies a large backlog over several turns', async () => {
+it('applies a large backlog over several turns', { tags: 'slow' }, async () => {
   const world = await World.ready('thousands of entries');
   const n3 = world.nodes[2]!;
   n3.crash('kill');

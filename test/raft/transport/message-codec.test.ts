@@ -38,7 +38,7 @@ function heartbeat(over: Partial<Message> = {}): Message {
 }
 
 describe('message codec', () => {
-  it('round-trips in order and splits only between messages', () => {
+  it('round-trips in order and splits only between messages', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(fc.array(groupMessage, { maxLength: 12 }), fc.integer({ min: 1, max: 4000 }), (batch, limit) => {
         const frames = encodeMessages(batch, limit);
@@ -109,7 +109,7 @@ describe('message codec', () => {
     );
   });
 
-  it('throws only MalformedFrame on arbitrary input', () => {
+  it('throws only MalformedFrame on arbitrary input', { tags: 'slow' }, () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 400 }),
       fc.uint8Array({ maxLength: 400 }).map((tail) => Uint8Array.from([1, ...tail])),

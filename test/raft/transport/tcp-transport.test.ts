@@ -195,7 +195,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['inbound_broken: handshake timed out']);
   });
 
-  it('reconnects when sent data is not acknowledged', async () => {
+  it('reconnects when sent data is not acknowledged', { tags: 'slow' }, async () => {
     const raw = await server('raw');
     const a = await open('n1', { stallMs: 1000 });
     const events = eventsOf(a);
@@ -207,7 +207,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['outbound_broken: nothing acknowledged for 1000 ms']);
   });
 
-  it('keeps an idle connection open', async () => {
+  it('keeps an idle connection open', { tags: 'slow' }, async () => {
     const raw = await server('raw');
     const a = await open('n1', { stallMs: 1000 });
     const idle = await open('n2', { stallMs: 1000 });
@@ -272,7 +272,7 @@ describe('TCP transport', () => {
   it.each([
     { when: 'during a later dial', limits: { handshakeMs: 600, backoffMaxMs: 200 }, lookupMs: 1_000 },
     { when: 'between two dials', limits: { handshakeMs: 600, backoffMinMs: 1_000 }, lookupMs: 700 },
-  ])('connects when a slow DNS lookup finishes $when', async ({ limits, lookupMs }) => {
+  ])('connects when a slow DNS lookup finishes $when', { tags: 'slow' }, async ({ limits, lookupMs }) => {
     const a = await open('n1', limits);
     const b = await open('n2');
     const events = eventsOf(a);
@@ -298,7 +298,7 @@ describe('TCP transport', () => {
     expect(rejection?.name).toBe('wrong_cluster');
   });
 
-  it('reports `lost` and `gone` after kill -9 of the peer', async () => {
+  it('reports `lost` and `gone` after kill -9 of the peer', { tags: 'slow' }, async () => {
     const script = fileURLToPath(new URL('./listening-process.ts', import.meta.url));
     const child = spawn(process.execPath, ['--import', 'tsx', script], { stdio: ['ignore', 'pipe', 'inherit'] });
     try {

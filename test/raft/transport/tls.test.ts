@@ -94,7 +94,7 @@ describe('transport over TLS', () => {
     expect([impostor.stats().connected, b.stats().inbound, admit.mock.calls.length]).toEqual([0, 0, 0]);
   });
 
-  it.each(IMPOSTORS)('does not believe a listener with %s', async (_, tls) => {
+  it.each(IMPOSTORS)('does not believe a listener with %s', { tags: 'slow' }, async (_, tls) => {
     let rejection: string | null = null;
     const [impostor, b] = [await open('n1', tls, { admit: () => rejection }), await open('n2', n2)];
     expect(await b.discover(addressOf(impostor))).toBeNull();
@@ -115,7 +115,7 @@ describe('transport over TLS', () => {
     expect(await b.discover(addressOf(a))).toMatchObject({ node: 'n1' });
   });
 
-  it('switches to another CA without losing, repeating or reordering a frame', async () => {
+  it('switches to another CA without losing, repeating or reordering a frame', { tags: 'slow' }, async () => {
     const next = [await credentialsOf(otherCa, 'n1'), await credentialsOf(otherCa, 'n2')] as const;
     const [a, b] = [await open('n1', n1), await open('n2', n2, { limits: {} })];
     const seen = eventsOf(a);
@@ -142,18 +142,22 @@ describe('transport over TLS', () => {
     expect(seen).toEqual(['up']);
   });
 
-  it.each(['its CA leaves the bundle', 'its certificate expires'])('disconnects a peer when %s', async (cause) => {
-    const expires = cause.endsWith('expires');
-    const own = await credentialsOf(otherCa, 'n1', expires ? { validMs: 3_000 } : {});
-    const [a, b] = [await open('n1', { ...own, ca: bothCas }), await open('n2', { ...n2, ca: bothCas })];
-    connect(a, b);
-    connect(b, a);
-    await until(() => b.stats().connected + b.stats().inbound === 2);
-    if (!expires) b.setTls(n2);
-    await expect.poll(() => b.stats(), { timeout: 15_000 }).toMatchObject({ connected: 0, inbound: 0 });
-  });
+  it.each(['its CA leaves the bundle', 'its certificate expires'])(
+    'disconnects a peer when %s',
+    { tags: 'slow' },
+    async (cause) => {
+      const expires = cause.endsWith('expires');
+      const own = await credentialsOf(otherCa, 'n1', expires ? { validMs: 3_000 } : {});
+      const [a, b] = [await open('n1', { ...own, ca: bothCas }), await open('n2', { ...n2, ca: bothCas })];
+      connect(a, b);
+      connect(b, a);
+      await until(() => b.stats().connected + b.stats().inbound === 2);
+      if (!expires) b.setTls(n2);
+      await expect.poll(() => b.stats(), { timeout: 15_000 }).toMatchObject({ connected: 0, inbound: 0 });
+    },
+  );
 
-  it('closes a connection that draws out its TLS handshake', async () => {
+  it('closes a connection that draws out its TLS handshake', { tags: 'slow' }, async () => {
     const b = await open('n2', n2, { limits: { handshakeMs: 300 } });
     const socket = connectTcp(b.address);
     socket.write(Buffer.from([22, 3, 1, 60, 0]));

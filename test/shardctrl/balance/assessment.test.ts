@@ -166,7 +166,7 @@ describe('assessBalance', () => {
   });
 });
 
-describe('assessBalance with random loads', () => {
+describe('assessBalance with random loads', { tags: 'slow' }, () => {
   const amounts = fc.oneof(
     // Uniform or heavily skewed.
     fc.array(fc.integer({ min: 0, max: 100 }), { minLength: 12, maxLength: 60 }),

@@ -111,7 +111,7 @@ describe('BalanceDriver', () => {
     expect(isSustained(world.driver.lastStatus!)).toBe(true);
   });
 
-  it('proposes a plan only if auto is set', async () => {
+  it('proposes a plan only if auto is set', { tags: 'slow' }, async () => {
     world = await World.make();
     world.load = HOT;
     await world.run(1_000);
@@ -125,7 +125,7 @@ describe('BalanceDriver', () => {
     expect(world.events).toEqual([]);
   });
 
-  it('balances only once under constant load', async () => {
+  it('balances only once under constant load', { tags: 'slow' }, async () => {
     world = await World.make();
     world.auto(true);
     world.load = HOT;
@@ -136,7 +136,7 @@ describe('BalanceDriver', () => {
     expect(world.driver.lastStatus).toMatchObject({ overloadedMs: null, assessment: { worst: null } });
   });
 
-  it('applies hold_s to a burst while another shard has a permanent hot slot', async () => {
+  it('applies hold_s to a burst while another shard has a permanent hot slot', { tags: 'slow' }, async () => {
     world = await World.make(3);
     world.auto(true);
     world.load = STUCK;

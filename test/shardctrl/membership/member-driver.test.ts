@@ -239,7 +239,9 @@ describe('MemberDriver', () => {
     world.expectConsistent();
   });
 
-  it('backs off transfers to a leader that keeps stepping down, and resets once it is stable', async () => {
+  it('backs off transfers to a leader that keeps stepping down, and resets once it is stable', {
+    tags: 'slow',
+  }, async () => {
     const world = await MemberWorld.make(3, 3, 0, SETTINGS);
     world.elect();
     // Avoid the controller leader's node: losing it would reset the driver's backoff.

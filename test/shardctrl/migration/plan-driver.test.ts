@@ -29,7 +29,7 @@ function busyKeys(world: PlanWorld, slot: number, everyMs: number): void {
 }
 
 describe('PlanDriver', () => {
-  it('JoinLeave: grows and shrinks under writes without losing or leaving data', async () => {
+  it('JoinLeave: grows and shrinks under writes without losing or leaving data', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(1);
     world.fill([[0, 16_383]], 1);
     world.writers([1, 5_000, 9_000, 12_000, 16_000], 3);
@@ -81,7 +81,7 @@ describe('PlanDriver', () => {
     world.expectConsistent();
   });
 
-  it('freezes one batch per source at a time, and only moving slots', async () => {
+  it('freezes one batch per source at a time, and only moving slots', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(2);
     world.fill([[0, 16_383]], 2);
     world.elect();
@@ -127,7 +127,7 @@ describe('PlanDriver', () => {
     world.expectConsistent();
   });
 
-  it('continues other moves when a destination fails during cutover', async () => {
+  it('continues other moves when a destination fails during cutover', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(1);
     world.fill([[0, 16_383]], 1);
     world.writers([1, 5_000, 9_000, 12_000, 16_000], 3);
@@ -212,7 +212,7 @@ describe('PlanDriver', () => {
     expect(world.calls).not.toContain('thaw');
   });
 
-  it('fails the plan if no cutover fits within the pause limit', async () => {
+  it('fails the plan if no cutover fits within the pause limit', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(2, 1, { attemptsMax: 3, freezesMax: 5 });
     busyKeys(world, 4, 0.5);
     world.copyMs = 10;
@@ -260,27 +260,31 @@ describe('PlanDriver', () => {
     expect(maxPause(world)).toBeLessThan(1_000);
   });
 
-  it.each([2, 3, 4, 5, 6])('does not slow other moves when a destination fails at probe %i', async (nth) => {
-    const world = await PlanWorld.make(1, 1, { batchSlots: 100 });
-    world.fill([[0, 16_383]], 1);
-    world.elect();
-    world.apply({ kind: 'reshard', shards: 3 });
-    const moveTo = (to: number) => world.plan.moves.find((move) => move.to === to)!;
-    let calls = 0;
-    world.fault = (call) => {
-      const isProbe = call.shard === 2 && ['ready', 'probe'].includes(call.what);
-      if (isProbe && ++calls === nth) world.down.add(2);
-      return {};
-    };
-    await world.until(() => world.down.has(2), 'nothing moves');
-    const beganMs = world.scheduler.nowMs;
-    await world.until(() => isMoved(moveTo(3)), 'the other move does not go on', 60_000);
-    // There are about 50 batches, and each blocked cutover would cost 2 s.
-    expect(world.scheduler.nowMs - beganMs).toBeLessThan(15_000);
-    world.down.delete(2);
-    expect((await world.untilFinished()).status).toBe('done');
-    world.expectConsistent();
-  });
+  it.each([2, 3, 4, 5, 6])(
+    'does not slow other moves when a destination fails at probe %i',
+    { tags: 'slow' },
+    async (nth) => {
+      const world = await PlanWorld.make(1, 1, { batchSlots: 100 });
+      world.fill([[0, 16_383]], 1);
+      world.elect();
+      world.apply({ kind: 'reshard', shards: 3 });
+      const moveTo = (to: number) => world.plan.moves.find((move) => move.to === to)!;
+      let calls = 0;
+      world.fault = (call) => {
+        const isProbe = call.shard === 2 && ['ready', 'probe'].includes(call.what);
+        if (isProbe && ++calls === nth) world.down.add(2);
+        return {};
+      };
+      await world.until(() => world.down.has(2), 'nothing moves');
+      const beganMs = world.scheduler.nowMs;
+      await world.until(() => isMoved(moveTo(3)), 'the other move does not go on', 60_000);
+      // There are about 50 batches, and each blocked cutover would cost 2 s.
+      expect(world.scheduler.nowMs - beganMs).toBeLessThan(15_000);
+      world.down.delete(2);
+      expect((await world.untilFinished()).status).toBe('done');
+      world.expectConsistent();
+    },
+  );
 
   it('freezes nothing more for a destination with an outstanding Fence', async () => {
     const world = await PlanWorld.make(2, 1, { batchSlots: 5 });
@@ -372,7 +376,7 @@ describe('PlanDriver', () => {
     expect(maxPause(world)).toBeLessThan(50);
   });
 
-  it('does not treat a short cutover timeout as a stall', async () => {
+  it('does not treat a short cutover timeout as a stall', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(6, 3);
     world.fill([[0, 16_383]], 1);
     let max = 0;

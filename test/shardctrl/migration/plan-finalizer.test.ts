@@ -17,7 +17,7 @@ it('retires the empty shards left by a cancelled plan', async () => {
   world.expectConsistent();
 });
 
-it('finishes with a warning if retired replicas are not deleted', async () => {
+it('finishes with a warning if retired replicas are not deleted', { tags: 'slow' }, async () => {
   const world = await PlanWorld.make(2);
   world.removed = false;
   world.elect();

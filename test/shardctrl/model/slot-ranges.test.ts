@@ -30,7 +30,7 @@ const sorted = (slots: Iterable<number>): number[] => [...slots].sort((x, y) => 
 const list = (slots: SlotRanges): number[] => [...eachSlot(slots)];
 
 describe('sets of slots', () => {
-  it('behave like sets of numbers', () => {
+  it('behave like sets of numbers', { tags: 'slow' }, () => {
     check(slotSet, slotSet, (a, b) => {
       const [left, right] = [slotsOf(a), slotsOf(b)];
       const inB = new Set(b);

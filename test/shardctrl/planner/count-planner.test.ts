@@ -36,7 +36,7 @@ describe('planByCount', () => {
     }
   });
 
-  it('MinimalTransfer: moves only what it must when growing and shrinking', () => {
+  it('MinimalTransfer: moves only what it must when growing and shrinking', { tags: 'slow' }, () => {
     const sizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1, maxLength: 8 });
     fc.assert(
       fc.property(sizes, fc.boolean(), (counts, oldestLeave) => {

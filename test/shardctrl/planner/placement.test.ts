@@ -64,7 +64,7 @@ describe('placeShards', () => {
     expect(placed(nodesOf(2), 0, null).warnings).toEqual([]);
   });
 
-  it('spreads replicas and preferred leaders evenly as shards are added', () => {
+  it('spreads replicas and preferred leaders evenly as shards are added', { tags: 'slow' }, () => {
     const sizes = fc.record({
       nodes: fc.integer({ min: 2, max: 9 }),
       replicas: fc.integer({ min: 2, max: 5 }),

@@ -82,7 +82,7 @@ const cases: fc.Arbitrary<Case> = fc.record({ slots, targets }).filter((one) => 
 const RUNS = { seed: 21, numRuns: 300 };
 
 describe('planBySize', () => {
-  it('brings each share within the largest slot of its ideal', () => {
+  it('brings each share within the largest slot of its ideal', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(cases, (one) => {
         const { after, largest } = surplusesOf(one, plan(one));
@@ -92,7 +92,7 @@ describe('planBySize', () => {
     );
   });
 
-  it('empties shards that are not targets', () => {
+  it('empties shards that are not targets', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(cases, (one) => {
         const ids = one.targets.map(({ id }) => id);
@@ -103,7 +103,7 @@ describe('planBySize', () => {
     );
   });
 
-  it('MinimalTransfer: moves only non-empty slots, from surplus to deficit', () => {
+  it('MinimalTransfer: moves only non-empty slots, from surplus to deficit', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(cases, (one) => {
         const moves = plan(one);
@@ -137,7 +137,7 @@ describe('planBySize', () => {
     );
   });
 
-  it('returns sorted, disjoint moves regardless of input order', () => {
+  it('returns sorted, disjoint moves regardless of input order', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(cases, (one) => {
         const moves = plan(one);

@@ -16,7 +16,7 @@ import {
 } from '../support/memory-controller.js';
 
 describe('ControllerStateMachine', () => {
-  it('HistoricalQueries: returns the map of every old epoch, also after reopening', async () => {
+  it('HistoricalQueries: returns the map of every old epoch, also after reopening', { tags: 'slow' }, async () => {
     const controller = await MemoryController.cluster(4, 2);
     const maps = [controller.map];
     const remember = () => controller.map.epoch > maps.length && maps.push(controller.map);
@@ -137,7 +137,7 @@ describe('plan retention', () => {
   const legacyEntry = (command: ControllerCommand): Buffer =>
     Buffer.from(`\x01${JSON.stringify({ timestampMs: 1_000, command })}`);
 
-  it('prunes a plan to a size independent of the shard count', async () => {
+  it('prunes a plan to a size independent of the shard count', { tags: 'slow' }, async () => {
     const controller = await MemoryController.cluster(3, 256);
     const pruned = 10;
     for (let i = 0; i < PLANS_KEPT + pruned; i++) controller.applyBytes(legacyEntry({ kind: 'reshard', shards: 256 }));
@@ -168,7 +168,7 @@ describe('plan retention', () => {
   const countReceipts = ({ rows }: MemoryController): number =>
     [...rows.byHex.keys()].filter((key) => key.startsWith(RowKind.Receipt.toString(16))).length;
 
-  it('deletes pruned receipts incrementally and deterministically', async () => {
+  it('deletes pruned receipts incrementally and deterministically', { tags: 'slow' }, async () => {
     const moved = 1_000;
     const controller = await MemoryController.cluster(3, 2);
     const move = (first: number, last: number, to: number) =>

@@ -27,7 +27,10 @@ function addPlans(controller: MemoryController, count: number): void {
   }
 }
 
-it('prunes nothing at level 0, and stays at a constant size afterwards', { timeout: 60_000 }, async () => {
+it('prunes nothing at level 0, and stays at a constant size afterwards', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const controller = await MemoryController.cluster(3, 3);
   const { machine, map: first, rows } = controller;
   controller.apply({ kind: 'reshard', shards: 2 });

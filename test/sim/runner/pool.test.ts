@@ -19,7 +19,7 @@ describe('runJobs', () => {
   it.each([
     ['SIGKILL', "process.kill(process.pid, 'SIGKILL')"],
     ['1', 'process.exit(1)'],
-  ])('reports the seed whose worker exits with %s, and continues', async (status, exit) => {
+  ])('reports the seed whose worker exits with %s, and continues', { tags: 'slow' }, async (status, exit) => {
     const worker = `
       process.on('message', ({ seed }) => (seed === 2 ? ${exit} : process.send({ result: { seed } })));
       process.send('ready');`;

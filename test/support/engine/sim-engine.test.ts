@@ -51,7 +51,7 @@ const writeBatches = async (engine: StateEngine, from: number, to: number): Prom
 };
 
 describe('SimEngines', () => {
-  it('loses a random suffix of unflushed batches in a power failure', async () => {
+  it('loses a random suffix of unflushed batches in a power failure', { tags: 'slow' }, async () => {
     const survivors = new Set<number>();
     for (let seed = 1; seed <= 200; seed++) {
       const engines = new SimEngines();

@@ -53,7 +53,7 @@ describe('put', () => {
     expect(requests[0]?.headers['idempotency-key']).toMatch(/^[0-9a-f]{32}$/);
   });
 
-  test('sends binary stdin with all options', async () => {
+  test('sends binary stdin with all options', { tags: 'slow' }, async () => {
     const bytes = Buffer.from([0, 0xff, 0x0a, 0x80]);
     const flags = ['--ttl', '5m', '--content-type', 'image/png', '--if-match', '6', '--idempotency-key', 'x1'];
     const { exit, out, requests } = await runAgainst(
@@ -117,7 +117,7 @@ describe('put', () => {
     });
   });
 
-  test('exits with 3 on an unknown outcome', async () => {
+  test('exits with 3 on an unknown outcome', { tags: 'slow' }, async () => {
     const { exit, err, requests } = await runAgainst(null, ['put', 'k', 'v']);
     expect(exit).toBe(3);
     expect(err).toMatch(/^quorate: outcome unknown: [^\n]*; check the result before retrying\n$/);
@@ -125,7 +125,7 @@ describe('put', () => {
     expect(new Set(requests.map((request) => request.headers['idempotency-key'])).size).toBe(1);
   });
 
-  test('exits with 1 and a hint when the write was not applied', async () => {
+  test('exits with 1 and a hint when the write was not applied', { tags: 'slow' }, async () => {
     const { exit, err } = await runAgainst(problem(503, 'no_leader', 'shard s1 has no leader'), ['put', 'k', 'v']);
     expect(exit).toBe(1);
     expect(err).toBe("quorate: shard s1 has no leader; nothing was changed; retry, or see 'quorate status'\n");
@@ -203,6 +203,7 @@ describe('help as a key or a value', () => {
 
   test.each([[['help']], [['reshard', 'help']], [['put', '--help']], [['put', 'k', '-h']]])(
     '%j prints help',
+    { tags: 'slow' },
     async (args) => {
       const { exit, out, requests } = await runAgainst(stored, args, '', runCli);
       expect([exit, /^(Usage: )?quorate /.test(out), requests]).toEqual([0, true, []]);
@@ -243,7 +244,7 @@ describe('get', () => {
     expect([result.exit, result.bytes, result.err]).toEqual([0, bytes, '']);
   });
 
-  test('writes 1 MiB through a pipe', async () => {
+  test('writes 1 MiB through a pipe', { tags: 'slow' }, async () => {
     const bytes = Buffer.alloc(1_048_576, 'quorate ');
     const result = await runAgainst(found(bytes), ['get', 'k'], '', runCli);
     expect(result.bytes.equals(bytes)).toBe(true);
@@ -350,7 +351,7 @@ describe('list', () => {
     expect(JSON.parse(out)).toEqual({ items: [item('a', '1'), item('b', '2'), item('/w==', 'tab\there', 'base64')] });
   });
 
-  test('exits with 0 when the pipe closes', async () => {
+  test('exits with 0 when the pipe closes', { tags: 'slow' }, async () => {
     const items = Array.from({ length: 1_000 }, (_, i) => item(`key-${i}`.padEnd(200, 'x'), ''));
     node = await fakeNode(() => json(200, { items, cursor: 'again' }));
     const child = spawn(process.execPath, [PROGRAM, 'list', '--endpoints', node.url], { env: cleanEnvironment() });

@@ -52,7 +52,7 @@ describe('nodes list', () => {
 describe('nodes add', () => {
   const args = ['nodes', 'add', '127.0.0.1:7103'];
 
-  test('waits until the node is healthy, despite transient errors', async () => {
+  test('waits until the node is healthy, despite transient errors', { tags: 'slow' }, async () => {
     const responses = [json(200, view(5, null)), problem(503, 'unavailable', 'no map'), json(200, view(6, 'down'))];
     const { exit, rows, err, requests } = await runAgainst(
       (request) =>
@@ -79,7 +79,7 @@ describe('nodes add', () => {
     expect([exit, JSON.parse(out), requests.length]).toEqual([0, node('n3', 'down'), 1]);
   });
 
-  test('exits with 1 and a hint for an unreachable node', async () => {
+  test('exits with 1 and a hint for an unreachable node', { tags: 'slow' }, async () => {
     const { exit, out, err } = await runAgainst(
       () => problem(503, 'unavailable', 'no response from 127.0.0.1:7103'),
       args,
@@ -120,7 +120,7 @@ describe('nodes drain', () => {
   const leaving = (request: RecordedRequest, index: number) =>
     request.method !== 'DELETE' ? json(200, view(8, null)) : index === 0 ? draining : gone;
 
-  test('waits for the removal and ignores older maps', async () => {
+  test('waits for the removal and ignores older maps', { tags: 'slow' }, async () => {
     const responses = [
       view(5, 'draining', ['s1', 's2'], ['n1', 'n3']),
       view(6, 'draining', ['s1']),
@@ -140,7 +140,7 @@ describe('nodes drain', () => {
     ]);
   });
 
-  test('does not mistake a map from before the join for a removal', async () => {
+  test('does not mistake a map from before the join for a removal', { tags: 'slow' }, async () => {
     const responses = [view(3, null), view(3, null), view(5, 'draining', ['s1']), view(3, null), view(6, 'draining')];
     const replies = [draining, draining, draining, gone];
     const { exit, out } = await runAgainst(
@@ -150,7 +150,7 @@ describe('nodes drain', () => {
     expect([exit, out, responses]).toEqual([0, 'n3 removed from the cluster; its process can be stopped\n', []]);
   });
 
-  test('detects the removal when the drained node is the only endpoint', async () => {
+  test('detects the removal when the drained node is the only endpoint', { tags: 'slow' }, async () => {
     const responses = [view(5, 'draining', ['s1']), view(6, 'draining')];
     const { exit, out, err } = await runAgainst((request, index) => {
       if (request.method === 'DELETE') return leaving(request, index);
@@ -213,7 +213,7 @@ describe('shards members', () => {
 
   const change = ['shards', 'members', 's1', '--add', 'n3, n4', '--remove', 'n1'];
 
-  test('starts a change and waits for it', async () => {
+  test('starts a change and waits for it', { tags: 'slow' }, async () => {
     const responses = [
       // A node with an older map reports no change in progress.
       members(['n1', 'n2']),
@@ -230,7 +230,7 @@ describe('shards members', () => {
     expect(summarize(requests)[0]).toBe('POST /v1/admin/shards/s1/members {"add":["n3","n4"],"remove":["n1"]}');
   });
 
-  test('reports a stall, then the reason for the abort', async () => {
+  test('reports a stall, then the reason for the abort', { tags: 'slow' }, async () => {
     const waiting = members(['n1', 'n2'], ['n3'], [], 'requested: n3 is down');
     // Each poll advances the clock by 4 s. A stall is reported after 10 s.
     let nowMs = 0;

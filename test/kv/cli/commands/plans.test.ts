@@ -231,7 +231,7 @@ describe('reshard cancel', () => {
     ]);
   });
 
-  test('--watch shows the final outcome', async () => {
+  test('--watch shows the final outcome', { tags: 'slow' }, async () => {
     const responses = [json(200, CANCELLING), problem(503, 'no_leader', 'the controller has no leader')];
     const { exit, rows, err } = await runAgainst(
       (request) => (request.method === 'POST' ? json(200, CANCELLING) : (responses.shift() ?? json(200, CANCELLED))),
@@ -254,7 +254,7 @@ describe('reshard cancel', () => {
     expect(responses).toEqual([]);
   });
 
-  test('status exits with 1 for a cancelled plan only with --watch', async () => {
+  test('status exits with 1 for a cancelled plan only with --watch', { tags: 'slow' }, async () => {
     const responses = [json(200, CANCELLING), json(200, CANCELLING)];
     const args = ['reshard', 'status', '--watch'];
     const { exit, rows, err } = await runAgainst(() => responses.shift() ?? json(200, CANCELLED), args);
@@ -271,7 +271,7 @@ describe('reshard cancel', () => {
     expect(out).toBe('plan p5 done: cancelled by request, but too late to stop it\n');
   });
 
-  test('prints one JSON document', async () => {
+  test('prints one JSON document', { tags: 'slow' }, async () => {
     const { out } = await runAgainst(
       (request) => json(200, request.method === 'POST' ? CANCELLING : CANCELLED),
       ['reshard', 'cancel', 'p5', '--watch', '-o', 'json'],

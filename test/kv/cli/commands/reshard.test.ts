@@ -47,7 +47,7 @@ describe('reshard', () => {
     expect(rows.slice(-3, -1)).toEqual([['serving from the new owners'], ['reclaiming space on 1 replica']]);
   });
 
-  test('cleanup --watch waits for the plan and the cleanup, but not for retired shards', async () => {
+  test('cleanup --watch waits for the plan and the cleanup, but not for retired shards', { tags: 'slow' }, async () => {
     const states = [plan('running', []), withCleanup('running', 'compacting'), withCleanup('retained', 'retained')];
     const { exit, rows } = await runAgainst(() => json(200, states.shift()), ['reshard', 'cleanup', '--watch']);
     expect([exit, rows[0]]).toEqual([
@@ -155,7 +155,7 @@ describe('reshard', () => {
     expect(rows).toContainEqual(['m1', 's1', 's3', 'copy', '4096', 'done', '10', '1.0 KiB', '-', '-', '12ms', 'ab12']);
   });
 
-  test('exits with 1 and the reason when the plan fails', async () => {
+  test('exits with 1 and the reason when the plan fails', { tags: 'slow' }, async () => {
     const failed = plan('failed', [move('m1', 'failed')], { reason: 's3 lost its majority' });
     const { exit, err } = await runAgainst(
       (request) => {

@@ -67,7 +67,7 @@ describe('status', () => {
     ]);
   });
 
-  test('does not color a pipe, even with FORCE_COLOR or CI', async () => {
+  test('does not color a pipe, even with FORCE_COLOR or CI', { tags: 'slow' }, async () => {
     const { out } = await runAgainst(
       () => json(200, CLUSTER),
       ['status'],

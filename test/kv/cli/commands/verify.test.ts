@@ -82,7 +82,7 @@ describe('verify', () => {
     expect(String(requests[0]?.body)).toBe('{}');
   });
 
-  test('--watch exits with 0 for a clean result', async () => {
+  test('--watch exits with 0 for a clean result', { tags: 'slow' }, async () => {
     const responses = [
       view({ ...RUNNING, shards: [shard('s1', { state: 'reading', replicas: [replica('n1', { read_bytes: 100 })] })] }),
       problem(503, 'unavailable', 'a leader is being chosen'),
@@ -229,7 +229,7 @@ plan p5  receipt  -      5      -    receipt 3 of m1: …
     ]);
   });
 
-  test('exits with 1 on a conflicting or lost verification', async () => {
+  test('exits with 1 on a conflicting or lost verification', { tags: 'slow' }, async () => {
     const busy = await runAgainst(() => problem(409, 'conflict', 'n1 is already verifying: n1-x'), ['verify']);
     expect([busy.exit, busy.err]).toEqual([
       1,

@@ -27,12 +27,12 @@ test('reports every state and tolerates retryable errors', async () => {
   expect([end, shown]).toEqual(['end', ['a', 'a', 'b', 'end']]);
 });
 
-test('rethrows other errors', async () => {
+test('rethrows other errors', { tags: 'slow' }, async () => {
   const ask = responses('a', unavailable(false));
   await expect(poll({ fetch: ask, isDone: () => false, onUpdate: () => {} })).rejects.toThrow('unavailable');
 });
 
-test('reports each stall once', async () => {
+test('reports each stall once', { tags: 'slow' }, async () => {
   const stalls: string[] = [];
   await poll({
     fetch: responses('s1', 's1', 's1', 's1', 's2', 's2', 's2', 's2', 'end'),
@@ -47,7 +47,7 @@ test('reports each stall once', async () => {
   expect(stalls).toEqual(['s1', 's2']);
 });
 
-test('stops when onStall throws', async () => {
+test('stops when onStall throws', { tags: 'slow' }, async () => {
   const stuck = (): void => {
     throw new Error('stalled');
   };

@@ -58,12 +58,12 @@ async function drawn(moves: (step: number) => PlanMoveView[]): Promise<Terminal>
   return terminal;
 }
 
-test('fits rate and ETA in 80 columns', async () => {
+test('fits rate and ETA in 80 columns', { tags: 'slow' }, async () => {
   const { text } = await drawn(() => [move(1, 'moving')]);
   expect(text).toMatch(/m1 .* moving .*12000 keys\/s, ETA 4m10s/);
 });
 
-test('shows active moves without scrolling when not all fit', async () => {
+test('shows active moves without scrolling when not all fit', { tags: 'slow' }, async () => {
   const phase = (number: number, step: number) =>
     number < 30 + step ? 'done' : number === 30 + step ? 'moving' : 'waiting';
   const terminal = await drawn((step) => Array.from({ length: 60 }, (_, i) => move(i + 1, phase(i + 1, step))));

@@ -5,7 +5,7 @@ import { World } from '../../../raft/runtime/world.js';
 const MIB = 1024 * 1024;
 const GROUPS = Array.from({ length: 12 }, (_, i) => i + 1);
 
-it('keeps the logs of many groups near their budget', async () => {
+it('keeps the logs of many groups near their budget', { tags: 'slow' }, async () => {
   const budgetBytes = MIB / 4;
   let limitBytes = 64 * MIB;
   const world = new World('log memory', {}, 1);

@@ -81,7 +81,7 @@ describe('ShardMaintenance', () => {
     expect((await shard.dump()).filter((row) => /^1[0-4]/.test(row))).toEqual([]);
   });
 
-  it('expires keys as fast as clients write them', async () => {
+  it('expires keys as fast as clients write them', { tags: 'slow' }, async () => {
     const shard = await Machine.create();
     await shard.run({ kind: 'init', slots: EVERYTHING });
     const left: number[] = [];

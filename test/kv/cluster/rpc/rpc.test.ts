@@ -269,7 +269,7 @@ function promotedBy(work: () => void): number {
   );
 }
 
-it('does not retain completed calls until a major GC', () => {
+it('does not retain completed calls until a major GC', { tags: 'slow' }, () => {
   const CALLS = 20_000;
   const REQUEST_BYTES = 16_384;
   const pending: Buffer[] = [];

@@ -110,6 +110,7 @@ const spareRowsPerS = ({ requestsPerS }: Model): number => (1_000 - requestsPerS
 
 it.each(['gateway', 'worker'] as const)(
   'uses the latency allowance without exceeding it: work on the %s',
+  { tags: 'slow' },
   async (node) => {
     const { model, rest } = await working(new Model(), node);
     // The second interval would reveal a baseline that drifts.
@@ -130,7 +131,7 @@ it.each([1_000, 10_000])('keeps working on a machine that stalls about every %i 
   expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 5);
 });
 
-it('follows a workload that becomes slower, and then faster, during the work', async () => {
+it('follows a workload that becomes slower, and then faster, during the work', { tags: 'slow' }, async () => {
   const { model, rest } = await working();
   await model.run(20);
   model.networkMs = 30;

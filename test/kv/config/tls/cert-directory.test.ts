@@ -60,15 +60,19 @@ it('drops an old CA only when no certificate depends on it', async () => {
   expect(await actions(['n1'])).toEqual(['kept']);
 });
 
-it.for(['rsa:2048', 'ec -pkeyopt ec_paramgen_curve:P-384'])("issues under openssl's CA: %s", async (key, { skip }) => {
-  skip(spawnSync('openssl', ['version']).error !== undefined, 'needs openssl');
-  const openssl = (args: string) => execFileSync('openssl', args.split(' '), { cwd: root, stdio: 'pipe' });
-  openssl('verify -x509_strict -CAfile ca.crt n1.crt');
-  const extensions = '-addext subjectKeyIdentifier=0102 -addext authorityKeyIdentifier=none';
-  openssl(`req -x509 -newkey ${key} -nodes -keyout ca.key -out ca.crt -subj /O=Other/CN=CA -days 99 ${extensions}`);
-  expect([...(await actions(['n1'])), ...(await actions(['n1']))]).toEqual(['renewed', 'kept']);
-  openssl('verify -purpose sslclient -CAfile ca.crt n1.crt');
-});
+it.for(['rsa:2048', 'ec -pkeyopt ec_paramgen_curve:P-384'])(
+  "issues under openssl's CA: %s",
+  { tags: 'slow' },
+  async (key, { skip }) => {
+    skip(spawnSync('openssl', ['version']).error !== undefined, 'needs openssl');
+    const openssl = (args: string) => execFileSync('openssl', args.split(' '), { cwd: root, stdio: 'pipe' });
+    openssl('verify -x509_strict -CAfile ca.crt n1.crt');
+    const extensions = '-addext subjectKeyIdentifier=0102 -addext authorityKeyIdentifier=none';
+    openssl(`req -x509 -newkey ${key} -nodes -keyout ca.key -out ca.crt -subj /O=Other/CN=CA -days 99 ${extensions}`);
+    expect([...(await actions(['n1'])), ...(await actions(['n1']))]).toEqual(['renewed', 'kept']);
+    openssl('verify -purpose sslclient -CAfile ca.crt n1.crt');
+  },
+);
 
 it('does not create a CA when asked to renew in the wrong directory', async () => {
   const other = mkdtempSync(join(root, 'other-'));

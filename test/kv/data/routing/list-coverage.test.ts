@@ -62,7 +62,7 @@ describe('ListCoverage', () => {
     expect([texts(byBytes.items), String(byBytes.next)]).toEqual([[String(KEYS[0])], String(KEYS[1])]);
   });
 
-  it('returns every key exactly once, however the pages overlap', () => {
+  it('returns every key exactly once, however the pages overlap', { tags: 'slow' }, () => {
     const slots = [...new Set(KEYS.map((key) => slotOfKey(key)))];
     const spread = fc.array(fc.subarray(slots), { minLength: 0, maxLength: 4 });
     fc.assert(

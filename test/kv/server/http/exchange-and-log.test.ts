@@ -31,7 +31,7 @@ describe('handleApi', () => {
   });
 });
 
-describe('log', () => {
+describe('log', { tags: 'slow' }, () => {
   it('logs only the first of several slow requests', async () => {
     const api = await new ApiFixture().start();
     api.kv.held = [];

@@ -70,7 +70,9 @@ it.each([true, false])('creates an independent engine (hard links: %s)', async (
   await expectAndClose(await engines.open('copy'), 2);
 });
 
-it('holds exactly the earlier writes while the source flushes and compacts, and keeps snapshots open', async () => {
+it('holds exactly the earlier writes while the source flushes and compacts, and keeps snapshots open', {
+  tags: 'slow',
+}, async () => {
   const snapshot = source.snapshot();
   for (let version = 2; version < 60; version += 3) {
     void write(source, version);
@@ -82,7 +84,7 @@ it('holds exactly the earlier writes while the source flushes and compacts, and 
   await expectAndClose(snapshot, 1);
 });
 
-it('lets the source replace its tables while they are being copied', async () => {
+it('lets the source replace its tables while they are being copied', { tags: 'slow' }, async () => {
   vi.mocked(fs.link).mockImplementationOnce(async () => {
     await write(source, 2);
     await source.reclaim(0);

@@ -77,7 +77,7 @@ describe('LevelDB engines', () => {
       await engine.close();
     });
 
-    it('frees space during concurrent reads', async () => {
+    it('frees space during concurrent reads', { tags: 'slow' }, async () => {
       const engine = await sandbox.open();
       const random = new Lehmer(62);
       await engine.write(all(() => random.bytes(5_000)));
@@ -193,7 +193,7 @@ describe('LevelDB engines', () => {
       }
     });
 
-    it('rejects or recovers a prefix after a bit flip in the MANIFEST', async () => {
+    it('rejects or recovers a prefix after a bit flip in the MANIFEST', { tags: 'slow' }, async () => {
       const image = await flushedImage();
       const manifest = manifestOf(image);
       const outcomes = { damaged: 0, prefix: 0 };
@@ -210,7 +210,7 @@ describe('LevelDB engines', () => {
       expect(outcomes.damaged).toBeGreaterThan(0);
     });
 
-    it('accepts a MANIFEST with a torn tail', async () => {
+    it('accepts a MANIFEST with a torn tail', { tags: 'slow' }, async () => {
       const engine = await sandbox.open();
       await writeBatches(engine, 1, 20);
       const before = readImage(sandbox.directory);
@@ -268,7 +268,7 @@ describe('LevelDB engines', () => {
     });
   });
 
-  describe('table check', () => {
+  describe('table check', { tags: 'slow' }, () => {
     it('accepts valid tables and detects any flipped byte outside the padding', async () => {
       const engine = await sandbox.open();
       const random = new Lehmer(5);

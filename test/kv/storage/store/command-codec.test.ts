@@ -109,7 +109,7 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
 );
 
 describe('command codec', () => {
-  it('round-trips commands with their latest timestamp', () => {
+  it('round-trips commands with their latest timestamp', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(command, count, count, (given, firstMs, stampMs) => {
         const encoded = encodeCommand(given, firstMs);
@@ -128,7 +128,7 @@ describe('command codec', () => {
     expect(Buffer.from(decoded.command.value).toString()).toBe('valu!');
   });
 
-  it('decodes and applies arbitrary bytes without throwing', async () => {
+  it('decodes and applies arbitrary bytes without throwing', { tags: 'slow' }, async () => {
     const shard = await Machine.create();
     await shard.run({ kind: 'init', slots: [[0, 9_000]] });
     const mutated = fc
@@ -189,7 +189,7 @@ describe('result codec', () => {
     for (const result of LOOKUPS) expect(decodeLookup(encodeLookup(result))).toEqual(result);
   });
 
-  it('decodes arbitrary bytes without throwing', () => {
+  it('decodes arbitrary bytes without throwing', { tags: 'slow' }, () => {
     const samples = [...RESULTS.map(encodeResult), ...LOOKUPS.map(encodeLookup)];
     const damaged = fc.tuple(fc.constantFrom(...samples), fc.nat(60), fc.nat(255)).map(([sample, at, value]) => {
       const changed = Buffer.from(sample);

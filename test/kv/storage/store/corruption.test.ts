@@ -52,7 +52,10 @@ describe('a corrupt row', () => {
     expect(shard.machine.lookup(key)).toMatchObject({ kind: 'found', record: { contentType: 'x/y', revision: 2 } });
   });
 
-  it('fails a list and an export, and a write if the header is affected', LONG_TIMEOUT, async () => {
+  it('fails a list and an export, and a write if the header is affected', {
+    ...LONG_TIMEOUT,
+    tags: 'slow',
+  }, async () => {
     const shard = await filled();
     const request = { start: Buffer.alloc(0), end: null, limit: 9, maxBytes: 999, keysOnly: false };
     for await (const flip of flips(shard, 0x10)) {
@@ -82,7 +85,7 @@ describe('a corrupt row', () => {
     }
   });
 
-  it('prevents opening if it holds metadata', LONG_TIMEOUT, async () => {
+  it('prevents opening if it holds metadata', { ...LONG_TIMEOUT, tags: 'slow' }, async () => {
     const shard = await filled();
     for (const table of [0x01, 0x02, 0x04, 0x05, 0x15]) {
       for await (const flip of flips(shard, table, 11)) {

@@ -43,7 +43,7 @@ it('skips hidden keys in large batches during a short list', async () => {
   expect(reads).toBeLessThan(20);
 });
 
-describe('mixed record sizes', () => {
+describe('mixed record sizes', { tags: 'slow' }, () => {
   const SLOT = slotOfKey(Buffer.from('{tenant}'));
   const SLOTS: SlotRanges = [[SLOT, SLOT]];
   const LARGE = 'v'.repeat(50_000);

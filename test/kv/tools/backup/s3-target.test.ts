@@ -13,7 +13,7 @@ async function scriptedTarget(script: ((response: ServerResponse) => void)[]): P
   return new S3Target('s3://bucket/path', { AWS_ENDPOINT_URL, AWS_REGION: 'us-east-1' });
 }
 
-it('retries throttling and a broken download, but not a rejection', async () => {
+it('retries throttling and a broken download, but not a rejection', { tags: 'slow' }, async () => {
   const target = await scriptedTarget([
     (response) => response.writeHead(503).end(),
     (response) => response.writeHead(200, { 'content-length': 4 }).write('da', () => response.destroy()),

@@ -60,7 +60,7 @@ function expectRows(state: AppliedState, model: Model): void {
 }
 
 describe('AppliedState', () => {
-  it('reads its own writes and recovers a prefix of whole rounds after a crash', async () => {
+  it('reads its own writes and recovers a prefix of whole rounds after a crash', { tags: 'slow' }, async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), async (seed) => {
         const fixture = new Fixture(seed);
@@ -98,7 +98,7 @@ describe('AppliedState', () => {
     );
   });
 
-  it('takes each view at the round that requested it', async () => {
+  it('takes each view at the round that requested it', { tags: 'slow' }, async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), async (seed) => {
         const fixture = new Fixture(seed);

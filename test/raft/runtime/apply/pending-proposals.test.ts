@@ -65,7 +65,7 @@ describe('PendingProposals', () => {
     expect(waiters.answers).toEqual(['unknown', 'unknown', 'applied r7']);
   });
 
-  it('completes each proposal exactly once', () => {
+  it('completes each proposal exactly once', { tags: 'slow' }, () => {
     const step = fc.oneof(
       {
         weight: 5,

@@ -62,21 +62,25 @@ it('keeps the source writable and the child leaderless during slow checkpoints',
   await world.end();
 });
 
-it.each(['power-cut', 'stop'] as const)('survives a %s of all nodes after any event', async (kind) => {
-  for (let events = 0, isLast = false; !isLast; events++) {
-    const [world, n1] = await ForkWorld.prepared(`interrupted ${events}`);
-    await world.fork();
-    let left = events;
-    await world.until(() => left-- <= 0);
-    isLast = child(n1).isReadyLeader;
-    if (kind === 'stop') await world.run(Promise.all(world.nodes.map((node) => node.stop())));
-    else for (const node of world.nodes) node.crash();
-    for (const node of world.nodes) await world.run(node.start());
-    await world.writeChild('1');
-    await world.end();
-    for (const node of world.nodes) expect(childEngines(node)).toHaveLength(1);
-  }
-});
+it.each(['power-cut', 'stop'] as const)(
+  'survives a %s of all nodes after any event',
+  { tags: 'slow' },
+  async (kind) => {
+    for (let events = 0, isLast = false; !isLast; events++) {
+      const [world, n1] = await ForkWorld.prepared(`interrupted ${events}`);
+      await world.fork();
+      let left = events;
+      await world.until(() => left-- <= 0);
+      isLast = child(n1).isReadyLeader;
+      if (kind === 'stop') await world.run(Promise.all(world.nodes.map((node) => node.stop())));
+      else for (const node of world.nodes) node.crash();
+      for (const node of world.nodes) await world.run(node.start());
+      await world.writeChild('1');
+      await world.end();
+      for (const node of world.nodes) expect(childEngines(node)).toHaveLength(1);
+    }
+  },
+);
 
 it('neither resets nor recreates a child when the source offers the fork again', async () => {
   const [world, n1, n2, n3] = await ForkWorld.prepared('replay');

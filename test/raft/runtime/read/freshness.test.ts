@@ -40,7 +40,7 @@ function tapMessages(node: WorldNode, change: (message: Message) => Message): vo
   };
 }
 
-describe('a restarted replica', () => {
+describe('a restarted replica', { tags: 'slow' }, () => {
   it('is stale until it has caught up', async () => {
     const world = await World.ready('away');
     const n3 = world.nodes[2]!;
@@ -192,7 +192,7 @@ describe('a delayed heartbeat', () => {
 });
 
 describe('staleness in normal operation', () => {
-  it('stays near two heartbeat intervals, idle or busy', async () => {
+  it('stays near two heartbeat intervals, idle or busy', { tags: 'slow' }, async () => {
     const world = await World.ready('well');
     await world.put(['k=0']);
     await world.converged();

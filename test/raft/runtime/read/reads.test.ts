@@ -91,7 +91,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('is not stale after a leader pause at any step', async () => {
+  it('is not stale after a leader pause at any step', { tags: 'slow' }, async () => {
     for (let step = 0; step < 25; step++) {
       const world = await World.ready(`pause ${step}`);
       const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
@@ -112,7 +112,7 @@ describe('a read', () => {
     }
   });
 
-  it('is not stale while a snapshot is installed', async () => {
+  it('is not stale while a snapshot is installed', { tags: 'slow' }, async () => {
     const world = await World.ready('switch', { snapshotLogBytes: 5_000 });
     const n3 = world.nodes[2]!;
     await world.put(['x=0']);
@@ -140,7 +140,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('is not blocked by a saturated engine once its index is applied', async () => {
+  it('is not blocked by a saturated engine once its index is applied', { tags: 'slow' }, async () => {
     const READ_MS = 5;
     const world = await World.ready('slow engine');
     const n1 = world.nodes[0]!;
@@ -216,7 +216,7 @@ it('spreads slow reads over several turns, in order', () => {
   expect(answered).toEqual([...Array(600).keys()]);
 });
 
-it('shares the read budget fairly between groups', async () => {
+it('shares the read budget fairly between groups', { tags: 'slow' }, async () => {
   const [GROUPS, READS, READ_MS] = [60, 10, 5];
   const world = await World.ready('many groups');
   const { host, proc } = world.nodes[0]!;

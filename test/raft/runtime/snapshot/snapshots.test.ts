@@ -93,7 +93,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('gets another one when the sender dies midway', async () => {
+  it('gets another one when the sender dies midway', { tags: 'slow' }, async () => {
     const { world, n3 } = await withLaggard('sender dies', fat(200));
     const sender = world.leader!;
     const sent = framesOf(sender);
@@ -109,7 +109,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('deletes a partial snapshot after the sender times out', async () => {
+  it('deletes a partial snapshot after the sender times out', { tags: 'slow' }, async () => {
     const { world, n3 } = await withLaggard('half done', fat(200));
     let deliver = true;
     for (const node of world.nodes) node.onSnapshotFrame = () => deliver;
@@ -129,7 +129,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('deletes a partial snapshot from a deposed leader', async () => {
+  it('deletes a partial snapshot from a deposed leader', { tags: 'slow' }, async () => {
     const { world, n3 } = await withLaggard('deposed sender', fat(200));
     let deliver = true;
     for (const node of world.nodes) node.onSnapshotFrame = () => deliver;
@@ -152,7 +152,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('is sent at most a window of frames at a time', async () => {
+  it('is sent at most a window of frames at a time', { tags: 'slow' }, async () => {
     const { world, n3 } = await withLaggard('window', fat(400));
     const sent = framesOf(world.leader!);
     const acked = framesOf(n3);
@@ -172,7 +172,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('has exactly the state at the snapshot index after installing it', async () => {
+  it('has exactly the state at the snapshot index after installing it', { tags: 'slow' }, async () => {
     const { world, n3 } = await withLaggard('exact', fat(50));
     const leader = world.leader!;
     leader.engineDelayMs = () => 3;
@@ -197,7 +197,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('is retried with backoff if it cannot open the snapshot', async () => {
+  it('is retried with backoff if it cannot open the snapshot', { tags: 'slow' }, async () => {
     const { world, n3 } = await withLaggard('useless', fat(30));
     const frames = framesOf(world.leader!);
     n3.machine = {
@@ -251,7 +251,7 @@ describe('compaction', () => {
   });
 });
 
-describe('closing a host or removing a group during a snapshot', () => {
+describe('closing a host or removing a group during a snapshot', { tags: 'slow' }, () => {
   it('leaves no engine open, at any step', async () => {
     for (let step = 0; step < 40; step++) {
       const { world, n3 } = await withLaggard(`close ${step}`, fat(40));

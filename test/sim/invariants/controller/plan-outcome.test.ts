@@ -230,7 +230,7 @@ describe('checks of a reshard by bytes', () => {
   });
 });
 
-describe('the production planner', () => {
+describe('the production planner', { tags: 'slow' }, () => {
   const weight = fc.constantFrom(0.01, 0.5, 1, 1, 2, 3.7, 100);
   const specs = fc.record({
     shards: fc.integer({ min: 1, max: 5 }),

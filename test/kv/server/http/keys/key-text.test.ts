@@ -152,7 +152,7 @@ describe('properties', () => {
     );
   });
 
-  it('no request target causes an internal error', async () => {
+  it('no request target causes an internal error', { tags: 'slow' }, async () => {
     const visible = fc.integer({ min: 0x21, max: 0xff }).filter((code) => code !== 0x7f);
     const piece = fc.oneof(
       visible.map((code) => String.fromCharCode(code)),

@@ -485,7 +485,7 @@ describe('connections', () => {
   });
 });
 
-describe('unread large responses', () => {
+describe('unread large responses', { tags: 'slow' }, () => {
   it('evicts stalled readers when over the limit', async () => {
     await start();
     // Five such responses exceed the limit.
@@ -520,7 +520,7 @@ describe('unread large responses', () => {
 });
 
 describe('close', () => {
-  it('finishes requests in flight, closes idle connections and refuses new ones', async () => {
+  it('finishes requests in flight, closes idle connections and refuses new ones', { tags: 'slow' }, async () => {
     await start();
     const idle = await api.socket();
     idle.write('GET /livez HTTP/1.1\r\nHost: x\r\n\r\n');
@@ -538,7 +538,7 @@ describe('close', () => {
     await expect(api.call('GET', '/livez')).rejects.toThrow(/ECONNREFUSED/);
   });
 
-  it('does not wait for an unused connection', async () => {
+  it('does not wait for an unused connection', { tags: 'slow' }, async () => {
     await start();
     const unused = await api.socket();
     await eventually(() => api.connections.length === 1);
@@ -563,7 +563,7 @@ describe('close', () => {
     await closed;
   });
 
-  it('lets a slow reader receive its whole response', async () => {
+  it('lets a slow reader receive its whole response', { tags: 'slow' }, async () => {
     const bytes = 32 * VALUE_BYTES;
     await start({ valueBytes: bytes });
     await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(bytes, 'v') });
@@ -578,7 +578,7 @@ describe('close', () => {
     await closed;
   });
 
-  it('times out a client that never reads', async () => {
+  it('times out a client that never reads', { tags: 'slow' }, async () => {
     const bytes = 32 * VALUE_BYTES;
     await start({ valueBytes: bytes });
     await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(bytes, 'v') });
@@ -592,7 +592,7 @@ describe('close', () => {
     await eventually(() => api.connections.at(-1)!.destroyed);
   });
 
-  it('times out and closes a client that never reads and sent CONNECT', async () => {
+  it('times out and closes a client that never reads and sent CONNECT', { tags: 'slow' }, async () => {
     const bytes = 32 * VALUE_BYTES;
     await start({ valueBytes: bytes });
     await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(bytes, 'v') });

@@ -80,15 +80,19 @@ describe('anonymous connections', () => {
     expect(await statusOf(socket, ' ')).toBe(401);
   });
 
-  it.each([8, Number.POSITIVE_INFINITY])('displace only each other, with a limit of %s in total', async (limit) => {
-    vi.useFakeTimers({ toFake: ['setTimeout'] });
-    api.api.connections.setLimit(limit);
-    const client = await open(true);
-    await statusOf(client, get(TOKEN));
-    for (let i = 0; i < Math.min(limit, ANONYMOUS_LIMITS.connections + 1); i++) await open(false);
-    expect(closed().slice(0, 3)).toEqual([false, true, false]);
-    expect([await statusOf(client, get(TOKEN)), await statusOf(await open(true), get(TOKEN))]).toEqual([404, 404]);
-  });
+  it.each([8, Number.POSITIVE_INFINITY])(
+    'displace only each other, with a limit of %s in total',
+    { tags: 'slow' },
+    async (limit) => {
+      vi.useFakeTimers({ toFake: ['setTimeout'] });
+      api.api.connections.setLimit(limit);
+      const client = await open(true);
+      await statusOf(client, get(TOKEN));
+      for (let i = 0; i < Math.min(limit, ANONYMOUS_LIMITS.connections + 1); i++) await open(false);
+      expect(closed().slice(0, 3)).toEqual([false, true, false]);
+      expect([await statusOf(client, get(TOKEN)), await statusOf(await open(true), get(TOKEN))]).toEqual([404, 404]);
+    },
+  );
 
   it('get one response', async () => {
     const socket = await open(true);

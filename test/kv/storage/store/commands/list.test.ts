@@ -84,7 +84,7 @@ describe('list', () => {
     ]);
   });
 
-  it('ends a page early after skipping much data, then resumes', async () => {
+  it('ends a page early after skipping much data, then resumes', { tags: 'slow' }, async () => {
     const moving = '{moving}';
     const slot = slotOfKey(Buffer.from(moving));
     for (const key of ['a', 'z', '~']) await shard.run(put(key, key));
@@ -99,7 +99,7 @@ describe('list', () => {
     expect(await list({ end: Buffer.from(moving) })).toMatchObject({ next: null });
   });
 
-  it('ends a keys-only page early if the values are large', async () => {
+  it('ends a keys-only page early if the values are large', { tags: 'slow' }, async () => {
     const keys = Array.from({ length: 40 }, (_, i) => `k${i + 10}`);
     for (const key of keys) await shard.run(put(key, 'v'.repeat(1024 * 1024)));
     const page = await list({ keysOnly: true });

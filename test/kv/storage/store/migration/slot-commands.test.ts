@@ -299,7 +299,7 @@ describe('a cancelled move', () => {
 });
 
 describe('pages', () => {
-  it('produce the same slots when reordered or duplicated', LONG_TIMEOUT, async () => {
+  it('produce the same slots when reordered or duplicated', { ...LONG_TIMEOUT, tags: 'slow' }, async () => {
     const from = await source();
     const first = (await exportAll(from, SLOTS)).flat();
     await from.run(del(KEYS[3]!));

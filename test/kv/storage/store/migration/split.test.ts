@@ -127,7 +127,7 @@ it.each<KvCommand>([DELETE, { kind: 'reassign', move: 9, revision: 0, forced: fa
   },
 );
 
-it('reads and writes a number of rows that does not depend on the data', async () => {
+it('reads and writes a number of rows that does not depend on the data', { tags: 'slow' }, async () => {
   for (let i = 0; i < 2_000; i++) await run(put(`{${'ab'[i % 2]}}${i}`, 'value', { ttlMs: 5_000 }));
   await run(SPLIT);
   const range = vi.spyOn(source.engine, 'range');

@@ -32,7 +32,9 @@ function indexesAfter(history: History, after: number): number[] {
 }
 
 describe('History', () => {
-  it('returns the events after any index above the floor, whatever the rounds, trims and restarts', () => {
+  it('returns the events after any index above the floor, whatever the rounds, trims and restarts', {
+    tags: 'slow',
+  }, () => {
     const entry = fc.record({ events: fc.nat(2), step: fc.constantFrom('none', 'round', 'round', 'restart', 'trim') });
     fc.assert(
       fc.property(fc.array(entry, { size: 'medium' }), (entries) => {

@@ -35,7 +35,7 @@ function expectSame(read: TotalsTable, expected: TotalsTable): void {
 }
 
 describe('TotalsTable', () => {
-  it('round-trips through any sequence of rounds and restarts', () => {
+  it('round-trips through any sequence of rounds and restarts', { tags: 'slow' }, () => {
     const change = fc.tuple(fc.oneof(fc.nat(90), fc.nat(SLOT_COUNT - 1)), fc.nat(1_000));
     const round = fc.record({ changes: fc.array(change, { maxLength: 200, size: 'max' }), restart: fc.boolean() });
     fc.assert(
@@ -91,7 +91,7 @@ describe('TotalsTable', () => {
     expect(rows.all.size).toBe(1);
   });
 
-  it('detects a flipped bit in a block or the journal', () => {
+  it('detects a flipped bit in a block or the journal', { tags: 'slow' }, () => {
     const rows = new Rows();
     const totals = new TotalsTable();
     for (let i = 0; i < 33_000; i++) set(totals, (i * 7_919) % SLOT_COUNT, 1 + i);

@@ -146,7 +146,7 @@ describe('a checkpoint of intact rows', () => {
     await view.close();
   });
 
-  it('stays clean after random writes, expiry and moves', { timeout: 120_000 }, async () => {
+  it('stays clean after random writes, expiry and moves', { tags: 'slow', timeout: 120_000 }, async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
         const world = new TwoShards();
@@ -412,7 +412,7 @@ describe('migrated slots', () => {
     );
   });
 
-  it('are reported even among many slots of an aborted import', async () => {
+  it('are reported even among many slots of an aborted import', { tags: 'slow' }, async () => {
     const [owner, cancelled] = [await Machine.create(), await Machine.create()];
     const many: SlotRanges = [[0, 2_999]];
     await owner.run({ kind: 'init', slots: EVERYTHING });

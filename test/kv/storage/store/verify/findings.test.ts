@@ -131,7 +131,9 @@ describe('a checkpoint', () => {
     await expect(scanReport(shard, { records: false, gone: [] })).rejects.toThrow('closed');
   });
 
-  it('truncates keys and idempotency records separately, without reporting the rest as missing', async () => {
+  it('truncates keys and idempotency records separately, without reporting the rest as missing', {
+    tags: 'slow',
+  }, async () => {
     const shard = await shardAfter(...times(2_002, (i) => put(`{a}${i}`, 'v', { idempotency: token('t', 1) })));
     const { records, complete } = await listed(shard);
     expect([records.length, complete]).toEqual([4_000, false]);

@@ -57,7 +57,7 @@ it.each(STEPS.flatMap((step) => [HOME, OTHER].map((shard) => [shard, step] as co
   },
 );
 
-it('applies concurrent duplicates once', async () => {
+it('applies concurrent duplicates once', { tags: 'slow' }, async () => {
   const replies = await cluster.settle(
     Promise.all(['n1', 'n2', 'n3'].map((id) => send(cluster, transfer(a, b), { node: id, token: 't' }))),
   );
@@ -80,7 +80,7 @@ it('responds 504 if the outcome of the decision is unknown, and does not abort t
   expect(await values()).toEqual(['-1', '1']);
 });
 
-it('responds 503 and leaves other keys usable while a participant is down', async () => {
+it('responds 503 and leaves other keys usable while a participant is down', { tags: 'slow' }, async () => {
   cluster = await SimCluster.healthy({ nodes: 6, shards: 2 });
   const { maps } = cluster.node('n1');
   node = maps.membersOf(HOME)[0]!;
@@ -91,7 +91,7 @@ it('responds 503 and leaves other keys usable while a participant is down', asyn
   expect(await cluster.settle(reply)).toMatchObject({ status: 503, shard: 's2' });
 });
 
-it.each(['absent', 'due'])('makes requests wait for a participant whose key is %s', async (state) => {
+it.each(['absent', 'due'])('makes requests wait for a participant whose key is %s', { tags: 'slow' }, async (state) => {
   if (state === 'due') await cluster.put(node, b, 'old', { ttlMs: 300 });
   const deliver = drop('txn_finish', 'txn_resolve');
   await run(cluster, { success: [a, b].map((key) => ({ op: 'put', key, value: 'new' })) });
@@ -110,19 +110,23 @@ it.each(['absent', 'due'])('makes requests wait for a participant whose key is %
   expect(await cluster.value(node, b)).toBe('new');
 });
 
-it.each(['txn_prepare', 'txn_finish'])('shows a session its own write on a follower that lacks %s', async (step) => {
-  if (step === 'txn_prepare') vi.spyOn(cluster.replica(node, OTHER), 'step').mockImplementation(() => {});
-  drop('txn_finish');
-  const body = Buffer.from(JSON.stringify(transfer(a, b)));
-  const { headers } = await cluster.settle(
-    cluster.http.send({ method: 'POST', url: `http://${node}:80/v1/txn`, headers: {}, body, timeoutMs: 9_000 }),
-  );
-  await cluster.scheduler.runFor(200);
-  const read = httpGet(`/v1/kv/${b}?consistency=session`, { 'x-quorate-session': headers['x-quorate-session'] });
-  expect(String((await cluster.settle(read)).body)).toBe('1');
-});
+it.each(['txn_prepare', 'txn_finish'])(
+  'shows a session its own write on a follower that lacks %s',
+  { tags: 'slow' },
+  async (step) => {
+    if (step === 'txn_prepare') vi.spyOn(cluster.replica(node, OTHER), 'step').mockImplementation(() => {});
+    drop('txn_finish');
+    const body = Buffer.from(JSON.stringify(transfer(a, b)));
+    const { headers } = await cluster.settle(
+      cluster.http.send({ method: 'POST', url: `http://${node}:80/v1/txn`, headers: {}, body, timeoutMs: 9_000 }),
+    );
+    await cluster.scheduler.runFor(200);
+    const read = httpGet(`/v1/kv/${b}?consistency=session`, { 'x-quorate-session': headers['x-quorate-session'] });
+    expect(String((await cluster.settle(read)).body)).toBe('1');
+  },
+);
 
-it('keeps the decision through an hour and a restart of all nodes', async () => {
+it('keeps the decision through an hour and a restart of all nodes', { tags: 'slow' }, async () => {
   const deliver = await commitAtHomeOnly();
   for (const machine of cluster.machines.values()) {
     cluster.kill(machine.id);
@@ -138,7 +142,7 @@ it('keeps the decision through an hour and a restart of all nodes', async () => 
   await expectNoLeftovers(cluster);
 });
 
-it('finishes on nearly full disks, but starts nothing that adds data', async () => {
+it('finishes on nearly full disks, but starts nothing that adds data', { tags: 'slow' }, async () => {
   const deliver = await commitAtHomeOnly();
   for (const { disk } of cluster.machines.values()) disk.nearlyFull = true;
   await cluster.scheduler.runFor(2_000);
@@ -152,7 +156,7 @@ it('finishes on nearly full disks, but starts nothing that adds data', async () 
   await expectNoLeftovers(cluster);
 });
 
-it('defers the move of a locked slot for as long as necessary', async () => {
+it('defers the move of a locked slot for as long as necessary', { tags: 'slow' }, async () => {
   const deliver = await commitAtHomeOnly();
   let busyRound = 0;
   onApply((command, result) => {
@@ -168,7 +172,7 @@ it('defers the move of a locked slot for as long as necessary', async () => {
 it.each([
   ['commit', '1'],
   ['abort', 'text'],
-])('retires a home shard without losing its %s', async (outcome, expected) => {
+])('retires a home shard without losing its %s', { tags: 'slow' }, async (outcome, expected) => {
   [a, b] = [keyOn(cluster, 2, 'a'), keyOn(cluster, 1, 'b')];
   if (outcome === 'abort') await cluster.put(node, b, 'text');
   const deliver = drop('txn_finish', 'txn_resolve');
@@ -183,7 +187,7 @@ it.each([
   expect([await cluster.value(node, b), cluster.node(node).maps.retired]).toEqual([expected, [2]]);
 });
 
-it('does not report a rejection while an earlier attempt may still commit', async () => {
+it('does not report a rejection while an earlier attempt may still commit', { tags: 'slow' }, async () => {
   await cluster.put(node, b, 'text');
   const { coordinator } = cluster.node(cluster.leaderOf(HOME)!).transactions;
   vi.spyOn(coordinator, 'execute').mockImplementationOnce((_home, _txn, waiter) => waiter.unknown());

@@ -59,7 +59,7 @@ describe('a restore', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('does not repeat revisions, cursors or sessions when a backup is restored twice', async () => {
+  it('does not repeat revisions, cursors or sessions when a backup is restored twice', { tags: 'slow' }, async () => {
     const first = await Destination.start();
     const { revision } = await first.restore(backup);
     const issued = await writeRevision(first);
@@ -73,7 +73,9 @@ describe('a restore', () => {
     expect(String((await call(second.cluster, 'n1', 'GET /v1/kv/k0', session)).body)).toContain('another cluster');
   });
 
-  it('exceeds the counters of the backup and of the destination when the clock is behind them', async () => {
+  it('exceeds the counters of the backup and of the destination when the clock is behind them', {
+    tags: 'slow',
+  }, async () => {
     const destination = await Destination.start();
     const clockMs = nowOf(destination.cluster) + 60_000;
     await destination.restore(await backupOf([], { revision: 3e15, clock_ms: clockMs }));
@@ -84,7 +86,9 @@ describe('a restore', () => {
     expect(Number((await destination.restore(backup)).revision)).toBeGreaterThan(issued);
   });
 
-  it("ends the destination's watches, expires their cursors and still trims the old history", async () => {
+  it("ends the destination's watches, expires their cursors and still trims the old history", {
+    tags: 'slow',
+  }, async () => {
     const destination = await Destination.start({ shards: 1 });
     const { cluster, client } = destination;
     await cluster.settle(client.put('a', '1').then(() => client.delete('a')));
@@ -98,7 +102,9 @@ describe('a restore', () => {
     await cluster.until(() => cluster.shard(1).history.bytes === 0, 'the history to be trimmed');
   });
 
-  it('is not seen in part by a list that reads one shard before it and another after it', async () => {
+  it('is not seen in part by a list that reads one shard before it and another after it', {
+    tags: 'slow',
+  }, async () => {
     const destination = await Destination.start();
     const { cluster } = destination;
     await cluster.scheduler.runFor(1_000);
@@ -111,7 +117,7 @@ describe('a restore', () => {
     expect(JSON.parse(String((await call(cluster, 'n1', 'GET /v1/kv')).body)).items).toHaveLength(KEYS);
   });
 
-  it('does not complete while a replica that missed it still serves stale reads', async () => {
+  it('does not complete while a replica that missed it still serves stale reads', { tags: 'slow' }, async () => {
     const destination = await Destination.start();
     const { cluster } = destination;
     await cluster.scheduler.runFor(1_000);
@@ -131,7 +137,7 @@ describe('a restore', () => {
   });
 });
 
-describe('a restore is rejected', () => {
+describe('a restore is rejected', { tags: 'slow' }, () => {
   it('without any change if the cluster has keys', async () => {
     const destination = await Destination.start();
     await destination.cluster.put('n1', 'mine', '1');
@@ -163,7 +169,7 @@ describe('a restore is rejected', () => {
   });
 });
 
-describe('an interrupted restore', () => {
+describe('an interrupted restore', { tags: 'slow' }, () => {
   it('keeps the cluster closed, says so, and completes when it is run again', async () => {
     const destination = await interrupted();
     const { cluster, client } = destination;
@@ -209,7 +215,7 @@ describe('an interrupted restore', () => {
   });
 });
 
-it('restores a prefix into a live cluster as ordinary writes', async () => {
+it('restores a prefix into a live cluster as ordinary writes', { tags: 'slow' }, async () => {
   const { cluster, client } = await Destination.start();
   const nowMs = () => nowOf(cluster);
   const part = await backupOf([
@@ -231,7 +237,7 @@ it('restores a prefix into a live cluster as ordinary writes', async () => {
   await expect(restore('c', false)).rejects.toThrow('no key with this prefix');
 });
 
-it('does not restore the checkpoint of a mirror into a live cluster', async () => {
+it('does not restore the checkpoint of a mirror into a live cluster', { tags: 'slow' }, async () => {
   const { cluster, client } = await Destination.start();
   const part = await backupOf([keyRecord('.quorate/mirror/'), keyRecord('a')]);
   await cluster.put('n1', '.quorate/mirror/', 'promoted');

@@ -76,7 +76,7 @@ it('reports a plan as done and serving before its space is reclaimed', async () 
   expect(compactions()).toEqual([1, 1, 1]);
 });
 
-it('reports cleanup only with the latest plan', async () => {
+it('reports cleanup only with the latest plan', { tags: 'slow' }, async () => {
   await start();
   await move('s2');
   await move('s1');
@@ -84,14 +84,14 @@ it('reports cleanup only with the latest plan', async () => {
   expect([await hasCleanup('p1'), await hasCleanup('p2')]).toEqual([false, true]);
 });
 
-it('compacts after a purge at feature level 0', async () => {
+it('compacts after a purge at feature level 0', { tags: 'slow' }, async () => {
   await start({ level: 0 });
   await move('s2');
   await expectClean([1]);
   expect([compactions(), (await status()).cleanup]).toEqual([[1, 1, 1], undefined]);
 });
 
-it('retries a compaction that a long read prevented', async () => {
+it('retries a compaction that a long read prevented', { tags: 'slow' }, async () => {
   await start();
   const reclaim = vi.spyOn(cluster.replica('n1', 1).engine, 'reclaim').mockResolvedValue('pinned');
   await move('s2');
@@ -101,7 +101,7 @@ it('retries a compaction that a long read prevented', async () => {
   await expectClean([1]);
 });
 
-it('writes no deletions to a full disk', async () => {
+it('writes no deletions to a full disk', { tags: 'slow' }, async () => {
   await start();
   vi.spyOn(cluster.machine('n3').disk, 'nearlyFull', 'get').mockReturnValue(true);
   const canFlush = vi.spyOn(cluster.replica('n3', 1).engine, 'canFlush').mockResolvedValue(false);
@@ -112,7 +112,7 @@ it('writes no deletions to a full disk', async () => {
   await expectClean([1]);
 });
 
-it('drops a retired shard whole', async () => {
+it('drops a retired shard whole', { tags: 'slow' }, async () => {
   await start();
   const step = vi.spyOn(RowSweeper.prototype, 'step');
   await reshard(1);
@@ -124,7 +124,7 @@ it('drops a retired shard whole', async () => {
   expect([step.mock.calls, compactions()]).toEqual([[], [0, 0, 0]]);
 });
 
-it('leaves unowned rows out of a snapshot', async () => {
+it('leaves unowned rows out of a snapshot', { tags: 'slow' }, async () => {
   await start();
   await cluster.join('n4', NODES);
   slowDownCleanup();
@@ -136,7 +136,7 @@ it('leaves unowned rows out of a snapshot', async () => {
   expect([await surplus('n4', 1), phaseOf('n4', 1)]).toEqual([0, null]);
 });
 
-it('imports returning slots without making any replica stop applying', async () => {
+it('imports returning slots without making any replica stop applying', { tags: 'slow' }, async () => {
   await start();
   slowDownCleanup();
   const waits = vi.spyOn(RowSweeper.prototype, 'stepIfMarked');
@@ -146,7 +146,7 @@ it('imports returning slots without making any replica stop applying', async () 
   await expectClean([1, 2]);
 });
 
-it('lets a node that was down while slots left and returned delete the old rows first', async () => {
+it('lets a node that was down while slots left and returned delete the old rows first', { tags: 'slow' }, async () => {
   await start();
   const waits = vi.spyOn(RowSweeper.prototype, 'stepIfMarked');
   cluster.kill('n3');
@@ -162,7 +162,7 @@ it('lets a node that was down while slots left and returned delete the old rows 
   await expectClean([1, 2]);
 });
 
-it('cleans up both sides of a split, even if they split again meanwhile', async () => {
+it('cleans up both sides of a split, even if they split again meanwhile', { tags: 'slow' }, async () => {
   await start({ shards: 1 });
   slowDownCleanup();
   await reshard(2);
@@ -175,7 +175,7 @@ it('cleans up both sides of a split, even if they split again meanwhile', async 
   expect(historyBytes).toBe(kvMachineOf(cluster.replica('n1', 4)).history.bytes);
 });
 
-it('merges right after a split', async () => {
+it('merges right after a split', { tags: 'slow' }, async () => {
   await start();
   slowDownCleanup();
   const waits = vi.spyOn(RowSweeper.prototype, 'stepIfMarked');
@@ -185,7 +185,7 @@ it('merges right after a split', async () => {
   await expectClean([1, 2]);
 });
 
-it('leaves a replica out of routine compaction while its rows are being deleted', async () => {
+it('leaves a replica out of routine compaction while its rows are being deleted', { tags: 'slow' }, async () => {
   await start();
   slowDownCleanup();
   await move('s2');

@@ -34,7 +34,7 @@ describe('a joining node', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('rejoins after a restart although its seed is down', async () => {
+  it('rejoins after a restart although its seed is down', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.join('n4', ['n3']);
     await joined(cluster, 'n4');
@@ -45,7 +45,7 @@ describe('a joining node', () => {
     await cluster.until(() => cluster.node('n4').admin.readiness().ready, 'n4 to be ready again');
   });
 
-  it('raises groups from two members to the default of three', async () => {
+  it('raises groups from two members to the default of three', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 2, replicas: null });
     await fill(cluster, 'n1');
     expect(membersOf(cluster, 1)).toEqual(['n1', 'n2']);
@@ -61,7 +61,7 @@ describe('a joining node', () => {
     await expectAll(cluster, 'n3');
   });
 
-  it('finds the controller after it moved during an outage', async () => {
+  it('finds the controller after it moved during an outage', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
     for (const id of ['n4', 'n5', 'n6']) {
       await cluster.join(id, ['n1', 'n2']);
@@ -95,7 +95,7 @@ describe('a joining node', () => {
   it.each([
     ['at the same address', false],
     ['at a new address, with updated seeds', true],
-  ])('rejoins after all other nodes were replaced, %s', async (_, moves) => {
+  ])('rejoins after all other nodes were replaced, %s', { tags: 'slow' }, async (_, moves) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await fill(cluster, 'n1');
     cluster.kill('n1');
@@ -122,7 +122,7 @@ describe('a joining node', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('is rejected if its id is or was in use', async () => {
+  it('is rejected if its id is or was in use', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
     cluster.kill('n3');
     cluster.wipe('n3', 'everything');
@@ -135,7 +135,7 @@ describe('a joining node', () => {
     expect(mapOf(cluster).nodes.map((node) => node.id)).toEqual(['n1', 'n2']);
   });
 
-  it('can be added by its peer address', async () => {
+  it('can be added by its peer address', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.join('n4', ['nowhere']);
     await cluster.scheduler.runFor(3_000);
@@ -159,7 +159,7 @@ describe('a joining node', () => {
     expect(errorOf(nobody)).toMatchObject({ code: 'unavailable', detail: expect.stringContaining('n9:7101') });
   });
 
-  it('has an unknown outcome if the controller times out', async () => {
+  it('has an unknown outcome if the controller times out', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.join('n4', ['nowhere']);
     for (const id of ['n2', 'n3']) cluster.kill(id);
@@ -168,7 +168,7 @@ describe('a joining node', () => {
   });
 });
 
-describe('node labels', () => {
+describe('node labels', { tags: 'slow' }, () => {
   const labels = { zone: 'z'.repeat(256) };
   const writtenIn = async (cluster: SimCluster, timeMs: number): Promise<number> => {
     const { applied } = cluster.replica(cluster.leaderOf(0)!, 0);
@@ -216,7 +216,7 @@ describe('node labels', () => {
   });
 });
 
-describe('draining a node', () => {
+describe('draining a node', { tags: 'slow' }, () => {
   it('moves its replicas and leaderships without failing writes', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 3 });
     await fill(cluster, 'n2');
@@ -330,7 +330,7 @@ const writeOf = (i: number) => ({
   idempotency: null,
 });
 
-describe('leader balancing', () => {
+describe('leader balancing', { tags: 'slow' }, () => {
   it('returns leadership to a restarted node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const first = (group: number): string => mapOf(cluster).shards.find(({ id }) => id === group)!.members[0]!.node;

@@ -50,7 +50,7 @@ describe('replacing a node', () => {
     for (const group of [0, 1, 2]) expect(replicaIdOf(cluster, 'n3', group)).toBeGreaterThan(3);
   });
 
-  it('admits a node that starts later, at a new address', async () => {
+  it('admits a node that starts later, at a new address', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     cluster.kill('n3');
     unwrap(await replace(cluster, 'n3'));
@@ -61,7 +61,7 @@ describe('replacing a node', () => {
     expect(mapOf(cluster).nodes[2]!.peer).toBe('n3:7999');
   });
 
-  it('reports a node as replacing until it returns', async () => {
+  it('reports a node as replacing until it returns', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     cluster.kill('n3');
     unwrap(await replace(cluster, 'n3'));
@@ -71,7 +71,7 @@ describe('replacing a node', () => {
     expect(health).toContain('n3 is being replaced');
   });
 
-  it('reports a node that runs without its data differently from a stopped one', async () => {
+  it('reports a node that runs without its data differently from a stopped one', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     await restartWiped(cluster, 'n3');
     await cluster.scheduler.runFor(15_000);
@@ -81,13 +81,13 @@ describe('replacing a node', () => {
     expect((await viewOf(cluster)).health).toContain('n3 is down');
   });
 
-  it('rejects a running or unknown node', async () => {
+  it('rejects a running or unknown node', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     for (const id of ['n1', 'n3']) expect(errorOf(await replace(cluster, id)).code).toBe('conflict');
     expect(errorOf(await replace(cluster, 'n9')).code).toBe('not_found');
   });
 
-  it('is refused, also automatically, if one shard has no surviving majority', async () => {
+  it('is refused, also automatically, if one shard has no surviving majority', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster({ nodes: 5 });
     await enableAutoReplace(cluster);
     const [survivor, down, wiped] = cluster.node('n1').maps.membersOf(1) as [string, string, string];
@@ -105,7 +105,7 @@ describe('replacing a node', () => {
   it.each([
     [null, ['n1', 'n2', 'n3']],
     [2, ['n1', 'n2']],
-  ])('gives new shards a majority without the node, with replicas: %s', async (replicas, nodes) => {
+  ])('gives new shards a majority without the node, with replicas: %s', { tags: 'slow' }, async (replicas, nodes) => {
     const cluster = await populatedCluster();
     cluster.kill('n3');
     unwrap(await replace(cluster, 'n3'));
@@ -115,7 +115,7 @@ describe('replacing a node', () => {
     expect(drafted.ok && drafted.draft.newShards[0]!.members.map(({ node }) => node).sort()).toEqual(nodes);
   });
 
-  it('survives restarts of the controller leader during a reshard', async () => {
+  it('survives restarts of the controller leader during a reshard', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     await restartWiped(cluster, 'n3');
     unwrap(await replace(cluster, 'n3'));
@@ -137,7 +137,7 @@ describe('replacing a node', () => {
   });
 });
 
-describe('the old disk', () => {
+describe('the old disk', { tags: 'slow' }, () => {
   it('cancels the replacement if it returns before a new incarnation', async () => {
     const cluster = await populatedCluster();
     cluster.kill('n3');
@@ -160,7 +160,7 @@ describe('the old disk', () => {
   });
 });
 
-describe('automatic replacement', () => {
+describe('automatic replacement', { tags: 'slow' }, () => {
   it('readmits a node that uses join', async () => {
     const cluster = await populatedCluster({ shards: 4 });
     await enableAutoReplace(cluster);

@@ -42,7 +42,7 @@ it('fails no request, delays none by an election timeout and copies nothing', as
   expect(await verify(cluster, 'n1', { plan })).toMatchObject({ result: 'clean' });
 });
 
-describe.each(['planned', 'serving'] as const)('while a split stays %s', (stage) => {
+describe.each(['planned', 'serving'] as const)('while a split stays %s', { tags: 'slow' }, (stage) => {
   it('every node serves keys, lists and transactions, and a backup is complete', async () => {
     cluster = await oneShard(4);
     await stallSplit(cluster, stage);
@@ -79,7 +79,7 @@ describe.each(['planned', 'serving'] as const)('while a split stays %s', (stage)
   });
 });
 
-it('keeps a watch open when the split is cancelled', async () => {
+it('keeps a watch open when the split is cancelled', { tags: 'slow' }, async () => {
   cluster = await oneShard();
   await stallSplit(cluster, 'planned');
   const watch = await TestWatch.open(cluster, 'n2', 'prefix=a');
@@ -92,7 +92,9 @@ it('keeps a watch open when the split is cancelled', async () => {
   expect(await (await TestWatch.open(cluster, 'n3', `prefix=a&cursor=${cursor}`)).read(1)).toEqual(['a=1']);
 });
 
-it('does not back up the frozen copy when the new shard has taken writes and lost its leader', async () => {
+it('does not back up the frozen copy when the new shard has taken writes and lost its leader', {
+  tags: 'slow',
+}, async () => {
   cluster = await oneShard();
   await stallSplit(cluster, 'serving');
   await cluster.put('n1', 'a', '1');
@@ -100,7 +102,9 @@ it('does not back up the frozen copy when the new shard has taken writes and los
   await expect(backedUpValues()).rejects.toThrow('cannot start the backup');
 });
 
-it('redirects requests without the controller after the source leader dies at the split', async () => {
+it('redirects requests without the controller after the source leader dies at the split', {
+  tags: 'slow',
+}, async () => {
   cluster = await oneShard(4);
   const leader = cluster.leaderOf(1)!;
   onApply(({ kind }) => kind === 'split' && cluster.isolate(leader));
@@ -108,7 +112,9 @@ it('redirects requests without the controller after the source leader dies at th
   for (const node of cluster.machines.keys()) if (node !== leader) expect(await cluster.value(node, 'a')).toBe('0');
 });
 
-it('keeps a replica that has missed the split from serving a session that wrote to the new shard', async () => {
+it('keeps a replica that has missed the split from serving a session that wrote to the new shard', {
+  tags: 'slow',
+}, async () => {
   cluster = await oneShard();
   const [leader, follower] = [cluster.leaderOf(1)!, followerOf(cluster, 1)];
   const before = await call(cluster, follower, 'GET /v1/kv/a');
@@ -122,7 +128,7 @@ it('keeps a replica that has missed the split from serving a session that wrote 
   expect((await read(after)).status).toBe(503);
 });
 
-it('is not starved by transactions that always hold a lock', async () => {
+it('is not starved by transactions that always hold a lock', { tags: 'slow' }, async () => {
   cluster = await populatedCluster();
   const pairs = [...'cdefghijklmnopqr'].map((name) => [keyOn(cluster, 1, name), keyOn(cluster, 2, name)] as const);
   const results: string[] = [];

@@ -44,7 +44,9 @@ function watch(cluster: SimCluster, cursor: string | null, at = 'n1') {
 }
 
 describe('recover', { timeout: 60_000 }, () => {
-  it('changes nothing unless a majority is lost, the lost nodes are exact and the preview is confirmed', async () => {
+  it('changes nothing unless a majority is lost, the lost nodes are exact and the preview is confirmed', {
+    tags: 'slow',
+  }, async () => {
     const cluster = await populatedCluster();
     const refusal = async (lost: string[]) => errorOf(await request(cluster, { lost, confirm: 'guess' })).detail;
     cluster.kill('n3');
@@ -61,13 +63,13 @@ describe('recover', { timeout: 60_000 }, () => {
     await expectRestored(cluster, ...LOST);
   });
 
-  it('is refused at feature level 0', async () => {
+  it('is refused at feature level 0', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, level: 0 });
     cluster.kill('n2');
     expect(errorOf(await request(cluster, { lost: ['n2'] })).code).toBe('upgrade_required');
   });
 
-  it('keeps an acknowledged write whose commit the survivor of two nodes has not seen', async () => {
+  it('keeps an acknowledged write whose commit the survivor of two nodes has not seen', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1 });
     const [leader, survivor] = cluster.leaderOf(1) === 'n1' ? ['n1', 'n2'] : ['n2', 'n1'];
     await cluster.settle(cluster.send(leader, put('key', 'last')).then(() => cluster.kill(leader)));
@@ -88,7 +90,7 @@ describe('recover', { timeout: 60_000 }, () => {
     for (const shard of [1, 2]) expect(await cluster.value('n1', keyOf(cluster, shard))).toBe('new');
   });
 
-  it('continues after most replicas of a shard have become corrupt', async () => {
+  it('continues after most replicas of a shard have become corrupt', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     for (const id of LOST) cluster.replica(id, 1).reportReadError(new ReplicaCorruptError('injected'));
     const { groups } = await recover(cluster, []);
@@ -98,7 +100,9 @@ describe('recover', { timeout: 60_000 }, () => {
     await expectRestored(cluster, ...LOST);
   });
 
-  it('repeats no revision, expires cursors and accepts session tokens from beyond the surviving log', async () => {
+  it('repeats no revision, expires cursors and accepts session tokens from beyond the surviving log', {
+    tags: 'slow',
+  }, async () => {
     const cluster = await populatedCluster();
     const key = keyOf(cluster, 1);
     await cutOff(cluster, 1);
@@ -115,7 +119,7 @@ describe('recover', { timeout: 60_000 }, () => {
     unwrap(await watch(cluster, null));
   });
 
-  it('takes a slot from a source that has forgotten giving it away', async () => {
+  it('takes a slot from a source that has forgotten giving it away', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     const key = keyOf(cluster, 1);
     await cutOff(cluster, 1);
@@ -126,7 +130,7 @@ describe('recover', { timeout: 60_000 }, () => {
     expect(await cluster.value('n1', key)).toBe('moved');
   });
 
-  it('reports a slot that the source has purged and the destination has forgotten', async () => {
+  it('reports a slot that the source has purged and the destination has forgotten', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     const key = keyOf(cluster, 1);
     await cutOff(cluster, 2);
@@ -135,7 +139,7 @@ describe('recover', { timeout: 60_000 }, () => {
     expect(await cluster.value('n1', key)).toBeNull();
   });
 
-  it('adopts a shard that the surviving controller has not heard of', async () => {
+  it('adopts a shard that the surviving controller has not heard of', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     await cutOff(cluster, 0);
     unwrap(await cluster.settle(cluster.node('n2').admin.reshard({ shards: 3, dry_run: false }, 8_000)));
@@ -149,7 +153,7 @@ describe('recover', { timeout: 60_000 }, () => {
     expect(mapOf(cluster).shards.map(({ slots }) => slots)).toEqual(shards.map(({ slots }) => slots));
   });
 
-  it('rebuilds the controller when neither a replica nor a map survives', async () => {
+  it('rebuilds the controller when neither a replica nor a map survives', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster({ nodes: 4, replicas: 4 });
     const lost = ['n1', ...LOST];
     for (const id of lost) cluster.kill(id);
@@ -164,20 +168,24 @@ describe('recover', { timeout: 60_000 }, () => {
   it.each([
     { lagging: 2, outcome: 'committed', at: 'txn_finish', values: ['-1', null] },
     { lagging: 1, outcome: 'aborted', at: 'txn_decide', values: [null, null] },
-  ])('reports a transaction that s$lagging has missed as $outcome', async ({ lagging, outcome, at, values }) => {
-    const cluster = await populatedCluster();
-    const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
-    await cutOff(cluster, lagging);
-    onApply(({ kind }) => {
-      if (kind === at) for (const id of LOST) cluster.isolate(id);
-    });
-    await cluster.settle(send(cluster, transfer(...keys), { node: 'n2' }));
-    expect((await recover(cluster)).transactions).toMatchObject([{ outcome }]);
-    expect([await cluster.value('n1', keys[0]), await cluster.value('n1', keys[1])]).toEqual(values);
-    expect((await run(cluster, transfer(...keys))).status).toBe(200);
-  });
+  ])(
+    'reports a transaction that s$lagging has missed as $outcome',
+    { tags: 'slow' },
+    async ({ lagging, outcome, at, values }) => {
+      const cluster = await populatedCluster();
+      const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
+      await cutOff(cluster, lagging);
+      onApply(({ kind }) => {
+        if (kind === at) for (const id of LOST) cluster.isolate(id);
+      });
+      await cluster.settle(send(cluster, transfer(...keys), { node: 'n2' }));
+      expect((await recover(cluster)).transactions).toMatchObject([{ outcome }]);
+      expect([await cluster.value('n1', keys[0]), await cluster.value('n1', keys[1])]).toEqual(values);
+      expect((await run(cluster, transfer(...keys))).status).toBe(200);
+    },
+  );
 
-  it('suspends the controller after an interruption, and finishes on the next run', async () => {
+  it('suspends the controller after an interruption, and finishes on the next run', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     for (const id of LOST) cluster.kill(id);
     const { confirm } = unwrap(await request(cluster, { lost: LOST }));
@@ -194,7 +202,7 @@ describe('recover', { timeout: 60_000 }, () => {
     expect(await cluster.value('n1', 'key-1')).toBe('v');
   });
 
-  it('returns to three replicas on nodes with new ids', async () => {
+  it('returns to three replicas on nodes with new ids', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     await recover(cluster);
     for (const id of ['n4', 'n5']) await cluster.join(id, ['n1']);

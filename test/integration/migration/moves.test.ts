@@ -14,7 +14,7 @@ async function moveAll(cluster: SimCluster, at = 'n1'): Promise<void> {
 }
 
 describe('while slots move', () => {
-  it('an existing key is never reported missing', async () => {
+  it('an existing key is never reported missing', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 53 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
@@ -49,7 +49,7 @@ describe('while slots move', () => {
     for (let i = 0; i < sent; i += 7) expect([i, await cluster.value('n2', `w-${i}`)]).toEqual([i, 'v']);
   });
 
-  it('requests for a frozen slot resume without waiting for the next map', async () => {
+  it('requests for a frozen slot resume without waiting for the next map', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 7 });
     await cluster.scheduler.runFor(2_000);
     for (const key of KEYS) await cluster.put('n1', key, 'v');
@@ -83,7 +83,7 @@ describe('while slots move', () => {
     expect(held.some((write) => !write.inMap)).toBe(true);
   });
 
-  it('idempotency records move with their keys', async () => {
+  it('idempotency records move with their keys', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 64 });
     const first = new Map<string, KvOutcome>();
     for (const key of KEYS) first.set(key, await cluster.put('n1', key, 'v', { token: 'once' }));
@@ -99,7 +99,7 @@ describe('while slots move', () => {
     }
   });
 
-  it('expiry times are preserved', async () => {
+  it('expiry times are preserved', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 65 });
     for (const key of KEYS) await cluster.put('n1', key, 'v', { ttlMs: 20_000 });
     const setMs = cluster.scheduler.nowMs;
@@ -111,7 +111,7 @@ describe('while slots move', () => {
     for (const key of KEYS) expect([key, await cluster.value('n2', key)]).toEqual([key, null]);
   });
 
-  it('paginated lists return every key once', async () => {
+  it('paginated lists return every key once', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 66 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
@@ -143,7 +143,7 @@ describe('while slots move', () => {
     expect(lists).toBeGreaterThan(2);
   });
 
-  it('a paused node serves no stale data afterwards', async () => {
+  it('a paused node serves no stale data afterwards', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 59 });
     for (const key of KEYS) await cluster.put('n1', key, 'old');
     const sleeper = [...cluster.machines.keys()].find((id) => cluster.leaderOf(1) === id)!;
@@ -168,7 +168,7 @@ describe('while slots move', () => {
   });
 });
 
-describe('a rate-limited copy', () => {
+describe('a rate-limited copy', { tags: 'slow' }, () => {
   it('restarts promptly on a new source leader', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 66 });
     const keys = Array.from({ length: 40 }, (_, i) => `{t}${i}`);
@@ -191,7 +191,7 @@ describe('a rate-limited copy', () => {
   });
 });
 
-describe('plan receipts', () => {
+describe('plan receipts', { tags: 'slow' }, () => {
   it('can be paged through on any node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 8 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
