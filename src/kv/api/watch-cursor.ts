@@ -23,7 +23,10 @@ export const isAfter = (a: Position, b: Position): boolean =>
   a.index > b.index || (a.index === b.index && a.skip > b.skip);
 
 export interface Cursor {
-  /** Ids only grow. A prefix watch has read nothing of later shards, and all of earlier ones without a position. */
+  /**
+   * The highest shard id known when the cursor was made. Ids only grow, so for a prefix watch it explains a missing
+   * position: a shard with a higher id is new and unread, and any other has retired and was read to its end.
+   */
   readonly newestShard: number;
   readonly positions: readonly (readonly [shard: number, Position])[];
 }
@@ -64,7 +67,7 @@ export class CursorCodec {
     return this.#withChecksum(body);
   }
 
-  /** Returns null if the text is not a cursor of this watch. */
+  /** Returns null if the text is not a cursor of this watch. The checksum is no secret: positions may be forged. */
   decode(text: string): Cursor | null {
     const body = bodyOf(text);
     return BODY.test(body) && text === this.#withChecksum(body) ? parseBody(body) : null;

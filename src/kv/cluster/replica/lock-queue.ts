@@ -15,16 +15,16 @@ import { WriteBrake } from './write-brake.js';
 
 /** How long one attempt of a request waits for locks. Its router then retries. */
 export const LOCK_WAIT_MS = 500;
-/** Outlasts holders that are themselves waiting on other shards. */
+/** For waits that must outlast the holder of a lock, which may itself be waiting for locks on other shards. */
 const LONG_WAIT_MS = 3 * LOCK_WAIT_MS;
-/** Counts keys instead of requests, because every change to the queue visits all of them. */
+/** Limit on the queue. It counts keys instead of requests, because every change to the queue visits all of them. */
 const MAX_WAITING_KEYS = 4_096;
 /** Limit on the proposals in flight that return values. Each is small, but may produce megabytes. */
 const MAX_READING = 32;
 
 export interface LockRequest {
   readonly keys: readonly LockKey[];
-  /** Orders the queue. 0 for a single write. */
+  /** The lowest goes first. A transaction keeps its value across retries, so it cannot starve. 0 for a single write. */
   readonly startedMs: number;
   /** The proposal locks its keys. */
   readonly takesLocks: boolean;
@@ -92,7 +92,9 @@ export class LockQueue {
   /** Reports that the request's proposal was applied or has failed. */
   settled({ keys, takesLocks, readsValues }: LockRequest): void {
     if (readsValues) this.#reading--;
-    if (takesLocks) for (const { name } of keys) this.#claimed.delete(name);
+    if (this.#reading < 0 || (takesLocks && !keys.every(({ name }) => this.#claimed.delete(name)))) {
+      throw new Error('invariant: a lock request is settled without being in flight');
+    }
     this.#advance();
   }
 
@@ -106,7 +108,10 @@ export class LockQueue {
     return result;
   }
 
-  /** Grants no locks in `slots` until `work` has ended. Starts `work` once they have none, or after a timeout. */
+  /**
+   * Grants no locks in `slots` until `work` has ended. Starts `work` once they have none, or after a timeout. A slot
+   * with a lock cannot be frozen, so without this a steady stream of transactions would prevent its migration.
+   */
   async withoutLocks<T>(slots: SlotRanges, work: () => Promise<T>): Promise<T> {
     const drain = { slots, drained: (): void => {} };
     this.#drains.add(drain);
@@ -128,7 +133,10 @@ export class LockQueue {
     return this.#txns.hasLocksIn(slots) || [...this.#claimed.values()].some((slot) => containsSlot(slots, slot));
   }
 
-  /** A request that is first in line for several keys stays longer, because leaving would forfeit those it reserved. */
+  /**
+   * A transaction that is first in line for several keys waits longer. Leaving would hand the keys that it has reserved
+   * to younger ones, and under contention its retry would start over and might never get them all.
+   */
   #timeOut(entry: Waiting): void {
     const names = new Set(entry.request.keys.map(({ name }) => name));
     const first = this.#waiting.find(
@@ -149,7 +157,8 @@ export class LockQueue {
     for (const { slots, drained } of this.#drains) if (!this.#hasLocksIn(slots)) drained();
     for (const { request, timer, sinceWallMs } of this.#takeRunnable()) {
       timer?.cancel();
-      // Timers stop during a host suspend.
+      // Timers stop during a host suspend, so a request can outlive its timeout by any time. Its client may have
+      // retried elsewhere and the idempotency record may have expired, so proposing it now could apply it twice.
       if (this.#clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS) {
         request.proceed();
       } else {
@@ -159,7 +168,10 @@ export class LockQueue {
     }
   }
 
-  /** A request that stays reserves its keys, or one with many keys might never find them all free. */
+  /**
+   * Removes the requests that can proceed, oldest first. One that must wait reserves all of its keys against younger
+   * requests. Otherwise a request with many keys might never find them all free at once.
+   */
   #takeRunnable(): Waiting[] {
     const runnable: Waiting[] = [];
     const reserved = new Set<string>();

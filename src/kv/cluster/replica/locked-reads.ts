@@ -1,7 +1,9 @@
 /**
- * Makes reads wait for the transactions that hold their keys, on any replica. A read waits only for the locks that
- * exist when it passes its read barrier, so it cannot starve. A transaction that locks the key later also commits after
- * the read began, and the read is ordered before it.
+ * Makes reads wait for the transactions that hold their keys, on any replica. A transaction is acknowledged before its
+ * participants have written their parts, so the stored value of a locked key may already be outdated.
+ *
+ * A read waits only for the locks that exist when it passes its read barrier, so it cannot starve. A transaction that
+ * locks the key later also commits after the read began, and the read is ordered before it.
  */
 import type { Clock } from '../../../raft/index.js';
 import type { ListRequest, Prepared, TxnView } from '../../storage/store/index.js';

@@ -51,6 +51,7 @@ export class Coordinator {
     this.#options = options;
   }
 
+  /** True while this node coordinates the attempt. Recovery aborts a pending record for which this is false. */
   isRunning(id: TxnId): boolean {
     return this.#running.has(nameOf(id));
   }
@@ -75,8 +76,10 @@ export class Coordinator {
   async #run(home: Replica, txn: TxnPart, span: Span | undefined): Promise<Proposed> {
     const { clock, maps, participant } = this.#options;
     const machine = kvMachineOf(home);
+    // The home's own state is more recent than the map, which may not show the anchor here yet.
     const ownerOf = (slot: number) => (machine.serves(slot) ? home.group : maps.ownerOf(slot) || home.group);
     const parts = split(txn, home.group, ownerOf);
+    // Wall time, because the monotonic clock stops during a host suspend.
     const arrivedMs = clock.wallMs();
     const isTooOld = (): boolean => clock.wallMs() - arrivedMs > MAX_REQUEST_AGE_MS;
     const isLocal = parts.length === 1;
@@ -90,7 +93,8 @@ export class Coordinator {
 
   async #runAcrossShards(transaction: Transaction): Promise<Proposed> {
     if (this.#running.size >= MAX_RUNNING) return { kind: 'rejected', reason: 'overloaded' };
-    // Without this check, retries would keep the keys of healthy shards locked throughout an outage.
+    // An attempt holds its other locks while it waits for an unreachable shard. Probe such a shard before locking
+    // anything, or retries would keep the keys of healthy shards locked throughout the outage.
     const shard = await this.#options.remote.findUnreachable(transaction.parts.map((part) => part.shard));
     if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
     const result = await this.#attempt(transaction, 'parallel');

@@ -15,7 +15,7 @@ interface FinisherOptions {
 
 type Delivery = 'sending' | 'confirmed';
 
-/** Returns the command that applies a decision on `shard`. Without a decision, it aborts. */
+/** Returns the command that applies a decision on `shard`. Aborts unless the decision lists the shard. */
 export function finishCommand(id: TxnId, decision: Decision | null, shard: GroupId): Command<'txn_finish'> {
   const prepareIndex = decision?.participants.find(([participant]) => participant === shard)?.[1];
   if (decision === null || prepareIndex === undefined) return { kind: 'txn_finish', id, commit: null };
@@ -28,14 +28,20 @@ export function finishCommand(id: TxnId, decision: Decision | null, shard: Group
 
 export class Finisher {
   readonly #options: FinisherOptions;
-  /** Keyed by the state machine's own objects, so that an entry goes away with its record. */
+  /**
+   * Keyed by the state machine's own objects, so that an entry goes away with its record. Confirmations are not
+   * replicated: a new leader sends the decision to every participant again, which is harmless.
+   */
   readonly #deliveries = new WeakMap<Decision, Map<GroupId, Delivery>>();
 
   constructor(options: FinisherOptions) {
     this.#options = options;
   }
 
-  /** Sends the decision to the participants that lack it. Returns true once all have confirmed it or have retired. */
+  /**
+   * Sends the decision to the participants that lack it. Returns true once all have confirmed it or have retired. The
+   * record must be kept until then, because a participant that finds no record aborts its part.
+   */
   commit(id: TxnId, decision: Decision, span?: Span): boolean {
     const { remote, maps, failed } = this.#options;
     const deliveries = this.#deliveries.get(decision) ?? new Map<GroupId, Delivery>();

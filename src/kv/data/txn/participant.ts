@@ -26,7 +26,7 @@ export class Participant {
     this.#queues = queues;
   }
 
-  /** Proposes a command that needs its keys to be unlocked. */
+  /** Proposes a command once its keys are unlocked. Returns `LOCKED` after a timeout, or at once without `mayWait`. */
   async acquire(
     replica: Replica,
     command: Command<'txn' | 'txn_begin' | 'txn_prepare'>,
@@ -34,7 +34,8 @@ export class Participant {
     span?: Span,
   ): Promise<Proposed> {
     const { txns } = kvMachineOf(replica);
-    // A repeated prepare must not wait for its own locks.
+    // The coordinator repeats a prepare whose response was lost. In the queue, the repeat would wait for the locks that
+    // the first one took, so it bypasses the queue and gets the same vote.
     if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command, span);
     const takesLocks = command.kind !== 'txn';
     if (takesLocks && txns.bytes > UNFINISHED_BYTES_MAX) return { kind: 'rejected', reason: 'overloaded' };

@@ -10,7 +10,7 @@ import { type Finisher, finishCommand } from './finisher.js';
 import type { Participant } from './participant.js';
 import type { RemoteShards } from './txn-rpc.js';
 
-/** The age at which a lock is looked into, and the interval between further inquiries. */
+/** How long a participant holds a lock before it asks the home for the outcome, and between further requests. */
 const RESOLVE_AFTER_MS = 1_000;
 
 interface RecoveryOptions {
@@ -26,9 +26,9 @@ interface RecoveryOptions {
 
 export class RecoveryTask implements MaintenanceTask {
   readonly #options: RecoveryOptions;
-  /** Monotonic times. Infinity while an inquiry is in flight. */
+  /** The monotonic time at which to ask the home about each prepared part. Infinity while a request is in flight. */
   readonly #resolveAtMs = new WeakMap<Prepared, number>();
-  /** Total number of prepared parts finished after an inquiry. */
+  /** Total number of prepared parts finished after asking their home. */
   recovered = 0;
 
   constructor(options: RecoveryOptions) {
@@ -67,8 +67,10 @@ export class RecoveryTask implements MaintenanceTask {
 
   async #resolve(shard: LedShard, id: TxnId): Promise<void> {
     const { maps, remote, participant } = this.#options;
-    // A shard retires only after all of its decisions were delivered.
+    // A retired home cannot be asked. It retired only after every participant had confirmed all of its decisions, so a
+    // part that is still prepared did not commit, and is aborted.
     const outcome = maps.retired.includes(id.home) ? null : await remote.send(id.home, { kind: 'txn_resolve', id });
+    // Without a response from the home, the locks must stay: the transaction may have committed on other shards.
     if (outcome !== null && outcome.kind !== 'resolved') return;
     const { kind } = await participant.release(shard.replica, finishCommand(id, outcome?.decision ?? null, shard.id));
     if (kind === 'ok') this.recovered++;

@@ -17,7 +17,10 @@ export const emptyPart = ({ startedMs }: TxnPart) => ({
   startedMs,
 });
 
-/** Returns the parts in ascending order of shard. */
+/**
+ * Returns the parts in ascending order of shard, the order in which they can be locked without deadlock. Only the
+ * home's part carries the idempotency key, because the record of it is stored with the anchor.
+ */
 export function split(txn: TxnPart, home: GroupId, ownerOf: (slot: number) => GroupId): ShardPart[] {
   const parts = new Map<GroupId, ReturnType<typeof emptyPart>>();
   const partOf = (key: Uint8Array) => {

@@ -43,7 +43,10 @@ export interface Transaction {
 
 const LEADERSHIP_LOST: Proposed = { kind: 'rejected', reason: 'not_leader' };
 
-/** Before the decision, an unknown outcome can at most leave locks behind. */
+/**
+ * A begin or prepare with an unknown outcome may have taken locks, which recovery releases, but it cannot have
+ * committed anything. Report it as a rejection, so that the router may retry even without an idempotency key.
+ */
 const beforeDecision = (result: Proposed): Proposed => (result.kind === 'unknown' ? LEADERSHIP_LOST : result);
 
 export const isBlocked = (result: Proposed, cause: Blocked['cause']): boolean =>
@@ -67,6 +70,8 @@ export class TwoPhaseCommit {
   async begin(): Promise<Proposed> {
     const { home, txn, parts } = this.#transaction;
     const at = parts.findIndex(({ shard }) => shard === home.group);
+    if (at < 0) throw new Error('invariant: the home of a transaction has none of its keys');
+    // Ordered locking must not lock the home before a lower shard. The id is needed first, so begin without keys.
     const part = this.#isOrdered && at > 0 ? emptyPart(txn) : parts[at]!.part;
     const command = { kind: 'txn_begin', home: home.group, part } as const;
     const result = await this.#phase('begin', home.group, (span) =>
@@ -89,7 +94,8 @@ export class TwoPhaseCommit {
     for (const step of this.#isOrdered ? parts.map((part) => [part]) : [parts]) {
       const results = await Promise.all(step.map((part) => this.#prepare(id, part)));
       const failures = results.filter(({ kind }) => kind !== 'voted');
-      // Waiting for locks is pointless if another shard failed for a different reason.
+      // A lock conflict makes the coordinator try again with ordered locking. If another shard failed for a different
+      // reason, that attempt would fail too, so the other reason takes precedence.
       if (failures.length > 0) return failures.find((result) => !isBlocked(result, 'locked')) ?? failures[0]!;
     }
     return null;
@@ -105,6 +111,7 @@ export class TwoPhaseCommit {
       isHome ? participant.acquire(home, command, mayWait, span) : remote.send(shard, command, mayWait, span),
     );
     if (result.kind === 'voted') this.#votes.set(shard, result);
+    // A prepare that got no response may have been applied, so that shard is sent an abort as well.
     if (!isHome && (result.kind === 'voted' || isBlocked(result, 'unreachable'))) this.#locked.push(shard);
     return result.kind === 'blocked' ? { ...result, shard } : beforeDecision(result);
   }
@@ -112,6 +119,7 @@ export class TwoPhaseCommit {
   async #decide(id: TxnId): Promise<Proposed> {
     const { participant, finisher } = this.#services;
     const { home, txn, parts } = this.#transaction;
+    if (this.#votes.size !== parts.length) throw new Error('invariant: a transaction is decided without all votes');
     const voted = parts.map((part) => ({ ...part, vote: this.#votes.get(part.shard)! }));
     const others = voted.filter(({ shard }) => shard !== home.group);
     const participants = others.map(({ shard, vote }): LogPosition => [shard, vote.index]);
@@ -122,6 +130,8 @@ export class TwoPhaseCommit {
     const recorded = txn.idempotency === null ? null : result;
     const command = { kind: 'txn_decide', id, decision, result: recorded } as const;
     const outcome = await this.#phase('decide', home.group, (span) => participant.release(home, command, span));
+    // The decision may still commit under the next leader. Aborting the participants now could apply the transaction on
+    // the home alone, so they keep their locks until recovery has found the outcome in the home's log.
     if (outcome.kind === 'unknown') return outcome;
     if (outcome.kind === 'resolved' && outcome.decision !== null) {
       finisher.commit(id, outcome.decision, this.#transaction.span);
@@ -131,7 +141,10 @@ export class TwoPhaseCommit {
     return outcome.kind === 'rejected' ? outcome : LEADERSHIP_LOST;
   }
 
-  /** Resolves to true if nobody had aborted the attempt before, which proves that its votes describe one instant. */
+  /**
+   * Releases all locks. Resolves to true if the record was still pending. Otherwise a new leader may have aborted the
+   * attempt while it collected votes, which then need not describe one instant and must not be reported to the client.
+   */
   async #abort(id: TxnId): Promise<boolean> {
     const { participant, finisher } = this.#services;
     for (const shard of this.#locked) finisher.abort(id, shard);

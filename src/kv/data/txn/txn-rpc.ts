@@ -20,7 +20,10 @@ import {
 } from '../../storage/store/index.js';
 import type { Command, Participant, Proposed } from './participant.js';
 
-/** Covers a lock wait and a commit, or an election. Locks on other shards are held for this long. */
+/**
+ * The timeout of a call: enough for a lock wait and a commit, or for an election. It is no longer than that because the
+ * transaction holds its locks on other shards meanwhile.
+ */
 const CALL_MS = 2_000;
 /** Extends the timeout for large commands, assuming at least 1 MB/s. */
 const BYTES_PER_MS = 1_000;
@@ -119,13 +122,14 @@ async function execute(
     case 'txn_finish':
       return participant.release(replica, command, span);
     case 'txn_resolve':
+      // A participant asks about any old lock. Resolving would abort an attempt that is only waiting for other locks.
       return isRunning(command.id) ? LOCKED : participant.release(replica, command, span);
     default:
       throw new Error('invalid transaction command');
   }
 }
 
-/** Returns null if the caller should retry at the leader. */
+/** Returns null if the caller should retry at the leader, which is safe even after an unknown outcome. */
 function replyTo(proposed: Proposed): KvResult | null {
   if (proposed.kind === 'unknown') return null;
   if (proposed.kind !== 'rejected') return proposed;

@@ -15,6 +15,7 @@ import type { EventQueue } from './event-queue.js';
 import type { Delivery, Reader, ShardFeed, ShardFeeds } from './shard-feed.js';
 import { alignWithMap, historyEndOf } from './start-point.js';
 
+/** The largest page that a watcher keeps in memory while it waits for its client. */
 const HELD_PAGE_BYTES = 128 * 1024;
 
 export type KeyEvent = Extract<HistoryEvent, { readonly key: Buffer }>;
@@ -43,7 +44,7 @@ export class ChangeMerger {
   readonly #advanced = new Signal();
   #newestShard: GroupId;
 
-  /** Starts reading. Emits nothing synchronously. */
+  /** Starts reading. Emits nothing synchronously, so the caller can send `synced` first. */
   constructor(options: ChangeMergerOptions, { newestShard, positions }: Cursor) {
     this.#options = options;
     this.#newestShard = newestShard;
@@ -74,6 +75,7 @@ export class ChangeMerger {
 
   #open(shard: GroupId, position: Position): void {
     const { feeds, filter, crashed } = this.#options;
+    if (this.#sources.has(shard)) throw new Error('invariant: a watch reads a shard twice');
     const reader = { filter, position };
     const source = { shard, reader, feed: feeds.subscribe(shard, reader) };
     this.#sources.set(shard, source);
@@ -95,9 +97,10 @@ export class ChangeMerger {
     if (Number.isFinite(end) && this.#hasRead([source.shard, end])) this.#drop(source);
   }
 
-  /** If false, the shard's next page notifies `#advanced`. */
+  /** True if the shard was read up to the index. If not, its next page notifies `#advanced` even without events. */
   #hasRead([shard, index]: LogPosition): boolean {
     const source = this.#sources.get(shard);
+    // A shard that is not being read has either retired and was read to its end, or is not in this node's map yet.
     if (source === undefined) return shard <= this.#newestShard;
     if (source.feed.positionOf(source.reader).index >= index) return true;
     source.feed.requestProgress(source.reader);
@@ -128,9 +131,11 @@ export class ChangeMerger {
     const { queue, emit } = this.#options;
     const { reader } = source;
     for (const { event, position } of changes) {
+      // Pages begin at the start of a row and are shared between readers, so they can repeat events that were sent.
       if (!isAfter(position, reader.position)) continue;
       if (queue.isFull) {
-        // A slow watcher holds at most one small page, however many shards it reads. The others are read again.
+        // Waiting here keeps the page in memory. A slow watcher of many shards would hold one page per shard, so only
+        // one small page may wait. The others are dropped, and read again from the reader's position.
         if (queue.hasWaitingProducers || pageBytes > HELD_PAGE_BYTES) return;
         await queue.waitForSpace();
       }
@@ -144,7 +149,8 @@ export class ChangeMerger {
   }
 
   async #waitForSource(destination: Source, installIndex: number, freeze: LogPosition): Promise<void> {
-    // In opposing moves, the other shard waits for a freeze that precedes this install.
+    // If two shards move slots to each other, the other one's reader may be waiting for this one to pass a freeze that
+    // precedes the install. Advance to just before the install first, or each would wait for the other forever.
     destination.reader.position = endOfEntry(installIndex - 1);
     this.#advanced.notifyAll();
     while (this.#isOpen(destination) && !this.#hasRead(freeze)) await this.#advanced.wait();

@@ -4,6 +4,7 @@ import { containsSlot, slotOfKey } from '../../../shardctrl/index.js';
 import type { WatchFilter } from '../../api/index.js';
 import type { HistoryEvent } from '../../storage/store/index.js';
 
+/** Prefix watches follow a move by its `arrived` marker, and key watches by `departed` (see change-merger.ts). */
 export function matches({ kind, bytes }: WatchFilter, event: HistoryEvent): boolean {
   if (event.kind === 'arrived') return kind === 'prefix';
   if (event.kind === 'departed') return kind === 'key' && containsSlot(event.slots, slotOfKey(bytes));

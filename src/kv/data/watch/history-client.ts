@@ -58,11 +58,13 @@ export class HistoryClient {
         const result = await retry.request(node, watchMethods.read, () => request, range.waitMs);
         if (result.kind !== 'reply' || result.value === null) mayExist = true;
         else if (result.value !== 'expired') return ok(result.value);
-        // Each node deletes a retired shard by itself, so another one may still have it.
+        // The floor of a live shard is replicated, so one replica's response is final. Each node deletes a retired
+        // shard on its own schedule, so another one may still have it.
         else if (!isRetired) return expired(shard);
       }
       if (isRetired && !(mayExist && retention.keepsRetired(shard))) return expired(shard);
-      // A shard has no history until its split, which may be far off. Its source shows whether the replicas are up.
+      // A planned shard has no history until its split has run, which can take long. Report that as no events instead
+      // of an outage. A real outage is still noticed, because the watch also reads the source shard on the same nodes.
       if (range.after === 0 && !isFormed(maps.shard(shard)))
         return delay(clock, RETRY.delayMs).then(() => ok(NO_HISTORY));
     } while (await retry.again());
@@ -77,7 +79,9 @@ export class HistoryClient {
       if (result.kind === 'reply' && result.value !== null) return ok({ ...result.value, shard, node });
     }
     const { rpc, maps } = this.#options;
-    // If the split has happened after all, its slots are missing from the cut, and the caller samples again.
+    // A planned shard cannot respond before its split, so it counts as serving nothing. If the split has run and the
+    // map is behind, the source no longer serves those slots either: the cut is incomplete, and the caller samples
+    // again.
     return isFormed(maps.shard(shard)) ? unavailable(shard) : ok({ ...BEFORE_SPLIT, shard, node: rpc.self });
   }
 
@@ -88,7 +92,7 @@ export class HistoryClient {
     return result.kind === 'reply' ? result.value : null;
   }
 
-  /** Best effort: views also time out. */
+  /** Releases the samples' views. A lost request is not retried, because an unread view times out. */
   release(samples: Iterable<ShardSample>): void {
     const { rpc } = this.#options;
     for (const { node, view } of samples) {

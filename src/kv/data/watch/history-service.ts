@@ -43,7 +43,8 @@ export function serveHistory(options: HistoryServiceOptions): void {
 function runningReplica(host: ReplicaHost, shard: GroupId): Replica | null {
   const replica = shard === CONTROLLER_GROUP ? undefined : host.get(shard);
   if (replica === undefined || replica.failure !== null || replica.stopped || replica.lastIndex === 0) return null;
-  // While a snapshot is being installed, the applied index need not match the state machine.
+  // While a snapshot is being installed, the applied index need not match the state machine. A page would then claim to
+  // cover entries whose events it lacks, and the watcher would skip them.
   return replica.snapshotIncoming && !replica.isLeader ? null : replica;
 }
 
@@ -54,12 +55,14 @@ async function read(
   const isRetired = maps.retiredHistory(shard) !== undefined;
   const replica = runningReplica(host, shard);
   if (replica === null) return isRetired && !host.has(shard) ? 'expired' : null;
-  // The history of a retired shard is final, so it needs no leader.
+  // A partitioned replica would report no events forever, so a stale one declines and the watcher tries another. A
+  // retired shard may have no leader, but its history is final: any replica that has something after `after` will do.
   if (isRetired ? replica.applied <= after : replica.stalenessMs() > maxStalenessMs) return null;
   if (replica.applied <= after && waitMs > 0) await nextRound(clock, replica, waitMs);
   if (runningReplica(host, shard) !== replica || replica.applied < after) return null;
   return readState(host, replica, (machine) =>
     machine.query(() => {
+      // The query may have waited for rows from the disk, during which a snapshot can replace the state.
       if (replica.machine !== machine || runningReplica(host, shard) !== replica) return null;
       const { history } = machine;
       if (after < history.floor) return 'expired';
@@ -88,14 +91,17 @@ async function sample(
   const replica = runningReplica(host, shard);
   if (replica === null || replica.leaderAgeMs() > maxStalenessMs) return null;
   if (!(await readBarrier(replica, clock, timeoutMs))) return null;
-  // A transaction is acknowledged before its participants have applied it.
+  // A transaction is acknowledged before its participants have applied it. Wait for its locks, or a write that
+  // completed before the watch began would be missing from the initial state and arrive as a change.
   const locked = await awaitRangeUnlock(clock, kvMachineOf(replica).txns, range);
   if (locked !== null || runningReplica(host, shard) !== replica) return null;
   const machine = kvMachineOf(replica);
-  // Random, so that a request meant for a previous process matches nothing.
+  // The random part keeps the name unique. A watcher may still hold a name from before this node restarted, and must
+  // not read or release another watcher's view with it.
   const view = pin ? `${shard}/${replica.applied}/${random.next()}` : null;
   const state =
     view === null ? { index: replica.applied, served: machine.servedSlots() } : await views.pin(view, replica);
-  // The vector may be newer than the pinned records, which at worst causes another sample.
+  // Entries may have been applied while the view was being pinned, so the handoff vector can be newer than the sample.
+  // That is safe: it only grows, and a higher one can only make `isConsistentCut` reject the samples.
   return state === null ? null : { index: state.index, served: state.served, view, handoffs: [...machine.handoffs] };
 }

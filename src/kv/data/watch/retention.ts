@@ -10,7 +10,7 @@ export interface RetentionSettings {
   readonly historyBytes: number;
 }
 
-/** Enough for connected watchers that keep up. */
+/** The limits while disk space is short. Connected watchers that keep up continue; other cursors expire. */
 const LOW_ON_SPACE: RetentionSettings = { retentionMs: 10_000, historyBytes: 8 * 1024 * 1024 };
 /** Trimming starts at this multiple of a limit, so that it runs in batches. */
 const SLACK = 1.02;
@@ -34,7 +34,8 @@ export class Retention {
     isDue: (shard) => shard.machine.history.bytes > 0 && shard.machine.history.exceeds(this.#limits(shard, SLACK)),
     run: async (shard) => {
       const { history } = shard.machine;
-      // Fixed, so that writes cannot keep moving the target of the search.
+      // The search starts over whenever it has to load a row. If it measured from the current end of the history, each
+      // run under steady writes would need different rows, and it might never finish.
       const { endOffset } = history;
       const limits = this.#limits(shard, 1);
       const end = await shard.machine.query(() => history.floorFor(limits, endOffset));

@@ -15,7 +15,7 @@ import { FilterIndex, matches } from './filter.js';
 import type { HistoryClient } from './history-client.js';
 
 const CATCH_UP_BYTES = 64 * 1024;
-/** The long poll reads once per turn of the event loop, and must keep up with all that a turn can apply. */
+/** The long poll reads once per turn of the event loop. It falls behind unless a page holds a turn's writes. */
 const POLL_BYTES = 2 * 1024 * 1024;
 const POLL_MS = 1_000;
 /** After this long without a replica, watches end so that their clients can try another node. */
@@ -29,7 +29,7 @@ interface ShardFeedOptions {
 
 export interface Reader {
   readonly filter: WatchFilter;
-  /** Outdated while the reader is parked; see `positionOf`. */
+  /** Not updated while the reader is parked, so that a page costs nothing per idle reader. Use `positionOf`. */
   position: Position;
 }
 
@@ -39,7 +39,7 @@ interface Change {
   readonly position: Position;
 }
 
-/** The events that concern a reader, up to the log index `through`. May begin with events that it has seen. */
+/** The events that concern a reader, up to the log index `through`. It may have seen the first ones. */
 export interface Delivery {
   readonly changes: readonly Change[];
   readonly through: number;
@@ -92,8 +92,9 @@ export class ShardFeed {
     this.#wantsProgress.add(reader);
   }
 
-  /** Waits for the events after the reader's position. */
+  /** Waits for the events after the reader's position. A reader may have only one call pending. */
   next(reader: Reader): Promise<Result<Delivery>> {
+    if (this.#parked.has(reader) || this.#behind.has(reader)) throw new Error('invariant: a reader waits twice');
     return new Promise((resume) => {
       if (this.#isAtHead(reader)) {
         this.#parked.set(reader, resume);
@@ -128,11 +129,13 @@ export class ShardFeed {
   }
 
   async #serveBehind(after: number): Promise<void> {
-    // Below the head there is more to read, so wait for it if the replica lags.
+    // While the long poll runs, entries after `after` are known to exist. A replica that lacks them is lagging, so wait
+    // for it: it would otherwise return empty pages in a busy loop.
     const page = await this.#read(after, CATCH_UP_BYTES, this.#head === null ? 0 : POLL_MS);
     for (const reader of this.#behind.keys()) {
       const { index } = reader.position;
       if (!page.ok) {
+        // An expired position says nothing about readers that are further ahead. They get their own read.
         if (index <= after || page.error.code !== 'cursor_expired') this.#resume(reader, page);
       } else if (index >= after && index <= page.value.through) {
         const changes = page.value.changes.filter(({ event }) => matches(reader.filter, event));
@@ -148,7 +151,8 @@ export class ShardFeed {
       const page = await this.#read(this.#head, POLL_BYTES, POLL_MS);
       if (!page.ok) {
         for (const reader of this.#parked.keys()) {
-          // A reader that is ahead of the feed may still be above the floor.
+          // A cursor from another node can be ahead of this feed, and need not have expired with the feed's position.
+          // Such a reader continues with a read from its own position.
           const mayContinue = reader.position.index > this.#head;
           this.#resume(reader, mayContinue ? NOTHING : page);
         }
@@ -181,13 +185,16 @@ export class ShardFeed {
 
   async #read(after: number, maxBytes: number, waitMs: number): Promise<Result<Delivery & { readonly more: boolean }>> {
     const { clock, client, failed } = this.#options;
-    // Local reads are synchronous. Yielding lets writes proceed, and lets the readers of the last page return.
+    // A local read can complete without returning to the event loop, so a loop of them would stall the node. Yielding
+    // also lets the readers of the last page call `next` again, so that they share this page.
     await new Promise<void>((resolve) => clock.soon(resolve));
     try {
       const deadline = new Deadline(clock, OUTAGE_MS, () => this.isIdle);
       const page = await client.read(this.#shard, { after, maxBytes, waitMs }, deadline);
       if (!page.ok) return page;
       const { events, through, more } = page.value;
+      // Catching up would never end, because a page serves only the readers within its range.
+      if (through < after) throw new Error('invariant: a history page ends before its start');
       return ok({ changes: withPositions(decodeEvents(events)), through, more, pageBytes: events.length });
     } catch (error) {
       failed(error);
@@ -196,7 +203,10 @@ export class ShardFeed {
   }
 }
 
-/** The last event of an entry completes that entry, so its cursor survives a trim up to exactly there. */
+/**
+ * Gives each event the position just after it. The last event of an entry gets the end of that entry instead of a count
+ * within it. Otherwise a trim up to that entry would expire the cursor of a watcher that has missed nothing.
+ */
 function withPositions(events: readonly HistoryEvent[]): Change[] {
   let skip = 0;
   return events.map((event, i) => {

@@ -38,7 +38,7 @@ export function alignWithMap(cursor: Cursor, maps: ShardMapCache): Cursor {
   return { newestShard, positions: positions.filter(([shard, { index }]) => index < historyEndOf(maps, shard)) };
 }
 
-/** Checks that the history after the cursor is available, so that a failure can still be an HTTP status. */
+/** Checks that the history after the cursor is available. Once the stream has begun, an error cannot set its status. */
 export async function startAtCursor(
   { maps, client }: StartOptions,
   filter: WatchFilter,
@@ -76,6 +76,7 @@ export async function startNow(
     }
     client.release(samples);
     if (maps.restoreError !== null) return { ok: false, error: maps.restoreError };
+    // The shard responded but does not serve the key, so an ownership hint that led there is outdated.
     if (!failure && slot !== null) maps.dropHint(slot, shards[0]!);
     if (!(await retry.again())) {
       return failure ?? fail('slot_moving', 'the watched slots were still migrating when the request timed out');

@@ -8,7 +8,7 @@ const pairs = z.array(z.tuple([count, count]).readonly()).readonly();
 const range = z.object({ start: bytes, end: bytes.nullable() });
 
 const historyPage = z.object({
-  /** Encoded. May begin with events up to the requested index. */
+  /** Whole rows of encoded events, so the first events may be at or before the requested index. */
   events: bytes,
   /** The last log index covered. */
   through: count,

@@ -18,7 +18,7 @@ export class WatchService {
   readonly eventCounts = { put: 0, delete: 0, expire: 0, synced: 0, reset: 0, progress: 0, error: 0 };
   readonly #options: WatchServiceOptions & WatcherOptions;
   readonly #watchers = new Set<Watcher>();
-  /** The numbers of shards and retired shards, which change whenever the set of shards does. */
+  /** The numbers of shards and retired shards. Most maps only move slots, and need not visit every watcher. */
   #shardCounts = '';
   #closed = false;
 

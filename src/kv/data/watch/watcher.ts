@@ -87,6 +87,7 @@ export class Watcher implements WatchStream {
     const isComplete = await this.#sendInitialState(pinned);
     const queue = this.#queue;
     if (queue.isEnded) return;
+    // A lost view cannot be pinned again at the same index, so the client must discard what it has and start over.
     if (!isComplete) {
       const error = await this.start(UNSYNCED);
       if (error !== null) this.end(error);
@@ -102,7 +103,10 @@ export class Watcher implements WatchStream {
     this.#send('synced');
   }
 
-  /** Reads the views in turns, so that none of them times out. Returns false if one was lost. */
+  /**
+   * Sends the pinned records. Returns false if a view was lost. A view that is not read for a while is released, so the
+   * views take turns, one page each: setting a map entry again moves it to the end of the iteration.
+   */
   async #sendInitialState(pinned: readonly ShardSample[]): Promise<boolean> {
     const { client } = this.#options;
     const range = rangeOf(this.#request.filter);

@@ -54,6 +54,12 @@ it('drains the locks of slots, and lets writes without locks pass', async () => 
   expect(events).toEqual([1, 3, 0, 2]);
 });
 
+it('does not let a request be settled twice', () => {
+  const end = enter(1, 'a');
+  end();
+  expect(end).toThrow('invariant');
+});
+
 it('evicts the youngest request when full', () => {
   const keys = Array.from({ length: 100 }, (_, i) => `k${i}`);
   for (let startedMs = 42; startedMs > 0; startedMs--) enter(startedMs, keys);

@@ -19,7 +19,7 @@ import { historyKey, Table, tableStart } from '../format/key-layout.js';
 const HEAD_KEY = tableStart(Table.History);
 /** A row ends with the entry that reaches this size, with the engine batch, or when a watcher reads. */
 const ROW_BYTES = 32 * 1024;
-/** Bound the time for which one read or one trim blocks the event loop. */
+/** Reads and trims are synchronous. These limits keep one of them from blocking the event loop for long. */
 const ROWS_PER_READ = 128;
 const ENTRIES_PER_TRIM = 1_024;
 const READ_AHEAD_ROWS = 15;
@@ -67,6 +67,7 @@ export class History {
       this.#firstRow = reader.count('first row');
     }
     const isAbsent = (number: number): boolean => this.#rows.peek(historyKey(number)) === undefined;
+    // The number of the last row is not stored, which saves a write per row. Find a number past it, then bisect.
     let span = 0;
     while (!isAbsent(this.#firstRow + span)) span = 2 * span + 1;
     this.#nextRow = firstWhere(this.#firstRow, this.#firstRow + span, isAbsent);
@@ -87,12 +88,15 @@ export class History {
     return this.endOffset - (this.#oldest?.offset ?? 0) + (this.#pending?.length ?? 0);
   }
 
+  /** Call before each entry is applied. */
   beginEntry(index: number, clockMs: number): void {
     if (this.#pending !== null && this.#pending.length >= ROW_BYTES) this.writeRow(clockMs);
     this.#entryIndex = index;
   }
 
   append(event: NewEvent): void {
+    // Readers take a row as complete up to its last entry, and would skip a later event of that entry.
+    if (this.#entryIndex <= (this.#newest?.last ?? -1)) throw new Error('invariant: an event precedes the newest row');
     this.#pending ??= new ByteWriter();
     writeEvent(this.#pending, this.#entryIndex, event);
     this.#lastEventIndex = this.#entryIndex;
@@ -142,7 +146,7 @@ export class History {
     return { events: Buffer.concat(parts), through: number < this.#nextRow ? through : null };
   }
 
-  /** Does not read the engine. */
+  /** True if a trim is due. Cheap enough to poll, because the oldest row is in memory. */
   exceeds(limits: HistoryLimits): boolean {
     return this.#oldest !== null && !this.#isWithin(this.#oldest, limits);
   }
@@ -160,7 +164,10 @@ export class History {
     return this.#oldest !== null && this.#oldest.last <= floor;
   }
 
-  /** Limits the work of one trim. It is counted in entries, because another replica may have a row for each. */
+  /**
+   * Returns the floor for the next trim on the way to `floor`. The step is limited in entries rather than rows: every
+   * replica applies it, and one of them may have a row per entry where the leader has a single row.
+   */
   stepTowards(floor: number): number {
     return Math.min(floor, (this.#oldest?.last ?? floor) + ENTRIES_PER_TRIM);
   }
@@ -171,7 +178,8 @@ export class History {
 
   /** Returns the number of the first row that a trim keeps, after reading all rows that the trim will read. */
   locateTrim(floor: number, clockMs: number): number {
-    // A replica that is catching up can apply an event and its trim in the same batch.
+    // A replica that is catching up can apply an event and its trim in the same batch. End the current row first, or
+    // the trim would miss those events, and leave a row that lies entirely below the floor.
     this.writeRow(clockMs);
     const kept = this.#rowAfter(floor);
     if (kept < this.#nextRow) this.#row(kept);
@@ -211,7 +219,8 @@ export class History {
   #rowAfter(index: number): number {
     const newest = this.#newest;
     if (newest === null || index >= newest.last) return this.#nextRow;
-    // Every row covers at least one entry, so a reader near either end needs few probes or none.
+    // Each probe may read the engine. Every row covers at least one entry, so the distance from `index` to either end
+    // of the history bounds the row number, and a reader near an end needs few probes or none.
     const end = this.#nextRow - 1;
     const start = Math.max(this.#firstRow, end - Math.max(0, newest.after - index));
     const latest = this.#firstRow + Math.max(0, index + 1 - this.#oldest!.last);

@@ -69,7 +69,7 @@ export class TxnTable {
   readonly #prepared: MemoryTable<Prepared>;
   readonly #records: MemoryTable<TxnRecord>;
   readonly #holders = new Map<string, Prepared>();
-  /** Local to this process. */
+  /** The reads that wait on this replica. Not part of the replicated state. */
   readonly #unlockListeners = new WeakMap<Prepared, Set<() => void>>();
 
   /** The hashes of all rows are summed into `hash`. */
@@ -103,6 +103,7 @@ export class TxnTable {
     return this.holderOf(key) !== undefined;
   }
 
+  /** Locks do not migrate, so these slots must not be frozen while this is true. */
   hasLocksIn(slots: SlotRanges): boolean {
     return this.allPrepared().some(({ keys }) => keys.some(({ slot }) => containsSlot(slots, slot)));
   }
@@ -116,6 +117,7 @@ export class TxnTable {
   }
 
   lock(rows: StateRows, prepared: Prepared): void {
+    if (prepared.keys.some(({ name }) => this.#holders.has(name))) throw new Error('invariant: a key is locked twice');
     this.#index(this.#prepared.put(rows, txnKey(Table.TxnPrepared, prepared.id), prepared));
   }
 
@@ -123,7 +125,9 @@ export class TxnTable {
     for (const { name } of prepared.keys) this.#holders.set(name, prepared);
   }
 
+  /** `prepared` must be the table's own object, by which locks and listeners identify their holder. */
   unlock(rows: StateRows, prepared: Prepared): void {
+    if (this.prepared(prepared.id) !== prepared) throw new Error('invariant: the part to unlock is not prepared');
     this.#prepared.delete(rows, txnKey(Table.TxnPrepared, prepared.id));
     for (const { name } of prepared.keys) this.#holders.delete(name);
     for (const listener of this.#unlockListeners.get(prepared) ?? []) listener();
@@ -144,12 +148,14 @@ export class TxnTable {
     return this.#records.values();
   }
 
+  /** Participants may still ask for these decisions, so the shard must not retire while this is true. */
   hasDecisionsIn(slots: SlotRanges): boolean {
     return this.allRecords().some((record) => record.decision !== null && containsSlot(slots, record.anchorSlot));
   }
 
   /** Returns the stored copy. */
   putRecord(rows: StateRows, record: TxnRecord): TxnRecord {
+    if (this.record(record.id)?.decision) throw new Error('invariant: a decision is replaced');
     return this.#records.put(rows, txnKey(Table.TxnRecord, record.id), record);
   }
 

@@ -5,7 +5,7 @@ import { TXN_RECORDED_BYTES_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/clust
 import type { TxnOp, TxnRequest } from '../../../api/keys.js';
 import type { Committed, Evaluation, Invalid, StepResult } from '../format/txn-types.js';
 
-/** A part, made of the transaction's own operation objects, with its evaluation. */
+/** A part with its evaluation. Results are matched by identity, so it must hold the transaction's own operations. */
 interface EvaluatedPart {
   readonly shard: GroupId;
   readonly part: TxnRequest;
@@ -16,10 +16,14 @@ interface EvaluatedPart {
 export const resultBytes = (result: StepResult): number =>
   result.kind === 'found' ? Buffer.byteLength(result.base64, 'base64') + result.contentType.length : 0;
 
-/** Exceeds the revision of every key involved, none of which can change while it is locked. */
+/**
+ * Returns the revision that all writes of the transaction share. Each vote carries its shard's counter, and the keys
+ * cannot change while they are locked, so one more than the highest counter increases the revision of every key.
+ */
 export const commitRevision = (parts: readonly EvaluatedPart[]): number =>
   Math.max(...parts.map(({ vote }) => vote.revision)) + 1;
 
+/** Chooses the branch and puts its results in request order. Returns `Invalid` if the branch must not be applied. */
 export function conclude(
   txn: TxnRequest,
   parts: readonly EvaluatedPart[],
@@ -33,6 +37,7 @@ export function conclude(
   for (const { shard, part, vote } of parts) {
     const results = vote[branch];
     if (results === null) return tooLarge(branch, maxBytes);
+    if (results.length !== part[branch].length) throw new Error('invariant: a vote does not match its part');
     for (const [i, op] of part[branch].entries())
       byOp.set(op, { ...atRevision(results[i]!, revision), shard: shardName(shard) });
   }

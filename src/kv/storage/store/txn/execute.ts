@@ -29,7 +29,8 @@ export function rowsOfPart(part: TxnPart): Buffer[] {
 /** Returns null if the part may run, after removing those of its keys that have expired. */
 export function admit(state: StoreState, { idempotency }: TxnPart, keys: readonly LockKey[]): NotAdmitted | null {
   const unserved = keys.find(({ slot }) => !state.slots.control.serves(slot));
-  // A replay needs only the anchor, wherever the other keys have moved.
+  // The idempotency record is stored with the anchor, which is the first key. Look for it before any other check, so
+  // that the retry of a committed transaction gets its result even if other keys are now locked or have moved.
   if (idempotency !== null && unserved !== keys[0]) {
     const replayed = recordOf(state, keys[0]!, idempotency.key).replay(idempotency.fingerprint);
     if (replayed !== null) return replayed;
@@ -48,7 +49,10 @@ export function remember(state: StoreState, { idempotency }: TxnPart, anchor: Lo
 const recordOf = (state: StoreState, { slot, key }: LockKey, token: string) =>
   new IdempotencyHandle<Committed>(state, slot, key, token);
 
-/** Computes the results of both branches without changing anything. */
+/**
+ * Computes the results of both branches without changing anything, since other shards' comparisons decide between them.
+ * Every operation sees the state before the transaction. That matches `write` because a branch writes a key only once.
+ */
 export function evaluate(state: StoreState, part: TxnPart, keys: readonly LockKey[], clockMs: number): Evaluation {
   const handles = new Map(keys.map(({ name, slot, key }) => [name, new KeyHandle(state, slot, key, clockMs)]));
   const open = (key: Uint8Array): KeyHandle => handles.get(lockName(key))!;
@@ -93,7 +97,7 @@ function read(key: KeyHandle, clockMs: number): StepResult {
   return { kind: 'found', base64: value.toString('base64'), contentType, revision, version, expiresInMs };
 }
 
-/** Discards one write. Its revision is 0 until `conclude` sets it. */
+/** Lets one write compute its result without storing anything. Its revision is 0 until `conclude` sets it. */
 function dryRun(key: KeyHandle): KeyAccess {
   const access = {
     revision: key.revision,

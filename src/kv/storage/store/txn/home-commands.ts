@@ -46,7 +46,7 @@ interface Resolved {
   readonly kind: 'resolved';
   /** Null if the transaction aborted, or if all participants have finished it. */
   readonly decision: Decision | null;
-  /** This entry determined the outcome, so every vote's locks were still held. */
+  /** True if this entry determined the outcome. Participants keep their locks until then, so the votes were valid. */
   readonly wasPending: boolean;
 }
 
@@ -87,6 +87,8 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
   apply(state, { id, decision, result }) {
     const { txns, rows } = state;
     const prepared = txns.prepared(id);
+    // If a new leader has aborted the attempt, participants may have released their locks. If `reassign` has dropped
+    // the home's part, it cannot be written. Either way a commit would be partial, so report or cause an abort instead.
     if (txns.record(id)?.decision !== null || prepared === undefined) return resolve(state, id);
     const part = decodePart(prepared.part);
     const anchor = prepared.keys[0]!;
@@ -126,6 +128,7 @@ export const txnForget = defineCommand<
   },
 });
 
+/** Deletes a pending record. Ids are not reused, so the missing record stands for the abort from then on. */
 function resolve({ txns, rows }: StoreState, id: TxnId): Resolved {
   const decision = txns.record(id)?.decision;
   const prepared = txns.prepared(id);

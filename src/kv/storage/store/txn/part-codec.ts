@@ -59,6 +59,7 @@ export function readNonEmptyPart(reader: ByteReader): TxnPart {
   return part;
 }
 
+/** Lets the leader check disk space and its clock before proposing, without decoding the operations. */
 function traitsOf({ success, failure, idempotency }: TxnPart): number {
   let traits = idempotency === null ? 0 : Trait.HasToken;
   for (const op of [...success, ...failure]) {

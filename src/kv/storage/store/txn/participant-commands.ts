@@ -77,7 +77,8 @@ export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
   apply(state, { id, commit }) {
     const prepared = state.txns.prepared(id);
     if (prepared === undefined) return { kind: 'ok' };
-    // With another index, the locks stem from a duplicate prepare that arrived after the first was finished.
+    // A delayed duplicate of a prepare can lock the keys again after the transaction has finished here. The decision
+    // names the prepare whose vote counted, so any other is only unlocked. Writing it would apply the part twice.
     if (commit?.prepareIndex === prepared.index) write(state, decodePart(prepared.part), prepared.clockMs, commit);
     state.txns.unlock(state.rows, prepared);
     return { kind: 'ok' };

@@ -32,6 +32,10 @@ function indexesAfter(history: History, after: number): number[] {
 }
 
 describe('History', () => {
+  it('does not accept an event for an entry whose row has ended', () => {
+    expect(() => filled(1).append({ kind: 'delete', key, revision: 2 })).toThrow('invariant');
+  });
+
   it('returns the events after any index above the floor, whatever the rounds, trims and restarts', {
     tags: 'slow',
   }, () => {
