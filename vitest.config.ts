@@ -2,9 +2,9 @@ import { defineConfig } from 'vitest/config';
 
 const SLOW_FILES = 'test/**/*.slow.test.ts';
 
-/** Tests that need the build, processes, sockets, a real disk or a whole simulated group. */
+/** Tests that need the build, processes, sockets, a real disk, a simulated group or a scan of all sources. */
 const NOT_UNIT = [
-  'test/{contract,e2e,integration}/**',
+  'test/{architecture,contract,e2e,integration}/**',
   'test/kv/{auth,cli/commands,cli/dev,config/tls,server/http,storage/engine}/**',
   'test/kv/{cli/main,cli/program,cli/common/poll,client/axios-send,client/imports,tools/backup/s3-target}.test.ts',
   'test/raft/{log,runtime,transport}/**',

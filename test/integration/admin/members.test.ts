@@ -72,7 +72,7 @@ describe('shard membership', () => {
     await expectAll(cluster, remove[0]!);
   });
 
-  it('gives a returning member a new replica id', async () => {
+  it('gives a returning member a new replica id', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await fill(cluster, 'n1');
     unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add: [], remove: ['n3'] }, 5_000)));
@@ -97,7 +97,7 @@ describe('shard membership', () => {
     expect(errorOf(nowhere).code).toBe('not_found');
   });
 
-  it('rejects a change of a two-replica shard with one node down', async () => {
+  it('rejects a change of a two-replica shard with one node down', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1, replicas: 2 });
     const [first, second] = membersOf(cluster, 1) as [string, string];
     const others = ['n1', 'n2', 'n3', 'n4'].filter((id) => id !== first && id !== second);
@@ -208,7 +208,7 @@ describe('shard membership', () => {
     expect(errorOf(wrong)).toMatchObject({ code: 'not_found', detail: expect.stringMatching(/there is no node n9/) });
   });
 
-  it('completes a transfer to an unreachable member when it returns', async () => {
+  it('completes a transfer to an unreachable member when it returns', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const leader = cluster.leaderOf(1)!;
     const to = ['n1', 'n2', 'n3'].find((id) => id !== leader && id !== cluster.leaderOf(0))!;

@@ -6,7 +6,7 @@ import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 const move = (slots: string, to: string, dry_run = false) => ({ slots, to, dry_run });
 
 describe('starting a plan', () => {
-  it.each(['n1', 'n4'])('rejects invalid requests on %s', async (id) => {
+  it.each(['n1', 'n4'])('rejects invalid requests on %s', { tags: 'slow' }, async (id) => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const { admin } = cluster.node(id);
     for (const dry of [true, false]) {
@@ -177,7 +177,7 @@ describe('without a controller quorum', () => {
     }
   });
 
-  it('serves old maps from the local replica', async () => {
+  it('serves old maps from the local replica', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     unwrap(await cluster.settle(cluster.node('n1').admin.move(move('0-3', 's2'), 3_000)));
     await cluster.untilPlanEnds();
@@ -193,7 +193,7 @@ describe('cluster status', () => {
   const view = async (cluster: SimCluster, id: string) =>
     unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000)));
 
-  it('uses the singular for one shard', async () => {
+  it('uses the singular for one shard', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.put('n1', 'k', 'value');
     await cluster.scheduler.runFor(2_000);
@@ -229,7 +229,7 @@ describe('cluster status', () => {
     expect(others.slice(-late.length).map(keysOf)).toEqual(late.map(() => 1));
   });
 
-  it('marks a dead node suspect, then down, and degrades its shards', async () => {
+  it('marks a dead node suspect, then down, and degrades its shards', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n3');
     await cluster.scheduler.runFor(4_500);
@@ -283,7 +283,7 @@ describe('cluster status', () => {
   });
 });
 
-describe('readiness', () => {
+describe('readiness', { tags: 'slow' }, () => {
   it('requires the map and a known leader for every local replica', async () => {
     const cluster = new SimCluster({ nodes: 4, shards: 2 });
     const lone = await cluster.start('n1');

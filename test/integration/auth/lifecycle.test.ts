@@ -80,7 +80,7 @@ it('counts a host suspend toward the age of the cache', { tags: 'slow' }, async 
   expect(await statusAt('n3', token)).toBe(503);
 });
 
-it('serves the root token after a restart without a quorum', async () => {
+it('serves the root token after a restart without a quorum', { tags: 'slow' }, async () => {
   const { cluster, asRoot, issue, statusAt } = await secureCluster();
   const { token } = await issue();
   for (const id of cluster.machines.keys()) cluster.kill(id);

@@ -99,7 +99,7 @@ describe('the cut', () => {
     expect(await values(backup)).toEqual(['0', '0']);
   });
 
-  it('is taken again if one pause ends before another begins', async () => {
+  it('is taken again if one pause ends before another begins', { tags: 'slow' }, async () => {
     const { x, y, start, values, reach, putMs } = await setUp();
     const gate = gateHold(2);
     const backup = start({ maxPauseMs: 200 });
@@ -127,7 +127,7 @@ describe('the cut', () => {
     expect(await values(backup)).toEqual(['1', '1']);
   });
 
-  it('ignores a hold that is repeated later, whose pause ends by itself', async () => {
+  it('ignores a hold that is repeated later, whose pause ends by itself', { tags: 'slow' }, async () => {
     const { cluster, x, start, values, reach, putMs } = await setUp();
     let repeat = async (): Promise<unknown> => null;
     onTestFinished(
@@ -154,7 +154,7 @@ describe('the cut', () => {
     expect(await putMs(x, '2')).toBeLessThan(550);
   });
 
-  it('does not let a second pause extend or cut short the first', async () => {
+  it('does not let a second pause extend or cut short the first', { tags: 'slow' }, async () => {
     const { cluster, x, putMs } = await setUp();
     const leader = cluster.replica('n1', 1);
     leader.pauseProposals('first', 200);
@@ -218,22 +218,26 @@ describe('transactions', () => {
     expect(cluster.shard(1).txns.locks.size).toBe(1);
   });
 
-  it.each([100, 2_000])('keeps a transaction whole if its home is held %i ms after its participant', async (lateMs) => {
-    const { cluster, x, y, start, values, reach } = await setUp();
-    const finish = gateCommand('txn_finish');
-    await run(cluster, transfer(x, y));
-    const hold = gateHold(1);
-    const backup = start();
-    await reach(hold);
-    finish.open();
-    await cluster.scheduler.runFor(lateMs);
-    hold.open();
-    expect(await values(backup)).toEqual(['-1', '1']);
-  });
+  it.each([100, 2_000])(
+    'keeps a transaction whole if its home is held %i ms after its participant',
+    { tags: 'slow' },
+    async (lateMs) => {
+      const { cluster, x, y, start, values, reach } = await setUp();
+      const finish = gateCommand('txn_finish');
+      await run(cluster, transfer(x, y));
+      const hold = gateHold(1);
+      const backup = start();
+      await reach(hold);
+      finish.open();
+      await cluster.scheduler.runFor(lateMs);
+      hold.open();
+      expect(await values(backup)).toEqual(['-1', '1']);
+    },
+  );
 });
 
 describe('resharding', () => {
-  it('takes a slot in its cutover from the source', async () => {
+  it('takes a slot in its cutover from the source', { tags: 'slow' }, async () => {
     const { cluster, x, start, values, reach } = await setUp();
     const isFrozen = () => cluster.shard(1).countIn(SlotState.Frozen) > 0;
     const gate = gateRequests((method) => method === shardMethods.page && isFrozen());
@@ -275,7 +279,7 @@ describe('resharding', () => {
 });
 
 describe('failures', () => {
-  it('starts over when a node with a view dies', async () => {
+  it('starts over when a node with a view dies', { tags: 'slow' }, async () => {
     const { cluster, restarts, start, values, reach } = await setUp();
     const gate = new Gate();
     const backup = start({ beforePart: gate.pass });
@@ -309,7 +313,7 @@ describe('failures', () => {
     expect(errorOf(await page('n3')).code).toBe('not_found');
   });
 
-  it('remembers the newest backup across a restart of all nodes', async () => {
+  it('remembers the newest backup across a restart of all nodes', { tags: 'slow' }, async () => {
     const { cluster } = await setUp();
     const admin = () => cluster.node('n3').admin;
     const last = async () => unwrap(await cluster.settle(admin().cluster({}, TIMEOUT_MS))).last_backup;

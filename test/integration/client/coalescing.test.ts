@@ -129,7 +129,7 @@ test('aborts one call without affecting the rest of its batch', () =>
     expect(await client.get('{t}0')).toBeNull();
   }));
 
-test('keeps the deadline of each call', () =>
+test('keeps the deadline of each call', { tags: 'slow' }, () =>
   simulate(async ({ cluster, client, tap }) => {
     cluster.http.faults.loss = 1;
     await Promise.all(
@@ -139,7 +139,8 @@ test('keeps the deadline of each call', () =>
         expect(tap.clock.monotonicMs() - startMs).toBeCloseTo(timeoutMs);
       }),
     );
-  }));
+  }),
+);
 
 test('hanging requests hold up neither another shard nor later calls', { tags: 'slow' }, () =>
   simulate(async ({ cluster, client, tap }) => {

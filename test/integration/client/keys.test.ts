@@ -25,14 +25,15 @@ test('applies each of many concurrent updates once, although responses are lost'
     expect((await client.getJson<string[]>('k'))?.value.sort()).toEqual(names.sort());
   }));
 
-test('an update keeps TTL and content type, and gives up at its deadline', () =>
+test('an update keeps TTL and content type, and gives up at its deadline', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     await client.put('k', 'a', { ttl: '1h', contentType: 'text/plain' });
     expect(`${(await client.update('k', (text) => `${text}b`)).value}`).toBe('ab');
     expect(await client.get('k')).toMatchObject({ contentType: 'text/plain', expiresInMs: expect.closeTo(3.6e6, -3) });
     const conflicting = client.update('k', () => other.put('k', 'theirs').then(() => 'mine'), { timeoutMs: 1_000 });
     await expect(conflicting).rejects.toMatchObject({ code: 'precondition_failed' });
-  }));
+  }),
+);
 
 test('a batch keeps the order of one key across a retry, and reports failures separately', () =>
   simulate(async ({ client, tap }) => {

@@ -29,7 +29,7 @@ test('admits one holder at a time, with rising tokens, across a reshard and a fa
     expect(new Set(log).size).toBe(4);
   }));
 
-test('does not trust an acquisition that is replayed after it has expired', () =>
+test('does not trust an acquisition that is replayed after it has expired', { tags: 'slow' }, () =>
   simulate(async ({ client, other, tap, sleep }) => {
     tap.interceptOnce(async (_, forward) => {
       await forward();
@@ -39,7 +39,8 @@ test('does not trust an acquisition that is replayed after it has expired', () =
     });
     expect(await client.tryLock('l', { ttl: 1_000 })).toBeNull();
     expect(await other.get('l')).not.toBeNull();
-  }));
+  }),
+);
 
 test('keeps a slow acquisition that is still valid', { tags: 'slow' }, () =>
   simulate(async ({ client, tap, sleep }) => {
@@ -80,7 +81,7 @@ test('a late release does not remove the successor', () =>
     expect(`${(await other.get('l'))?.value}`).toBe((await successor).value);
   }));
 
-test('signals the loss to a disconnected holder before a successor starts', () =>
+test('signals the loss to a disconnected holder before a successor starts', { tags: 'slow' }, () =>
   simulate(async ({ client, other, tap }) => {
     const work = client.withLock(
       'l',
@@ -92,7 +93,8 @@ test('signals the loss to a disconnected holder before a successor starts', () =
       TTL,
     );
     await expect(work).rejects.toThrow(LockLost);
-  }));
+  }),
+);
 
 test('withLock reports a takeover between two renewals', () =>
   simulate(async ({ client, other }) => {
@@ -114,17 +116,20 @@ test('withLock succeeds if the lock expires during a slow release', () =>
     await client.withLock('l', work, TTL);
   }));
 
-test.each([0, 5_000])('still owns the lock %i ms after a renewal with an unknown outcome', (laterMs) =>
-  simulate(async ({ client, tap, sleep }) => {
-    const lock = await client.lock('l', TTL);
-    tap.intercept = loseResponse;
-    await sleep(1_800);
-    tap.intercept = null;
-    await sleep(laterMs);
-    expect(lock.held).toBe(true);
-    await lock.release();
-    expect(await client.get('l')).toBeNull();
-  }),
+test.each([0, 5_000])(
+  'still owns the lock %i ms after a renewal with an unknown outcome',
+  { tags: 'slow' },
+  (laterMs) =>
+    simulate(async ({ client, tap, sleep }) => {
+      const lock = await client.lock('l', TTL);
+      tap.intercept = loseResponse;
+      await sleep(1_800);
+      tap.intercept = null;
+      await sleep(laterMs);
+      expect(lock.held).toBe(true);
+      await lock.release();
+      expect(await client.get('l')).toBeNull();
+    }),
 );
 
 test('stops waiting at waitMs, on abort and on close', () =>

@@ -86,7 +86,7 @@ describe('balancing', () => {
     expect(cluster.controller().history()).toHaveLength(1);
   });
 
-  it('fails within the deadline if the controller has no quorum', async () => {
+  it('fails within the deadline if the controller has no quorum', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, replicas: 2 });
     for (const id of ['n1', 'n2', 'n3']) if (id !== 'n1') cluster.kill(id);
     await cluster.scheduler.runFor(5_000);

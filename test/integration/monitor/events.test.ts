@@ -62,7 +62,7 @@ it('reports each state of a plan once, and not again when a node replays its log
   ]);
 });
 
-it('does not ask nodes of an older build', async () => {
+it('does not ask nodes of an older build', { tags: 'slow' }, async () => {
   cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: 0 });
   expect((await events('n1')).missing_nodes).toEqual(['n2', 'n3']);
 });

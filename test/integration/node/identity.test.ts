@@ -30,7 +30,7 @@ describe('a restarted node', () => {
     await expect(cluster.start('n2')).rejects.toThrow(/n2 belongs to cluster [0-9a-f]{32}, but its log is lost/);
   });
 
-  it('neither serves nor votes from an old copy of its disk', async () => {
+  it('neither serves nor votes from an old copy of its disk', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 26 });
     const groups = [1, 2];
     for (let i = 0; i < 20; i++) await cluster.put('n1', `k${i}`, 'old');

@@ -15,7 +15,7 @@ describe('a node removed while running', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('responds like its peers to a repeated removal', async () => {
+  it('responds like its peers to a repeated removal', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await drain(cluster, 'n4', 'n4');
     await untilDecommissioned(cluster, 'n4');

@@ -32,7 +32,7 @@ describe.each(links)('a node whose link to a leader is broken %s', { timeout: 60
     expect(await cluster.value(leader, key)).toBe('c');
   });
 
-  it('forwards controller commands', async () => {
+  it('forwards controller commands', { tags: 'slow' }, async () => {
     const { cluster, entry } = await broken(0);
     const { admin } = cluster.node(entry);
     const changed = await cluster.settle(admin.changeSettings({ rebuild_after: '600s' }, 5_000));

@@ -29,7 +29,7 @@ function spyOnForwards(): () => number[] {
 afterEach(() => vi.restoreAllMocks());
 
 describe('a batch', () => {
-  it('costs one forwarded message per shard and one append per follower', async () => {
+  it('costs one forwarded message per shard and one append per follower', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.join('n4', ['n1']);
     await cluster.untilHealthy();

@@ -25,7 +25,7 @@ it('does not miss the buffered writes of a replica that is damaged during the li
   expect(outcome.kind === 'page' && outcome.items.map(({ key }) => `${key}`)).toEqual(['buffered', 'written']);
 });
 
-it('does not steer the throttle by a list that waited for an unavailable shard', async () => {
+it('does not steer the throttle by a list that waited for an unavailable shard', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const record = vi.spyOn(cluster.node('n1').rateController, 'recordRequest');
   await listAll(cluster, 'n1');
@@ -34,7 +34,7 @@ it('does not steer the throttle by a list that waited for an unavailable shard',
   expect(record).toHaveBeenCalledOnce();
 });
 
-it('stops retrying a list or the start of a watch once the client has gone', async () => {
+it('stops retrying a list or the start of a watch once the client has gone', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   cluster.isolate('n1');
   await cluster.scheduler.runFor(10_000);

@@ -154,7 +154,7 @@ describe('a list', () => {
     });
   });
 
-  it('names all leaderless shards in its error', async () => {
+  it('names all leaderless shards in its error', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     for (const id of ['n2', 'n3']) cluster.kill(id);
     await cluster.scheduler.runFor(10_000);

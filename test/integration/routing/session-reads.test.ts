@@ -81,7 +81,7 @@ describe.each(Object.entries(READERS))('a session %s', (_, read) => {
   });
 });
 
-it('is served by an isolated replica for 10 s at most', async () => {
+it('is served by an isolated replica for 10 s at most', { tags: 'slow' }, async () => {
   const { cluster, token, follower } = await start();
   const read = () => call(cluster, follower, 'GET /v1/kv/b?consistency=session&timeout=1s', '', inSession(token));
   cluster.isolate(follower);
@@ -92,7 +92,7 @@ it('is served by an isolated replica for 10 s at most', async () => {
 });
 
 describe('a session token', () => {
-  it('covers the state behind every response, and the token of the request', async () => {
+  it('covers the state behind every response, and the token of the request', { tags: 'slow' }, async () => {
     const { cluster, leader, follower } = await start();
     const { token } = await call(cluster, leader, 'PUT /v1/kv/a');
     const requests: [string, object?][] = [

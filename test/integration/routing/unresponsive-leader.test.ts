@@ -23,7 +23,7 @@ describe('a node without a replica of the shard', () => {
     expect(await cluster.put(outside, 'k', '2', { token: 'a' })).toMatchObject({ kind: 'stored', version: 2 });
   });
 
-  it('completes a list on time', async () => {
+  it('completes a list on time', { tags: 'slow' }, async () => {
     const listed = await cluster.settle(cluster.node(outside).kv.list(list, context));
     expect(listed).toMatchObject({ kind: 'page', items: [{ value: Buffer.from('1') }] });
   });

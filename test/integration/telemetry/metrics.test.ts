@@ -38,7 +38,7 @@ it('counts transactions and watch events from zero', async () => {
   expect([await scrape('txn_records'), await scrape('txn_locked_keys')]).toMatchObject([{ s1: 1 }, { s1: 0 }]);
 });
 
-it('shows a follower that stops, lags and catches up from a snapshot', async () => {
+it('shows a follower that stops, lags and catches up from a snapshot', { tags: 'slow' }, async () => {
   const { cluster, leader, follower, other, scrape } = await start(1, { shards: 1, raft: { snapshotLogBytes: 4_096 } });
   const commits = (await scrape('raft_commit_duration_seconds_count'))['']!;
   cluster.kill(follower);

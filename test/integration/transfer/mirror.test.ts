@@ -57,7 +57,7 @@ const slowScenario = (title: string, play: Play) => scenario(title, play, ['slow
 const putAll = (client: QuorateClient, keys: string[], value = 'v') =>
   Promise.all(keys.map((key) => client.put(key, value)));
 
-scenario('copies keys, then follows all kinds of changes', async ({ source, start, expectEqual }) => {
+slowScenario('copies keys, then follows all kinds of changes', async ({ source, start, expectEqual }) => {
   await putAll(source, ['deleted', 'touched']);
   await putAll(source, keysNamed('l'.repeat(1_023), 6), 'x'.repeat(2 ** 20));
   const { mirror } = start();

@@ -145,7 +145,7 @@ it.each([
   },
 );
 
-it('admits a joining node only once it supports the level', async () => {
+it('admits a joining node only once it supports the level', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   await cluster.join('n4', ['n1'], 0);
   await cluster.until(() => cluster.warnings.join().includes('n4 does not support feature level 1'), 'the refusal');

@@ -55,7 +55,7 @@ describe.each([
   });
 });
 
-it('fails only the request if a write encodes to bytes that do not decode', async () => {
+it('fails only the request if a write encodes to bytes that do not decode', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   for (const id of cluster.machines.keys()) {
     expect(errorOf(await cluster.put(id, 'k', 'v', { ttlMs: 0.5 })).detail).toContain('ttl');

@@ -184,7 +184,7 @@ describe('plan receipts', () => {
     expect([view.result, view.plan!.unchecked]).toEqual(['clean', []]);
   });
 
-  it('of an unknown plan are not found', async () => {
+  it('of an unknown plan are not found', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster({ shards: 1 });
     const answer = await cluster.settle(cluster.node('n1').admin.verify({ ...REQUEST, plan: 'p9' }, 5_000));
     expect(errorOf(answer)).toEqual({ code: 'not_found', detail: 'plan p9 not found' });

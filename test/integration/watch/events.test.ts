@@ -93,7 +93,7 @@ describe('initial state', { tags: 'slow' }, () => {
 });
 
 describe('cursors', () => {
-  it('resumes after a delete at the floor, and expires just before it', async () => {
+  it('resumes after a delete at the floor, and expires just before it', { tags: 'slow' }, async () => {
     const watch = await open('key=a');
     await cluster.put('n1', 'a', '1');
     await call(cluster, 'n1', 'DELETE /v1/kv/a');
@@ -211,7 +211,7 @@ describe('limits', () => {
     await open('key=a');
   });
 
-  it('stops reading when the last watcher has left', async () => {
+  it('stops reading when the last watcher has left', { tags: 'slow' }, async () => {
     (await open('prefix=')).stream.close();
     await cluster.scheduler.runFor(1_100);
     const reads = vi.spyOn(History.prototype, 'read');

@@ -52,7 +52,7 @@ function churn(driven: DrivenLog, from: number, count: number): void {
 }
 
 describe('segment cleaning', () => {
-  it('bounds disk use and preserves an idle group beside a busy one', () => {
+  it('bounds disk use and preserves an idle group beside a busy one', { tags: 'slow' }, () => {
     const disk = new SimDisk({ random: new SimRandom('space') });
     const driven = newLog(disk);
     let peak = 0;

@@ -98,7 +98,7 @@ describe('a node that is out of disk space', () => {
     expect(await made).toContain('closed');
   });
 
-  it('deletes the old engine after a snapshot while other groups are blocked', async () => {
+  it('deletes the old engine after a snapshot while other groups are blocked', { tags: 'slow' }, async () => {
     const world = await World.ready('two states', { snapshotLogBytes: 20_000 });
     await besideABusyGroup(world);
     const n2 = world.nodes[1]!;

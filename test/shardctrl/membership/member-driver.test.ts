@@ -44,7 +44,7 @@ describe('MemberDriver', () => {
     expect([1, 2, 3, 4].filter((group) => world.nodesOf(group).includes('n3')).length).toBe(3);
   });
 
-  it('does not rebuild if the node returns in time or rebuilding is disabled', async () => {
+  it('does not rebuild if the node returns in time or rebuilding is disabled', { tags: 'slow' }, async () => {
     const world = await MemberWorld.make(3, 2, 1, SETTINGS);
     world.elect();
     world.apply({ kind: 'change_settings', rebuildAfterMs: 60_000 });

@@ -27,7 +27,7 @@ it('finishes with a warning if retired replicas are not deleted', { tags: 'slow'
   for (const name of ['s2', 'n1', 'n2', 'n3']) expect(plan.warnings.join()).toContain(name);
 });
 
-it('waits for all retired shards together, and only briefly for unreachable nodes', async () => {
+it('waits for all retired shards together, and only briefly for unreachable nodes', { tags: 'slow' }, async () => {
   const plan = await shrinkWithoutConfirmation(3);
   expect(plan.status).toBe('done');
   expect(plan.warnings.filter((warning) => /did not confirm .* within 10 s/.test(warning))).toHaveLength(2);

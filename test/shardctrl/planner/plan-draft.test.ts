@@ -78,7 +78,7 @@ describe('draftReshard', () => {
     expect(draftOf(reshard(three, 3)).retiring).toEqual([]);
   });
 
-  it('bounds the number of shards', () => {
+  it('bounds the number of shards', { tags: 'slow' }, () => {
     expect(missing(reshard(one, 0))).toBe('at least one shard must be left to own the slots');
     expect(missing(reshard(one, SHARDS_MAX))).toBe('nothing');
     expect(missing(reshard(one, SHARDS_MAX + 1))).toBe('a cluster can have at most 1024 shards, requested 1025');

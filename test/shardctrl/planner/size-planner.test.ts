@@ -122,7 +122,7 @@ describe('planBySize', () => {
     );
   });
 
-  it('MinimalTransfer: returning any moved slot would worsen the balance', () => {
+  it('MinimalTransfer: returning any moved slot would worsen the balance', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(cases, (one) => {
         const moves = plan(one);

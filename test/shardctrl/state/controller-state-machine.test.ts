@@ -104,7 +104,7 @@ describe('ControllerStateMachine', () => {
     await expect(MemoryController.open(controller.rows)).rejects.toThrow(/format 7/);
   });
 
-  it('keeps 100 plans in full and prunes older ones', async () => {
+  it('keeps 100 plans in full and prunes older ones', { tags: 'slow' }, async () => {
     const controller = await MemoryController.cluster(2, 2);
     for (let i = 0; i < 103; i++) {
       controller.apply({ kind: 'move', slots: [[0, 9]], to: 2 - (i % 2) });

@@ -65,7 +65,7 @@ describe('PageStream', () => {
     expect((await copy({ response })).result).toEqual({ error, inflight: 0 });
   });
 
-  it('compresses once the path has proved slow', async () => {
+  it('compresses once the path has proved slow', { tags: 'slow' }, async () => {
     const { compressed, sent } = await copy({ commitMs: 40 });
     expect(compressed).toHaveLength(8);
     expect(compressed[0]).toMatchObject({ command: { records: SMALL_RECORDS } });

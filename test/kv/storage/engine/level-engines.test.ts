@@ -102,7 +102,7 @@ describe('LevelDB engines', () => {
       expect(await sandbox.batchesAfterCrash(withoutLogs(image))).toBe(40);
     });
 
-    it('covers earlier writes while new ones continue', async () => {
+    it('covers earlier writes while new ones continue', { tags: 'slow' }, async () => {
       const engine = await sandbox.open();
       await writeBatches(engine, 1, 300);
       const flushing = engine.flush();

@@ -22,7 +22,7 @@ async function startRepair() {
   return { world, throttle, isRestored };
 }
 
-it('paces a repair, charges both ends, and keeps the stream alive meanwhile', async () => {
+it('paces a repair, charges both ends, and keeps the stream alive meanwhile', { tags: 'slow' }, async () => {
   const { world, throttle, isRestored } = await startRepair();
   await world.scheduler.runFor(60_000);
   expect(isRestored()).toBe(false);

@@ -183,7 +183,7 @@ describe('plans', () => {
 });
 
 describe('a reshard by size', () => {
-  it('persists its statistics until the plan is pruned', async () => {
+  it('persists its statistics until the plan is pruned', { tags: 'slow' }, async () => {
     const controller = await MemoryController.cluster(3, 2);
     expect(controller.apply(byBytes())).toMatchObject({ kind: 'plan_started', done: false });
     expect(controller.latest).toMatchObject({ by: 'bytes', excludedShards: [], excludedNodes: [] });
@@ -256,7 +256,7 @@ describe('a reshard by size', () => {
     expect(controller.machine.stateHash()).toBe(before);
   });
 
-  it('is identical on every replica', async () => {
+  it('is identical on every replica', { tags: 'slow' }, async () => {
     const [one, other] = [await MemoryController.cluster(4, 3), await MemoryController.cluster(4, 3)];
     const log: ControllerCommand[] = [
       byBytes({ shards: 4, weights: [[2, 3]], excludeShards: [3], excludeNodes: ['n4'] }),

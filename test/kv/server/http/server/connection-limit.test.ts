@@ -93,7 +93,9 @@ it('closes idle connections before busy ones when the limit is lowered', async (
   expect(api.api.connections.open).toBe(1);
 });
 
-it('rejects requests while unread responses exceed their memory, until the reader counts as stalled', async () => {
+it('rejects requests while unread responses exceed their memory, until the reader counts as stalled', {
+  tags: 'slow',
+}, async () => {
   await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(16 * MIB) });
   const reader = await api.socket();
   reader.socket.pause().write(GET);

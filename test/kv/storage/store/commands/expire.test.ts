@@ -148,7 +148,7 @@ describe('expiry', () => {
     expect(timeOfExpiry(begins)).toBeGreaterThanOrEqual(beganMs + 1_020);
   });
 
-  it('skips unserved slots until they are served again', async () => {
+  it('skips unserved slots until they are served again', { tags: 'slow' }, async () => {
     const slot = slotOfKey(Buffer.from('{gone}'));
     const slots: SlotRanges = [[slot, slot]];
     const options = { ttlMs: 600_000, idempotency: token('t', 1) };
