@@ -13,7 +13,6 @@ export { PlanDriver } from './migration/plan-driver.js';
 export * from './model/access.js';
 export * from './model/driver-settings.js';
 export * from './model/feature-level.js';
-export { withMapDefaults } from './model/legacy-rows.js';
 export * from './model/limits.js';
 export { declareLost, isDeclaredLost } from './model/map-delta.js';
 export * from './model/map-schema.js';

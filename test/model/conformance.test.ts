@@ -16,11 +16,7 @@ const model = readFileSync(MODEL, 'utf8');
 
 type Guard = (shard: number, move: number, round?: number) => boolean;
 
-interface Slot extends SlotStatus {
-  readonly filled: boolean;
-}
-
-const STATES = ['none', 'own', 'exporting', 'frozen', 'purging', 'importing'] as const;
+const STATES = ['none', 'own', 'exporting', 'frozen', 'importing'] as const;
 const OUTCOMES = ['open', 'installed', 'aborted', 'undone', 'given'] as const;
 
 const flagsOf = (text: string): string[] => [...text.matchAll(/^#ifndef G_(\w+)/gm)].map(([, name]) => name!);
@@ -28,7 +24,7 @@ const codeOf = (name: string): number =>
   Number(new RegExp(`^#define ${name} +(\\d+)\\b`, 'm').exec(model)?.[1] ?? Number.NaN);
 
 /** Evaluates the model's guard macros as JavaScript, in which their expressions mean the same. */
-function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
+function guardsOf(slot: SlotStatus): Readonly<Record<string, Guard>> {
   const section =
     /---- the guards table: [\s\S]*?\*\/\n([\s\S]*?)\/\* ---- end of the guards table/.exec(model)?.[1] ?? '';
   const macros = [...section.matchAll(/^#define (\w+)\(([^)]*)\) +(.*)$/gm)];
@@ -38,11 +34,9 @@ function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
   const helpers = `
     function SAME(x, m) { return x == m; }
     function NEWER(m, x) { return m > x; }
-    function clean(s) { return !filled; }
     function serves(s) { return st[s] == OWN || st[s] == EXP; }
     function holds(s) { return serves(s) || st[s] == FRZ; }`;
   const context: Record<string, unknown> = {
-    filled: slot.filled,
     st: [STATES.indexOf(slot.state)],
     mv: [slot.move],
     fl: [slot.highestMove],
@@ -51,7 +45,7 @@ function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
     lr: [slot.fencedRound],
   };
   for (const flag of flagsOf(model)) context[`G_${flag}`] = true;
-  for (const name of ['NONE', 'OWN', 'EXP', 'FRZ', 'GONE', 'IMP', 'INST', 'ABRT', 'UNDO', 'GAVE']) {
+  for (const name of ['NONE', 'OWN', 'EXP', 'FRZ', 'IMP', 'INST', 'ABRT', 'UNDO', 'GAVE']) {
     context[name] = codeOf(name);
   }
   const names = macros.map(([, name]) => name).join(', ');
@@ -59,7 +53,7 @@ function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
 }
 
 /** Yields the valid combinations of slot fields. The model asserts them as `shaped` with -DSHAPE=1. */
-function* shapes(): Generator<Slot, void, void> {
+function* shapes(): Generator<SlotStatus, void, void> {
   const rounds = [0, 1, 2];
   const highestMoves = [0, 1, 2, 3];
   for (const state of STATES) {
@@ -70,9 +64,7 @@ function* shapes(): Generator<Slot, void, void> {
         for (const freezeRound of rounds) {
           if (state === 'frozen' && freezeRound === 0) continue;
           for (const fencedRound of rounds) {
-            for (const filled of [true, false]) {
-              yield { state, move, highestMove, outcome, freezeRound, fencedRound, filled };
-            }
+            yield { state, move, highestMove, outcome, freezeRound, fencedRound };
           }
         }
       }
@@ -80,15 +72,13 @@ function* shapes(): Generator<Slot, void, void> {
   }
 }
 
-function fits(state: Slot['state'], outcome: Slot['outcome'], highestMove: number): boolean {
+function fits(state: SlotStatus['state'], outcome: SlotStatus['outcome'], highestMove: number): boolean {
   if (highestMove === 0) return outcome === 'open' && (state === 'none' || state === 'own');
   switch (state) {
     case 'none':
       return outcome === 'aborted' || outcome === 'given';
     case 'own':
       return outcome === 'installed' || outcome === 'undone';
-    case 'purging':
-      return outcome === 'given';
     default:
       return outcome === 'open';
   }
@@ -97,7 +87,7 @@ function fits(state: Slot['state'], outcome: Slot['outcome'], highestMove: numbe
 /** Shared because it is large. */
 const control = new SlotControl();
 
-function controlOf(slot: Slot): SlotControl {
+function controlOf(slot: SlotStatus): SlotControl {
   control.state[0] = STATES.indexOf(slot.state);
   control.outcome[0] = OUTCOMES.indexOf(slot.outcome);
   control.move[0] = slot.move;
@@ -108,7 +98,7 @@ function controlOf(slot: Slot): SlotControl {
 }
 
 /** Returns the implementation's verdict. */
-function verdictOf(kind: GuardedKind, slot: Slot, m: number, r: number): string {
+function verdictOf(kind: GuardedKind, slot: SlotStatus, m: number, r: number): string {
   controlOf(slot);
   switch (kind) {
     case 'begin_export':
@@ -116,7 +106,7 @@ function verdictOf(kind: GuardedKind, slot: Slot, m: number, r: number): string 
     case 'split':
       return guards.checkSplit(control, 0, m);
     case 'page':
-      return guards.checkPage(control, 0, m, !slot.filled);
+      return guards.checkPage(control, 0, m);
     case 'freeze':
       return guards.checkFreeze(control, 0, m, r);
     case 'install':
@@ -129,8 +119,8 @@ function verdictOf(kind: GuardedKind, slot: Slot, m: number, r: number): string 
       return guards.checkAbortImport(control, 0, m);
     case 'unfreeze':
       return guards.checkUnfreeze(control, 0, m);
-    case 'delete':
-      return guards.checkDelete(control, 0, m);
+    case 'release':
+      return guards.checkRelease(control, 0, m);
   }
 }
 
@@ -170,16 +160,20 @@ const STEPS: Readonly<Record<GuardedKind, readonly (readonly [guard: string, ver
     ['doUnfreeze', ['do']],
     ['saysUndone', ['ok', 'ended']],
   ],
-  delete: [
-    ['doDelete', ['do']],
-    ['saysDeleted', ['ok']],
+  release: [
+    ['doRelease', ['do']],
+    ['saysReleased', ['ok']],
   ],
 };
 const KINDS = Object.keys(STEPS) as GuardedKind[];
 const MOVES = [1, 2, 3, 4];
 const ROUNDS = [1, 2, 3];
 
-function* cases(): Generator<[slot: Slot, model: Readonly<Record<string, Guard>>, m: number, r: number], void, void> {
+function* cases(): Generator<
+  [slot: SlotStatus, model: Readonly<Record<string, Guard>>, m: number, r: number],
+  void,
+  void
+> {
   for (const slot of shapes()) {
     const called = guardsOf(slot);
     for (const m of MOVES) for (const r of ROUNDS) yield [slot, called, m, r];
@@ -188,12 +182,12 @@ function* cases(): Generator<[slot: Slot, model: Readonly<Record<string, Guard>>
 
 describe('model and code', () => {
   it('number states and outcomes alike', () => {
-    expect(['NONE', 'OWN', 'EXP', 'FRZ', 'GONE', 'IMP'].map(codeOf)).toEqual(Object.values(SlotState));
+    expect(['NONE', 'OWN', 'EXP', 'FRZ', 'IMP'].map(codeOf)).toEqual(Object.values(SlotState));
     expect(['OPEN', 'INST', 'ABRT', 'UNDO', 'GAVE'].map(codeOf)).toEqual(Object.values(MoveOutcome));
   });
 
   it('name the same guard functions', () => {
-    const named = new Set([...model.matchAll(/^#ifndef G_\w+ +\/\* (check\w+|mayPurge): /gm)].map(([, name]) => name!));
+    const named = new Set([...model.matchAll(/^#ifndef G_\w+ +\/\* (check\w+): /gm)].map(([, name]) => name!));
     // A split has a model of its own.
     expect([...named, 'checkSplit'].sort()).toEqual(Object.keys(guards).sort());
   });
@@ -212,7 +206,6 @@ describe('model and code', () => {
         for (const [name, verdicts] of STEPS[kind]) differs(name, called[name]!(0, m, r), verdicts.includes(verdict));
       }
       differs('page', called['doOpen']!(0, m) || called['doJoin']!(0, m), verdictOf('page', slot, m, r) === 'do');
-      differs('mayPurge', called['mayPurge']!(0, m), guards.mayPurge(controlOf(slot), 0, m));
       differs('takesWrites', called['takesWrites']!(0, m), controlOf(slot).serves(0));
     }
     expect(differences.slice(0, 5)).toEqual([]);
@@ -234,7 +227,7 @@ describe('simulator guards table and code', () => {
       for (const kind of KINDS) {
         for (const move of MOVES) {
           for (const round of ROUNDS) {
-            const { result: answer, next } = cell(slot, { kind, move, round, purged: !slot.filled });
+            const { result: answer, next } = cell(slot, { kind, move, round });
             const verdict = verdictOf(kind, slot, move, round);
             const inCode = verdict === 'do' ? (done[kind] ?? 'ok') : verdict;
             const taken = next !== null;

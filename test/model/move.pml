@@ -6,7 +6,7 @@
  * out of order or never. That also covers a deposed driver, because a command depends only on responses that the driver
  * once received (src/shardctrl/migration/batch-run.ts).
  *
- * From feature level 1, Delete and AbortImport include their purge, which is one of the interleavings checked here.
+ * Release and AbortImport drop the slot's records at once. Each replica deletes their rows later, which no command sees.
  *
  * Each guard has a flag (1 = enabled), and `npm run model` disables one at a time. A step is enabled only if it changes
  * something, so `timeout` identifies final states. docs/testing.md lists what is not modelled.
@@ -67,9 +67,6 @@
 #endif
 #ifndef G_PG_NONE      /* checkPage: opens an import only at NONE */
 #define G_PG_NONE 1
-#endif
-#ifndef G_PG_CLEAN     /* checkPage: starting an import requires an empty slot */
-#define G_PG_CLEAN 1
 #endif
 #ifndef G_PG_MOVE      /* checkPage: requires the slot's current move */
 #define G_PG_MOVE 1
@@ -146,17 +143,11 @@
 #ifndef G_UN_FLOOR     /* checkUnfreeze: recorded only for a move id above the highest seen */
 #define G_UN_FLOOR 1
 #endif
-#ifndef G_DE_MOVE      /* checkDelete: requires the slot's current move */
-#define G_DE_MOVE 1
+#ifndef G_RE_MOVE      /* checkRelease: requires the slot's current move */
+#define G_RE_MOVE 1
 #endif
-#ifndef G_DE_FRZ       /* checkDelete: only while frozen (0: whatever the slot's state, any move) */
-#define G_DE_FRZ 1
-#endif
-#ifndef G_PU_STATE     /* mayPurge: only while purging, or leftovers at NONE */
-#define G_PU_STATE 1
-#endif
-#ifndef G_PU_MOVE      /* mayPurge: while purging only for its own move */
-#define G_PU_MOVE 1
+#ifndef G_RE_FRZ       /* checkRelease: only while frozen (0: whatever the slot's state, any move) */
+#define G_RE_FRZ 1
 #endif
 #ifndef G_IDEM         /* idempotency records travel with the slot and are in the digest */
 #define G_IDEM 1
@@ -169,11 +160,11 @@
 #ifndef G_TH_PROOF     /* Thaw is sent only after the destination confirmed Fence */
 #define G_TH_PROOF 1
 #endif
-#ifndef G_DE_PROOF     /* Delete is sent only after Install was confirmed */
-#define G_DE_PROOF 1
+#ifndef G_RE_PROOF     /* Release is sent only after Install was confirmed */
+#define G_RE_PROOF 1
 #endif
-#ifndef G_DE_PUB       /* Delete is sent only after publish is committed (0: after Install is confirmed) */
-#define G_DE_PUB 1
+#ifndef G_RE_PUB       /* Release is sent only after publish is committed (0: after Install is confirmed) */
+#define G_RE_PUB 1
 #endif
 #ifndef G_TB_PROOF     /* without the driver, the source unfreezes only after `aborted` or a freeze in round LAST */
 #define G_TB_PROOF 1
@@ -209,12 +200,11 @@
 #define MUST(what, holds) assert((holds) || what == 0)
 
 /* ---- states and outcomes, as src/shardctrl/model/shard-port.ts numbers them ---- */
-#define NONE 0         /* nothing here, or leftovers of an aborted import */
+#define NONE 0         /* nothing here */
 #define OWN  1         /* serves */
 #define EXP  2         /* serves and tracks changes */
 #define FRZ  3         /* frozen: rejects requests */
-#define GONE 4         /* released, awaiting the purge */
-#define IMP  5         /* importing */
+#define IMP  4         /* importing */
 
 #define OPEN 0
 #define INST 1         /* how the newest move seen here ended: installed, */
@@ -234,9 +224,7 @@
 #define cIn 4          /* Install, round 1 */
 #define cAb 8
 #define cUn 16
-#define cDe 32
-#define cPu 64         /* a batch of the purge at the source */
-#define cPl 128        /* a batch of the purge of leftovers at the destination */
+#define cRe 32
 #define cCo 256        /* copy */
 #define cNf 512        /* Unfreeze was sent before AbortImport, so no further Freeze is sent */
 #define cMy 1024       /* not a command: the driver has not crashed since it started the move */
@@ -247,7 +235,7 @@
 #define rIn 4
 #define rAb 8
 #define rUn 16
-#define rDe 32
+#define rRe 32
 #define rNo 64         /* a rejection */
 
 /* commands and responses of a thaw */
@@ -317,7 +305,7 @@ byte dcr = DCR, scr = SCR, lag = LAG;
 #define was(s, m, o)        (SAME(fl[s], m) && out[s] == o)
 #define doBegin(s, m)       ((st[s] == OWN || !G_BE_OWN) && (NEWER(m, fl[s]) || !G_BE_FLOOR))
 #define saysBegun(s, m)     ((st[s] == EXP || st[s] == FRZ) && SAME(mv[s], m))
-#define doOpen(s, m)        (((st[s] == NONE && (clean(s) || !G_PG_CLEAN)) || (!G_PG_NONE && st[s] != NONE && st[s] != IMP)) && (NEWER(m, fl[s]) || !G_PG_FLOOR))
+#define doOpen(s, m)        ((st[s] == NONE || (!G_PG_NONE && st[s] != NONE && st[s] != IMP)) && (NEWER(m, fl[s]) || !G_PG_FLOOR))
 #define doJoin(s, m)        (st[s] == IMP && (SAME(mv[s], m) || !G_PG_MOVE))
 #define doFreeze(s, m, r)   ((st[s] == EXP && (SAME(mv[s], m) || !G_FZ_MOVE || !G_FZ_EXP) && (r > fr[s] || !G_FZ_ROUND)) || (!G_FZ_EXP && st[s] == OWN))
 #define saysFrozen(s, m, r) (st[s] == FRZ && SAME(mv[s], m) && r == fr[s])
@@ -332,9 +320,8 @@ byte dcr = DCR, scr = SCR, lag = LAG;
 #define doAbort(s, m)       ((st[s] == IMP && (SAME(mv[s], m) || !G_AB_MOVE)) || (G_AB_REC && (st[s] == NONE || !G_AB_NONE) && (NEWER(m, fl[s]) || !G_AB_FLOOR) && !saysAborted(s, m)) || (!G_AB_INST && saysInstalled(s, m) && st[s] == OWN))
 #define doUnfreeze(s, m)    (((st[s] == EXP || st[s] == FRZ) && (SAME(mv[s], m) || !G_UN_MOVE)) || (G_UN_REC && st[s] == OWN && (NEWER(m, fl[s]) || !G_UN_FLOOR) && !was(s, m, UNDO)))
 #define saysUndone(s, m)    (was(s, m, UNDO) || m < fl[s] || (!G_UN_REC && st[s] == OWN))
-#define doDelete(s, m)      ((st[s] == FRZ && (SAME(mv[s], m) || !G_DE_MOVE)) || (!G_DE_FRZ && holds(s)))
-#define saysDeleted(s, m)   (was(s, m, GAVE) || m < fl[s])
-#define mayPurge(s, m)      (st[s] == NONE || (st[s] == GONE && (SAME(mv[s], m) || !G_PU_MOVE)) || !G_PU_STATE)
+#define doRelease(s, m)      ((st[s] == FRZ && (SAME(mv[s], m) || !G_RE_MOVE)) || (!G_RE_FRZ && holds(s)))
+#define saysReleased(s, m)   (was(s, m, GAVE) || m < fl[s])
 #define takesWrites(s)      (serves(s) || (!G_FZ_APPLY && st[s] == FRZ))
 /* ---- end of the guards table ---- */
 
@@ -374,8 +361,7 @@ inline shaped(s) {
   MUST(BAD_SHAPE, !(st[s] == NONE) || (fl[s] == 0 && out[s] == OPEN) || out[s] == ABRT || out[s] == GAVE);
   MUST(BAD_SHAPE, !(st[s] == OWN) || (fl[s] == 0 && out[s] == OPEN) || out[s] == INST || out[s] == UNDO);
   MUST(BAD_SHAPE, !(st[s] == EXP || st[s] == FRZ || st[s] == IMP) || (mv[s] == fl[s] && out[s] == OPEN && mv[s] > 0));
-  MUST(BAD_SHAPE, !(st[s] == FRZ) || fr[s] > 0);
-  MUST(BAD_SHAPE, !(st[s] == GONE) || (mv[s] == fl[s] && out[s] == GAVE && !clean(s)))
+  MUST(BAD_SHAPE, !(st[s] == FRZ) || fr[s] > 0)
 }
 inline inFlight() {
 #if LATE
@@ -407,21 +393,16 @@ mtype = { key, removal, tokens };
   :: d_step { arrives(bits) && doJoin(D, m) && ((news) || unconfirmed(bits)) -> \
        if :: (news) -> inFlight(); merge; printf("%d: page with %e %d of %d\n", D, kind, n, m) :: else fi; confirm(bits); invariants() }
 
-inline purge(s, m) {
-  pres[s] = 0; krev[s] = 0; idm[s] = 0;
-  if :: st[s] == GONE && SAME(mv[s], m) -> st[s] = NONE; mv[s] = 0 :: else fi;
-  printf("%d: purge for %d\n", s, m); invariants()
-}
+inline disown(s) { st[s] = NONE; mv[s] = 0; pres[s] = 0; krev[s] = 0; idm[s] = 0 }
 
 #define ended(m) (pm[m] == DONE || pm[m] == CANC)
 #define takenInRound(r) (doFreeze(S, m, r) || doThaw(S, m, r) || doFence(D, m, r) || doInstall(D, m, r))
-#define anyTaken (doBegin(S, m) || doOpen(D, m) || doJoin(D, m) || doAbort(D, m) || doUnfreeze(S, m) || doDelete(S, m) || \
+#define anyTaken (doBegin(S, m) || doOpen(D, m) || doJoin(D, m) || doAbort(D, m) || doUnfreeze(S, m) || doRelease(S, m) || \
                   takenInRound(1) || takenInRound(2) || takenInRound(LAST))
-/* Purges stay in flight, because they may delete the leftovers of any move. */
 inline endAs(how) {
   pm[m] = how;
 #if ANY
-  cmd[m] = cmd[m] & (cPu | cPl); rep[m] = 0; thw[m] = 0; pg[m] = 0;
+  cmd[m] = 0; rep[m] = 0; thw[m] = 0; pg[m] = 0;
   fzs[m*2] = 0; fzs[m*2+1] = 0; ins[m*2] = 0; ins[m*2+1] = 0;
 #if ALONE
   aln[m] = 0;
@@ -444,7 +425,7 @@ end:
   :: d_step { ((rep[m] & rIn) || (!G_PB_PROOF && (cmd[m] & cIn))) && ((rep[m] & rFz) || (thw[m] & tFrozen)) &&
               (pm[m] == RUN || pm[m] == CXL || (!G_PB_CUR && pm[m] > PUB && own == frm[m])) ->
        epoch = (pm[m] < PUB -> epoch + 1 : epoch); pm[m] = (pm[m] < PUB -> PUB : pm[m]); own = D; will[m] = 0; printf("ctl: publish %d\n", m) }
-  :: d_step { (rep[m] & rDe) && pm[m] == PUB && st[S] == NONE && clean(S) -> endAs(DONE); printf("ctl: %d done\n", m) }
+  :: d_step { (rep[m] & rRe) && pm[m] == PUB -> endAs(DONE); printf("ctl: %d done\n", m) }
   :: d_step { (rep[m] & rUn) && ((rep[m] & rAb) || !(cmd[m] & cNf)) && (pm[m] == CXL || (pm[m] == RUN && canc[m])) -> endAs(CANC); printf("ctl: %d aborted\n", m) }
 #if ANY
   :: d_step { ended(m) && anyTaken -> printf("a command of %d would be taken\n", m); MUST(LATE_EFFECT, 0) }
@@ -467,7 +448,7 @@ end:
   /* a slot that is certainly not frozen can be unfrozen without waiting for the destination */
 #define served (!(cmd[m] & cFz) || ((thw[m] & tThawed) && !(thw[m] & tFz)))
   :: d_step { pm[m] == CXL && (cmd[m] & cMy) && served && !(cmd[m] & cUn) -> cmd[m] = cmd[m] | cUn | cNf }
-  :: d_step { (pm[m] == PUB || (!G_DE_PUB && (rep[m] & rIn)) || (!G_DE_PROOF && (cmd[m] & cIn))) && !(cmd[m] & cDe) -> cmd[m] = cmd[m] | cDe }
+  :: d_step { (pm[m] == PUB || (!G_RE_PUB && (rep[m] & rIn)) || (!G_RE_PROOF && (cmd[m] & cIn))) && !(cmd[m] & cRe) -> cmd[m] = cmd[m] | cRe }
 
   /* ---- source: BeginExport ---- */
   :: d_step { (cmd[m] & cBE) && doBegin(S, m) ->
@@ -536,9 +517,9 @@ end:
        printf("%d: digests of %d differ\n", D, m); MUST(MISMATCH, 0) }
 #endif
 
-  /* ---- destination: AbortImport. Imported records stay until purged ---- */
+  /* ---- destination: AbortImport ---- */
   :: d_step { (cmd[m] & cAb) && doAbort(D, m) ->
-       inFlight(); st[D] = NONE; krev[D] = (pres[D] -> krev[D] : 0); fl[D] = (G_AB_KEEP -> m : m - 1); out[D] = ABRT; mv[D] = 0;
+       inFlight(); disown(D); fl[D] = (G_AB_KEEP -> m : m - 1); out[D] = ABRT;
        rep[m] = rep[m] | rAb; printf("%d: AbortImport %d\n", D, m); invariants() }
   :: d_step { (cmd[m] & cAb) && (saysAborted(D, m) || ((!G_AB_REC || !G_AB_KEEP) && st[D] == NONE)) && !(rep[m] & rAb) ->
        rep[m] = rep[m] | rAb; printf("%d: AbortImport %d answered: aborted\n", D, m) }
@@ -554,7 +535,7 @@ end:
   /* ---- source: aborts without the driver. If the destination is unreachable, round LAST fences the driver ---- */
   :: d_step { m <= ALONE && st[S] == EXP && mv[S] == m && !(aln[m] & aAb) -> aln[m] = aln[m] | aAb }
   :: d_step { (aln[m] & aAb) && doAbort(D, m) ->
-       inFlight(); st[D] = NONE; krev[D] = (pres[D] -> krev[D] : 0); fl[D] = m; out[D] = ABRT; mv[D] = 0;
+       inFlight(); disown(D); fl[D] = m; out[D] = ABRT;
        aln[m] = aln[m] | aGone; printf("%d: AbortImport %d, without a driver\n", D, m); invariants() }
   :: d_step { (aln[m] & aAb) && saysAborted(D, m) && !(aln[m] & aGone) -> aln[m] = aln[m] | aGone }
   :: d_step { m <= ALONE && st[S] == EXP && mv[S] == m && !(aln[m] & aFz) -> aln[m] = aln[m] | aFz }
@@ -567,18 +548,11 @@ end:
   :: d_step { pm[m] == RUN && (cmd[m] & cCo) && saysAborted(D, m) && !(rep[m] & rNo) -> rep[m] = rep[m] | rNo }
 #endif
 
-  /* ---- source: Delete, then the purge; an empty slot has nothing to purge ---- */
-  :: d_step { (cmd[m] & cDe) && doDelete(S, m) ->
-       inFlight(); out[S] = GAVE; noted[S] = 0; rep[m] = rep[m] | rDe;
-       if :: clean(S) -> st[S] = NONE; mv[S] = 0 :: else -> st[S] = GONE fi; printf("%d: Delete %d\n", S, m); invariants() }
-  :: d_step { (cmd[m] & cDe) && saysDeleted(S, m) && !(rep[m] & rDe) -> rep[m] = rep[m] | rDe }
-  :: d_step { st[S] == GONE && mv[S] == m && !(cmd[m] & cPu) -> cmd[m] = cmd[m] | cPu }
-  :: d_step { (cmd[m] & cPu) && mayPurge(S, m) && !clean(S) ->
-       if :: st[S] != NONE -> inFlight() :: else fi; /* any move may purge leftovers */ purge(S, m) }
-
-  /* ---- destination: a background task purges the leftovers of an aborted import ---- */
-  :: d_step { st[D] == NONE && fl[D] == m && !clean(D) && !(cmd[m] & cPl) -> cmd[m] = cmd[m] | cPl }
-  :: d_step { (cmd[m] & cPl) && mayPurge(D, m) && !clean(D) -> if :: st[D] != NONE -> inFlight() :: else fi; purge(D, m) }
+  /* ---- source: Release ---- */
+  :: d_step { (cmd[m] & cRe) && doRelease(S, m) ->
+       inFlight(); out[S] = GAVE; noted[S] = 0; rep[m] = rep[m] | rRe;
+       disown(S); printf("%d: Release %d\n", S, m); invariants() }
+  :: d_step { (cmd[m] & cRe) && saysReleased(S, m) && !(rep[m] & rRe) -> rep[m] = rep[m] | rRe }
   od
 }
 

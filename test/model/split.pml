@@ -19,8 +19,8 @@
 /* Positions in the source's log. */
 #define BEFORE  0
 #define SPLIT   1
-#define LATER   2      /* any entry between split and delete, such as an expiry */
-#define DELETED 3
+#define LATER   2      /* any entry between split and release, such as an expiry */
+#define RELEASED 3
 
 /* States of a replica of the child. */
 #define ABSENT  0
@@ -39,7 +39,7 @@ bool forking[3], acknowledged[3];
 byte dead = NOBODY;
 byte removed = NOBODY; /* the node from which placement has taken the child */
 
-bool cancelSent, retired, deleteSent;
+bool cancelSent, retired, releaseSent;
 
 #define isPending(n) (applied[n] == SPLIT || applied[n] == LATER)
 #define childCommitted (acknowledged[0] + acknowledged[1] + acknowledged[2] >= 2)
@@ -55,10 +55,10 @@ bool cancelSent, retired, deleteSent;
 /* Without the stored record of the split, only a replica that applies the entry itself can fork. */
 #ifdef NO_RECORD
 #define seesSplit(n) (applied[n] == SPLIT)
-#define willFork(n) (dead != n && (applied[n] <= SPLIT || forking[n]) && committed != DELETED)
+#define willFork(n) (dead != n && (applied[n] <= SPLIT || forking[n]) && committed != RELEASED)
 #else
 #define seesSplit(n) isPending(n)
-#define willFork(n) (dead != n && committed != DELETED)
+#define willFork(n) (dead != n && committed != RELEASED)
 #endif
 
 #if defined(NO_BLANK)
@@ -126,29 +126,29 @@ end:
 #if defined(NO_FENCE)
   step(cancelSent && committed == BEFORE, printf("ctl: unfreeze\n"); retired = true)
 #elif defined(NO_FORWARD)
-  step(cancelSent && committed != DELETED, printf("ctl: unfreeze\n"); fenced = true; serves = true)
+  step(cancelSent && committed != RELEASED, printf("ctl: unfreeze\n"); fenced = true; serves = true)
 #else
   step(cancelSent && committed == BEFORE, printf("ctl: unfreeze\n"); fenced = true)
 #endif
-  step(deleteSent && committed == LATER, printf("ctl: delete\n"); committed = DELETED)
+  step(releaseSent && committed == LATER, printf("ctl: release\n"); committed = RELEASED)
   od
 }
 
 active proctype controller() {
 end:
   do
-  step(!cancelSent && !deleteSent, printf("ctl: cancels\n"); cancelSent = true)
+  step(!cancelSent && !releaseSent, printf("ctl: cancels\n"); cancelSent = true)
 #ifdef NO_AWAIT_FENCE
   step(cancelSent && committed == BEFORE, printf("ctl: retires the child\n"); retired = true)
 #else
   step(fenced, printf("ctl: retires the child\n"); retired = true)
 #endif
 #ifdef NO_AWAIT_CHILD
-  step(anyState, printf("ctl: publishes\n"); deleteSent = true)
+  step(anyState, printf("ctl: publishes\n"); releaseSent = true)
 #else
-  step(childCommitted, printf("ctl: publishes\n"); deleteSent = true)
+  step(childCommitted, printf("ctl: publishes\n"); releaseSent = true)
 #endif
-  step(committed == DELETED && child[1] == ADVANCED && child[2] == ADVANCED,
+  step(committed == RELEASED && child[1] == ADVANCED && child[2] == ADVANCED,
     printf("ctl: moves a replica away\n"); removed = 1; child[1] = ABSENT)
   od
 }

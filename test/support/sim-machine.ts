@@ -4,7 +4,7 @@
  */
 import { ClusterNode, type NodeHooks, type NodePorts, type NodeSetup } from '../../src/kv/node/index.js';
 import type { Clock, PeerAddress } from '../../src/raft/index.js';
-import { NEWEST_LEVEL } from '../../src/shardctrl/index.js';
+import { FIRST_LEVEL, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import type { SimClock } from './clock.js';
 import type { SimDisk } from './disk.js';
 import { type CrashKind, SimEngines, type SimEnginesOptions } from './engine/sim-engine.js';
@@ -43,7 +43,7 @@ export class SimMachine {
   busyShare = 0;
 
   // As in `node.json`.
-  pledgedLevel = 0;
+  minLevel = FIRST_LEVEL;
   incarnation: string;
   clusterId: string | null = null;
   knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
@@ -86,7 +86,7 @@ export class SimMachine {
         self: { id, http: `${id}:80`, peer: address, labels, incarnation },
         clusterId: this.clusterId,
         supportedLevel: this.supportedLevel,
-        pledgedLevel: this.pledgedLevel,
+        minLevel: this.minLevel,
         knownPeers: this.knownPeers,
         auth: this.auth,
         budget: this.budget,
@@ -112,7 +112,7 @@ export class SimMachine {
       {
         ...hooks,
         saveClusterId: (clusterId) => update({ clusterId }),
-        savePledge: (pledgedLevel) => update({ pledgedLevel }),
+        saveMinLevel: (minLevel) => update({ minLevel }),
         savePeers: (knownPeers) => update({ knownPeers }),
       },
     );
@@ -153,7 +153,7 @@ export class SimMachine {
   loseIdentity(): void {
     this.incarnation = `${this.incarnation}-again`;
     this.clusterId = null;
-    this.pledgedLevel = 0;
+    this.minLevel = FIRST_LEVEL;
     this.knownPeers = new Map();
   }
 }

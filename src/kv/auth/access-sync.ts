@@ -2,35 +2,31 @@
 import * as z from 'zod';
 import type { AccessTable } from '../../shardctrl/index.js';
 import type { ControllerClient } from '../cluster/map/controller-client.js';
-import type { LevelPledge } from '../cluster/map/level-pledge.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import type { Rpc } from '../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../cluster/rpc/typed-rpc.js';
 
 const ANNOUNCE_TIMEOUT_MS = 500;
-const EMPTY_TABLE: AccessTable = { version: '', roles: [], tokens: [] };
 
 /** Responds once the node has tried to refresh its cache. */
 export const accessChangedMethod = defineMethod(Method.AccessChanged, z.object({}), z.boolean());
 
 interface Cluster {
   readonly maps: ShardMapCache;
-  readonly pledge: LevelPledge;
   readonly controller: ControllerClient;
   readonly liveness: NodeLiveness;
   readonly rpc: Rpc;
 }
 
-/** Returns null if the controller is unavailable. Feature level 0 has neither tokens nor the query for them. */
+/** Returns null if the controller is unavailable. */
 export async function readAccess(
-  { maps, pledge, controller }: Cluster,
+  { maps, controller }: Cluster,
   known: AccessTable | null,
   timeoutMs: number,
 ): Promise<AccessTable | null> {
   if (maps.map === null) return null;
-  // The map's level may be out of date, but the cluster cannot have left level 0 without this node's pledge.
-  return pledge.level === 0 ? EMPTY_TABLE : controller.access(known, timeoutMs);
+  return controller.access(known, timeoutMs);
 }
 
 /** Makes a change take effect on healthy nodes before it is acknowledged. The others find it by polling. */

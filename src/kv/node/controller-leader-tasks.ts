@@ -184,7 +184,7 @@ export class ControllerLeaderTasks {
       shards,
       replicas,
       level,
-      ...(bootstrap.autoReplace && level > 0 ? { autoReplace: true } : {}),
+      autoReplace: bootstrap.autoReplace ?? false,
     });
     // If the outcome is unknown, a later tick checks whether a map exists.
     if (proposed.kind !== 'applied') return;

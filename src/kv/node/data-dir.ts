@@ -14,7 +14,7 @@ import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } fro
 
 const QUARANTINE = 'quarantine';
 
-/** @throws if the directory is in use, belongs to another node or a newer build, or leads to no cluster */
+/** @throws if the directory is in use, belongs to another node or version, or leads to no cluster */
 export async function openDataDir(
   config: NodeConfig,
   event: EventSink,

@@ -1,13 +1,14 @@
 /**
  * Reads and writes `node.json`, which holds a node's identity and its last known peers:
  *
- *   { "format": 1, "id": "n4", "incarnation": "<32 hex digits>", "cluster_id": null or text,
+ *   { "format": 3, "min_level": 1, "id": "n4", "incarnation": "<32 hex digits>", "cluster_id": null or text,
  *     "peers": { "n1": "host:port", … }, "incarnations": { "n1": "<32 hex digits>", … } }
  *
  * A restarted node has no shard map at first. `peers` lets it find the cluster even if its join addresses are gone, and
  * `incarnations` lets it reject a peer that has lost its disk meanwhile. Both are omitted when empty.
  *
- * `format` is one more than the pledged feature level. Every build refuses a format above its own.
+ * `format` versions the data directory as a whole, and a build opens only its own. Formats 1 and 2 are those of the
+ * versions 0.1.0 and 0.2.0. `min_level` is the feature level that a build must support to start on the directory.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -25,12 +26,16 @@ import {
 import { join } from 'node:path';
 import * as z from 'zod';
 import { isDiskFull, type PeerAddress } from '../../raft/index.js';
-import { NEWEST_LEVEL } from '../../shardctrl/index.js';
+import { FIRST_LEVEL, NEWEST_LEVEL } from '../../shardctrl/index.js';
+import { outdatedDirectoryMessage } from '../config/outdated-directory.js';
 
-const formatSchema = z.object({ format: z.int().min(1) });
+const FORMAT = 3;
+
+/** Read first, because other formats and higher levels may have other fields. */
+const versionSchema = z.object({ format: z.int().min(1), min_level: z.int().min(FIRST_LEVEL).optional() });
 
 const identitySchema = z.strictObject({
-  ...formatSchema.shape,
+  ...versionSchema.required().shape,
   id: z.string().min(1),
   incarnation: z.string().regex(/^[0-9a-f]{32}$/),
   /** Null until the node has bootstrapped or joined a cluster. */
@@ -43,7 +48,7 @@ export interface Identity {
   readonly id: string;
   readonly incarnation: string;
   readonly clusterId: string | null;
-  readonly pledgedLevel: number;
+  readonly minLevel: number;
   readonly peers: ReadonlyMap<string, PeerAddress>;
 }
 
@@ -66,7 +71,7 @@ function createIdentity(dataDir: string, id: string): Identity {
     id,
     incarnation: newIncarnation(),
     clusterId: null,
-    pledgedLevel: 0,
+    minLevel: FIRST_LEVEL,
     peers: new Map(),
   };
   saveIdentity(dataDir, fresh);
@@ -81,15 +86,23 @@ function parseFile<T>(file: string, text: string, schema: z.ZodType<T>): T {
   }
 }
 
+function checkVersion(
+  dataDir: string,
+  { format, min_level: level = FIRST_LEVEL }: z.infer<typeof versionSchema>,
+): void {
+  if (format < FORMAT) throw new Error(outdatedDirectoryMessage(dataDir));
+  if (format > FORMAT) throw new Error(`${dataDir} has format ${format}, which needs a newer version of quorate`);
+  if (level > NEWEST_LEVEL) {
+    throw new Error(`${dataDir} needs a build with feature level ${level}: a finalized upgrade cannot be rolled back`);
+  }
+}
+
 /** Loads the identity, or creates it on the first start. Throws if the file is invalid or belongs to another node. */
 export function openIdentity(dataDir: string, id: string): Identity {
   const file = join(dataDir, 'node.json');
   if (!existsSync(file)) return createIdentity(dataDir, id);
   const text = readFileSync(file, 'utf8');
-  const level = parseFile(file, text, formatSchema).format - 1;
-  if (level > NEWEST_LEVEL) {
-    throw new Error(`${file} needs a build with feature level ${level}: a finalized upgrade cannot be rolled back`);
-  }
+  checkVersion(dataDir, parseFile(file, text, versionSchema));
   const parsed = parseFile(file, text, identitySchema);
   if (parsed.id !== id) {
     // Left by a failed first start, perhaps with a mistyped id.
@@ -101,7 +114,7 @@ export function openIdentity(dataDir: string, id: string): Identity {
     ([node, address]) => [node, { address, incarnation: incarnations[node] ?? null }] as const,
   );
   const peers = new Map(known);
-  return { id, incarnation: parsed.incarnation, clusterId: parsed.cluster_id, pledgedLevel: level, peers };
+  return { id, incarnation: parsed.incarnation, clusterId: parsed.cluster_id, minLevel: parsed.min_level, peers };
 }
 
 /** True if the log directory contains a segment. An empty volume may still hold other entries. */
@@ -111,7 +124,7 @@ export const hasLog = (directory: string): boolean =>
 /** Replaces the file atomically and durably. */
 export function saveIdentity(dataDir: string, identity: Identity): void {
   const file = join(dataDir, 'node.json');
-  const { id, incarnation, clusterId, peers } = identity;
+  const { id, incarnation, clusterId, minLevel, peers } = identity;
   const sorted = [...peers].sort(([a], [b]) => (a < b ? -1 : 1));
   const addresses = sorted.map(([node, { address }]) => [node, address]);
   const incarnations = sorted.flatMap(([node, { incarnation }]) => (incarnation === null ? [] : [[node, incarnation]]));
@@ -119,8 +132,8 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
     ...(addresses.length === 0 ? {} : { peers: Object.fromEntries(addresses) }),
     ...(incarnations.length === 0 ? {} : { incarnations: Object.fromEntries(incarnations) }),
   };
-  const format = identity.pledgedLevel + 1;
-  const text = `${JSON.stringify({ format, id, incarnation, cluster_id: clusterId, ...known }, null, 2)}\n`;
+  const fields = { format: FORMAT, min_level: minLevel, id, incarnation, cluster_id: clusterId, ...known };
+  const text = `${JSON.stringify(fields, null, 2)}\n`;
   const fd = openSync(`${file}.new`, 'w');
   try {
     // `writeSync` may silently write only a part if the disk is full.

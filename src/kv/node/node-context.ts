@@ -22,7 +22,7 @@ import { ClusterClock } from '../cluster/map/cluster-clock.js';
 import { ControllerClient } from '../cluster/map/controller-client.js';
 import { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
 import { LeaderCache } from '../cluster/map/leader-cache.js';
-import { LevelPledge, pledgeMethod } from '../cluster/map/level-pledge.js';
+import { NodeLevels, raiseMinLevelMethod } from '../cluster/map/node-levels.js';
 import { ProposalClock } from '../cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import { AddressBook } from '../cluster/peers/address-book.js';
@@ -50,7 +50,7 @@ export interface NodeContext {
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
-  readonly pledge: LevelPledge;
+  readonly levels: NodeLevels;
   readonly clusterClock: ClusterClock;
   readonly addressBook: AddressBook;
   readonly liveness: NodeLiveness;
@@ -74,19 +74,19 @@ export interface NodeContext {
 export async function openNodeContext(
   setup: NodeSetup,
   { clock, random, log, transport, engines, busyMs, nearlyFull, certificateExpiresMs, tracer }: NodePorts,
-  { event, fatal, savePledge, beforeResume }: NodeHooks,
+  { event, fatal, saveMinLevel, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
   const self = setup.self.id;
   const failed = (error: unknown): void =>
     event('error', 'a background task failed', { error: error instanceof Error ? error.stack : String(error) });
-  const rpc = new Rpc(transport, clock, random, failed, { tracer, level: () => maps.level });
-  const pledge = new LevelPledge(setup.supportedLevel ?? NEWEST_LEVEL, setup.pledgedLevel, savePledge);
-  rpc.serve(pledgeMethod, ({ level }) => {
-    pledge.raise(level);
+  const rpc = new Rpc(transport, clock, random, failed, tracer);
+  const levels = new NodeLevels(setup.supportedLevel ?? NEWEST_LEVEL, setup.minLevel, saveMinLevel);
+  rpc.serve(raiseMinLevelMethod, ({ level }) => {
+    levels.raiseMin(level);
     return setup.self.incarnation;
   });
-  const maps = new ShardMapCache(pledge);
+  const maps = new ShardMapCache(levels);
   const clusterClock = new ClusterClock(clock, () => (maps.map?.nodes.length ?? setup.bootstrap?.nodes.size ?? 1) - 1);
   const clusterMs = () => clusterClock.medianMs();
   const isCuttingOver = () => hasFrozenSlots(host);
@@ -101,7 +101,9 @@ export async function openNodeContext(
     throttle,
     settings: setup.raft,
     newMachine: (group) =>
-      group === CONTROLLER_GROUP ? new ControllerStateMachine() : new KvStateMachine(setup.journal),
+      group === CONTROLLER_GROUP
+        ? new ControllerStateMachine(levels.supported)
+        : new KvStateMachine(setup.journal, levels.supported),
     beforeResume,
     changed: onReplicaChange,
     fatal,
@@ -156,7 +158,7 @@ export async function openNodeContext(
     rpc,
     host,
     maps,
-    pledge,
+    levels,
     clusterClock,
     addressBook,
     liveness,

@@ -59,9 +59,9 @@ export interface NodeSetup {
   readonly self: NodeEntry;
   /** Null until the node has bootstrapped or joined a cluster. */
   readonly clusterId: string | null;
-  /** The feature level last passed to `NodeHooks.savePledge`, or 0. */
-  readonly pledgedLevel: number;
-  /** The feature level to advertise. Default: the newest. A lower one simulates an older build. */
+  /** The minimum feature level of the data directory; see `NodeHooks.saveMinLevel`. */
+  readonly minLevel: number;
+  /** The highest feature level to support. Default: the newest. Tests pass a higher one to act as a later build. */
   readonly supportedLevel?: number;
   /** The cluster to create. Once it exists, only the addresses are used, as seeds. */
   readonly bootstrap: BootstrapSpec | null;
@@ -93,7 +93,7 @@ export interface NodeHooks extends MembershipStore {
   /** Returns the latest events, oldest first. See `EventLog`. */
   readonly recentEvents: () => readonly EventView[];
   /** Durably records that builds without this feature level must not start on this node's data. */
-  readonly savePledge: (level: number) => void;
+  readonly saveMinLevel: (level: number) => void;
   /** Called with the number of replicas on disk before any is opened. May throw to prevent the start. */
   readonly beforeResume?: (replicas: number) => void;
   /** Reports an error after which the node must stop, such as a failed fsync. */

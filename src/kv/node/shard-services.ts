@@ -10,10 +10,10 @@ import { shardMethods } from '../cluster/replica/shard-methods.js';
 import { BackupSource } from '../maintenance/backup/backup-source.js';
 import { ScanService } from '../maintenance/verify/scan-service.js';
 import { importPage } from '../reshard/migration/destination.js';
+import { forgetTask } from '../reshard/migration/forget-task.js';
 import { LocalShards } from '../reshard/migration/local-shards.js';
 import { OrphanedMoves } from '../reshard/migration/orphaned-moves.js';
 import { OwnershipHints } from '../reshard/migration/ownership-hints.js';
-import { purgeTask } from '../reshard/migration/purge-task.js';
 import { ShardPortAdapter } from '../reshard/migration/shard-port-adapter.js';
 import { serveShardQueries } from '../reshard/migration/shard-queries.js';
 import { MigrationSource } from '../reshard/migration/source.js';
@@ -52,7 +52,7 @@ export class ShardServices {
     const tasks = [
       levelTask(maps),
       initialSlotsTask(maps, controller),
-      purgeTask(context.throttle),
+      forgetTask(context.throttle),
       expiryTask,
       watches.retention.trimTask,
       orphans.adoptionTask,

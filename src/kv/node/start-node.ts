@@ -150,9 +150,9 @@ async function openNode(
         identity = { ...identity, clusterId };
         saveIdentity(config.dataDir, identity);
       },
-      savePledge: (pledgedLevel) => {
-        saveIdentity(config.dataDir, { ...identity, pledgedLevel });
-        identity = { ...identity, pledgedLevel };
+      saveMinLevel: (minLevel) => {
+        saveIdentity(config.dataDir, { ...identity, minLevel });
+        identity = { ...identity, minLevel };
       },
       savePeers: (peers) => {
         identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) =>
@@ -228,7 +228,7 @@ function setupOf(config: NodeConfig, identity: Identity, raft: RaftSettings, bud
       incarnation: identity.incarnation,
     },
     clusterId: identity.clusterId,
-    pledgedLevel: identity.pledgedLevel,
+    minLevel: identity.minLevel,
     bootstrap: config.bootstrap && { ...config.bootstrap, nodes: new Map(Object.entries(config.bootstrap.nodes)) },
     join: config.join,
     knownPeers: identity.peers,

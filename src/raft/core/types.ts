@@ -105,7 +105,7 @@ export type MessageType = (typeof MessageType)[keyof typeof MessageType];
 
 /**
  * All message types share one shape, and thus one V8 hidden class. Unused fields hold 0, false, `NO_ENTRIES` or null.
- * Heartbeats and votes reuse some fields as described below; older peers leave those at their defaults.
+ * Heartbeats and votes reuse some fields as described below.
  */
 export interface Message {
   readonly type: MessageType;

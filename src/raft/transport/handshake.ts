@@ -17,7 +17,8 @@ import type { ByteReader } from '../byte-reader.js';
 import type { NodeId } from '../core/index.js';
 import { frameReader, MalformedFrame } from './malformed-frame.js';
 
-export const PROTOCOL_VERSION = 1;
+/** Nodes of different versions do not connect. Version 1 is that of the releases 0.1.0 and 0.2.0. */
+export const PROTOCOL_VERSION = 2;
 
 const MAGIC = Buffer.from('QRTM');
 const HEADER_BYTES = 12;

@@ -112,7 +112,7 @@ export class ChangeRun implements StallListener {
   }
 
   /** Returns why the change should be aborted, or null to continue. */
-  async #findFailure(change: MemberChange, { silent = [] }: Membership): Promise<ChangeFailure | null> {
+  async #findFailure(change: MemberChange, { silent }: Membership): Promise<ChangeFailure | null> {
     const { clock, settings, controller, shards } = this.#scope;
     const { healthy } = this.#options;
     if (change.givenUp !== null) return null;

@@ -5,7 +5,6 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { LeaderScope } from '../leader-scope.js';
-import { activeLevel } from '../model/feature-level.js';
 import type { MemberChange, MemberProposal } from '../model/member-change.js';
 import { groupName, groupsOf, type ShardMap } from '../model/shard-map.js';
 import { type ChangeFailure, ChangeRun } from './change-run.js';
@@ -99,10 +98,8 @@ class MemberReconciler {
     const map = this.#scope.controller.state().map();
     if (map === null) return;
     for (const node of drainedNodes(map)) await this.#removeNode(map, node);
-    if (activeLevel(map) >= 1) {
-      await this.#replacer.advance(map);
-      await this.#rebuilder.advance(this.#view());
-    }
+    await this.#replacer.advance(map);
+    await this.#rebuilder.advance(this.#view());
     const view = this.#view();
     // Stalled and lagging changes may never end, so they must not block others.
     const active = view.changes.filter(({ group }) => {

@@ -24,7 +24,7 @@ export async function checkSurvivors(view: MajorityView, group: GroupId, node: N
   if (reason !== null) return reason;
   try {
     // A stopped replica on a healthy node is visible only to the group's leader.
-    const { silent = [] } = await view.shards.membership(group, LEADER_TIMEOUT_MS);
+    const { silent } = await view.shards.membership(group, LEADER_TIMEOUT_MS);
     return shortfall(others.filter(({ replica }) => !silent.includes(replica)).length);
   } catch (error) {
     if (!(error instanceof ShardUnavailable)) throw error;

@@ -47,7 +47,7 @@ export class BatchCopy {
 
   /** Makes one call. */
   copyChanges(since: ChangeCursor, limit = this.#context.untilPlanEnds, throttled = false): Promise<CopyOutcome> {
-    return this.#copy({ since, throttled, maxRate: null, dirtyKeysMax: null }, limit);
+    return this.#copy({ since, throttled, maxRate: null, cursor: null }, limit);
   }
 
   raisePressure(): void {
@@ -60,14 +60,13 @@ export class BatchCopy {
   async #copyRecords(): Promise<CopyOutcome> {
     const { scope, batch, untilPlanEnds } = this.#context;
     const maxRate = scope.runningPlan(batch.plan)?.maxRate ?? null;
-    const limits = { maxRate, dirtyKeysMax: scope.settings.dirtyKeysMax };
     for (;;) {
       const throttled = this.#pressure === 0 || maxRate !== null;
       const { cursor } = this.#progress;
-      const copied = await this.#copy({ since: null, cursor, throttled, ...limits }, untilPlanEnds);
+      const copied = await this.#copy({ since: null, cursor, throttled, maxRate }, untilPlanEnds);
       if (copied?.kind !== 'copied') return copied;
-      // An older source copies everything in one call.
-      const scan = copied.scan ?? { cursor: null, keys: 0, bytes: 0, totalBytes: 0 };
+      const { scan } = copied;
+      if (scan === undefined) throw new Error('invariant: a bulk copy did not report its progress');
       await this.#progress.add(scan);
       if (scan.cursor === null) return copied;
       if (copied.left > this.#dirtyKeysAllowed(scan)) this.raisePressure();
@@ -101,10 +100,13 @@ export class BatchCopy {
     return last;
   }
 
-  async #copy(what: Omit<CopyRequest, 'from' | 'to' | 'move' | 'slots'>, limit: RetryLimit): Promise<CopyOutcome> {
+  async #copy(
+    what: Omit<CopyRequest, 'from' | 'to' | 'move' | 'slots' | 'writeDelayMs'>,
+    limit: RetryLimit,
+  ): Promise<CopyOutcome> {
     const { scope, batch, trace } = this.#context;
     const { from, to, move, slots } = batch;
-    const request = { from, to, move, slots, ...what, writeDelayMs: WRITE_DELAYS_MS[this.#pressure] };
+    const request = { from, to, move, slots, ...what, writeDelayMs: WRITE_DELAYS_MS[this.#pressure]! };
     const copied = await trace.step('copy', this.#retry(request, limit));
     const { dirtyKeysMax } = scope.settings;
     if (copied?.kind !== 'copied' || copied.left <= dirtyKeysMax) return copied;

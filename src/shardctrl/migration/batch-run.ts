@@ -4,7 +4,7 @@
  *
  *   running     BeginExport → bulk copy → rounds of catch-up and cutover (Freeze, last changes, Install) → publish.
  *   cancelling  AbortImport → Unfreeze → batch_aborted, or publish if the destination has already installed.
- *   published   Delete → wait for the purge → batch_done.
+ *   published   Release → wait for the purge → batch_done.
  *
  * Every step is idempotent. A running batch inherited from an earlier driver is cancelled, because its round is
  * unknown, unless the log shows that it was still being copied.
@@ -144,19 +144,19 @@ export class BatchRun {
     const { from, move } = this.#batch;
     this.#pauses.end();
     const pauseMs = this.#pauseMs;
-    await this.#context.sendUntil(this.#deleteCommand(), from, ['ok', 'ended']);
+    await this.#context.sendUntil(this.#releaseCommand(), from, ['ok', 'ended']);
     await this.#context.trace.step('purge', this.#waitForPurge());
     await this.#scope.propose({ kind: 'batch_done', move, pauseMs });
   }
 
   /** Names the Install entry, so that the watchers of a key can follow it to the destination. */
-  #deleteCommand(): SlotCommand {
+  #releaseCommand(): SlotCommand {
     const { move, to } = this.#batch;
     const batches = this.#scope.controller.state().batches();
     const index = batches.find((batch) => batch.move === move)?.installIndex;
     return index === undefined
-      ? this.#context.command('delete')
-      : { ...this.#context.command('delete'), install: [to, index] };
+      ? this.#context.command('release')
+      : { ...this.#context.command('release'), install: [to, index] };
   }
 
   /** Polls at growing intervals: a purge is slow when the source is busy, and each poll costs a quorum round trip. */

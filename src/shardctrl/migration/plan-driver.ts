@@ -5,7 +5,7 @@
  */
 
 import { type DriverOptions, LeaderScope, type StallListener } from '../leader-scope.js';
-import { activeLevel } from '../model/feature-level.js';
+import { activeLevel, FIRST_LEVEL } from '../model/feature-level.js';
 import {
   type Batch,
   DRIVER_ENDED,
@@ -197,7 +197,7 @@ class PlanReconciler {
     const level = activeLevel(controller.state().map());
     const probe = async (timeoutMs: number) => {
       // A new shard must reach the level of the source before it imports any of its rows.
-      if (level > 0) await shards.ready(move.to, timeoutMs, level);
+      if (level > FIRST_LEVEL) await shards.ready(move.to, timeoutMs, level);
       await shards.probeWritable(move.to, timeoutMs);
     };
     if ((await this.#scope.retry(pending, probe, limit)) === null) return;

@@ -3,7 +3,6 @@
  * plan's status and so that the next controller leader can resume it.
  */
 
-import { activeLevel } from '../model/feature-level.js';
 import type { BatchProgress } from '../model/plan.js';
 import type { ScanProgress } from '../model/shard-port.js';
 import { subtractSlots } from '../model/slot-ranges.js';
@@ -14,14 +13,13 @@ export class ProgressRecorder {
   #progress: BatchProgress;
   /** True while the log holds a cursor. */
   #isResumable: boolean;
-  #mayRecord: boolean;
+  #mayRecord = true;
 
   constructor(context: BatchContext) {
     const { progress } = context.batch;
     this.#context = context;
     this.#progress = progress ?? { cursor: null, keys: 0, bytes: 0, moveBytes: null };
     this.#isResumable = progress !== undefined;
-    this.#mayRecord = activeLevel(context.scope.controller.state().map()) > 0;
   }
 
   /** Where the copy continues, or null to start at the beginning. */

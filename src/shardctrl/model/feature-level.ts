@@ -4,11 +4,14 @@
  */
 import type { ShardMap } from './shard-map.js';
 
+/** The level of a shard that has logged none, and of every command that names none. */
+export const FIRST_LEVEL = 1;
+
 /** The highest level that this build supports. A release that adds anything replicated raises it by one. */
 export const NEWEST_LEVEL = 1;
 
 /** The level whose features may be used: every shard that owns slots has logged it. */
-export const activeLevel = (map: ShardMap | null): number => map?.level ?? 0;
+export const activeLevel = (map: ShardMap | null): number => map?.level ?? FIRST_LEVEL;
 
 /** The level that shards must log. It is above the active level while an upgrade is being finalized. */
-export const targetLevel = (map: ShardMap | null): number => map?.targetLevel ?? activeLevel(map);
+export const targetLevel = (map: ShardMap | null): number => map?.targetLevel ?? FIRST_LEVEL;

@@ -1,6 +1,5 @@
 /** Validates a shard map that comes from another node. Fields that are not listed here are dropped. */
 import * as z from 'zod';
-import { WEIGHT_DEFAULT } from './limits.js';
 import { restoreSchema } from './restore.js';
 import type { ShardMap } from './shard-map.js';
 import { isNormalized, type SlotRanges } from './slot-ranges.js';
@@ -13,7 +12,7 @@ const groupMembers = {
   replicas: count,
   hasInitialMembers: z.boolean(),
   pinned: z.boolean(),
-  avoids: z.array(z.string()).default([]),
+  avoids: z.array(z.string()),
   rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),
 };
 
@@ -27,7 +26,7 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
         (slots) => Array.isArray(slots) && slots.every((range) => Array.isArray(range)) && isNormalized(slots),
       ),
       ...groupMembers,
-      weight: z.number().default(WEIGHT_DEFAULT),
+      weight: z.number(),
       splitFrom: count.optional(),
     }),
   ),
@@ -38,8 +37,8 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
   replaced: z.array(z.string()).optional(),
   recovery: z.object({ generation: count, fence: count.nullable() }).optional(),
   restore: restoreSchema.optional(),
-  level: count.optional(),
-  targetLevel: count.optional(),
+  level: count,
+  targetLevel: count,
   nodes: z.array(
     z.object({
       id: z.string(),

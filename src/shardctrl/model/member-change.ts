@@ -61,10 +61,10 @@ export interface Membership {
   readonly settled: boolean;
   readonly leader: ReplicaId;
   readonly term: Term;
-  /** Progress of the learners. Omitted by older versions. */
-  readonly newcomers?: readonly LearnerProgress[];
-  /** Voters that do not respond to the leader, even if their nodes are up. Omitted by older versions. */
-  readonly silent?: readonly ReplicaId[];
+  /** Progress of the learners. */
+  readonly newcomers: readonly LearnerProgress[];
+  /** Voters that do not respond to the leader, even if their nodes are up. */
+  readonly silent: readonly ReplicaId[];
 }
 
 export interface LearnerProgress {

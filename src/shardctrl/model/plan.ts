@@ -32,7 +32,7 @@ export interface SlotMove {
   readonly from: GroupId;
   readonly to: GroupId;
   readonly slots: SlotRanges;
-  /** Present if the move creates `to` from a checkpoint of `from`, instead of copying records. From feature level 1. */
+  /** Present if the move creates `to` from a checkpoint of `from`, instead of copying records. */
   readonly split?: true;
 }
 
@@ -85,8 +85,8 @@ export interface ShardResize {
 
 /** Limits set by the operator. */
 export interface PlanLimits {
-  readonly maxPauseMs: number | null;
-  /** `maxPauseMs` is only a minimum, which rises with the commit latency. From feature level 1. */
+  readonly maxPauseMs: number;
+  /** `maxPauseMs` is only a minimum, which rises with the commit latency. */
   readonly adaptivePause?: true | undefined;
   /** Copy rate limit in bytes per second. */
   readonly maxRate: number | null;
@@ -112,7 +112,7 @@ export interface PlanState {
   readonly moves: readonly PlanMove[];
   readonly newShards: readonly { readonly id: GroupId; readonly members: readonly ShardMember[] }[];
   readonly retiring: readonly GroupId[];
-  /** Absent if there are none, and so in every row of feature level 0. */
+  /** Absent if there are none. */
   readonly resizes?: readonly ShardResize[];
   /** Number of slots per shard after the plan. */
   readonly shares: readonly (readonly [shard: GroupId, slots: number])[];
@@ -134,7 +134,7 @@ type BatchPhase =
   | 'running'
   /** To be rolled back, unless the destination has already installed the slots. */
   | 'cancelling'
-  /** The destination owns the slots; the source still has to delete and purge them. */
+  /** The destination owns the slots; the source still has to release and purge them. */
   | 'published';
 
 export interface Batch extends SlotMove {
@@ -148,9 +148,9 @@ export interface Batch extends SlotMove {
   /** Receipt number and epoch of the publication; both 0 until published. */
   readonly receipt: number;
   readonly epoch: number;
-  /** Set at the publication of a copy, from feature level 1. */
+  /** Set at the publication of a copy. */
   readonly installIndex?: number;
-  /** Set if the bulk copy takes more than one call, from feature level 1. */
+  /** Set if the bulk copy takes more than one call. */
   readonly progress?: BatchProgress;
 }
 
@@ -206,9 +206,9 @@ export interface StoredReceipt extends BatchReceipt {
   readonly planMove: PlanMoveId;
   readonly slots: SlotRanges;
   readonly epoch: number;
-  /** Start and publication of the batch. Absent in rows written by older versions. */
-  readonly startedMs?: number;
-  readonly publishedMs?: number;
+  /** Start and publication of the batch. */
+  readonly startedMs: number;
+  readonly publishedMs: number;
 }
 
 export interface PlanSummary {

@@ -2,9 +2,9 @@
 
 /** Older plans are reduced to a summary. */
 export const PLANS_KEPT = 100;
-/** Older summaries are deleted, from feature level 1 on. */
+/** Older summaries are deleted. */
 export const PLAN_SUMMARIES_KEPT = 1_000;
-/** Older epochs are deleted, from feature level 1 on. Epoch 1 stays, because it assigns the initial slots. */
+/** Older epochs are deleted. Epoch 1 stays, because it assigns the initial slots. */
 export const EPOCHS_KEPT = 1_024;
 /** The latest plan keeps all of its epochs for this long after it ends, so that it can be verified in full. */
 export const PLAN_EPOCHS_KEPT_MS = 60 * 60 * 1_000;

@@ -24,20 +24,19 @@ export interface ClusterSettings {
   /** How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilding. */
   readonly rebuildAfterMs: number | null;
   readonly balance: BalanceSettings;
-  /** Replace a down node when a new incarnation claims its id. Absent, meaning off, until it is first set. */
-  readonly autoReplace?: boolean;
-  /** Split a shard whose keys and values exceed this size. Null or absent means never. */
-  readonly autoSplitBytes?: number | null;
+  /** Replace a down node when a new incarnation claims its id. */
+  readonly autoReplace: boolean;
+  /** Split a shard whose keys and values exceed this size. Null means never. */
+  readonly autoSplitBytes: number | null;
 }
 
 /** Rebuilding is off by default, because a down node usually returns with its data. */
-export const SETTINGS_DEFAULT: ClusterSettings = { rebuildAfterMs: null, balance: BALANCE_DEFAULTS };
-
-/** Fills in the settings that an older version omitted. */
-export const withSettingsDefaults = (settings: Partial<ClusterSettings> | undefined): ClusterSettings => ({
-  ...SETTINGS_DEFAULT,
-  ...settings,
-});
+export const SETTINGS_DEFAULT: ClusterSettings = {
+  rebuildAfterMs: null,
+  balance: BALANCE_DEFAULTS,
+  autoReplace: false,
+  autoSplitBytes: null,
+};
 
 /** A shorter delay would treat process pauses as lost nodes. */
 export const REBUILD_AFTER_MIN_MS = 1_000;

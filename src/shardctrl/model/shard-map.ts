@@ -92,9 +92,9 @@ export interface ShardMap {
   readonly restore?: Restore | undefined;
   /** The latest recovery from a lost majority. Until it ends, `fence` is a move id above all earlier ones. */
   readonly recovery?: { readonly generation: number; readonly fence: number | null } | undefined;
-  /** Both are absent at level 0, whose rows predate them. Read them with `activeLevel` and `targetLevel`. */
-  readonly level?: number | undefined;
-  readonly targetLevel?: number | undefined;
+  /** See `activeLevel` and `targetLevel`. */
+  readonly level: number;
+  readonly targetLevel: number;
 }
 
 export const CONTROLLER_GROUP: GroupId = 0;

@@ -14,7 +14,7 @@ import type { SlotRanges } from './slot-ranges.js';
 export type MoveId = number;
 
 /** Replicated state of one slot in one shard. */
-export const SlotState = { None: 0, Own: 1, Exporting: 2, Frozen: 3, Purging: 4, Importing: 5 } as const;
+export const SlotState = { None: 0, Own: 1, Exporting: 2, Frozen: 3, Importing: 4 } as const;
 export type SlotState = (typeof SlotState)[keyof typeof SlotState];
 
 /** How the slot's latest move ended in this shard. */
@@ -50,8 +50,8 @@ export interface InstallCommand {
   readonly digest: string;
   readonly revision: number;
   readonly clockMs: number;
-  /** The source's Freeze entry and its handoff vector. Present from feature level 1. */
-  readonly handoff?: { readonly freeze: LogPosition; readonly inherited: readonly LogPosition[] };
+  /** The source's Freeze entry and its handoff vector. */
+  readonly handoff: { readonly freeze: LogPosition; readonly inherited: readonly LogPosition[] };
 }
 
 export type SlotCommand =
@@ -62,9 +62,9 @@ export type SlotCommand =
   | { readonly kind: 'thaw'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | { readonly kind: 'abort_import'; readonly move: MoveId; readonly slots: SlotRanges }
   | { readonly kind: 'unfreeze'; readonly move: MoveId; readonly slots: SlotRanges }
-  /** `install` is the destination's Install entry. Present from feature level 1. */
+  /** `install` is the destination's Install entry. A split has none. */
   | {
-      readonly kind: 'delete';
+      readonly kind: 'release';
       readonly move: MoveId;
       readonly slots: SlotRanges;
       readonly install?: LogPosition | undefined;
@@ -85,7 +85,7 @@ export type SlotResponse =
   | { readonly kind: 'round_over' }
   /** The digests differ. Copy again before the next Install. */
   | { readonly kind: 'mismatch'; readonly totals: SlotTotals }
-  /** Another move holds these slots, or earlier data is not purged yet. Retry later. */
+  /** Another move holds these slots, or they have locks. Retry later. */
   | { readonly kind: 'busy' };
 
 /** `leader` may include followers. A member that does not respond counts as a follower, unless it is down. */
@@ -135,14 +135,14 @@ export type CopyResponse =
       readonly changeCursor: ChangeCursor;
       /** Dirty keys and idempotency records that remain to be copied. */
       readonly left: number;
-      /** Set by a bulk copy, except on older nodes. */
+      /** Set by a bulk copy. */
       readonly scan?: ScanProgress | undefined;
     }
   | { readonly kind: 'rejected'; readonly response: SlotResponse };
 
 export type MemberStepResponse = { readonly kind: 'begun' } | { readonly kind: 'rejected'; readonly detail: string };
 
-/** Tells the source leader to send records to the destination. Older nodes omit and ignore the optional fields. */
+/** Tells the source leader to send records to the destination. */
 export interface CopyRequest {
   readonly from: GroupId;
   readonly to: GroupId;
@@ -152,14 +152,12 @@ export interface CopyRequest {
   readonly since: ChangeCursor | null;
   /** Rate limit in bytes per second, or null. */
   readonly maxRate: number | null;
-  /** A copy in one call stops above this many dirty keys, since the batch will be aborted. Null means no limit. */
-  readonly dirtyKeysMax: number | null;
-  /** Continues a bulk copy, or starts one if null. If absent, the whole copy takes one call. */
-  readonly cursor?: string | null | undefined;
-  /** Whether the node's throttle and `maxRate` apply. Default: only to a bulk copy. */
-  readonly throttled?: boolean | undefined;
+  /** Continues a bulk copy, or starts one if null. Ignored with `since`. */
+  readonly cursor: string | null;
+  /** Whether the node's throttle and `maxRate` apply. */
+  readonly throttled: boolean;
   /** Delays clients' writes to the slots by up to this long, for the next few seconds. */
-  readonly writeDelayMs?: number | undefined;
+  readonly writeDelayMs: number;
 }
 
 /**

@@ -235,12 +235,10 @@ export const eligibleNodes = (map: ShardMap, group: GroupMembers): readonly Node
   activeNodes(map).filter((node) => !hasReplicaOn(group, node.id) && !group.avoids.includes(node.id));
 
 /** Returns why the node cannot be drained, or null if it can. */
-export function checkDrain(map: ShardMap, node: NodeId, rules: number): string | null {
+export function checkDrain(map: ShardMap, node: NodeId): string | null {
   const left = activeNodes(map).filter((entry) => entry.id !== node).length;
   // Shards on other nodes count too, since they may have to leave another draining node.
-  const tooLarge = map.shards.filter(
-    (shard) => (rules > 2 || hasReplicaOn(shard, node)) && shard.members.length > left,
-  );
+  const tooLarge = map.shards.filter((shard) => shard.members.length > left);
   if (tooLarge.length === 0) return null;
   const names = tooLarge.map((shard) => shardName(shard.id)).join(', ');
   const largest = Math.max(...tooLarge.map((shard) => shard.members.length));

@@ -4,7 +4,6 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { activeLevel } from '../model/feature-level.js';
 import { SHARDS_MAX } from '../model/limits.js';
 import type { ShardBalance, ShardResize, SlotMove } from '../model/plan.js';
 import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
@@ -79,7 +78,7 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
     shares,
     warnings: [
       ...(placed.ok ? placed.warnings : []),
-      ...specWarnings(map, created, resizes, spec),
+      ...specWarnings(created, resizes, spec),
       ...quorumWarnings(map, moves, [...participants.retiring, ...resizes.map(({ shard }) => shard)], spec.downNodes),
       ...(sizes === null || spec.by === 'slots'
         ? []
@@ -137,7 +136,7 @@ function resizesFor(
   { included, retiring }: Participants,
   { replicas, downNodes, excludeNodes }: Required<ReshardSpec>,
 ): ReturnType<typeof planResizes> {
-  if (replicas === null || activeLevel(map) < 1) return { ok: true, resizes: [] };
+  if (replicas === null) return { ok: true, resizes: [] };
   const remaining = included.filter(({ id }) => !retiring.includes(id));
   return planResizes(map, remaining, { replicas, isUp: (node) => !downNodes.includes(node), excluded: excludeNodes });
 }

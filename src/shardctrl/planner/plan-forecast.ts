@@ -55,15 +55,15 @@ export const THROUGHPUT_DEFAULT: PlanThroughput = {
   longestPauseMs: 150,
 };
 
-/** Measures the throughput of a plan's copies. Returns null if none of their receipts has timestamps. */
+/** Measures the throughput of a plan's copies. Returns null if they have no receipts. */
 export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]): PlanThroughput | null {
   const splits = new Set(plan.moves.filter(({ split }) => split).map(({ id }) => id));
   const onlyCopies = splits.size === 0 && plan.resizes === undefined;
-  const timed = receipts.filter((receipt) => receipt.publishedMs !== undefined && !splits.has(receipt.planMove));
-  if (timed.length === 0) return null;
-  const spans = timed.map(({ startedMs, publishedMs }): Span => [startedMs!, publishedMs!]);
-  const keys = timed.reduce((sum, receipt) => sum + receipt.keys, 0);
-  const bytes = timed.reduce((sum, receipt) => sum + receipt.bytes, 0);
+  const copies = receipts.filter((receipt) => !splits.has(receipt.planMove));
+  if (copies.length === 0) return null;
+  const spans = copies.map(({ startedMs, publishedMs }): Span => [startedMs, publishedMs]);
+  const keys = copies.reduce((sum, receipt) => sum + receipt.keys, 0);
+  const bytes = copies.reduce((sum, receipt) => sum + receipt.bytes, 0);
   // One plan cannot separate the costs of batches, keys and bytes, so scale all defaults by one factor.
   const slowdown = busyTimeMs(spans) / workloadTimeMs(THROUGHPUT_DEFAULT, { batches: spans.length, keys, bytes });
   const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
@@ -74,7 +74,7 @@ export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]
     batchMs: batchMs * slowdown,
     keysPerSecond: keysPerSecond / slowdown,
     bytesPerSecond: bytesPerSecond / slowdown,
-    ...pausesOf(timed),
+    ...pausesOf(copies),
   };
 }
 
@@ -149,8 +149,7 @@ export function forecastOf(
   if (batches === 0) return { batches, durationMs: 0, medianPauseMs: 0, maxPauseMs: 0 };
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * bytes) / limits.maxRate;
   const workloadMs = Math.max(workloadTimeMs(throughput, { batches, keys, bytes }), limitedMs);
-  const capped = (pauseMs: number): number =>
-    limits.adaptivePause ? pauseMs : Math.min(pauseMs, limits.maxPauseMs ?? pauseMs);
+  const capped = (pauseMs: number): number => (limits.adaptivePause ? pauseMs : Math.min(pauseMs, limits.maxPauseMs));
   return {
     batches,
     durationMs: Math.round(throughput.overheadMs + workloadMs),

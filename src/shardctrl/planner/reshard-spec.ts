@@ -8,7 +8,7 @@ import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-s
 
 export interface ReshardSpec {
   readonly shards: number;
-  /** Replicas per shard (at feature level 0, per new shard). Null gives new shards as many as the others have. */
+  /** Replicas per shard. Null gives new shards as many as the others have. */
   readonly replicas: number | null;
   /** Default: slots. */
   readonly by?: ShareBy;

@@ -1,10 +1,9 @@
 /**
  * Warnings about plans that are valid but may surprise the operator. The state machine stores these texts in plan rows,
- * so rewording one would make replicas of different versions diverge.
+ * so rewording one needs a new feature level.
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { activeLevel } from '../model/feature-level.js';
 import type { ShardResize, SlotMove } from '../model/plan.js';
 import { hasMajority, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';
 import { eachSlot } from '../model/slot-ranges.js';
@@ -13,19 +12,11 @@ import { TWO_REPLICAS_WARNING } from './placement.js';
 import type { Participants, ReshardSpec } from './reshard-spec.js';
 
 export function specWarnings(
-  map: ShardMap,
   created: readonly GroupId[],
   resizes: readonly ShardResize[],
   spec: Required<ReshardSpec>,
 ): string[] {
   const warnings: string[] = [];
-  if (
-    activeLevel(map) < 1 &&
-    spec.replicas !== null &&
-    map.shards.some((shard) => shard.members.length !== spec.replicas)
-  ) {
-    warnings.push('replicas applies to new shards; the members of existing shards stay as they are');
-  }
   if (spec.replicas === 2 && created.length === 0 && resizes.length > 0) warnings.push(TWO_REPLICAS_WARNING);
   if (spec.excludeNodes.length > 0 && created.length + resizes.length === 0) {
     warnings.push('no shard is made: that nodes are excluded changes nothing');

@@ -13,6 +13,7 @@ import {
   UnsupportedFormatError,
 } from '../../raft/index.js';
 import type { AccessTable } from '../model/access.js';
+import { NEWEST_LEVEL } from '../model/feature-level.js';
 import type { LastBackup } from '../model/last-backup.js';
 import type { MemberChange } from '../model/member-change.js';
 import type { Batch, PlanId, PlanState, PlanSummary, StoredReceipt, Tombstone } from '../model/plan.js';
@@ -34,10 +35,16 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   #changed = false;
   /** Cached because a plan may have thousands of receipts. Plan objects are immutable. */
   readonly #throughputs = new WeakMap<PlanState, PlanThroughput | null>();
+  readonly #supportedLevel: number;
+
+  /** A state or an entry of a feature level above `supportedLevel` is unsupported. */
+  constructor(supportedLevel = NEWEST_LEVEL) {
+    this.#supportedLevel = supportedLevel;
+  }
 
   /** Rejects if a row is corrupt or has an unknown format. */
   async open(engine: StateEngine, rows: StateRows): Promise<void> {
-    this.#state = await ControllerState.open(engine, rows);
+    this.#state = await ControllerState.open(engine, rows, this.#supportedLevel);
   }
 
   get #opened(): ControllerState {
@@ -46,7 +53,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   }
 
   screen(data: Uint8Array): ControllerResult | null {
-    const decoded = decodeControllerCommand(data);
+    const decoded = decodeControllerCommand(data, this.#supportedLevel);
     if (!decoded.ok) return { kind: 'malformed', detail: decoded.detail };
     return requiredLevel(decoded.command) > this.#opened.level ? { kind: 'upgrade_required' } : null;
   }
@@ -54,14 +61,11 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   /** Returns null for entries that are not commands. Throws `UnsupportedFormatError`. */
   apply(entry: Entry): ControllerResult | null {
     if (entry.kind !== EntryKind.Command) return null;
-    const decoded = decodeControllerCommand(entry.data);
+    const decoded = decodeControllerCommand(entry.data, this.#supportedLevel);
     if (!decoded.ok) throw new UnsupportedFormatError(`log entry ${entry.index} (${decoded.detail})`);
     const state = this.#opened;
-    state.rules = decoded.rules;
     const stampMs = Math.max(decoded.timestampMs, state.clockMs);
     const result = applyCommand(state, decoded.command, { index: entry.index, stampMs });
-    // A replica of the first release may still be a member. It skips these commands, so they must change nothing.
-    if (result.kind === 'upgrade_required' || result.kind === 'upgrade_blocked') return result;
     state.advanceClock(stampMs);
     state.sweep();
     this.#changed = true;

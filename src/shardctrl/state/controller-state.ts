@@ -8,15 +8,8 @@ import {
   UnsupportedFormatError,
 } from '../../raft/index.js';
 import type { StoredRole, StoredToken } from '../model/access.js';
-import { activeLevel, NEWEST_LEVEL, targetLevel } from '../model/feature-level.js';
+import { activeLevel, targetLevel } from '../model/feature-level.js';
 import type { LastBackup } from '../model/last-backup.js';
-import {
-  type LegacyMove,
-  type LegacyPlan,
-  withMapDefaults,
-  withMoveDefaults,
-  withPlanDefaults,
-} from '../model/legacy-rows.js';
 import {
   type EpochRow,
   FULL_MAP_EVERY,
@@ -37,7 +30,7 @@ import {
   type Tombstone,
 } from '../model/plan.js';
 import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.js';
-import { type ClusterSettings, SETTINGS_DEFAULT, withSettingsDefaults } from '../model/settings.js';
+import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
@@ -57,10 +50,10 @@ interface Meta {
   readonly nextPlan: number;
   /** The highest proposal timestamp applied (Unix time). */
   readonly clockMs: number;
-  /** By shard, the index of the last Freeze that gave slots away. From feature level 1. */
+  /** By shard, the index of the last Freeze that gave slots away. */
   readonly lastFreezes?: Readonly<Record<GroupId, number>>;
-  /** The feature level needed to read the other rows. Absent at level 0. */
-  readonly level?: number;
+  /** The feature level needed to read the other rows. */
+  readonly level: number;
   /** The epochs between 1 and this one, which has a full map, were pruned. */
   readonly prunedBelow?: number;
 }
@@ -83,8 +76,6 @@ export class ControllerState {
   readonly #changes = new Map<GroupId, MemberChange>();
   #lastBackup: LastBackup | null = null;
   #settings: ClusterSettings = SETTINGS_DEFAULT;
-  /** Rules version of the entry being applied; see `command-codec.ts`. */
-  rules = 1;
 
   private constructor(rows: StateRows) {
     this.#rows = new DigestedRows(rows);
@@ -92,11 +83,11 @@ export class ControllerState {
   }
 
   /** Rejects if a row is corrupt or has an unknown format. */
-  static async open(engine: StateEngine, rows: StateRows): Promise<ControllerState> {
+  static async open(engine: StateEngine, rows: StateRows, supportedLevel: number): Promise<ControllerState> {
     const state = new ControllerState(rows);
     // Checked first, because a newer level may have kinds of rows that would look corrupt.
     const level = (state.#rows.get(rowKey(RowKind.Meta)) as Meta | undefined)?.level ?? 0;
-    if (level > NEWEST_LEVEL) throw new UnsupportedFormatError(`feature level ${level}`);
+    if (level > supportedLevel) throw new UnsupportedFormatError(`feature level ${level}`);
     const moves = new Map<number, PlanMove[]>();
     let gte: Uint8Array = Uint8Array.of(0x01);
     for (;;) {
@@ -122,14 +113,14 @@ export class ControllerState {
         break;
       case RowKind.Plan: {
         const number = key.readUIntBE(1, 6);
-        this.#plans.set(number, withPlanDefaults(value as LegacyPlan));
-        if ((value as LegacyPlan).receiptsToDelete !== undefined) this.#plansBeingPruned.add(number);
+        this.#plans.set(number, value as PlanState);
+        if ((value as PlanState).receiptsToDelete !== undefined) this.#plansBeingPruned.add(number);
         break;
       }
       case RowKind.Move: {
         const plan = key.readUIntBE(1, 6);
         const list = moves.get(plan) ?? [];
-        list.push(withMoveDefaults(value as LegacyMove));
+        list.push(value as PlanMove);
         moves.set(plan, list);
         break;
       }
@@ -152,7 +143,7 @@ export class ControllerState {
         this.#lastBackup = value as LastBackup;
         break;
       case RowKind.Settings:
-        this.#settings = withSettingsDefaults(value as Partial<ClusterSettings>);
+        this.#settings = value as ClusterSettings;
         break;
       case RowKind.Epoch:
       case RowKind.Receipt:
@@ -197,14 +188,20 @@ export class ControllerState {
   }
 
   #putMeta(change: Partial<Meta>): void {
-    const level = targetLevel(this.#map);
-    this.#meta = { ...this.#requireMeta(), ...change, ...(level === 0 ? {} : { level }) };
+    this.#meta = { ...this.#requireMeta(), ...change, level: targetLevel(this.#map) };
     this.#rows.put(rowKey(RowKind.Meta), this.#meta);
   }
 
   initialise(map: ShardMap, clockMs: number): void {
     const nextShard = Math.max(0, ...map.shards.map((shard) => shard.id)) + 1;
-    this.#meta = { clusterId: map.clusterId, epoch: map.epoch, nextShard, nextPlan: 1, clockMs };
+    this.#meta = {
+      clusterId: map.clusterId,
+      epoch: map.epoch,
+      nextShard,
+      nextPlan: 1,
+      clockMs,
+      level: map.targetLevel,
+    };
     this.#map = map;
     this.#putMeta({});
     this.#rows.put(rowKey(RowKind.Epoch, map.epoch), { kind: 'full', map } satisfies EpochRow);
@@ -264,7 +261,7 @@ export class ControllerState {
     const base = Math.max(1, epoch - (epoch % FULL_MAP_EVERY));
     for (let at = base; at <= epoch; at++) {
       const row = this.#rows.get(rowKey(RowKind.Epoch, at)) as EpochRow | undefined;
-      if (row?.kind === 'full') map = withMapDefaults(row.map);
+      if (row?.kind === 'full') map = row.map;
       else if (row !== undefined && map !== null) map = nextMap(map, row.delta);
       else throw new ReplicaCorruptError(`controller state is missing epoch ${at}`);
     }
@@ -403,14 +400,12 @@ export class ControllerState {
     };
     this.putPlan({ ...old, ...details, receipts: 0, pruned: true, receiptsToDelete: old.receipts });
     this.#plansBeingPruned.add(number);
-    // Rules version 1 deleted all receipts at once.
-    if (this.rules === 1) this.#sweepReceipts(old.receipts);
   }
 
   /** Deletes a bounded amount of the history that is past its retention. Runs after every command. */
   sweep(): void {
-    this.#sweepReceipts(SWEEP_BATCH);
-    if (this.level === 0) return;
+    if (this.#meta === null) return;
+    this.#sweepReceipts();
     this.#sweepSummaries();
     this.#sweepEpochs();
   }
@@ -439,12 +434,12 @@ export class ControllerState {
     return isRecent && plan.receipts > 0 ? this.receipt(plan.id, 1).epoch - 1 : Number.POSITIVE_INFINITY;
   }
 
-  /** Deletes up to `count` receipts of the oldest pruned plan that has any. */
-  #sweepReceipts(count: number): void {
+  /** Deletes some receipts of the oldest pruned plan that has any. */
+  #sweepReceipts(): void {
     const [number] = this.#plansBeingPruned;
     if (number === undefined) return;
     const { receiptsToDelete = 0, ...plan } = this.#plans.get(number)!;
-    const left = Math.max(0, receiptsToDelete - count);
+    const left = Math.max(0, receiptsToDelete - SWEEP_BATCH);
     for (let i = receiptsToDelete; i > left; i--) this.#rows.delete(rowKey(RowKind.Receipt, number, i));
     if (left === 0) this.#plansBeingPruned.delete(number);
     this.putPlan(left === 0 ? plan : { ...plan, receiptsToDelete: left });

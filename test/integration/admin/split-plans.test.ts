@@ -9,8 +9,8 @@ import { keysNamed, mapOf, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } 
 const KEYS = keysNamed('key-', 60);
 const same = (key: string): string => key;
 
-async function start(nodes: number, shards: number, level = 1) {
-  const cluster = await SimCluster.healthy({ nodes, shards, level });
+async function start(nodes: number, shards: number) {
+  const cluster = await SimCluster.healthy({ nodes, shards });
   await putAll(cluster, KEYS, same);
   const { admin } = cluster.node('n1');
   const reshard = async (request: Partial<ReshardRequest>) =>
@@ -66,11 +66,6 @@ it('shows the method in the dry run, the plan and the receipts', { tags: 'slow' 
   const { receipts } = unwrap(await cluster.settle(admin.receipts({ id: 'p1', after: 0, limit: 2 }, 5_000)));
   expect(methodsOf(receipts)).toEqual(['split', 'copy']);
   expect(receipts[0]).toMatchObject({ slot_count: 2_731, source_checksum: receipts[0]!.destination_checksum });
-});
-
-it('copies at feature level 0', async () => {
-  const { reshard } = await start(3, 1, 0);
-  expect(methodsOf((await reshard({})).moves)).toEqual(['copy']);
 });
 
 it('copies from a shard whose node lacks the disk space to split it', async () => {

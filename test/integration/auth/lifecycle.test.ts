@@ -5,7 +5,6 @@ import { hashToken } from '../../../src/kv/auth/authenticator.js';
 import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
 import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 import { APP_GRANTS, CACHE_MS, secureCluster } from './secure-cluster.js';
 
@@ -103,19 +102,8 @@ it('bounds the controller reads that unknown tokens cause', { tags: 'slow' }, as
   reads.mockRestore();
 });
 
-it('accepts only the root token at feature level 0, and sends older nodes nothing new', async () => {
-  const reads = vi.spyOn(ControllerClient.prototype, 'access');
-  const { issue, statusAt } = await secureCluster({ level: 0 });
-  expect([await statusAt('n1', ''), await statusAt('n1', UNKNOWN), await statusAt('n1', ROOT_TOKEN)]).toEqual([
-    401, 401, 200,
-  ]);
-  expect(await issue()).toMatchObject({ code: 'upgrade_required' });
-  expect(reads).not.toHaveBeenCalled();
-  reads.mockRestore();
-});
-
-it('calls no token invalid on a node that was removed before the upgrade', { tags: 'slow' }, async () => {
-  const { cluster, asRoot, statusAt } = await secureCluster({ nodes: 4, level: 0 });
+it('calls no token invalid on a node that was removed', { tags: 'slow' }, async () => {
+  const { cluster, asRoot, statusAt } = await secureCluster({ nodes: 4 });
   await asRoot('DELETE /v1/admin/nodes/n4');
   await cluster.until(() => !cluster.node('n4').admin.readiness().ready, 'n4 to leave', 120_000);
   expect(await statusAt('n4', UNKNOWN)).toBe(503);

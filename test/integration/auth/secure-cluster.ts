@@ -18,7 +18,7 @@ interface RequestOptions {
 
 export type SecureCluster = Awaited<ReturnType<typeof secureCluster>>;
 
-export async function secureCluster(options: { nodes?: number; level?: number; seed?: number } = {}) {
+export async function secureCluster(options: { nodes?: number; seed?: number } = {}) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, auth: authSettings(CACHE_MS), ...options });
 
   /** @param line such as `GET /v1/whoami` */

@@ -178,12 +178,6 @@ describe('the cut', () => {
     expect(await values(start())).toEqual(['0', '0']);
     expect(cluster.replica('n1', 1).lastIndex).toBe(lastIndex);
   });
-
-  it('requires feature level 1', async () => {
-    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, level: 0 });
-    const result = await cluster.node('n1').admin.startBackup({ max_pause_ms: 500 }, TIMEOUT_MS);
-    expect(errorOf(result).code).toBe('upgrade_required');
-  });
 });
 
 describe('transactions', () => {

@@ -17,7 +17,7 @@ afterEach(() => {
   expect(cluster.errors).toEqual([]);
 });
 
-async function start(options: { shards?: number; level?: number } = {}): Promise<void> {
+async function start(options: { shards?: number } = {}): Promise<void> {
   cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
   for (const key of KEYS) await cluster.put('n1', key, 'v');
 }
@@ -82,13 +82,6 @@ it('reports cleanup only with the latest plan', { tags: 'slow' }, async () => {
   await move('s1');
   const hasCleanup = async (id: string) => 'cleanup' in unwrap(await cluster.settle(admin().plan({ id }, 5_000)));
   expect([await hasCleanup('p1'), await hasCleanup('p2')]).toEqual([false, true]);
-});
-
-it('compacts after a purge at feature level 0', { tags: 'slow' }, async () => {
-  await start({ level: 0 });
-  await move('s2');
-  await expectClean([1]);
-  expect([compactions(), (await status()).cleanup]).toEqual([[1, 1, 1], undefined]);
 });
 
 it('retries a compaction that a long read prevented', { tags: 'slow' }, async () => {

@@ -117,11 +117,11 @@ it('omits slots from a balance preview that a running plan has already moved', a
   const context = {
     clock: new SimClock(new SimScheduler()),
     shards: { slotStats: async () => [] },
-    controller: { pace: async () => null, map: async () => ({ map: moved, retired: [] }) },
+    controller: { pace: async () => null, map: async () => ({ map: moved, retired: [], histories: [] }) },
     maps: { map: null },
     throttle: { forecastMs: () => 0 },
   } as unknown as AdminContext;
-  const limits = { maxPauseMs: null, maxRate: null };
+  const limits = { maxPauseMs: 5_000, maxRate: null };
   const shown = async (slots: readonly [number, number]) =>
     unwrap(await dryRunBalance(context, [{ from: 1, to: 2, slots: [slots] }], limits, 1_000)).moves;
   expect(await shown([10, 29])).toMatchObject([{ from: 's1', to: 's2', slots: '20-29' }]);

@@ -61,8 +61,3 @@ it('reports each state of a plan once, and not again when a node replays its log
     'n1,n2: plan p1 done: 8192 of 8192 slots and 0 keys moved',
   ]);
 });
-
-it('does not ask nodes of an older build', { tags: 'slow' }, async () => {
-  cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: 0 });
-  expect((await events('n1')).missing_nodes).toEqual(['n2', 'n3']);
-});

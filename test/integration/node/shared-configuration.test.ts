@@ -14,13 +14,10 @@ test('admits a node that began to join before the cluster existed', { tags: 'slo
   expect(cluster.errors).toEqual([]);
 });
 
-test.each([
-  [1, true],
-  [0, undefined],
-])('bootstrap.auto_replace at feature level %i stores %s', async (level, stored) => {
-  const cluster = new SimCluster({ nodes: 3, shards: 1, level });
+test('stores bootstrap.auto_replace', async () => {
+  const cluster = new SimCluster({ nodes: 3, shards: 1 });
   Object.assign(cluster.bootstrap, { autoReplace: true });
   for (const id of cluster.machines.keys()) await cluster.start(id);
   await cluster.untilHealthy();
-  expect(cluster.controller().settings().autoReplace).toBe(stored);
+  expect(cluster.controller().settings().autoReplace).toBe(true);
 });

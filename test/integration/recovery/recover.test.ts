@@ -63,12 +63,6 @@ describe('recover', { timeout: 60_000 }, () => {
     await expectRestored(cluster, ...LOST);
   });
 
-  it('is refused at feature level 0', { tags: 'slow' }, async () => {
-    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, level: 0 });
-    cluster.kill('n2');
-    expect(errorOf(await request(cluster, { lost: ['n2'] })).code).toBe('upgrade_required');
-  });
-
   it('keeps an acknowledged write whose commit the survivor of two nodes has not seen', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1 });
     const [leader, survivor] = cluster.leaderOf(1) === 'n1' ? ['n1', 'n2'] : ['n2', 'n1'];

@@ -165,7 +165,6 @@ describe('a restore is rejected', { tags: 'slow' }, () => {
     await cluster.settle(client.reshard({ shards: 3 }));
     await expect(destination.restore(backup)).rejects.toThrow('plan p1 is not finished');
     await expect(destination.restore(await backupOf([], { clock_ms: 9e12 }))).rejects.toThrow('a day ahead');
-    await expect((await Destination.start({ level: 0 })).restore(backup)).rejects.toThrow('upgrade finalize');
   });
 });
 

@@ -50,15 +50,6 @@ describe('a batch', () => {
     expect(appends.reduce((sum, entries) => sum + entries)).toBe(400);
   });
 
-  it('uses only the old methods and commands at feature level 0', async () => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: 0 });
-    const forwards = spyOnForwards();
-    const results = await batch(cluster, followerOf(cluster, 1), [put('a'), put('b'), get('a'), incr('c')]);
-    expect(statuses(results)).toEqual([201, 201, 200, 409]);
-    expect(results[3]!.error!.code).toBe('upgrade_required');
-    expect(new Set(forwards())).toEqual(new Set([Method.Write]));
-  });
-
   it.each(['linearizable', 'session', 'stale'])('runs operations on one key in order (%s)', async (consistency) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const ops: BatchOp[] = [get('a'), incr('a'), get('a'), incr('a'), get('a'), { op: 'delete', key: 'a' }, get('a')];

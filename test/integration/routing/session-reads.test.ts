@@ -23,7 +23,7 @@ const READERS: Record<string, (cluster: SimCluster, at: string, token: string) =
 };
 
 /** Starts a cluster in which every replica of s1 has `b` = `old`. */
-async function start(options: { nodes?: number; shards?: number; level?: number } = {}, query = '') {
+async function start(options: { nodes?: number; shards?: number } = {}, query = '') {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
   const { token } = await call(cluster, 'n1', `PUT /v1/kv/b${query}`, 'old');
   await cluster.scheduler.runFor(500);
@@ -47,11 +47,11 @@ describe.each(Object.entries(READERS))('a session %s', (_, read) => {
     expect(confirm).not.toHaveBeenCalled();
   });
 
-  it.each([0, 1])('sees its own write at a lagging follower (feature level %i)', async (level) => {
-    const { cluster, token, follower } = await start({ level });
+  it('sees its own write at a lagging follower', async () => {
+    const { cluster, token, follower } = await start();
     lag(cluster, follower);
     const written = await call(cluster, follower, 'PUT /v1/kv/b', 'new');
-    expect(await read(cluster, follower, token)).toBe(level === 0 ? 'new' : 'old');
+    expect(await read(cluster, follower, token)).toBe('old');
     expect(await read(cluster, follower, written.token)).toBe('new');
   });
 

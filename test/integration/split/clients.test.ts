@@ -33,7 +33,7 @@ it('fails no request, delays none by an election timeout and copies nothing', as
   };
   const writers = Promise.all([...cluster.machines.keys()].map(write));
   await startSplit(cluster);
-  await cluster.until(() => kinds.has('delete'), 'the source to release the slots');
+  await cluster.until(() => kinds.has('release'), 'the source to release the slots');
   isRunning = false;
   await cluster.settle(writers);
   await cluster.untilPlanEnds();

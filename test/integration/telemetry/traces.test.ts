@@ -8,10 +8,10 @@ import { traceApplication } from '../../support/traced-application.js';
 import { loseResponse, simulate } from '../client/tapped-client.js';
 import { keyOn, startMove } from '../txn/helpers.js';
 
-async function tracedCluster({ level = 1, nodesTrace = true } = {}) {
+async function tracedCluster({ nodesTrace = true } = {}) {
   const exporter = new InMemorySpanExporter();
   const tracer = createOtelTracer(new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
-  const cluster = new SimCluster({ nodes: 3, shards: 2, level });
+  const cluster = new SimCluster({ nodes: 3, shards: 2 });
   for (const machine of cluster.machines.values()) {
     if (nodesTrace) machine.tracer = tracer;
     await cluster.start(machine.id);
@@ -42,8 +42,8 @@ test('traces a local and a forwarded write to the commit, and nothing without a 
   expect(paths()).toEqual(['request > raft commit', 'request > forward Write > serve Write > raft commit']);
 });
 
-test.each([{ level: 0 }, { nodesTrace: false }])('ends the trace at the sender with %j', async (options) => {
-  const { cluster, key, span, leader, follower, paths } = await tracedCluster(options);
+test('ends the trace at the sender if the receiver does not trace', async () => {
+  const { cluster, key, span, leader, follower, paths } = await tracedCluster({ nodesTrace: false });
   await cluster.execute(follower, put(key, 'traced'), { span });
   expect(await cluster.value(leader, key)).toBe('traced');
   expect(paths()).toEqual(['request > forward Write']);

@@ -1,9 +1,18 @@
-/** Finalizes upgrades of simulated clusters. A node that advertises level 0 stands in for the previous release. */
-import { expect, it, vi } from 'vitest';
+/**
+ * Finalizes upgrades of simulated clusters. The test level stands in for the next release, and `incr` for
+ * its new command.
+ */
+import { beforeAll, expect, it, vi } from 'vitest';
 import type { KvRequest } from '../../../src/kv/api/index.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
+import { incr } from '../../../src/kv/storage/store/commands/incr.js';
+import { encodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { gateAtTestLevel, TEST_LEVEL } from '../../support/test-level.js';
 
+const [OLD, NEW] = [NEWEST_LEVEL, TEST_LEVEL];
 const TIMEOUT_MS = 5_000;
 const INCREMENT: KvRequest = {
   kind: 'incr',
@@ -14,9 +23,11 @@ const INCREMENT: KvRequest = {
   idempotency: { key: 'once', fingerprint: new Uint8Array(16) },
 };
 
+beforeAll(() => gateAtTestLevel(incr));
+
 const admin = (cluster: SimCluster) => cluster.node('n1').admin;
 const finalize = (cluster: SimCluster) => cluster.settle(admin(cluster).finalizeUpgrade({}, TIMEOUT_MS));
-const pledges = (cluster: SimCluster) => [...cluster.machines.values()].map((machine) => machine.pledgedLevel);
+const minLevels = (cluster: SimCluster) => [...cluster.machines.values()].map((machine) => machine.minLevel);
 const reshard = (cluster: SimCluster, shards: number) =>
   cluster.settle(admin(cluster).reshard({ shards, by: 'slots', dry_run: false }, TIMEOUT_MS));
 
@@ -27,15 +38,15 @@ async function restart(cluster: SimCluster, id: string, level: number): Promise<
   await cluster.scheduler.runFor(3_000);
 }
 
-/** Returns a cluster at level 0 whose nodes all support level 1. */
+/** Returns a cluster at the old level whose nodes all support the new one. */
 async function upgraded(options: Partial<Parameters<typeof SimCluster.healthy>[0]> = {}): Promise<SimCluster> {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: 0, ...options });
-  for (const id of cluster.machines.keys()) await restart(cluster, id, 1);
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
+  for (const id of cluster.machines.keys()) await restart(cluster, id, NEW);
   await cluster.untilHealthy();
   return cluster;
 }
 
-/** Starts finalizing, and kills the nodes as soon as the last node has responded with its pledge. */
+/** Starts finalizing, and kills the nodes as soon as the last node has raised its minimum level. */
 async function finalizeWithout(cluster: SimCluster, ids: readonly string[]) {
   const leader = cluster.replica(cluster.leaderOf(0)!, 0);
   const { lastIndex } = leader;
@@ -46,21 +57,27 @@ async function finalizeWithout(cluster: SimCluster, ids: readonly string[]) {
 }
 
 it('starts a new cluster and its later shards at the newest level', { tags: 'slow' }, async () => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: NEW });
   expect(await cluster.execute('n2', INCREMENT)).toMatchObject({ kind: 'incremented' });
-  expect(pledges(cluster)).toEqual([1, 1, 1]);
+  expect(minLevels(cluster)).toEqual([NEW, NEW, NEW]);
   unwrap(await reshard(cluster, 2));
   await cluster.untilPlanEnds();
-  expect(cluster.shard(2).level).toBe(1);
+  expect(cluster.shard(2).level).toBe(NEW);
   expect(unwrap(await cluster.settle(admin(cluster).cluster({}, TIMEOUT_MS))).upgrade).toBeUndefined();
 });
 
 it('starts a new cluster at the level of its oldest node', async () => {
-  const cluster = new SimCluster({ nodes: 3, shards: 1 });
-  cluster.machine('n3').supportedLevel = 0;
+  const cluster = new SimCluster({ nodes: 3, shards: 1, level: NEW });
+  cluster.machine('n3').supportedLevel = OLD;
   for (const id of cluster.machines.keys()) await cluster.start(id);
   await cluster.put('n1', 'k', 'v');
-  expect([cluster.node('n1').maps.level, cluster.shard(1).level, ...pledges(cluster)]).toEqual([0, 0, 0, 0, 0]);
+  expect([cluster.node('n1').maps.level, cluster.shard(1).level, ...minLevels(cluster)]).toEqual([
+    OLD,
+    OLD,
+    OLD,
+    OLD,
+    OLD,
+  ]);
 });
 
 it('keeps a new command out of the log until finalization, and then accepts it on every node', async () => {
@@ -70,40 +87,47 @@ it('keeps a new command out of the log until finalization, and then accepts it o
   expect(cluster.replica(cluster.leaderOf(1)!, 1).lastIndex).toBe(lastIndex);
   expect(unwrap(await cluster.settle(admin(cluster).cluster({}, TIMEOUT_MS))).upgrade?.state).toBe('ready');
 
-  expect(unwrap(await finalize(cluster))).toMatchObject({ state: 'finalized', level: 1 });
-  expect(cluster.nodes.map(({ maps }) => maps.level)).toEqual([1, 1, 1, 1]);
+  expect(unwrap(await finalize(cluster))).toMatchObject({ state: 'finalized', level: NEW });
+  expect(cluster.nodes.map(({ maps }) => maps.level)).toEqual([NEW, NEW, NEW, NEW]);
   expect(await cluster.execute('n4', INCREMENT)).toMatchObject({ kind: 'incremented' });
   expect(unwrap(await finalize(cluster)).state).toBe('finalized');
   expect(cluster.errors).toEqual([]);
 });
 
-it('takes no pledge while a node is old or down, or a plan is unfinished', { tags: 'slow' }, async () => {
+it('ignores a gated command that reaches the log of a shard below its level', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const proposed = propose(cluster.replica(cluster.leaderOf(1)!, 1), encodeCommand(INCREMENT as KvCommand, 0));
+  expect(await cluster.settle(proposed)).toMatchObject({ result: { kind: 'malformed' } });
+  expect(cluster.shard(1).revision).toBe(0);
+});
+
+it('raises no minimum level while a node is old or down, or a plan is unfinished', { tags: 'slow' }, async () => {
   const cluster = await upgraded();
   const expectBlocked = async (cause: string) => {
     expect(errorOf(await finalize(cluster))).toEqual({ code: 'conflict', detail: expect.stringContaining(cause) });
-    expect(pledges(cluster)).toEqual([0, 0, 0]);
+    expect(minLevels(cluster)).toEqual([OLD, OLD, OLD]);
   };
-  await restart(cluster, 'n3', 0);
+  await restart(cluster, 'n3', OLD);
   await expectBlocked('n3 runs an older build');
   cluster.kill('n3');
   await cluster.scheduler.runFor(4_000);
   await expectBlocked('n3 is unreachable');
-  await restart(cluster, 'n3', 1);
+  await restart(cluster, 'n3', NEW);
   unwrap(await reshard(cluster, 3));
   await expectBlocked('plan is not finished');
 });
 
-it('does not commit the level if a node is downgraded between its heartbeat and its pledge', {
+it('does not commit the level if a node is downgraded between its heartbeat and the request', {
   tags: 'slow',
 }, async () => {
   const cluster = await upgraded({ nodes: 4 });
   const finalizing = admin(cluster).finalizeUpgrade({}, TIMEOUT_MS);
-  await cluster.until(() => cluster.machine('n1').pledgedLevel === 1, 'the first pledge');
-  await restart(cluster, 'n4', 0);
-  expect(errorOf(await cluster.settle(finalizing)).detail).toContain('n4 did not pledge');
-  expect(cluster.controller().map()!.targetLevel).toBeUndefined();
+  await cluster.until(() => cluster.machine('n1').minLevel === NEW, 'n1 to raise its level');
+  await restart(cluster, 'n4', OLD);
+  expect(errorOf(await cluster.settle(finalizing)).detail).toContain('n4 did not raise');
+  expect(cluster.controller().map()!.targetLevel).toBe(OLD);
   expect(await cluster.put('n4', 'k', 'v')).toMatchObject({ kind: 'stored' });
-  await restart(cluster, 'n4', 1);
+  await restart(cluster, 'n4', NEW);
   expect(unwrap(await finalize(cluster)).state).toBe('finalized');
 });
 
@@ -114,9 +138,9 @@ it('holds back features and plans until a shard has logged the level, also under
   expect((await finalizeWithout(cluster, ['n4'])).state).toBe('finalizing');
   expect(errorOf(await cluster.execute('n1', INCREMENT)).code).toBe('unavailable');
   expect(errorOf(await reshard(cluster, 3)).detail).toBe('an upgrade is being finalized');
-  await restart(cluster, cluster.leaderOf(0)!, 1);
+  await restart(cluster, cluster.leaderOf(0)!, NEW);
   await cluster.start('n4');
-  await cluster.until(() => cluster.nodes.every(({ maps }) => maps.level === 1), 'the level to be active');
+  await cluster.until(() => cluster.nodes.every(({ maps }) => maps.level === NEW), 'the level to be active');
 });
 
 it.each([
@@ -137,31 +161,34 @@ it.each([
     await cluster.start(absent);
     const replica = cluster.replica(absent, 1);
     const stored = kvMachineOf(replica);
-    // After the power cut, only the pledge keeps an older build out.
-    expect([stored.level, cluster.machine(absent).pledgedLevel]).toEqual([0, 1]);
+    // After the power cut, only the minimum level keeps an older build out.
+    expect([stored.level, cluster.machine(absent).minLevel]).toEqual([OLD, NEW]);
     const hashes = (group: number) => new Set(cluster.nodes.map(({ host }) => host.get(group)!.machine.stateHash()));
     await cluster.until(() => hashes(0).size === 1 && hashes(1).size === 1, 'equal states');
-    expect([kvMachineOf(replica).level, replica.machine !== stored]).toEqual([1, restored]);
+    expect([kvMachineOf(replica).level, replica.machine !== stored]).toEqual([NEW, restored]);
   },
 );
 
 it('admits a joining node only once it supports the level', { tags: 'slow' }, async () => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-  await cluster.join('n4', ['n1'], 0);
-  await cluster.until(() => cluster.warnings.join().includes('n4 does not support feature level 1'), 'the refusal');
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: NEW });
+  await cluster.join('n4', ['n1'], OLD);
+  await cluster.until(
+    () => cluster.warnings.join().includes(`n4 does not support feature level ${NEW}`),
+    'the refusal',
+  );
   expect(cluster.controller().map()!.nodes).toHaveLength(3);
-  await restart(cluster, 'n4', 1);
-  await cluster.until(() => cluster.machine('n4').pledgedLevel === 1, 'n4 to join and pledge');
+  await restart(cluster, 'n4', NEW);
+  await cluster.until(() => cluster.machine('n4').minLevel === NEW, 'n4 to join');
 });
 
-it('sends nothing to a member that was downgraded before it could pledge', { tags: 'slow' }, async () => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-  const joining = await cluster.join('n4', ['n1']);
+it('sends nothing to a member that was downgraded before its first map', { tags: 'slow' }, async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: NEW });
+  const joining = await cluster.join('n4', ['n1'], NEW);
   vi.spyOn(joining.maps, 'offer').mockReturnValue();
   await cluster.until(() => cluster.controller().map()!.nodes.length === 4, 'n4 to be registered');
-  await restart(cluster, 'n4', 0);
+  await restart(cluster, 'n4', OLD);
   await cluster.scheduler.runFor(10_000);
   expect(cluster.node('n4').maps.map).toBeNull();
-  await restart(cluster, 'n4', 1);
+  await restart(cluster, 'n4', NEW);
   await cluster.untilHealthy();
 });

@@ -3,10 +3,9 @@ import { crc32c } from '@node-rs/crc32';
 import { describe, expect, it, vi } from 'vitest';
 import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { encodeCommand } from '../../../src/kv/storage/store/index.js';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { TEST_LEVEL } from '../../support/test-level.js';
 
-const FUTURE = NEWEST_LEVEL + 1;
 const controllerEntry = (fields: object) => Buffer.from(`\x01${JSON.stringify({ timestampMs: 1, ...fields })}`);
 
 async function expectUnsupported(cluster: SimCluster, id: string, group: number, cause: string): Promise<void> {
@@ -23,9 +22,9 @@ async function expectUnsupported(cluster: SimCluster, id: string, group: number,
 
 describe.each([
   ['an unknown shard command', 1, Buffer.from('01fe0000000000000000', 'hex')],
-  ['an unsupported shard level', 1, encodeCommand({ kind: 'set_level', level: FUTURE }, 0)],
+  ['an unsupported shard level', 1, encodeCommand({ kind: 'set_level', level: TEST_LEVEL }, 0)],
   ['an unknown controller command', 0, controllerEntry({ command: { kind: 'of_the_future' } })],
-  ['newer controller rules', 0, controllerEntry({ rules: 99, command: { kind: 'reshard', shards: 3 } })],
+  ['an unsupported controller level', 0, controllerEntry({ command: { kind: 'activate_level', level: TEST_LEVEL } })],
 ])('%s', (_, group, data) => {
   it('is kept out of the log, and stops a replica that receives it from a newer build', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
@@ -72,7 +71,7 @@ it('does not start or rebuild a replica whose state has a newer level', { tags: 
   await cluster.settle(replica.settled());
   const key = Buffer.of(0x01);
   const meta = Buffer.from(replica.engine.get(key)!);
-  meta[23] = FUTURE;
+  meta[6] = TEST_LEVEL;
   meta.writeUInt32LE(crc32c(meta.subarray(5)), 1);
   await cluster.settle(replica.engine.write([{ key, value: meta }]));
   cluster.kill('n3');
@@ -80,7 +79,7 @@ it('does not start or rebuild a replica whose state has a newer level', { tags: 
   const untilMs = cluster.scheduler.nowMs + 30_000;
   await cluster.until(() => cluster.scheduler.nowMs > untilMs, 'any rebuild to happen');
 
-  await expectUnsupported(cluster, 'n3', 1, `feature level ${FUTURE}`);
+  await expectUnsupported(cluster, 'n3', 1, `feature level ${TEST_LEVEL}`);
   const { shards } = unwrap(await cluster.settle(cluster.node('n1').admin.cluster({}, 5_000)));
   expect(shards[0]!.members.find(({ node }) => node === 'n3')!.state).toBe('unsupported');
 });

@@ -139,12 +139,3 @@ it('ends the watches of a node that is cut off or shuts down with a retryable er
   await cluster.settle(cluster.node('n2').close());
   expect(await closed.next('error')).toMatchObject({ code: 'unavailable', retryable: true });
 });
-
-it('keeps no history and rejects watches at feature level 0', async () => {
-  cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: 0 });
-  await cluster.put('n1', 'a', '0');
-  await reshard(cluster, 1);
-  expect([cluster.shard(1).history.bytes, cluster.shard(1).handoffs.size]).toEqual([0, 0]);
-  expect(cluster.nodes.filter(({ host }) => host.has(2))).toEqual([]);
-  expect(await rejection(cluster, 'n1', 'key=a')).toMatchObject({ code: 'upgrade_required' });
-});

@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -16,7 +16,7 @@ describe('node.json', () => {
     const data = join(directory, 'not', 'there', 'yet');
     const first = openIdentity(data, 'n1');
     expect(first).toEqual({
-      pledgedLevel: 0,
+      minLevel: 1,
       id: 'n1',
       incarnation: expect.stringMatching(/^[0-9a-f]{32}$/),
       clusterId: null,
@@ -67,7 +67,7 @@ describe('node.json', () => {
     const peers = '"peers":{"n2":"h2:7101"}';
     writeFileSync(
       join(directory, 'node.json'),
-      `{"format":1,"id":"n1","incarnation":"${incarnation}","cluster_id":"c",${peers}}`,
+      `{"format":3,"min_level":1,"id":"n1","incarnation":"${incarnation}","cluster_id":"c",${peers}}`,
     );
     expect(openIdentity(directory, 'n1').peers).toEqual(new Map([['n2', { address: 'h2:7101', incarnation: null }]]));
   });
@@ -76,39 +76,44 @@ describe('node.json', () => {
     const incarnation = '0123456789abcdef0123456789abcdef';
     writeFileSync(
       join(directory, 'node.json'),
-      `{"format":1,"id":"n1","incarnation":"${incarnation}","cluster_id":"c"}`,
+      `{"format":3,"min_level":1,"id":"n1","incarnation":"${incarnation}","cluster_id":"c"}`,
     );
     expect(openIdentity(directory, 'n1')).toEqual({
       id: 'n1',
       incarnation,
-      pledgedLevel: 0,
+      minLevel: 1,
       clusterId: 'c',
       peers: new Map(),
     });
   });
 
-  it('stores the pledged level as the format, and refuses a level that it does not support', () => {
-    const identity = openIdentity(directory, 'n1');
-    const format = () => JSON.parse(readFileSync(join(directory, 'node.json'), 'utf8')).format;
-    expect(format()).toBe(1);
-    saveIdentity(directory, { ...identity, pledgedLevel: 1 });
-    expect(format()).toBe(2);
-    expect(openIdentity(directory, 'n1').pledgedLevel).toBe(1);
-    saveIdentity(directory, { ...identity, pledgedLevel: 99 });
-    expect(() => openIdentity(directory, 'n1')).toThrow('needs a build with feature level 99');
+  it.each([
+    ['a level that this build lacks', '{"format":3,"min_level":2,"new_field":1}', 'needs a build with feature level 2'],
+    ['a newer format', '{"format":4}', 'needs a newer version'],
+    ['the format of 0.1.0', '{"format":1,"id":"n9","cluster_id":null}', /backup create.*quorate restore/],
+    ['the format of 0.2.0', '{"format":2,"id":"n1","cluster_id":"c"}', /backup create.*quorate restore/],
+  ])('with %s is refused, and the directory stays untouched', (_, text, message) => {
+    writeFileSync(join(directory, 'node.json'), text);
+    expect(() => openIdentity(directory, 'n1')).toThrow(message);
+    expect([readdirSync(directory), readFileSync(join(directory, 'node.json'), 'utf8')]).toEqual([['node.json'], text]);
+  });
+
+  it('stores the minimum level', () => {
+    saveIdentity(directory, { ...openIdentity(directory, 'n1'), minLevel: 2 });
+    expect(JSON.parse(readFileSync(join(directory, 'node.json'), 'utf8'))).toMatchObject({ format: 3, min_level: 2 });
   });
 
   it.each([
-    ['invalid JSON', '{"format":1,'],
+    ['invalid JSON', '{"format":3,"min_level":1,'],
     ['an unknown format', '{"format":0,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null}'],
-    ['no incarnation', '{"format":1,"id":"n1","cluster_id":null}'],
+    ['no incarnation', '{"format":3,"min_level":1,"id":"n1","cluster_id":null}'],
     [
       'invalid peers',
-      '{"format":1,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null,"peers":{"n2":7}}',
+      '{"format":3,"min_level":1,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null,"peers":{"n2":7}}',
     ],
     [
       'an unknown field',
-      '{"format":1,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null,"x":1}',
+      '{"format":3,"min_level":1,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null,"x":1}',
     ],
   ])('with %s is rejected and left unchanged', (_, text) => {
     const file = join(directory, 'node.json');

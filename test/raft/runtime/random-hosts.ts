@@ -396,7 +396,11 @@ export class RandomHosts {
     const change = model.change!;
     const { conf, confIndex, confSettled: settled, id: leader } = replica;
     const term = replica.status().term;
-    const step = nextMemberStep(change, { conf, confIndex, settled, leader, term }, new Set());
+    const step = nextMemberStep(
+      change,
+      { conf, confIndex, settled, leader, term, newcomers: [], silent: [] },
+      new Set(),
+    );
     if (step.kind === 'change') replica.proposeConfChange(step.change, confIndex);
     else if (step.kind === 'transfer') replica.transferLeader(step.to);
     else if (step.kind === 'done') model.changed(change.target);

@@ -1,5 +1,5 @@
 /** How the driver responds to writers, against a source that reports a scripted backlog. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import type { CopyRequest, CopyResponse } from '../../../src/shardctrl/index.js';
 import { type DriverOptions, LeaderScope } from '../../../src/shardctrl/leader-scope.js';
 import { BatchContext } from '../../../src/shardctrl/migration/batch-context.js';
@@ -21,10 +21,11 @@ async function callsFor(scanBacklog: number[], catchUpBacklog: number[]): Promis
   };
   const scope = new LeaderScope({
     clock: { monotonicMs: () => 1_000 * calls.length },
-    shards: { copy },
+    shards: { copy, slotStats: async () => [] },
     controller: { state: () => memory.machine, onChange: () => () => {} },
     event: () => {},
   } as unknown as DriverOptions);
+  vi.spyOn(scope, 'propose').mockResolvedValue({ kind: 'ok' });
   const context = new BatchContext(scope, memory.machine.batches()[0]!, () => {});
   expect(await new BatchCopy(context, new CutoverLock()).prepareCutover(null, 50)).toMatchObject({ kind: 'copied' });
   return calls;

@@ -489,12 +489,12 @@ describe('PlanDriver', () => {
     expect(maxPause(world)).toBeLessThan(700);
   });
 
-  it('deletes at the source only after the publication is committed', async () => {
+  it('releases at the source only after the publication is committed', async () => {
     const world = await PlanWorld.make(2);
     world.fill([[0, 9]], 3);
     let published = false;
     world.fault = (call): Fault => {
-      if (call.what === 'delete') expect(published).toBe(true);
+      if (call.what === 'release') expect(published).toBe(true);
       if (call.what !== 'propose publish' || published) return {};
       published = world.controller.machine.batches().some((batch) => batch.phase === 'published');
       return { request: world.scheduler.nowMs < 3_000 ? 'lost' : 'arrives' };
@@ -552,7 +552,7 @@ describe('PlanDriver', () => {
     ['cut_over', 1, 'forward'],
     ['install', 1, 'forward'],
     ['propose publish', 1, 'forward'],
-    ['delete', 1, 'forward'],
+    ['release', 1, 'forward'],
     ['purged', 1, 'forward'],
   ] as const)('records a batch cancelled at %s call %i as %s', async (what, nth, outcome) => {
     const world = await PlanWorld.make(2);
@@ -574,7 +574,7 @@ describe('PlanDriver', () => {
     } else {
       expect({ status, ...move }).toMatchObject({ status: 'done', moved: whole, undone: [] });
       // Only slots published after the cancellation count as rolled forward.
-      expect(move!.forward).toEqual(what === 'delete' || what === 'purged' ? [] : whole);
+      expect(move!.forward).toEqual(what === 'release' || what === 'purged' ? [] : whole);
     }
     expect(reason).toContain('cancelled by request');
     world.expectConsistent();

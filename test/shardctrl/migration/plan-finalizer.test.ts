@@ -18,11 +18,7 @@ it('retires the empty shards left by a cancelled plan', async () => {
 });
 
 it('finishes with a warning if retired replicas are not deleted', { tags: 'slow' }, async () => {
-  const world = await PlanWorld.make(2);
-  world.removed = false;
-  world.elect();
-  world.apply({ kind: 'reshard', shards: 1 });
-  const plan = await world.untilFinished();
+  const plan = await shrinkWithoutConfirmation(2, []);
   expect(plan.status).toBe('done');
   for (const name of ['s2', 'n1', 'n2', 'n3']) expect(plan.warnings.join()).toContain(name);
 });

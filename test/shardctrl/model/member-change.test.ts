@@ -17,6 +17,8 @@ const membershipOf = (conf: ConfState, leader: number, settled = true): Membersh
   confIndex: index(1),
   settled,
   term: term(1),
+  newcomers: [],
+  silent: [],
 });
 const NOBODY = new Set<string>();
 

@@ -23,7 +23,7 @@ async function durationMs(from: number, shards: number, { keysPerSlot = 10, rowM
     map,
     sizes: new SlotSizes(figures),
     throughput: THROUGHPUT_DEFAULT,
-    limits: { maxPauseMs: null, maxRate: null },
+    limits: { maxPauseMs: 5_000, maxRate: null },
     throttle: { forecastMs: (_, { rows }) => rows * rowMs },
   })!.durationMs;
 }
@@ -47,7 +47,7 @@ it('adds a snapshot for each replica that is relocated', async () => {
 
 it('measures a split, and does not take it for a fast copy', async () => {
   const controller = await MemoryController.open();
-  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodesOf(3), shards: 1, replicas: 3, level: 1 });
+  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodesOf(3), shards: 1, replicas: 3 });
   controller.apply({ kind: 'reshard', shards: 2, splitSources: [1] });
   controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[8_192, 16_383]] }, 2_000);
   controller.apply({ kind: 'publish', move: controller.index, receipt: receiptOf({ keys: 1e6, pauseMs: 40 }) }, 2_300);

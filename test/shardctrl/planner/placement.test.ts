@@ -173,11 +173,11 @@ describe('checkDrain', () => {
   const FOUR = [...THREE, 'n4'];
 
   it('requires enough remaining nodes', () => {
-    expect(checkDrain(mapOf(FOUR, [THREE]), 'n1', 3)).toBeNull();
-    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n1', 3)).toBeNull();
-    expect(checkDrain(mapOf(THREE, [['n1', 'n2']], { draining: ['n3'] }), 'n1', 3)).toBe(
+    expect(checkDrain(mapOf(FOUR, [THREE]), 'n1')).toBeNull();
+    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n1')).toBeNull();
+    expect(checkDrain(mapOf(THREE, [['n1', 'n2']], { draining: ['n3'] }), 'n1')).toBe(
       's1 has 2 replicas, and only 1 node would be left: add 1 more node first, or remove a replica from each',
     );
-    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n3', 3)).toBeNull();
+    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n3')).toBeNull();
   });
 });

@@ -14,8 +14,8 @@ import {
   type ShardMap,
   type SlotRanges,
   snapshotSlotStats,
-  withMapDefaults,
 } from '../../../src/shardctrl/index.js';
+import { completeMap } from '../support/map-of.js';
 import { nodesOf } from '../support/memory-controller.js';
 
 const shard = (id: number, slots: SlotRanges, nodes: number, weight = 1): ShardEntry => ({
@@ -30,7 +30,7 @@ const shard = (id: number, slots: SlotRanges, nodes: number, weight = 1): ShardE
   weight,
 });
 const mapOf = (shards: readonly ShardEntry[], nodes = 5): ShardMap =>
-  withMapDefaults({ clusterId: 'c', epoch: 7, shards, nodes: nodesOf(nodes) });
+  completeMap({ clusterId: 'c', epoch: 7, shards, nodes: nodesOf(nodes) });
 
 function draftOf(drafted: DraftResult): PlanDraft {
   if (!drafted.ok) throw new Error(drafted.missing);
@@ -89,10 +89,7 @@ describe('draftReshard', () => {
     expect(draftOf(reshard(uneven, 3)).newShards[0]!.members).toHaveLength(3);
     const fewer = draftOf(reshard(uneven, 3, 2));
     expect(fewer.newShards[0]!.members).toHaveLength(2);
-    expect(fewer.warnings).toEqual([
-      'shards of two replicas take no writes as soon as one of their nodes is away',
-      'replicas applies to new shards; the members of existing shards stay as they are',
-    ]);
+    expect(fewer.warnings).toEqual(['shards of two replicas take no writes as soon as one of their nodes is away']);
     expect(draftOf(reshard(one, 2, 3)).warnings).toEqual([]);
   });
 

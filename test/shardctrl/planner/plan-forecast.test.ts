@@ -17,7 +17,7 @@ import { MemoryController, receiptOf } from '../support/memory-controller.js';
 
 /** Independent of the default batch size. */
 const DRIVER = { ...DRIVER_DEFAULTS, batchKeys: 1_000 };
-const NO_LIMITS = { maxPauseMs: null, maxRate: null };
+const NO_LIMITS = { maxPauseMs: 5_000, maxRate: null };
 
 const receipt = (fromMs: number, toMs: number, keys: number, pauseMs: number | null = 40): StoredReceipt => ({
   ...receiptOf({ keys, bytes: keys * 100, pauseMs }),
@@ -35,8 +35,6 @@ describe('throughputOf', () => {
 
   it('returns null without timed receipts', () => {
     expect(throughputOf(ended, [])).toBeNull();
-    const { startedMs: _started, publishedMs: _published, ...old } = receipt(0, 100, 5_000);
-    expect(throughputOf(ended, [old])).toBeNull();
   });
 
   it('scales the defaults by the observed slowdown, counting overlapping batches once', () => {
@@ -133,7 +131,7 @@ describe('choice of the measured plan', () => {
 
   async function forecastAfter(maxRate: number | null, batchMs: number, keys: number): Promise<number> {
     const controller = await MemoryController.cluster(3, 2);
-    const limits = { maxPauseMs: null, maxRate };
+    const limits = { maxPauseMs: 5_000, maxRate };
     controller.apply({ kind: 'move', slots: [[0, 9]], to: 2, downNodes: [], ...limits }, 10_000);
     const plan = controller.latest;
     const started = controller.apply({ kind: 'start_batch', plan: plan.id, planMove: 'm1', slots: [[0, 9]] }, 10_000);

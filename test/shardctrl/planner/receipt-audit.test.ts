@@ -34,6 +34,8 @@ const receipt = (slots: SlotRanges, epoch: number, more: Partial<StoredReceipt> 
   planMove: 'm1',
   slots,
   epoch,
+  startedMs: 0,
+  publishedMs: 1,
   ...more,
 });
 
@@ -101,7 +103,7 @@ function mapOf(two: SlotRanges, three: SlotRanges = [], one?: SlotRanges): Shard
   const rest = one ?? subtractSlots(subtractSlots(ALL_SLOTS, two), three);
   const { id: _, slots: __, weight: ___, ...controller } = shard(0, []);
   const shards = [shard(1, rest), shard(2, two), shard(3, three)];
-  return { clusterId: 'c', epoch: 9, shards, nodes: [], controller, draining: [], gone: [] };
+  return { clusterId: 'c', epoch: 9, shards, nodes: [], controller, draining: [], gone: [], level: 1, targetLevel: 1 };
 }
 
 const MAP = mapOf([[0, 9]]);

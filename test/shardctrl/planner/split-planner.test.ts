@@ -14,7 +14,7 @@ import { MemoryController, nodesOf as nodeEntries } from '../support/memory-cont
 
 /** Starts from `from` shards on three nodes, to which empty nodes have been added. */
 async function draft(from: number, shards: number, spec: Partial<ReshardSpec> = {}, nodes = 3) {
-  const map = { ...(await MemoryController.cluster(3, from)).map, nodes: nodeEntries(nodes), level: 1 };
+  const map = { ...(await MemoryController.cluster(3, from)).map, nodes: nodeEntries(nodes) };
   const splitSources = map.shards.map(({ id }) => id);
   const result = draftReshard(map, from + 1, { shards, replicas: null, splitSources, ...spec });
   if (!result.ok) throw new Error(result.missing);

@@ -133,14 +133,13 @@ describe('ControllerStateMachine', () => {
 });
 
 describe('plan retention', () => {
-  /** Encodes a command under rules version 1. */
-  const legacyEntry = (command: ControllerCommand): Buffer =>
-    Buffer.from(`\x01${JSON.stringify({ timestampMs: 1_000, command })}`);
-
   it('prunes a plan to a size independent of the shard count', { tags: 'slow' }, async () => {
     const controller = await MemoryController.cluster(3, 256);
     const pruned = 10;
-    for (let i = 0; i < PLANS_KEPT + pruned; i++) controller.applyBytes(legacyEntry({ kind: 'reshard', shards: 256 }));
+    for (let i = 0; i < PLANS_KEPT + pruned; i++) {
+      // No-op plans of one kind would replace each other.
+      controller.apply(i % 2 === 0 ? { kind: 'reshard', shards: 256 } : { kind: 'move', slots: [[0, 0]], to: 1 });
+    }
     expect(controller.latest.id).toBe(`p${PLANS_KEPT + pruned}`);
     expect(controller.machine.plan('p1')).toMatchObject({ status: 'done', pruned: true });
     for (let i = 1; i <= pruned; i++)
@@ -186,14 +185,11 @@ describe('plan retention', () => {
       executePlan(controller);
     }
     const all = countReceipts(controller);
-    const [atOnce, restarting] = [await controller.reopened(), await controller.reopened()];
+    const restarting = await controller.reopened();
     const last = move(moved, moved, 1);
-    atOnce.applyBytes(legacyEntry(last));
-    expect(countReceipts(atOnce)).toBe(all - moved);
     let [replica, left, commands] = [restarting, all, 0];
     for (let next: ControllerCommand = last; left > all - moved; commands++) {
       for (const one of [controller, replica]) one.apply(next);
-      if (next !== last) atOnce.apply(next);
       expect(controller.machine.plan('p1')).toMatchObject({ pruned: true, receipts: 0 });
       expect(controller.machine.receipts('p1')).toEqual([]);
       expect(left - countReceipts(controller)).toBeLessThan(300);
@@ -203,7 +199,5 @@ describe('plan retention', () => {
       next = { kind: 'plan_control', plan: controller.latest.id, action: 'pause' };
     }
     expect(commands).toBeLessThan(10);
-    // Both rules versions end in the same state.
-    expect(controller.machine.stateHash()).toBe(atOnce.machine.stateHash());
   });
 });

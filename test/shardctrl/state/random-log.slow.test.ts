@@ -59,7 +59,7 @@ describe('a random controller log', () => {
     const effective = new Set<string>();
     const digests: string[] = [];
     for (let seed = 1; seed <= SEEDS; seed++) digests.push(await run(seed, effective));
-    // Produced by commit d765518. Unless the generator changed, a new value means that mixed versions would diverge.
+    // Unless the generator changed, a new value means that apply did, which after a release needs a new feature level.
     expect(digests.reduce(addDigests)).toBe('1968118204fc8f72f7041bf6113e0ca9');
     // Every kind of command must have been exercised.
     expect([...effective].sort()).toEqual(KINDS.split(/\s+/));

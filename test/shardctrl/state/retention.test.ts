@@ -4,12 +4,6 @@ import { ReceiptAudit } from '../../../src/shardctrl/index.js';
 import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT } from '../../../src/shardctrl/model/retention.js';
 import { executePlan, MemoryController, nodeOf, receiptOf, startBatch } from '../support/memory-controller.js';
 
-function finalize(controller: MemoryController): MemoryController {
-  controller.apply({ kind: 'raise_level', level: 1, pledged: controller.map.nodes.map((node) => node.incarnation) });
-  controller.apply({ kind: 'activate_level', level: 1 });
-  return controller;
-}
-
 function addEpochs(controller: MemoryController, count: number): void {
   for (let i = 0; i < count; i++) {
     controller.apply({ kind: 'register_node', node: nodeOf('n1', { at: String(controller.map.epoch) }) });
@@ -27,19 +21,14 @@ function addPlans(controller: MemoryController, count: number): void {
   }
 }
 
-it('prunes nothing at level 0, and stays at a constant size afterwards', {
-  tags: 'slow',
-  timeout: 60_000,
-}, async () => {
+it('stays at a constant size', { tags: 'slow', timeout: 60_000 }, async () => {
   const controller = await MemoryController.cluster(3, 3);
   const { machine, map: first, rows } = controller;
   controller.apply({ kind: 'reshard', shards: 2 });
   executePlan(controller);
   const [retired] = machine.retired();
   addPlans(controller, 1_200);
-  expect([machine.history().length, machine.mapAt(2)?.epoch]).toEqual([1_201, 2]);
 
-  addPlans(finalize(controller), 2);
   const { size } = rows.byHex;
   const reopened = await controller.reopened();
   for (const replica of [controller, reopened]) addPlans(replica, 128);
@@ -57,7 +46,7 @@ it('prunes nothing at level 0, and stays at a constant size afterwards', {
 });
 
 it.each([63, 64])('keeps the epochs of a plan that published epoch %i until an hour after its end', async (epoch) => {
-  const controller = finalize(await MemoryController.cluster(3, 2));
+  const controller = await MemoryController.cluster(3, 2);
   const audit = () => {
     const receipts = new ReceiptAudit(controller.latest);
     for (const receipt of controller.machine.auditedReceipts('p1', 1, 10)) receipts.add(receipt);

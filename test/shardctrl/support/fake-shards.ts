@@ -255,9 +255,9 @@ export class FakeShards {
         }
         if (floor === m && outcome === MoveOutcome.Undone) return respond(OK);
         return respond(m < floor ? { kind: 'ended' } : { kind: 'busy' });
-      case 'delete':
+      case 'release':
         if (state === SlotState.Frozen && move === m) {
-          return respond(OK, (it) => Object.assign(it, { state: SlotState.Purging, outcome: MoveOutcome.Given }));
+          return respond(OK, (it) => Object.assign(it, { state: SlotState.None, move: 0, outcome: MoveOutcome.Given }));
         }
         if (floor === m && outcome === MoveOutcome.Given) return respond(OK);
         return respond(m < floor ? { kind: 'ended' } : STALE);
@@ -340,9 +340,8 @@ export class FakeShards {
     if (shard === undefined) return;
     for (const number of eachSlot(slots)) {
       const slot = shard.slot(number);
-      if (slot.state !== SlotState.Purging || slot.move !== move) continue;
+      if (slot.state !== SlotState.None || slot.floor !== move) continue;
       slot.records.clear();
-      Object.assign(slot, { state: SlotState.None, move: 0 });
     }
     this.#record(`s${id} purged ${move}`);
   }

@@ -235,6 +235,7 @@ export class MemberWorld {
       leader,
       term: term(group.term),
       newcomers,
+      silent: [],
     };
   }
 

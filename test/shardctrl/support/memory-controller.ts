@@ -21,6 +21,7 @@ import {
   SLOT_COUNT,
   unionSlots,
 } from '../../../src/shardctrl/index.js';
+import { TEST_LEVEL } from '../../support/test-level.js';
 
 export class MemoryRows implements StateRows {
   readonly byHex = new Map<string, Buffer>();
@@ -65,7 +66,7 @@ export class MemoryController {
   }
 
   static async open(rows = new MemoryRows(), at = 0): Promise<MemoryController> {
-    const machine = new ControllerStateMachine();
+    const machine = new ControllerStateMachine(TEST_LEVEL);
     await machine.open(rows.engine(), rows);
     return new MemoryController(rows, machine, at);
   }

@@ -300,7 +300,7 @@ export class PlanWorld {
 
   #command(shard: GroupId, command: SlotCommand): SlotResponse {
     const response = this.shards.command(shard, command);
-    if (command.kind === 'delete' && response.kind === 'ok') {
+    if (command.kind === 'release' && response.kind === 'ok') {
       const purge = (): void => {
         if (this.down.has(shard)) this.scheduler.after(50, purge);
         else this.shards.purge(shard, command.move, command.slots);
@@ -336,11 +336,20 @@ export class PlanWorld {
     if (response.kind !== 'frozen') return { kind: 'rejected', shard: from, response };
     const frozen = response.receipt;
     const { digest, revision, clockMs } = frozen;
-    const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clockMs };
+    const command: SlotCommand = {
+      kind: 'install',
+      move,
+      round,
+      slots,
+      digest,
+      revision,
+      clockMs,
+      handoff: { freeze: [from, frozen.index], inherited: [] },
+    };
     const withinMs = maxPauseMs - passedMs();
     const late: CutoverResponse = { kind: 'late', frozen, changeCursor: since };
     try {
-      const copy = { from, to, move, slots, since, maxRate: null, dirtyKeysMax: null };
+      const copy = { from, to, move, slots, since, maxRate: null, cursor: null, throttled: false, writeDelayMs: 0 };
       const copied = await this.#copy(handle, copy, { command, withinMs }, withinMs + 2 * passedMs());
       if (copied.kind === 'copied') return { ...late, changeCursor: copied.changeCursor };
       const response = copied.response;
@@ -397,6 +406,7 @@ export class PlanWorld {
         records: keys,
         bytes: keys * 10,
         changeCursor: { issuer: this.exporter, sequence: upTo },
+        ...(since === null && { scan: { cursor: null, keys, bytes: keys * 10, totalBytes: keys * 10 } }),
         left,
       };
     };
@@ -475,11 +485,15 @@ function settled<T>(work: () => T): () => T {
 }
 
 /** Shrinks to one shard while no node confirms the deletion of its replicas. */
-export async function shrinkWithoutConfirmation(shards: number): Promise<PlanState> {
-  const world = await PlanWorld.make(shards);
-  world.removed = false;
-  for (const node of ['n1', 'n2', 'n3']) world.silent.add(node);
+export async function shrinkWithoutConfirmation(shards: number, silent = ['n1', 'n2', 'n3']): Promise<PlanState> {
+  // A shard that has given slots away is kept for its history, so only the empty ones of a cancelled plan are waited for.
+  const world = await PlanWorld.make(1);
   world.elect();
+  world.apply({ kind: 'reshard', shards });
+  world.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
+  await world.untilFinished();
+  world.removed = false;
+  for (const node of silent) world.silent.add(node);
   world.apply({ kind: 'reshard', shards: 1 });
   return world.untilFinished();
 }

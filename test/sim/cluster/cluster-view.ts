@@ -1,14 +1,11 @@
 /** A read-only view into all nodes of the simulated cluster, with predicates for its health. */
 import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import {
-  activeLevel,
   type ControllerStateMachine,
-  countSlots,
   groupOf,
   groupsOf,
   rebuildsOf,
   type ShardMap,
-  SlotState,
 } from '../../../src/shardctrl/index.js';
 import type { SimNetwork } from '../../support/network.js';
 import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.js';
@@ -60,8 +57,6 @@ export class ClusterView {
       if (machine.unowned.phase !== null && replica.failure === null && this.mustServe(this.node(node)))
         left.push(`s${group} on ${node} is ${machine.unowned.phase} unowned rows`);
       if (!replica.isReadyLeader) continue;
-      const count = countSlots(machine.slotsInState(SlotState.Purging)) + countSlots(machine.slotsWithLeftovers());
-      if (count > 0) left.push(`s${group} on ${node} has ${count} slots to purge`);
       if (machine.txns.bytes > 0) left.push(`s${group} on ${node} has locks or transaction records`);
     }
     const gone = this.removedNodes();
@@ -113,7 +108,7 @@ export class ClusterView {
 
   /** True if a running member has a corrupt replica, or has yet to get the new one. */
   #awaitsRebuild(map: ShardMap | null): boolean {
-    if (map === null || activeLevel(map) < 1) return false;
+    if (map === null) return false;
     const isCorrupt = map.nodes.some(({ id }) =>
       this.node(id)
         .node?.host.corrupt()

@@ -29,8 +29,8 @@ const SHAPES = [
   [4, 3],
 ] as const;
 const EXPECTED_ERRORS = /wrong_incarnation|ended by the recovery/;
-const TRIGGERS = ['begin_export', 'page', 'freeze', 'install', 'delete', 'txn_prepare', 'txn_decide', 'txn_finish'];
-const SPLIT_TRIGGERS = ['split', 'split', 'fence', 'delete'];
+const TRIGGERS = ['begin_export', 'page', 'freeze', 'install', 'release', 'txn_prepare', 'txn_decide', 'txn_finish'];
+const SPLIT_TRIGGERS = ['split', 'split', 'fence', 'release'];
 
 const mapOf = ({ nodes }: SimCluster) => nodes.sort((a, b) => b.maps.epoch - a.maps.epoch)[0]!.maps.map!;
 
@@ -197,11 +197,8 @@ class Disaster {
     const { shards } = mapOf(cluster);
     check(!isRecovering(mapOf(cluster)), 'the controller is still suspended');
     check(shards.reduce((sum, { slots }) => sum + countSlots(slots), 0) === SLOT_COUNT, 'some slots have no owner');
-    const isClean = (id: number): boolean =>
-      cluster.leaderOf(id) !== null &&
-      cluster.shard(id).txns.bytes === 0 &&
-      cluster.shard(id).slotsWithLeftovers().length === 0;
-    await cluster.until(() => shards.every(({ id }) => isClean(id)), 'transactions and purges to end');
+    const isClean = (id: number): boolean => cluster.leaderOf(id) !== null && cluster.shard(id).txns.bytes === 0;
+    await cluster.until(() => shards.every(({ id }) => isClean(id)), 'transactions to end');
     this.#checkOneOwner();
     for (const { id, slots } of shards)
       check(equalSlots(cluster.shard(id).servedSlots(), slots), `s${id} differs from the map`);

@@ -235,7 +235,7 @@ export function drawFaults(random: SimRandom): Set<Fault> {
     faults.add('slot_moves');
     for (const fault of DISTURBS_CONTROLLER_OUTAGE) faults.delete(fault);
   }
-  // Finalization needs a pledge from every node.
+  // Finalization needs a response from every node.
   if (DISK_LOSSES.some((fault) => faults.has(fault))) faults.delete('rolling_upgrade');
   if (faults.size === 0) faults.add('kill');
   return faults;

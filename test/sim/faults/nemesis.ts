@@ -370,7 +370,7 @@ export class Nemesis {
     this.#replayedSteps.applied(command, result, group);
     if (this.#options.faults.has('controller_outage')) this.#outage.applied(command, result, group);
     if (this.#options.faults.has('restarted_leader')) this.#restartedLeader.applied(command, result, group);
-    if (this.#options.faults.has('membership') && command.kind === 'delete') this.#membership.released(group);
+    if (this.#options.faults.has('membership') && command.kind === 'release') this.#membership.released(group);
     if (this.#options.faults.has('lost_response')) this.#lostResponses.applied(command, result, group);
   }
 

@@ -47,11 +47,10 @@ import { ReplicaIds } from '../invariants/membership/replica-ids.js';
 import { ReplyRoute } from '../invariants/membership/reply-route.js';
 import { SettledMembers } from '../invariants/membership/settled-members.js';
 import { CommandChecker } from '../invariants/migration/command-checker.js';
-import { DeleteAfterInstall } from '../invariants/migration/delete-after-install.js';
-import { LeftoversTracked } from '../invariants/migration/leftovers-tracked.js';
 import { LocalChangeCursor } from '../invariants/migration/local-change-cursor.js';
 import { NoCopyWhileFrozen } from '../invariants/migration/no-copy-while-frozen.js';
 import { OneOwner } from '../invariants/migration/one-owner.js';
+import { ReleaseAfterInstall } from '../invariants/migration/release-after-install.js';
 import { SplitInheritance } from '../invariants/migration/split-inheritance.js';
 import { ThawAfterFence } from '../invariants/migration/thaw-after-fence.js';
 import { NoBlockingReads } from '../invariants/no-blocking-reads.js';
@@ -134,13 +133,12 @@ export class Invariants {
       new OneOwner(),
       this.#splits,
       new SlotsCovered(),
-      new FeatureLevels((id) => this.cluster.node(id).pledgedLevel),
+      new FeatureLevels((id) => this.cluster.node(id).minLevel),
       this.immutableMaps,
       new ReplicaIds(),
       new FreshReplicaIds(() => this.cluster.nodes),
       this.#settled,
       new Promotions(),
-      new LeftoversTracked(),
       this.queues,
     ],
     periodic: [
@@ -191,7 +189,7 @@ export class Invariants {
     [
       new AtMostOnce(),
       new AtomicCommit(),
-      new DeleteAfterInstall(),
+      new ReleaseAfterInstall(),
       new ThawAfterFence(),
       this.#splits,
       this.coverage,

@@ -282,7 +282,10 @@ export class Simulation {
     backups.stop();
     for (const watcher of watchers) watcher.catchUp();
     const healed = (): boolean =>
-      nemesis.isQuiescent && isFinalized(this.#nodes) && this.#cluster.healthy() && this.#cluster.isControllerIdle();
+      nemesis.isQuiescent &&
+      (!this.#faults.has('rolling_upgrade') || isFinalized(this.#nodes)) &&
+      this.#cluster.healthy() &&
+      this.#cluster.isControllerIdle();
     await this.#until(healed, RECOVERY_TIMEOUT_MS);
     workload.stop();
     if (!(await this.#until(() => backups.finished, RECOVERY_TIMEOUT_MS)))

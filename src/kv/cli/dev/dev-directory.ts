@@ -25,10 +25,11 @@ import {
 import { join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import * as z from 'zod';
+import { outdatedDirectoryMessage } from '../../config/outdated-directory.js';
 import { CliError } from '../common/errors.js';
 import { makeDirectory } from '../common/make-directory.js';
 
-const FORMAT = 1;
+const FORMAT = 2;
 const MARKER = 'quorate-dev.json';
 const LOCK = 'dev.pid';
 export const PEER_PORT_OFFSET = 100;
@@ -83,6 +84,18 @@ export function readTopology(directory: string): Topology | null {
   }
   const { nodes, shards, replicas, port } = marker.data;
   return { nodes, shards, replicas, port };
+}
+
+/** Throws if an older version wrote the directory. Only reads, so that it can run before the directory is locked. */
+export function refuseOutdated(directory: string): void {
+  let format: number;
+  try {
+    ({ format } = JSON.parse(readFileSync(join(directory, MARKER), 'utf8')));
+  } catch {
+    // `readTopology` handles a missing or corrupt file.
+    return;
+  }
+  if (format < FORMAT) throw new CliError(`${outdatedDirectoryMessage(directory)}. To delete the data, use --fresh`);
 }
 
 export function writeTopology(directory: string, topology: Topology): void {

@@ -15,6 +15,7 @@ import {
   type NodeFiles,
   PEER_PORT_OFFSET,
   readTopology,
+  refuseOutdated,
   type Topology,
   wipe,
   writeNodeConfigs,
@@ -134,6 +135,7 @@ function announce(options: DevOptions, directory: string, { topology, nodes, sec
 /** Resolves after a signal has stopped all nodes. Throws if the cluster fails to start. */
 export async function runDev(options: DevOptions): Promise<void> {
   const directory = resolve(options.data);
+  if (!options.fresh) refuseOutdated(directory);
   const lock = lockDirectory(directory);
   try {
     const prepared = await prepare(options, directory, lock);

@@ -1,5 +1,5 @@
 /** Renders a plan before it starts: moves, new shards, resulting distribution and estimated duration. */
-import type { PlanMoveView, PlanView } from '../../client/index.js';
+import type { PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { type Column, renderTable } from './table.js';
@@ -79,9 +79,6 @@ const SIZE_COLUMNS: readonly Column[] = [
 ];
 const SLOTS_COLUMN: Column = { title: 'SLOTS' };
 
-/** A node of feature level 0 only copies, and does not say so. */
-export const methodOf = ({ method = 'copy' }: Partial<Pick<PlanMoveView, 'method'>>): string => method;
-
 export function planSummary(plan: PlanView): string {
   const slots = plan.moves.reduce((sum, move) => sum + move.slot_count, 0);
   const resized = plan.replica_changes?.length ?? 0;
@@ -124,7 +121,7 @@ function renderPlanned(colors: Colors, plan: PlanView): Promise<string> {
     move.id,
     move.from,
     move.to,
-    methodOf(move),
+    move.method,
     String(move.slot_count),
     ...(hasSizes ? [countText(move.keys), byteText(move.bytes)] : []),
     shorten(move.slots, SLOTS_WIDTH),

@@ -3,7 +3,7 @@ import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js'
 import type { Colors } from '../common/output.js';
 import { cleanupSummary } from './cleanup.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
-import { methodOf, planSummary, replicaChangeLines } from './plan-preview.js';
+import { planSummary, replicaChangeLines } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
 
 const MOVE_COLUMNS: readonly Column[] = [
@@ -36,7 +36,7 @@ function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
     move.id,
     move.from,
     move.to,
-    methodOf(move),
+    move.method,
     String(move.slot_count),
     move.phase === 'done' ? colors.green(move.phase) : move.phase,
     countText(move.keys),
@@ -102,7 +102,7 @@ function stateDetail(plan: PlanView): string | undefined {
   if (plan.state === 'paused') return pauseDetail(plan);
   // Its reason only repeats the state.
   if (plan.state === 'cancelled') return undefined;
-  // Reasons are replicated state, which the controller cannot reword without diverging from older versions.
+  // The API's wording names a step of the protocol, which means little to an operator.
   return plan.reason?.replace('when all of it had been installed', 'but too late to stop it');
 }
 
@@ -156,7 +156,7 @@ export async function renderReceipts(colors: Colors, id: string, receipts: reado
     receipt.move,
     receipt.from,
     receipt.to,
-    methodOf(receipt),
+    receipt.method,
     shorten(receipt.slots, BATCH_SLOTS_WIDTH),
     countText(receipt.keys),
     byteText(receipt.bytes),

@@ -361,7 +361,6 @@ export class AdminClient {
 
   /**
    * Returns the feature level of the cluster and of each node.
-   * @throws QuorateError `not_found` from a node whose build predates feature levels
    * @example const { state, level } = await client.upgradeStatus();
    */
   async upgradeStatus(options: CallOptions = {}): Promise<UpgradeView> {

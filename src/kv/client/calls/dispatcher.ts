@@ -24,7 +24,7 @@ export class Dispatcher {
   #refreshing: Promise<void> | null = null;
 
   constructor(send: HttpSend, directory: LeaderDirectory, session: Session, hasToken: boolean) {
-    // Application tokens may not read the cluster status, and nodes that predate tokens have only that route.
+    // Application tokens may not read the cluster status.
     this.#viewPath = hasToken ? '/v1/routing' : '/v1/cluster';
     this.#send = send;
     this.#directory = directory;

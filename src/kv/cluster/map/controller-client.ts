@@ -6,7 +6,6 @@ import {
   CONTROLLER_GROUP,
   type ControllerCommand,
   type PlanThroughput,
-  withSettingsDefaults,
 } from '../../../shardctrl/index.js';
 import { Deadline } from '../rpc/deadline.js';
 import type { RetryPolicy } from '../rpc/retry.js';
@@ -58,9 +57,8 @@ export class ControllerClient {
   }
 
   /** Returns the latest map, the membership changes in progress and the cluster settings. */
-  async members(timeoutMs: number): Promise<MembersResponse | null> {
-    const response = await this.#query(controllerMethods.members, { op: 'members' }, timeoutMs);
-    return response === null ? null : { ...response, settings: withSettingsDefaults(response.settings) };
+  members(timeoutMs: number): Promise<MembersResponse | null> {
+    return this.#query(controllerMethods.members, { op: 'members' }, timeoutMs);
   }
 
   /** Returns a plan, or the latest plan and the plan history if `id` is null. */
@@ -79,7 +77,7 @@ export class ControllerClient {
     return this.#query(controllerMethods.receipts, { op: 'receipts', id, after, limit }, timeoutMs);
   }
 
-  /** Returns the roles and tokens: `known` itself if that is still current. Needs feature level 1. */
+  /** Returns the roles and tokens: `known` itself if that is still current. */
   async access(known: AccessTable | null, timeoutMs: number): Promise<AccessTable | null> {
     const request = { op: 'access', known: known?.version ?? null } as const;
     const response = await this.#query(controllerMethods.access, request, timeoutMs);

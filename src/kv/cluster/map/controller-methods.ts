@@ -28,8 +28,8 @@ export interface MapResponse {
   readonly map: ShardMap;
   /** Ids of shards that were permanently removed. */
   readonly retired: readonly number[];
-  /** The tombstones of those that had a change history. Absent at feature level 0. */
-  readonly histories?: readonly Tombstone[] | undefined;
+  /** The tombstones of those that had a change history. */
+  readonly histories: readonly Tombstone[];
 }
 
 export interface MembersResponse {
@@ -43,7 +43,7 @@ export interface PlanReport {
   readonly batches: readonly Batch[];
   /** Empty if the plan was requested by id: progress is polled often, and the history can be long. */
   readonly history: readonly PlanSummary[];
-  /** Older nodes omit it. */
+  /** Absent if there has been no plan. */
   readonly latest?: PlanId | undefined;
 }
 
@@ -79,9 +79,9 @@ const count = z.int().min(0);
 const mapResponse: z.ZodType<MapResponse> = z.object({
   map: shardMapSchema,
   retired: z.array(count),
-  histories: z
-    .array(z.object({ shard: count, members: membersSchema, epoch: count, retiredMs: z.number(), historyEnd: count }))
-    .optional(),
+  histories: z.array(
+    z.object({ shard: count, members: membersSchema, epoch: count, retiredMs: z.number(), historyEnd: count }),
+  ),
 });
 
 function method<Op extends string, Shape extends z.ZodRawShape, T>(op: Op, request: Shape, value: z.ZodType<T>) {

@@ -102,7 +102,6 @@ export async function proposeToController(
   return outcome.kind === 'applied' ? { ...outcome, result: outcome.result as ControllerResult } : outcome;
 }
 
-/** Always includes `unknown`, which older nodes require in a controller's redirect. */
 function redirect(replica: Replica | null, unknown = false): LeaderResponse<never> {
   return { ok: false, leader: replica?.leaderNode ?? null, unknown };
 }
@@ -115,8 +114,7 @@ function affectedPlan(command: ControllerCommand, result: ControllerResult): str
 function mapOf(machine: ControllerStateMachine, epoch: number | null): MapResponse | null {
   const map = epoch === null ? machine.map() : machine.mapAt(epoch);
   if (map === null) return null;
-  const histories = machine.retiredHistories();
-  return { map, retired: machine.retired(), ...(histories.length > 0 && { histories }) };
+  return { map, retired: machine.retired(), histories: machine.retiredHistories() };
 }
 
 function reportOf(machine: ControllerStateMachine, id: string | null): PlanReport {

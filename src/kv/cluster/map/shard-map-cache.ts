@@ -10,6 +10,7 @@ import {
   activeLevel,
   containsSlot,
   eachSlot,
+  FIRST_LEVEL,
   groupsOf,
   isFormed,
   type ShardEntry,
@@ -33,10 +34,10 @@ export class ShardMapCache {
   #retired: readonly GroupId[] = [];
   #histories = new Map<GroupId, Tombstone>();
   readonly #listeners = new Set<() => void>();
-  readonly #pledge: { readonly level: number };
+  readonly #levels: { readonly min: number };
 
-  constructor(pledge = { level: 0 }) {
-    this.#pledge = pledge;
+  constructor(levels = { min: FIRST_LEVEL }) {
+    this.#levels = levels;
   }
 
   get map(): ShardMap | null {
@@ -58,17 +59,22 @@ export class ShardMapCache {
     return this.#map?.epoch ?? 0;
   }
 
-  /** The cluster's active feature level; 0 before the first map. */
+  /** The cluster's active feature level; the first level before the first map. */
   get level(): number {
     return activeLevel(this.#map);
+  }
+
+  /** Before the first map, the error for a request that needs one. Else null. */
+  get noMapError(): ApiError | null {
+    return this.#map === null ? { code: 'unavailable', detail: 'this node has no shard map yet' } : null;
   }
 
   /** Returns null if `level` is active, and otherwise the error for a request that uses `feature`. */
   requireLevel(level: number, feature: string): ApiError | null {
     if (level <= this.level) return null;
-    if (this.#map === null) return { code: 'unavailable', detail: 'this node has no shard map yet' };
-    // The map may be stale, but a level cannot be active unless this node has pledged it.
-    if (level > this.#pledge.level) return upgradeRequired(feature).error;
+    if (this.#map === null) return this.noMapError;
+    // The map may be stale, but a level cannot be active unless this node's data directory requires it.
+    if (level > this.#levels.min) return upgradeRequired(feature).error;
     return { code: 'unavailable', detail: `cannot use ${feature} yet: 'quorate upgrade finalize' has not completed` };
   }
 
@@ -138,7 +144,7 @@ export class ShardMapCache {
   }
 
   /** Installs `map` if it is newer than the current one. */
-  offer(map: ShardMap, retired: readonly GroupId[], histories: readonly Tombstone[] | undefined): void {
+  offer(map: ShardMap, retired: readonly GroupId[], histories: readonly Tombstone[]): void {
     if (this.#map !== null && map.epoch <= this.#map.epoch) return;
     const owner = new Int32Array(SLOT_COUNT);
     for (const shard of map.shards) for (const [first, last] of shard.slots) owner.fill(shard.id, first, last + 1);
@@ -150,7 +156,7 @@ export class ShardMapCache {
     }
     this.#map = map;
     this.#retired = retired;
-    this.#histories = new Map(histories?.map((tombstone) => [tombstone.shard, tombstone]));
+    this.#histories = new Map(histories.map((tombstone) => [tombstone.shard, tombstone]));
     this.#owner = owner;
     this.#shards = new Map(map.shards.map((shard) => [shard.id, shard]));
     const groups = groupsOf(map);

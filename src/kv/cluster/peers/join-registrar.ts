@@ -27,7 +27,7 @@ export class JoinRegistrar {
     if (this.#registering.has(node.id)) return;
     this.#registering.add(node.id);
     controller
-      .propose({ kind: 'register_node', node, level: supportedLevel }, REGISTER_TIMEOUT_MS)
+      .propose({ kind: 'register_node', node, supportedLevel }, REGISTER_TIMEOUT_MS)
       .then((response) => {
         if (response.kind !== 'result') return;
         if (response.result.kind === 'rejected') this.#recordRejection(node.id, response.result.reason);

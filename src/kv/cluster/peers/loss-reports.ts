@@ -4,7 +4,7 @@
  */
 import * as z from 'zod';
 import type { Clock, Identity, NodeId, ReplicaHost } from '../../../raft/index.js';
-import { activeLevel, type CorruptReplica, isIdTaken } from '../../../shardctrl/index.js';
+import { type CorruptReplica, isIdTaken } from '../../../shardctrl/index.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 
 /** A rejected node dials again at least once a second. */
@@ -48,8 +48,7 @@ export class LossReports {
 
   /** Updates and returns this node's report, or undefined if it is empty. Call it for each outgoing heartbeat. */
   refresh(): LossReport | undefined {
-    const { host, maps, clock } = this.#options;
-    if (activeLevel(maps.map) < 1) return undefined;
+    const { host, clock } = this.#options;
     const corrupt = host
       .corrupt()
       .map(({ group, id, reason }) => ({ group, replica: id, reason: reason.slice(0, REASON_CHARS_MAX) }));

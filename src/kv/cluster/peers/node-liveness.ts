@@ -31,22 +31,20 @@ export interface Heartbeat {
   readonly controllers: readonly NodeAddress[];
   /** True if the sender wants to join the cluster. */
   readonly joins: boolean;
-  /** The sender's initial controller voters. Empty if it does not bootstrap; null from older versions. */
-  readonly initialVoters: readonly NodeId[] | null;
-  /** The sender's process start time on its own clock; 0 from older versions. */
+  /** The sender's initial controller voters. Empty if it does not bootstrap. */
+  readonly initialVoters: readonly NodeId[];
+  /** The sender's process start time on its own clock. */
   readonly startedMs: number;
-  /** The highest feature level of the sender's build, and the one it has pledged; 0 from older versions. */
+  /** The highest feature level of the sender's build, and the minimum level of its data directory. */
   readonly supportedLevel: number;
-  readonly pledgedLevel: number;
+  readonly minLevel: number;
   /** Nodes that responded to the sender recently, to which it can relay requests. */
   readonly reaches: readonly NodeId[];
   /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
   readonly nearlyFull: boolean;
-  /** Older versions neither send nor read this. */
   readonly capacity?: CapacityReport | undefined;
   /** Omitted if there is nothing to report. */
   readonly losses?: LossReport | undefined;
-  /** Older versions neither send nor read this. */
   readonly throttle?: ThrottleReport | undefined;
   /** Sent only with TLS. */
   readonly certificateExpiresMs?: number | undefined;
@@ -66,18 +64,15 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   clusterId: z.string().nullable(),
   epoch: z.number(),
   controllerLeader: z.string().nullable(),
-  controllers: z
-    .array(z.object({ id: z.string(), peer: z.string() }))
-    .max(100)
-    .default([]),
-  joins: z.boolean().default(false),
-  initialVoters: z.array(z.string()).max(100).nullable().default(null),
-  startedMs: z.number().default(0),
-  supportedLevel: z.int().min(0).default(0),
-  pledgedLevel: z.int().min(0).default(0),
-  reaches: z.array(z.string()).default([]),
+  controllers: z.array(z.object({ id: z.string(), peer: z.string() })).max(100),
+  joins: z.boolean(),
+  initialVoters: z.array(z.string()).max(100),
+  startedMs: z.number(),
+  supportedLevel: z.int().min(1),
+  minLevel: z.int().min(1),
+  reaches: z.array(z.string()),
   capacity: capacityReportSchema.optional(),
-  nearlyFull: z.boolean().default(false),
+  nearlyFull: z.boolean(),
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
   certificateExpiresMs: z.number().optional(),

@@ -18,8 +18,8 @@ import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js
 import type { ControllerClient } from '../map/controller-client.js';
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
 import type { LeaderCache } from '../map/leader-cache.js';
-import type { LevelPledge } from '../map/level-pledge.js';
 import type { MapWatcher } from '../map/map-watcher.js';
+import type { NodeLevels } from '../map/node-levels.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { AddressBook, NodeAddress } from './address-book.js';
 import { findControllerNodes } from './controller-nodes.js';
@@ -62,7 +62,7 @@ interface PeerManagerOptions {
   readonly liveness: NodeLiveness;
   /** Client requests in flight, which are drained and then closed if this node is removed. */
   readonly requests: { readonly active: number; close(): void };
-  readonly pledge: LevelPledge;
+  readonly levels: NodeLevels;
   readonly store: MembershipStore;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
@@ -165,7 +165,7 @@ export class PeerManager {
     this.#options.transport.setPeers(new Map([...this.#peers()].filter(([node]) => !this.#outdated.has(node))));
   }
 
-  /** A new member pledges on its first map. Until then, it can be restarted with a build that would skip entries. */
+  /** A new member raises its minimum level on its first map. Until then, it can be restarted with an older build. */
   #checkLevel({ node: { id }, supportedLevel }: Heartbeat): void {
     const { maps, event } = this.#options;
     const level = targetLevel(maps.map);
@@ -197,8 +197,8 @@ export class PeerManager {
       joins: this.#discovery.isJoining,
       initialVoters: initialVoters(),
       startedMs: this.#startedMs,
-      supportedLevel: this.#options.pledge.supported,
-      pledgedLevel: this.#options.pledge.level,
+      supportedLevel: this.#options.levels.supported,
+      minLevel: this.#options.levels.min,
       capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
       ...(losses === undefined ? {} : { losses }),
@@ -249,7 +249,7 @@ export class PeerManager {
 
   #onMap(map: ShardMap): void {
     const { self, host, maps, addressBook, liveness, store } = this.#options;
-    this.#persist(() => this.#options.pledge.raise(targetLevel(map)));
+    this.#persist(() => this.#options.levels.raiseMin(targetLevel(map)));
     if (map.replaced?.includes(self.incarnation) === true) return this.decommission.markSelfRemoved('replaced in');
     if (isIdTaken(map, self)) this.readmission.start(map.clusterId);
     else if (this.#clusterId === null) this.#saveClusterId(map.clusterId);

@@ -31,7 +31,6 @@ const responseSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('reply'), body: z.custom<Uint8Array>((body) => body instanceof Uint8Array) }),
   z.object({ kind: z.literal('unsent') }),
   z.object({ kind: z.literal('lost') }),
-  // Older nodes fail to parse this and treat the call as lost, which is also an unknown outcome.
   z.object({ kind: z.literal('error'), message: z.string() }),
 ]);
 

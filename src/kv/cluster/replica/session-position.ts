@@ -7,16 +7,10 @@ import { SessionVector } from '../../api/session-token.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import { kvMachineOf } from './state-access.js';
 
-/**
- * Below this feature level, replicas neither report their position nor serve session reads. A replica at this level has
- * applied every entry from before it, so a token need not cover those.
- */
-export const SESSION_LEVEL = 1;
-
 /** True if the replica can serve a session read without its leader. A null `index` stands for any other read. */
 export function hasReached(replica: Replica, index: number | null): boolean {
   if (index === null || replica.applied < index) return false;
-  return replica.stalenessMs() <= STALENESS_MS_MAX && kvMachineOf(replica).level >= SESSION_LEVEL;
+  return replica.stalenessMs() <= STALENESS_MS_MAX;
 }
 
 /** Encodes a vector without the retired shards. In their place, its epoch keeps out nodes that still route to them. */
@@ -39,14 +33,12 @@ export function encodePositions(positions: readonly LogPosition[], maps: ShardMa
 /** All responses between two apply rounds share one vector. */
 const latest = new WeakMap<Replica, { readonly applied: number; readonly epoch: number; readonly encoded: string }>();
 
-/** Returns the encoded vector that covers the replica's applied state, or '' below `SESSION_LEVEL`. */
+/** Returns the encoded vector that covers the replica's applied state. */
 export function positionOf(replica: Replica, maps: ShardMapCache): string {
   const { applied } = replica;
   const cached = latest.get(replica);
   if (cached?.applied === applied && cached.epoch === maps.epoch) return cached.encoded;
-  const machine = kvMachineOf(replica);
-  if (machine.level < SESSION_LEVEL) return '';
-  const encoded = encodePositions([[replica.group, applied], ...machine.handoffs], maps);
+  const encoded = encodePositions([[replica.group, applied], ...kvMachineOf(replica).handoffs], maps);
   latest.set(replica, { applied, epoch: maps.epoch, encoded });
   return encoded;
 }

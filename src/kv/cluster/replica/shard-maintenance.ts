@@ -1,5 +1,5 @@
 /**
- * Runs background tasks, such as expiry and purging, on each shard that this node leads. Tasks only find work and
+ * Runs background tasks, such as expiry, on each shard that this node leads. Tasks only find work and
  * propose it; the state machine validates each command when it is applied.
  */
 import type { Clock, GroupId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';

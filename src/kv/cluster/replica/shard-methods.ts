@@ -26,16 +26,18 @@ const totals = z.object({ keys: count, bytes: count, digest, idempotencyRecords:
 
 const move = { move: count, slots };
 const round = { ...move, round: count };
+const position = z.tuple([count, count]);
+const handoff = z.object({ freeze: position, inherited: z.array(position) });
 
 const slotCommand: z.ZodType<SlotCommand> = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('begin_export'), ...move }),
   z.object({ kind: z.literal('freeze'), ...round }),
-  z.object({ kind: z.literal('install'), ...round, digest, revision: count, clockMs: z.number() }),
+  z.object({ kind: z.literal('install'), ...round, digest, revision: count, clockMs: z.number(), handoff }),
   z.object({ kind: z.literal('fence'), ...round }),
   z.object({ kind: z.literal('thaw'), ...round }),
   z.object({ kind: z.literal('abort_import'), ...move }),
   z.object({ kind: z.literal('unfreeze'), ...move }),
-  z.object({ kind: z.literal('delete'), ...move, install: z.tuple([count, count]).optional() }),
+  z.object({ kind: z.literal('release'), ...move, install: position.optional() }),
 ]);
 
 const frozen = totals.extend({ revision: count, clockMs: z.number(), index: count });
@@ -66,12 +68,10 @@ const copyRequest = z.object({
   to: count,
   ...move,
   since: changeCursor.nullable(),
-  /** Older nodes omit these two. */
-  maxRate: z.number().min(1).nullable().default(null),
-  dirtyKeysMax: count.nullable().default(null),
-  cursor: z.base64().nullish(),
-  throttled: z.boolean().optional(),
-  writeDelayMs: count.optional(),
+  maxRate: z.number().min(1).nullable(),
+  cursor: z.base64().nullable(),
+  throttled: z.boolean(),
+  writeDelayMs: count,
   timeoutMs: z.number(),
 });
 const cutoverRequest = z.object({
@@ -127,8 +127,6 @@ export const shardMethods = {
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
   ready: query('ready', { level: count.optional() }, z.literal(true)),
-  /** Sent only by older nodes, and merely acknowledged: a replica compacts on its own after a purge. */
-  reclaim: query('reclaim', { run: z.string().max(200) }, z.literal(true)),
   /** Appends a verification checkpoint and returns its index. Of several with one token, the first counts. */
   mark: query('mark', { token: z.string().regex(/^[\x21-\x7e]{1,200}$/) }, count),
   /** Broadcast to all nodes after a cutover; see `ShardMapCache.hintOwner`. */

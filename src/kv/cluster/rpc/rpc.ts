@@ -6,11 +6,11 @@
  *   kind  := 0 request | 1 reply | 2 error, with a UTF-8 message as its body
  *
  * The session is random per process, so that a late reply to a previous process cannot match a new call with the same
- * id. Frames of an unknown kind are ignored: to a node that predates error frames, an error looks like a timeout.
+ * id. Frames of an unknown kind are ignored.
  */
 import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../../raft/index.js';
-import type { Span } from '../../api/tracing.js';
-import { type RpcTracing, unwrapRequest, wrapRequest } from './traced-call.js';
+import type { Span, Tracer } from '../../api/tracing.js';
+import { unwrapRequest, wrapRequest } from './traced-call.js';
 import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
 import { withTimeout } from './waiting.js';
 
@@ -75,7 +75,7 @@ export class Rpc {
   readonly #transport: Transport;
   readonly #clock: Clock;
   readonly #onError: (error: unknown) => void;
-  readonly #tracing: RpcTracing;
+  readonly #tracer: Tracer | undefined;
   readonly #handlers = new Map<number, Handler>();
   readonly #typedHandlers = new Map<Method, TypedHandler[]>();
   readonly #calls = new Map<number, PendingCall>();
@@ -93,18 +93,12 @@ export class Rpc {
   #closed = false;
 
   /** @param onError receives the exceptions thrown by this node's handlers */
-  constructor(
-    transport: Transport,
-    clock: Clock,
-    random: Random,
-    onError: (error: unknown) => void,
-    tracing: RpcTracing = { level: () => 0 },
-  ) {
+  constructor(transport: Transport, clock: Clock, random: Random, onError: (error: unknown) => void, tracer?: Tracer) {
     this.#session = Math.floor(random.next() * 2 ** 32) >>> 0;
     this.#transport = transport;
     this.#clock = clock;
     this.#onError = onError;
-    this.#tracing = tracing;
+    this.#tracer = tracer;
     this.handle(Method.Traced, (from, body, reply) => this.#dispatchTraced(from, body, reply));
     transport.onFrame(Channel.Rpc, (from, frame) => this.#onFrame(from, frame));
     transport.onPeer((peer, event) => {
@@ -202,7 +196,7 @@ export class Rpc {
   }
 
   #callTraced(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done, parent: Span): void {
-    const request = wrapRequest(this.#tracing, parent, to, method, body);
+    const request = wrapRequest(parent, to, method, body);
     this.call(to, request.method, request.body, timeoutMs, (result) => {
       request.span.end(result.kind === 'reply' ? {} : { 'error.type': result.kind });
       done(result);
@@ -249,7 +243,7 @@ export class Rpc {
   }
 
   #dispatchTraced(from: NodeId, envelope: Buffer, reply: Reply): void {
-    const request = unwrapRequest(this.#tracing, from, envelope);
+    const request = unwrapRequest(this.#tracer, from, envelope);
     if (request === null) return reply(new Error('invalid request'));
     const { method, body, span } = request;
     const endAndReply: Reply = (response) => {

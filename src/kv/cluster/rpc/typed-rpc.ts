@@ -23,7 +23,7 @@ export const Method = {
   CutOver: 17,
   OwnershipHint: 18,
   Relay: 19,
-  Pledge: 20,
+  RaiseMinLevel: 20,
   Compaction: 22,
   WriteBundle: 26,
   GetBundle: 27,

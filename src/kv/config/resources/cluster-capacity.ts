@@ -28,7 +28,7 @@ export const capacityReportSchema = z.object({
 export type CapacityReport = z.infer<typeof capacityReportSchema>;
 
 export class ClusterCapacity {
-  /** Returns a node's latest report. Without one, as from an older version, it is assumed to have enough resources. */
+  /** Returns a node's latest report. A node without one is assumed to have enough resources. */
   readonly reportOf: (node: NodeId) => CapacityReport | undefined;
 
   constructor(reportOf: ClusterCapacity['reportOf']) {

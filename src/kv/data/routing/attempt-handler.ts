@@ -40,7 +40,6 @@ const PHASES: Readonly<Record<number, string>> = {
   [SlotState.Own]: 'owned',
   [SlotState.Exporting]: 'exporting',
   [SlotState.Frozen]: 'frozen',
-  [SlotState.Purging]: 'moved',
   [SlotState.Importing]: 'importing',
 };
 

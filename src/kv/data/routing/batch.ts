@@ -5,7 +5,6 @@
 import type { Clock } from '../../../raft/index.js';
 import { ERRORS } from '../../api/errors.js';
 import type { KvOutcome, KvRequest, RequestContext } from '../../api/index.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { BATCH_READ_BYTES, Bundler } from './bundle.js';
 import type { SharedBatch } from './operation.js';
@@ -15,7 +14,6 @@ interface BatchOptions {
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly router: Pick<Router, 'execute'>;
   readonly rpc: Pick<Rpc, 'call'>;
-  readonly maps: Pick<ShardMapCache, 'level'>;
 }
 
 const notAttempted = (cause: string): KvOutcome => ({
@@ -50,13 +48,13 @@ function positionsByKey(requests: readonly KvRequest[]): number[][] {
 
 /** Resolves to one outcome per request, within the timeout of `context`. */
 export async function runBatch(
-  { clock, router, rpc, maps }: BatchOptions,
+  { clock, router, rpc }: BatchOptions,
   requests: readonly KvRequest[],
   context: RequestContext,
 ): Promise<KvOutcome[]> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
-  const batch: SharedBatch = { bundler: new Bundler(rpc, maps, context.span), overflow: null };
+  const batch: SharedBatch = { bundler: new Bundler(rpc, context.span), overflow: null };
   let readBytes = 0;
 
   function withinLimit(outcome: KvOutcome): KvOutcome {

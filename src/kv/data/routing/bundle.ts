@@ -6,15 +6,12 @@
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import type { Span } from '../../api/tracing.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
 import { UNKNOWN_REPLY } from './forward-codec.js';
 
 /** A batch stops reading once its values reach this size. */
 export const BATCH_READ_BYTES = 4 * 1_048_576;
-/** Below this feature level, peers may not know the bundle methods. */
-const BUNDLE_LEVEL = 1;
 
 function encodeParts(parts: readonly Uint8Array[]): Buffer {
   const bytes = Buffer.allocUnsafe(parts.reduce((sum, part) => sum + 4 + part.length, 0));
@@ -73,19 +70,16 @@ interface ForwardedCall {
 /** Collects the calls that one batch makes during the current event. They have the same deadline. */
 export class Bundler {
   readonly #rpc: Pick<Rpc, 'call'>;
-  readonly #maps: Pick<ShardMapCache, 'level'>;
   readonly #span: Span | undefined;
   readonly #bundles = new Map<string, ForwardedCall[]>();
 
-  constructor(rpc: Pick<Rpc, 'call'>, maps: Pick<ShardMapCache, 'level'>, span?: Span) {
+  constructor(rpc: Pick<Rpc, 'call'>, span?: Span) {
     this.#rpc = rpc;
-    this.#maps = maps;
     this.#span = span;
   }
 
   add(call: ForwardedCall): void {
-    const { to, shard, method, body, timeoutMs, done } = call;
-    if (this.#maps.level < BUNDLE_LEVEL) return this.#rpc.call(to, method, body, timeoutMs, done, this.#span);
+    const { to, shard, method } = call;
     if (this.#bundles.size === 0) void Promise.resolve().then(() => this.#flush());
     const name = `${to} ${shard} ${method}`;
     const bundle = this.#bundles.get(name);

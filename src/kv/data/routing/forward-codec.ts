@@ -3,11 +3,10 @@
  *
  *   write request := shard:u32le slot:u16le command            a store command; the leader sets its timestamp
  *   get request   := shard:u32le flags:u8 staleness:u32le key  flags: 1 = stale read
- *                  | shard:u32le 2 index:f64le key             a session read, from feature level 1
- *   reply         := 0 clock:f64le result                      the state machine's result
+ *                  | shard:u32le 2 index:f64le key             a session read
+ *   reply         := 0 clock:f64le length:u16le vector result  the replica's position and the state machine's result
  *                  | 1 reason:u8 leader:utf8                   rejected, not applied; leader may be empty
  *                  | 2                                         outcome unknown
- *                  | 3 clock:f64le length:u16le vector result  with the replica's position, from feature level 1
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
@@ -82,12 +81,12 @@ export function decodeGetRequest(bytes: Buffer): ForwardedGet | null {
 }
 
 /** @param position the result of `positionOf` */
-export function encodeResultReply(clockMs: number, result: Uint8Array, position = ''): Buffer {
-  const resultAt = position === '' ? 9 : 11 + position.length;
+export function encodeResultReply(clockMs: number, result: Uint8Array, position: string): Buffer {
+  const resultAt = 11 + position.length;
   const bytes = Buffer.allocUnsafe(resultAt + result.length);
-  bytes[0] = position === '' ? 0 : 3;
+  bytes[0] = 0;
   bytes.writeDoubleLE(clockMs, 1);
-  if (position !== '') bytes.write(position, bytes.writeUInt16LE(position.length, 9), 'latin1');
+  bytes.write(position, bytes.writeUInt16LE(position.length, 9), 'latin1');
   bytes.set(result, resultAt);
   return bytes;
 }
@@ -100,10 +99,7 @@ export const UNKNOWN_REPLY: Buffer = Buffer.from([2]);
 
 /** A malformed reply decodes as `unknown`, because the write may have been applied. */
 export function decodeForwardReply(bytes: Buffer): ForwardReply {
-  if (bytes[0] === 0 && bytes.length >= 9) {
-    return { kind: 'result', clockMs: bytes.readDoubleLE(1), position: '', body: bytes.subarray(9) };
-  }
-  if (bytes[0] === 3 && bytes.length >= 11) {
+  if (bytes[0] === 0 && bytes.length >= 11) {
     const resultAt = 11 + bytes.readUInt16LE(9);
     const position = bytes.toString('latin1', 11, resultAt);
     return { kind: 'result', clockMs: bytes.readDoubleLE(1), position, body: bytes.subarray(resultAt) };

@@ -63,8 +63,8 @@ interface PageRequest {
 type PageRead = Omit<PageRequest, 'timeoutMs'>;
 
 interface PageResponse extends ListPage {
-  /** The result of `positionOf`, unless it is empty. */
-  readonly position?: string | undefined;
+  /** The result of `positionOf`. */
+  readonly position: string;
 }
 
 export const bytes = z
@@ -100,7 +100,7 @@ const pageSchema: z.ZodType<PageResponse | null> = z
     items: z.array(listItemSchema),
     served: z.array(z.tuple([z.number(), z.number()])),
     next: bytes.nullable(),
-    position: z.string().optional(),
+    position: z.string(),
   })
   .nullable();
 
@@ -186,7 +186,7 @@ export class ListService {
       owners.map(async ({ id }) => {
         const read = { shard: id, request: range, maxStalenessMs };
         const page = await this.#fetchForSession(read, sessionIndexOf(request, listing.context, id), listing);
-        listing.context.session?.observe(page?.position ?? '');
+        if (page !== null) listing.context.session?.observe(page.position);
         if (page === null) failedShards.push(id);
         else if (page.next?.equals(start)) listing.lockedOn ??= id;
         else coverage.add(page);
@@ -248,7 +248,7 @@ export class ListService {
         // The page ends before a key that stays locked.
         const page = await machine.listPage({ ...list.request, end: locked ?? list.request.end });
         const position = positionOf(replica, this.#options.maps);
-        return { ...page, next: page.next ?? locked, ...(position === '' ? {} : { position }) };
+        return { ...page, next: page.next ?? locked, position };
       });
     });
   }

@@ -3,7 +3,7 @@ import type { Session } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { formatSessionToken, parseSessionToken, SessionVector } from '../../api/session-token.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import { encodePruned, SESSION_LEVEL } from '../../cluster/replica/session-position.js';
+import { encodePruned } from '../../cluster/replica/session-position.js';
 
 const NOTHING_SEEN = new SessionVector().encode();
 
@@ -34,7 +34,7 @@ class RequestSession implements Session {
   }
 
   observe(position: string): void {
-    if (position === '' || position === this.#last) return;
+    if (position === this.#last) return;
     if (this.#vector !== undefined || this.#last !== NOTHING_SEEN) this.#decoded().merge(position);
     this.#last = position;
   }
@@ -42,7 +42,7 @@ class RequestSession implements Session {
   requiredIndex(shard: number): number | null {
     const maps = this.#maps;
     const { epoch, indexes } = this.#decoded();
-    if (maps.level < SESSION_LEVEL || maps.epoch < epoch || maps.shard(shard) === undefined) return null;
+    if (maps.epoch < epoch || maps.shard(shard) === undefined) return null;
     return indexes.get(shard) ?? 0;
   }
 

@@ -37,7 +37,7 @@ export class WatchService {
 
   async watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>> {
     const { maps, maxWatchers, maxStreams } = this.#options;
-    const rejection = this.#closed ? SHUTTING_DOWN : maps.requireLevel(1, 'watch');
+    const rejection = this.#closed ? SHUTTING_DOWN : maps.noMapError;
     if (rejection !== null) return { ok: false, error: rejection };
     const codec = new CursorCodec(maps.map!.clusterId, request.filter);
     const cursor = request.cursor === null ? null : codec.decode(request.cursor);

@@ -56,8 +56,6 @@ export function assignSlots(shards: readonly Shard[], map: ShardMap | null): Own
     .flatMap(({ group, state, copies }) =>
       copies.map((copy) => ({ ...copy, shard: group, isIntact: state === 'intact' })),
     )
-    // An intact shard keeps purging meanwhile.
-    .filter(({ isIntact, state }) => !(isIntact && state === SlotState.Purging))
     .sort(bestFirst);
   const mapped = new Map(map?.shards.map(({ id, slots }) => [id, slots]));
   const slots = new Map(shards.map(({ group }) => [group, NO_SLOTS]));

@@ -100,5 +100,6 @@ const reconstructMap = ({ reports, shards }: Survey, { slots }: Ownership): Shar
   },
   draining: [],
   gone: [],
-  level: reports[0]!.pledgedLevel,
+  level: reports[0]!.minLevel,
+  targetLevel: reports[0]!.minLevel,
 });

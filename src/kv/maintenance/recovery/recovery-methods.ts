@@ -20,7 +20,7 @@ export interface ReplicaReport {
 export interface NodeReport {
   readonly node: NodeEntry;
   readonly clusterId: string | null;
-  readonly pledgedLevel: number;
+  readonly minLevel: number;
   readonly map: ShardMap | null;
   readonly retired: readonly GroupId[];
   /** The members that the node remembers even without a map. */

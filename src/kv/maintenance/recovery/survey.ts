@@ -1,7 +1,6 @@
 /** Collects the reports of all surviving nodes, and decides from which replica each group continues. */
 import { type GroupId, generationOf, type Member, type NodeId } from '../../../raft/index.js';
 import {
-  activeLevel,
   CONTROLLER_GROUP,
   compareNodeIds,
   groupName,
@@ -46,11 +45,8 @@ export async function takeSurvey(
     if (reports.length === 0) throw new Obstacle('unavailable', `${self} cannot report its replicas`);
     next = membersOf(reports).filter((node) => !responses.has(node) && !declared.includes(node));
   }
-  const { map, retired, pledgedLevel } = newestOf(reports);
-  if ((map === null ? pledgedLevel : activeLevel(map)) < 1) {
-    const detail = `recovery needs feature level 1, but ${self} has no data or the cluster's upgrade was not finalized`;
-    throw new Obstacle('upgrade_required', detail, { isFinal: true });
-  }
+  const { map, retired, clusterId } = newestOf(reports);
+  if (clusterId === null) throw new Obstacle('conflict', `${self} has no data; use another node`, { isFinal: true });
   const earlier = (map?.nodes ?? []).filter(isDeclaredLost).map(({ id }) => id);
   const lost = [...new Set([...declared, ...earlier])].sort(compareNodeIds);
   checkNodes(reports, lost);

@@ -2,7 +2,7 @@
 import { type Clock, forcedReplicaId, type GroupId, type Replica, type ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, type NodeEntry, slotsOf } from '../../../shardctrl/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import type { LevelPledge } from '../../cluster/map/level-pledge.js';
+import type { NodeLevels } from '../../cluster/map/node-levels.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { AddressBook } from '../../cluster/peers/address-book.js';
 import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
@@ -25,7 +25,7 @@ interface SurvivorOptions {
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
-  readonly pledge: LevelPledge;
+  readonly levels: NodeLevels;
   readonly addressBook: AddressBook;
   readonly liveness: NodeLiveness;
 }
@@ -69,7 +69,7 @@ async function force(host: ReplicaHost, request: RequestOf<typeof recoveryMethod
 }
 
 async function reportNode(options: SurvivorOptions): Promise<NodeReport> {
-  const { self, clusterId, host, maps, pledge, addressBook, liveness } = options;
+  const { self, clusterId, host, maps, levels, addressBook, liveness } = options;
   const groups = [...host.groups(), ...host.unopenedGroups()];
   const corrupt = host.corrupt().map(({ group }) => group);
   const usable = groups.flatMap((group) => running(host, group) ?? []);
@@ -80,7 +80,7 @@ async function reportNode(options: SurvivorOptions): Promise<NodeReport> {
   return {
     node: self,
     clusterId: maps.map?.clusterId ?? clusterId,
-    pledgedLevel: pledge.level,
+    minLevel: levels.min,
     map: maps.map,
     retired: maps.retired,
     peers: peers.flatMap(([id, { address, incarnation }]) =>

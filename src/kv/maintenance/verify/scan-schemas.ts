@@ -91,8 +91,7 @@ const scanResponseSchema = z.discriminatedUnion('kind', [
     keys: count,
     bytes: count,
     read: count,
-    /** Older versions omit this. */
-    pages: count.default(0),
+    pages: count,
   }),
   z.object({ kind: z.literal('read'), keys: count, bytes: count, report }),
   z.object({ kind: z.literal('slots'), slots: z.array(sums) }),

@@ -72,7 +72,7 @@ export class VerifyService {
   }
 
   async start(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyView>> {
-    const error = request.repair === true ? this.#options.maps.requireLevel(1, 'repair') : null;
+    const error = request.repair === true ? this.#options.maps.noMapError : null;
     if (error !== null) return { ok: false, error };
     const active = this.#runs.find((run) => !run.finished);
     if (active !== undefined || this.#starting) {

@@ -1,4 +1,4 @@
-/** The RPCs by which nodes report on their unowned rows, and the queries built on them. They need feature level 1. */
+/** The RPCs by which nodes report on their unowned rows, and the queries built on them. */
 import * as z from 'zod';
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { parseShardName, type SlotRanges, type UnownedRowHolders } from '../../../shardctrl/index.js';
@@ -28,7 +28,6 @@ interface Peers {
 
 /** Implements `ShardPort.expediteCleanup`. */
 export async function expediteCleanup(peers: Peers, shard: GroupId, slots: SlotRanges): Promise<UnownedRowHolders> {
-  if (peers.maps.level === 0) return 'none';
   const { replies, silent } = await gather(peers, peers.maps.membersOf(shard), cleanupMethods.expedite, {
     shard,
     slots,

@@ -17,7 +17,6 @@ interface PageStreamOptions {
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly move: MoveId;
   readonly slots: SlotRanges;
-  readonly mayCompress: boolean;
   /** Resolves once the destination has applied the commands. Rejects with `ShardUnavailable`. */
   readonly send: (commands: readonly Buffer[]) => Promise<SlotResponse>;
 }
@@ -36,11 +35,10 @@ export class PageStream {
   readonly #inflight = new Map<Promise<void>, Work>();
   #failure: unknown = null;
   #fastestMs: number | null = null;
-  #isCompressible: boolean;
+  #isCompressible = true;
 
   constructor(options: PageStreamOptions) {
     this.#options = options;
-    this.#isCompressible = options.mayCompress;
   }
 
   /** Sends a page and waits until there is room for another. Rejects if an earlier page could not be delivered. */

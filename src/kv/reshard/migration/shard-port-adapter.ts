@@ -89,7 +89,7 @@ export class ShardPortAdapter implements ShardPort {
     return this.#options.shardClient.call(shard, shardMethods.purged, { kind: 'purged', shard, slots }, timeoutMs);
   }
 
-  async ready(shard: GroupId, timeoutMs: number, level = 0): Promise<void> {
+  async ready(shard: GroupId, timeoutMs: number, level?: number): Promise<void> {
     await this.#options.shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard, level }, timeoutMs);
   }
 

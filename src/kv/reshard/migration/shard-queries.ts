@@ -17,7 +17,6 @@ export function serveShardQueries(rpc: Rpc, shards: LocalShards): void {
       : read(shards, shard, () => true as const),
   );
   rpc.serve(shardMethods.mark, ({ shard, token }) => appendCheckpoint(shards, shard, token));
-  rpc.serve(shardMethods.reclaim, () => ({ ok: true, value: true }) as const);
 }
 
 /** Performs a linearizable read on the leader. */

@@ -64,16 +64,12 @@ export class MigrationSource {
 
   /** Copies the next records of the slots or, given `since`, the next changes. */
   async copy(request: CopyRequest): Promise<LeaderResponse<CopyResponse>> {
-    const { slots, since, cursor, dirtyKeysMax } = request;
+    const { since, cursor } = request;
     this.#options.orphans.watchCopy(request);
-    this.#delayWrites(request, request.writeDelayMs ?? 0);
-    const response = await this.#copy(request, Math.min(SLICE_MS, request.timeoutMs / 2), (job, sequence) => {
-      if (since !== null) return copyChanges(job, sequence);
-      if (cursor !== undefined) return copyRecords(job, cursor);
-      // An older driver cannot resume a bulk copy.
-      const shouldStop = () => dirtyKeysMax !== null && job.machine.changesAfter(slots, 0) > dirtyKeysMax;
-      return copyRecords({ ...job, shouldStop }, null);
-    });
+    this.#delayWrites(request, request.writeDelayMs);
+    const response = await this.#copy(request, Math.min(SLICE_MS, request.timeoutMs / 2), (job, sequence) =>
+      since === null ? copyRecords(job, cursor) : copyChanges(job, sequence),
+    );
     if (!response.ok) return response;
     if (response.value.kind === 'install_sent') throw new Error('invariant: a plain copy sent an install');
     return { ok: true, value: response.value };
@@ -93,12 +89,12 @@ export class MigrationSource {
 
   /** Runs `work`, which reads no further page after `sliceMs`. */
   async #copy(
-    request: CopyRequest,
+    request: Omit<CopyRequest, 'cursor' | 'writeDelayMs'>,
     sliceMs: number,
     work: CopyWork,
   ): Promise<LeaderResponse<CopyResponse | InstallSent>> {
     const { self, clock, host, shards, shardClient, throttle } = this.#options;
-    const { from, to: destination, move, slots, since, throttled = since === null } = request;
+    const { from, to: destination, move, slots, since, throttled } = request;
     const source = shards.leader(from);
     if (source === null) return shards.redirect(from);
     const startedMs = clock.monotonicMs();
@@ -127,7 +123,6 @@ export class MigrationSource {
           clock,
           move,
           slots,
-          mayCompress: machine.level > 0,
           send: (commands) => sender.send(commands),
         });
         const result = await work({ slots, machine, stream, ...pacing }, isOwnCursor ? since.sequence : 0);
@@ -181,10 +176,10 @@ export class MigrationSource {
     const { digest, revision, clockMs } = frozen;
     const install = { kind: 'install', move, round, slots, digest, revision, clockMs } as const;
     const handoff = { freeze: [from, frozen.index], inherited: [...machine.handoffs] } as const;
-    const command = encodeCommand(machine.level === 0 ? install : { ...install, handoff }, 0);
+    const command = encodeCommand({ ...install, handoff }, 0);
     const copy = await this.#copy(
       // Backing out takes two commits, so it is worth waiting that much longer for the install.
-      { from, to, move, slots, since, maxRate: null, dirtyKeysMax: null, timeoutMs: budgetMs + 2 * commitMs },
+      { from, to, move, slots, since, maxRate: null, throttled: false, timeoutMs: budgetMs + 2 * commitMs },
       budgetMs,
       (job, sequence) => copyAndInstall(job, sequence, command),
     );

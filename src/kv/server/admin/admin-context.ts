@@ -14,7 +14,7 @@ import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/
 import type { ControllerClient, ControllerOutcome } from '../../cluster/map/controller-client.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
-import type { LevelPledge } from '../../cluster/map/level-pledge.js';
+import type { NodeLevels } from '../../cluster/map/node-levels.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { AddressBook } from '../../cluster/peers/address-book.js';
 import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
@@ -41,7 +41,7 @@ export interface AdminContext {
   readonly secretBytes: (length: number) => Buffer;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
-  readonly pledge: LevelPledge;
+  readonly levels: NodeLevels;
   readonly leaders: LeaderCache;
   readonly controller: ControllerClient;
   readonly liveness: NodeLiveness;
@@ -99,7 +99,7 @@ export async function propose(
   timeoutMs: number,
   statusPath: string,
 ): Promise<Result<Extract<ControllerOutcome, { kind: 'result' }>>> {
-  // The leader checks the level too, unless it runs an older build, which would log new fields and then ignore them.
+  // The leader checks the level too, but one that runs an older build would drop the fields that it does not know.
   const checked = controllerCommandSchema.safeParse(command);
   const error = checked.success ? context.maps.requireLevel(requiredLevel(checked.data), 'this operation') : null;
   if (error !== null) return { ok: false, error };

@@ -8,9 +8,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
   const { maps, backups } = context;
 
   function checkAvailable(): Failure | null {
-    if (maps.map === null) return noMap(context);
-    const error = maps.requireLevel(1, 'a backup');
-    return error === null ? null : { ok: false, error };
+    return maps.map === null ? noMap(context) : null;
   }
 
   function broadcast(kind: 'renew' | 'release', id: string) {

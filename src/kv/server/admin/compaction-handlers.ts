@@ -16,8 +16,7 @@ export function compactionHandlers(context: AdminContext): Handlers<typeof compa
     start: GroupId | 'all' | null,
     timeoutMs: number,
   ): Promise<Result<CompactionView>> {
-    const error = maps.requireLevel(1, 'manual compaction');
-    if (error !== null) return { ok: false, error };
+    if (maps.noMapError !== null) return { ok: false, error: maps.noMapError };
     // Leave time to report a node that does not respond.
     const results = await Promise.all(nodes.map((id) => rpc.request(id, compactionMethod, { start }, timeoutMs / 2)));
     return ok({

@@ -1,5 +1,5 @@
 /** Handles the routes for the cluster-wide settings, which the controller stores. */
-import { activeLevel, type ClusterSettings } from '../../../shardctrl/index.js';
+import type { ClusterSettings } from '../../../shardctrl/index.js';
 import { formatDuration, parseDuration } from '../../api/duration.js';
 import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.js';
 import { ok } from '../../api/result.js';
@@ -21,17 +21,12 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       const deadline = new Deadline(context.clock, timeoutMs);
       const before = await context.controller.members(timeoutMs);
       if (before === null) return controllerTimeout(context, 'no_leader');
-      // Below level 1 these settings are off, and older nodes do not have the fields.
-      const enabled = autoReplace ? 'auto_replace' : autoSplitBytes ? 'auto_split_bytes' : null;
-      const error = enabled === null ? null : context.maps.requireLevel(1, enabled);
-      if (error !== null) return { ok: false, error };
-      const hasLevel = enabled !== null || activeLevel(before.map) >= 1;
       const change = {
         ...(rebuildAfter !== undefined && {
           rebuildAfterMs: rebuildAfter === null ? null : parseDuration(rebuildAfter),
         }),
-        ...(hasLevel && autoReplace !== undefined && { autoReplace }),
-        ...(hasLevel && autoSplitBytes !== undefined && { autoSplitBytes }),
+        ...(autoReplace !== undefined && { autoReplace }),
+        ...(autoSplitBytes !== undefined && { autoSplitBytes }),
       };
       const after = ok(settingsView({ ...before.settings, ...change }));
       if (Object.keys(change).length === 0) return after;
@@ -44,11 +39,7 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
   };
 }
 
-const settingsView = ({
-  rebuildAfterMs,
-  autoReplace = false,
-  autoSplitBytes = null,
-}: ClusterSettings): SettingsView => ({
+const settingsView = ({ rebuildAfterMs, autoReplace, autoSplitBytes }: ClusterSettings): SettingsView => ({
   rebuild_after: rebuildAfterMs === null ? null : formatDuration(rebuildAfterMs),
   auto_replace: autoReplace,
   auto_split_bytes: autoSplitBytes,

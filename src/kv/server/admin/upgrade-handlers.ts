@@ -3,7 +3,7 @@ import type { NodeId } from '../../../raft/index.js';
 import { isFinished } from '../../../shardctrl/index.js';
 import type { Handlers, UpgradeView, upgradeRoutes } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
-import { pledgeMethod } from '../../cluster/map/level-pledge.js';
+import { raiseMinLevelMethod } from '../../cluster/map/node-levels.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from './admin-context.js';
@@ -31,7 +31,7 @@ export function upgradeHandlers(context: AdminContext): Handlers<typeof upgradeR
   };
 }
 
-/** Reads from the controller rather than the cache, because a pledge cannot be taken back. */
+/** Reads from the controller rather than the cache, because a node's minimum level cannot be lowered again. */
 async function readStatus(context: AdminContext, deadline: Deadline): Promise<Result<UpgradeView>> {
   const { controller, maps } = context;
   const { remainingMs } = deadline;
@@ -42,19 +42,22 @@ async function readStatus(context: AdminContext, deadline: Deadline): Promise<Re
   return ok(upgradeView(context, newest.map, report.plan !== null && !isFinished(report.plan)));
 }
 
-/** Collects a pledge from every node, commits the level, and returns the new status. */
+/** Raises the minimum level of every node, commits the level, and returns the new status. */
 async function raiseLevel(context: AdminContext, view: UpgradeView, deadline: Deadline): Promise<Result<UpgradeView>> {
   const level = view.newest_level;
-  const pledged: string[] = [];
+  const incarnations: string[] = [];
   for (const { id } of view.nodes) {
-    const result = await context.rpc.request(id, pledgeMethod, { level }, deadline.remainingMs);
+    const result = await context.rpc.request(id, raiseMinLevelMethod, { level }, deadline.remainingMs);
     if (result.kind !== 'reply') {
       const cause = result.kind === 'error' ? result.message : 'no response';
-      return fail('unavailable', `${id} did not pledge feature level ${level} (${cause}); finalize again`);
+      return fail(
+        'unavailable',
+        `${id} did not raise its minimum feature level to ${level} (${cause}); finalize again`,
+      );
     }
-    pledged.push(result.value);
+    incarnations.push(result.value);
   }
-  const command = { kind: 'raise_level', level, pledged } as const;
+  const command = { kind: 'raise_level', level, incarnations } as const;
   const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/upgrade');
   if (!applied.ok) return applied;
   const { result } = applied.value;

@@ -1,6 +1,7 @@
 /** Encodes, decodes and inspects log commands through their definitions in the registry. */
 
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
+import { FIRST_LEVEL } from '../../../shardctrl/index.js';
 import type { Idempotency } from '../../api/keys.js';
 import { COMMAND_HEAD_BYTES, COMMAND_VERSION, malformed, STAMP_AT, TAG_AT, Trait } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';
@@ -54,7 +55,7 @@ export function decodeCommand(data: Uint8Array): StampedCommand | Malformed {
 const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionOfTag(command[TAG_AT] ?? 0);
 
 /** The feature level that the command needs. */
-export const levelOf = (command: Uint8Array): number => traitsOf(command)?.level ?? 0;
+export const levelOf = (command: Uint8Array): number => traitsOf(command)?.level ?? FIRST_LEVEL;
 
 const hasTrait = (command: Uint8Array, trait: number): boolean =>
   traitsOf(command)?.hasTraits === true && ((command[COMMAND_HEAD_BYTES] ?? 0) & trait) !== 0;

@@ -1,6 +1,6 @@
 /** Gets log entries ready to apply: decodes each command once, and loads the rows that it reads. */
 
-import { asBuffer } from '../../../raft/byte-reader.js';
+import { asBuffer, DecodeError } from '../../../raft/byte-reader.js';
 import { type Entry, type RowHold, UnsupportedFormatError } from '../../../raft/index.js';
 import { decodeHeader } from './command-codec.js';
 import { malformed } from './format/command-fields.js';
@@ -24,6 +24,7 @@ interface Decoded {
 export class EntryLoader {
   readonly #state: StoreState;
   readonly #sweeper: RowSweeper;
+  readonly #supportedLevel: number;
   /** The rows that the next entry reads. */
   readonly #hold: RowHold | undefined;
   /** Proposals that have no index yet, oldest first. */
@@ -32,14 +33,15 @@ export class EntryLoader {
   /** By log index, modulo the length. */
   readonly #decoded = new Array<Decoded | undefined>(DECODED_MAX).fill(undefined);
 
-  constructor(state: StoreState, sweeper: RowSweeper) {
+  constructor(state: StoreState, sweeper: RowSweeper, supportedLevel: number) {
+    this.#supportedLevel = supportedLevel;
     this.#sweeper = sweeper;
     this.#hold = state.rows.loader?.hold();
     this.#state = state;
   }
 
   screen(data: Uint8Array): Malformed | null {
-    const decoded = decode(data);
+    const decoded = decode(data, this.#supportedLevel);
     if (!('command' in decoded)) return decoded;
     this.#screenedBytes = data.length + (this.#screened.length === 0 ? 0 : this.#screenedBytes);
     if (this.#screened.length < DECODED_MAX && this.#screenedBytes <= SCREENED_BYTES_MAX) this.#screened.push(decoded);
@@ -96,17 +98,20 @@ export class EntryLoader {
     // Proposals that were rejected are skipped.
     let screened = this.#screened.shift();
     while (screened !== undefined && screened.data !== data) screened = this.#screened.shift();
-    const decoded = screened ?? decode(data);
+    const decoded = screened ?? decode(data, this.#supportedLevel);
     if ('command' in decoded) this.#decoded[index % DECODED_MAX] = decoded;
     return decoded;
   }
 }
 
-function decode(data: Uint8Array): Decoded | Malformed {
+function decode(data: Uint8Array, supportedLevel: number): Decoded | Malformed {
   const bytes = asBuffer(data);
   try {
     const definition = decodeHeader(bytes);
-    return { data, definition, command: definition.decode(bytes) };
+    const command = definition.decode(bytes);
+    if (command.kind === 'set_level' && command.level > supportedLevel)
+      throw new DecodeError(`sets feature level ${command.level}`);
+    return { data, definition, command };
   } catch (error) {
     return malformed(error);
   }

@@ -31,8 +31,6 @@ export type { Committed, Decision, TxnId, TxnPart, Vote } from './format/txn-typ
 export type { ListPage, ListRequest, LookupResult, NotServing } from './format/types.js';
 export { type Blocked, LOCKED } from './format/types.js';
 export { KvStateMachine } from './kv-state-machine.js';
-export type { ForgetCommand } from './migration/forget-command.js';
-export type { PurgeCommand, SlotPurge } from './migration/purge-command.js';
 export type { Export } from './migration/record-export.js';
 export { SLOT_RESULTS } from './migration/slot-transitions.js';
 export type { SplitCommand } from './migration/split-command.js';

@@ -6,7 +6,9 @@
 import { asBuffer } from '../../../raft/byte-reader.js';
 import type { EngineRow, Entry, Fork, StateEngine, StateMachine, ViewableRows } from '../../../raft/index.js';
 import {
+  FIRST_LEVEL,
   type MoveId,
+  NEWEST_LEVEL,
   NO_SLOTS,
   SLOT_COUNT,
   type SlotRanges,
@@ -14,7 +16,6 @@ import {
   type SlotStats,
   type SlotTotals,
   slotOfKey,
-  slotsOf,
 } from '../../../shardctrl/index.js';
 import { decodeCheckedRecord } from '../../api/format/record-codec.js';
 import { BackupView } from './backup/backup-view.js';
@@ -26,7 +27,6 @@ import { recordKey } from './format/key-layout.js';
 import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
 import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
-import { PurgeScan } from './migration/purge-scan.js';
 import { RecordExport } from './migration/record-export.js';
 import { RowSweeper } from './migration/row-sweeper.js';
 import { forksOf } from './migration/split-fork.js';
@@ -38,7 +38,7 @@ import type { PendingSplit } from './state/pending-splits.js';
 import { isDue } from './state/record-table.js';
 import { loadRow, queryRows } from './state/row-queries.js';
 import { slotsWhere } from './state/slot-sets.js';
-import { StoreState } from './state/store-state.js';
+import { checkStoredLevel, StoreState } from './state/store-state.js';
 import type { JournalSize } from './state/totals-table.js';
 import type { TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
@@ -60,17 +60,23 @@ export class KvStateMachine implements StateMachine {
   /** By checkpoint token. Local to this process. */
   readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
   readonly #journal: JournalSize | undefined;
+  readonly #supportedLevel: number;
 
-  /** A longer totals `journal` rewrites the totals blocks less often but takes longer to read at open. */
-  constructor(journal?: JournalSize) {
+  /**
+   * @param journal a longer totals journal rewrites the totals blocks less often but takes longer to read at open
+   * @param supportedLevel a state or an entry of a higher feature level is unsupported
+   */
+  constructor(journal?: JournalSize, supportedLevel = NEWEST_LEVEL) {
     this.#journal = journal;
+    this.#supportedLevel = supportedLevel;
   }
 
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
+    checkStoredLevel(engine, this.#supportedLevel);
     this.#state = await StoreState.open(engine, rows, this.#journal);
     this.#sweeper = new RowSweeper(this.#state, rows);
-    this.#entries = new EntryLoader(this.#state, this.#sweeper);
+    this.#entries = new EntryLoader(this.#state, this.#sweeper, this.#supportedLevel);
     this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
   }
 
@@ -95,7 +101,7 @@ export class KvStateMachine implements StateMachine {
   apply(entry: Entry): KvResult {
     const { definition, command } = this.#entries.take(entry);
     const state = this.#opened;
-    if ((definition.level ?? 0) > state.level) {
+    if ((definition.level ?? FIRST_LEVEL) > state.level) {
       return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
     }
     state.history.beginEntry(entry.index, state.clockMs);
@@ -256,12 +262,6 @@ export class KvStateMachine implements StateMachine {
     return slotsWhere(slots.control.state, (state) => state === wanted);
   }
 
-  /** Returns the unowned slots that still hold records from an import that was aborted at feature level 0. */
-  slotsWithLeftovers(): SlotRanges {
-    const { leftovers } = this.#opened.slots;
-    return leftovers.size === 0 ? NO_SLOTS : slotsOf(leftovers);
-  }
-
   /** Returns the key and byte counts of the non-empty slots, in ascending order. */
   slotStats(ranges: SlotRanges): SlotStats[] {
     const { slots } = this.#opened;
@@ -283,16 +283,15 @@ export class KvStateMachine implements StateMachine {
   }
 
   /**
-   * True if the slots are unowned and have no records, dirty keys, tombstones or transaction decisions. A move waits
-   * for this, so a shard never retires with a decision that a participant still needs.
+   * True if the slots are unowned and have no dirty keys, tombstones or transaction decisions. A move waits for this,
+   * so a shard never retires with a decision that a participant still needs.
    */
   purged(ranges: SlotRanges): boolean {
     const state = this.#opened;
     const { slots } = state;
     for (const [first, last] of ranges) {
       for (let slot = first; slot <= last; slot++) {
-        if (slots.control.state[slot] !== SlotState.None || !slots.isEmpty(slot) || hasTrackedChanges(state, slot))
-          return false;
+        if (slots.control.state[slot] !== SlotState.None || hasTrackedChanges(state, slot)) return false;
       }
     }
     return !state.txns.hasDecisionsIn(ranges);
@@ -355,10 +354,6 @@ export class KvStateMachine implements StateMachine {
 
   get sweeper(): RowSweeper {
     return this.#sweeper;
-  }
-
-  scanForPurge(move: MoveId, slots: SlotRanges): PurgeScan {
-    return new PurgeScan(this.#opened, move, slots);
   }
 
   /** False if `nextExpireCommand` would find nothing. Does not read the engine. */

@@ -12,16 +12,15 @@ import { trim } from './commands/trim.js';
 import type { Malformed } from './format/types.js';
 import { forget } from './migration/forget-command.js';
 import { page } from './migration/page-command.js';
-import { purge } from './migration/purge-command.js';
 import { restoreCancel, restoreClose, restoreOpen } from './migration/restore-commands.js';
 import {
   abortImport,
   beginExport,
-  deleteSlots,
   fence,
   freeze,
   init,
   install,
+  release,
   thaw,
   unfreeze,
 } from './migration/slot-commands.js';
@@ -32,7 +31,7 @@ import { txnFinish, txnPrepare } from './txn/participant-commands.js';
 import { txn } from './txn/txn-command.js';
 import { mark } from './verify/mark-command.js';
 
-/** In order of tag. Tag 5 is retired. */
+/** In order of tag. Tags 5 and 8 are unused. */
 const COMMANDS = [
   put,
   deleteKey,
@@ -40,7 +39,6 @@ const COMMANDS = [
   page,
   init,
   mark,
-  purge,
   forget,
   beginExport,
   freeze,
@@ -49,7 +47,7 @@ const COMMANDS = [
   thaw,
   abortImport,
   unfreeze,
-  deleteSlots,
+  release,
   setLevel,
   incr,
   touch,
@@ -75,19 +73,18 @@ export type KvResult = ReturnType<Registered['apply']> | Malformed;
 export type AnyDefinition = CommandDefinition<KvCommand, KvResult>;
 
 const byTag: (AnyDefinition | undefined)[] = [];
-// Two maps, because the commands that delete a key and that delete slots both have the kind `delete`.
-const writes = new Map<string, AnyDefinition>();
-const internal = new Map<string, AnyDefinition>();
+const byKind = new Map<string, AnyDefinition>();
 for (const definition of COMMANDS) {
   const { tag, kind } = definition;
-  const byKind = definition.isWrite ? writes : internal;
   if (byTag[tag] !== undefined || byKind.has(kind)) throw new Error(`invariant: duplicate command ${kind}, tag ${tag}`);
   byTag[tag] = definition;
   byKind.set(kind, definition);
 }
 
 export const RESULT_KINDS: ReadonlySet<unknown> = new Set(COMMANDS.flatMap(({ results }) => results));
-const WRITE_RESULT_KINDS: ReadonlySet<string> = new Set([...writes.values()].flatMap(({ results }) => results));
+const WRITE_RESULT_KINDS: ReadonlySet<string> = new Set(
+  COMMANDS.flatMap(({ isWrite, results }) => (isWrite ? results : [])),
+);
 
 export const isWrite = (command: KvCommand): command is WriteCommand => 'key' in command;
 
@@ -98,7 +95,6 @@ export const isWriteResult = (result: KvResult): result is WriteResult =>
   result.kind !== 'blocked' &&
   WRITE_RESULT_KINDS.has(result.kind);
 
-export const definitionOf = (command: KvCommand): AnyDefinition =>
-  (isWrite(command) ? writes : internal).get(command.kind)!;
+export const definitionOf = (command: KvCommand): AnyDefinition => byKind.get(command.kind)!;
 
 export const definitionOfTag = (tag: number): AnyDefinition | undefined => byTag[tag];

@@ -126,9 +126,7 @@ export class Monitor {
   async #gather<Request, Response>(method: RpcMethod<Request, Response>, request: Request, timeoutMs: number) {
     const { self, maps, liveness, rpc } = this.#options;
     const nodes = [...new Set([...(maps.map?.nodes.map(({ id }) => id) ?? []), self])];
-    // Builds of feature level 0 lack these methods.
-    const canRespond = (node: NodeId): boolean =>
-      node === self || (liveness.isReachable(node) && liveness.lastHeartbeat(node)?.supportedLevel !== 0);
+    const canRespond = (node: NodeId): boolean => node === self || liveness.isReachable(node);
     const limitMs = Math.min(timeoutMs, GATHER_TIMEOUT_MS);
     const results = await Promise.all(
       nodes.map((node) => (canRespond(node) ? rpc.request(node, method, request, limitMs) : null)),

@@ -25,9 +25,7 @@ export class LeaderContact {
 
   /** Records a heartbeat of the current term: at `asOfMs`, nothing past `bound` was committed. */
   heartbeat(bound: Index, asOfMs: number): void {
-    // Older leaders send 0; fall back to the local commit index.
-    const { commit, appliedIndex } = this.#core;
-    this.#freshness.note(bound > 0 ? bound : commit, asOfMs, appliedIndex);
+    this.#freshness.note(bound, asOfMs, this.#core.appliedIndex);
   }
 
   /**

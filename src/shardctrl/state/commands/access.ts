@@ -33,27 +33,18 @@ export const putAccess = defineCommand(
     for (const token of tokens) access.tokens.put(token);
     return { kind: 'ok' };
   },
-  { level: 1 },
 );
 
 /** Also takes the role from its tokens, so that a later role of the same name grants them nothing. */
-export const deleteRole = defineCommand(
-  'delete_role',
-  { name: field.name },
-  ({ access }, { name }) => {
-    if (isBuiltInRole(name)) return builtIn(name);
-    if (!access.roles.delete(name)) return { kind: 'unknown_role', role: name };
-    for (const token of access.tokens.all().filter(({ roles }) => roles.includes(name))) {
-      access.tokens.put({ ...token, roles: token.roles.filter((role) => role !== name) });
-    }
-    return { kind: 'ok' };
-  },
-  { level: 1 },
-);
+export const deleteRole = defineCommand('delete_role', { name: field.name }, ({ access }, { name }) => {
+  if (isBuiltInRole(name)) return builtIn(name);
+  if (!access.roles.delete(name)) return { kind: 'unknown_role', role: name };
+  for (const token of access.tokens.all().filter(({ roles }) => roles.includes(name))) {
+    access.tokens.put({ ...token, roles: token.roles.filter((role) => role !== name) });
+  }
+  return { kind: 'ok' };
+});
 
-export const revokeToken = defineCommand(
-  'revoke_token',
-  { id: field.name },
-  ({ access }, { id }) => (access.tokens.delete(id) ? { kind: 'ok' } : { kind: 'unknown_token' }),
-  { level: 1 },
+export const revokeToken = defineCommand('revoke_token', { id: field.name }, ({ access }, { id }) =>
+  access.tokens.delete(id) ? { kind: 'ok' } : { kind: 'unknown_token' },
 );

@@ -10,5 +10,4 @@ export const recordBackup = defineCommand(
     if (createdMs >= (state.lastBackup?.createdMs ?? 0)) state.putLastBackup({ createdMs, keys, bytes });
     return { kind: 'ok' };
   },
-  { level: 1 },
 );

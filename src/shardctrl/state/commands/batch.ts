@@ -105,7 +105,6 @@ export const batchProgress = defineCommand(
     if (batch.progress?.cursor !== null) state.putBatch({ ...batch, progress });
     return { kind: 'ok' };
   },
-  { level: 1 },
 );
 
 /**
@@ -138,8 +137,8 @@ export const publish = defineCommand(
     const number = plan.receipts + 1;
     state.putPlan({ ...planOf(state, batch).plan, receipts: number });
     const published: Batch = { ...batch, phase: 'published', reason: null, receipt: number, epoch };
-    state.putBatch(state.level === 0 || batch.split ? published : { ...published, installIndex: receipt.installIndex });
-    if (state.level > 0) state.recordFreeze(batch.from, receipt.freezeIndex);
+    state.putBatch(batch.split ? published : { ...published, installIndex: receipt.installIndex });
+    state.recordFreeze(batch.from, receipt.freezeIndex);
     const { planMove, slots, startedMs } = batch;
     const times = { startedMs, publishedMs: stampMs };
     state.putReceipt(plan.id, number, {

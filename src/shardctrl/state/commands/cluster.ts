@@ -1,7 +1,7 @@
 /** Commands that create the cluster, register nodes and change cluster-wide settings. */
 
 import * as z from 'zod';
-import { targetLevel } from '../../model/feature-level.js';
+import { FIRST_LEVEL, targetLevel } from '../../model/feature-level.js';
 import { SHARDS_MAX } from '../../model/limits.js';
 import { HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN, REBUILD_AFTER_MIN_MS } from '../../model/settings.js';
 import {
@@ -34,9 +34,8 @@ export const init = defineCommand(
     /** Null means three, or the number of nodes if that is lower. */
     replicas: z.int().nullable(),
     /** The highest feature level that all of the nodes support. */
-    level: field.level.default(0),
-    /** Proposed only with a level of at least 1. */
-    autoReplace: z.boolean().optional(),
+    level: field.level.default(FIRST_LEVEL),
+    autoReplace: z.boolean().default(false),
   },
   (state, command, { stampMs }) => {
     if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
@@ -58,7 +57,8 @@ export const init = defineCommand(
       controller: controllerOf(nodes),
       draining: [],
       gone: [],
-      ...(level === 0 ? {} : { level }),
+      level,
+      targetLevel: level,
     };
     state.initialise(map, stampMs);
     if (command.autoReplace) state.putSettings({ ...state.settings, autoReplace: true });
@@ -90,11 +90,11 @@ function evenSlots(ids: readonly number[]): Map<number, SlotRanges> {
 
 /**
  * Adds a node or updates its addresses and labels. A known id with a different incarnation is rejected: it means a
- * wiped disk or a reused id, and such a node must not vote. `level` is the highest feature level that it supports.
+ * wiped disk or a reused id, and such a node must not vote.
  */
 export const registerNode = defineCommand(
   'register_node',
-  { node: nodeSchema, level: field.count.default(0) },
+  { node: nodeSchema, supportedLevel: field.level.default(FIRST_LEVEL) },
   (state, command) => {
     const map = state.requireMap();
     const { node } = command;
@@ -111,7 +111,7 @@ export const registerNode = defineCommand(
         'was lost or its name is used twice; join under a new name';
       return { kind: 'rejected', reason };
     }
-    if (known === undefined && command.level < targetLevel(map)) {
+    if (known === undefined && command.supportedLevel < targetLevel(map)) {
       return { kind: 'rejected', reason: `${node.id} does not support feature level ${targetLevel(map)}; upgrade it` };
     }
     const clone = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);
@@ -140,12 +140,6 @@ export const changeSettings = defineCommand(
     if (autoReplace !== undefined) state.putSettings({ ...state.settings, autoReplace });
     if (autoSplitBytes !== undefined) state.putSettings({ ...state.settings, autoSplitBytes });
     return { kind: 'ok' };
-  },
-  {
-    level: (command) =>
-      command.autoReplace === undefined && command.autoSplitBytes === undefined && command.rebuildAfterMs !== undefined
-        ? 0
-        : 1,
   },
 );
 

@@ -1,7 +1,7 @@
 /** `defineCommand` and the field schemas that several controller commands share. */
 
 import * as z from 'zod';
-import { NEWEST_LEVEL } from '../../model/feature-level.js';
+import { FIRST_LEVEL } from '../../model/feature-level.js';
 import { isNormalized, type SlotRanges } from '../../model/slot-ranges.js';
 import type { ControllerState } from '../controller-state.js';
 import type { ControllerResult } from './result.js';
@@ -14,7 +14,7 @@ export interface EntryContext {
 }
 
 interface CommandTraits<Command> {
-  /** The feature level that the command needs. Use a function if only some of its fields need one. Default: 0. */
+  /** The feature level that the command needs. Use a function if only some of its fields need one. Default: 1. */
   readonly level?: number | ((command: Command) => number);
 }
 
@@ -22,13 +22,14 @@ interface CommandTraits<Command> {
  * Defines a command by its tag, its fields and its effect.
  *
  * `apply` must be deterministic and tolerate late or duplicate commands. Any text it writes into a row is part of the
- * state digest, so it cannot be reworded. Except for `init` and `recover`, it runs only once there is a map.
+ * state digest, so rewording it needs a new feature level. Except for `init` and `recover`, it runs only once there is
+ * a map.
  */
 export function defineCommand<Kind extends string, Fields extends z.ZodRawShape>(
   kind: Kind,
   fields: Fields,
   apply: (state: ControllerState, command: z.output<z.ZodObject<Fields>>, entry: EntryContext) => ControllerResult,
-  { level = 0 }: CommandTraits<z.output<z.ZodObject<Fields>>> = {},
+  { level = FIRST_LEVEL }: CommandTraits<z.output<z.ZodObject<Fields>>> = {},
 ) {
   return { kind, level, schema: z.object({ kind: z.literal(kind), ...fields }), apply };
 }
@@ -36,7 +37,7 @@ export function defineCommand<Kind extends string, Fields extends z.ZodRawShape>
 export const field = {
   name: z.string().min(1).max(255),
   count: z.int().min(0),
-  level: z.int().min(0).max(NEWEST_LEVEL),
+  level: z.int().min(FIRST_LEVEL),
   shard: z.int().min(1),
   text: z.string().max(2_000),
   slots: z.custom<SlotRanges>(

@@ -210,7 +210,7 @@ export const drainNode = defineCommand('drain_node', { node: field.name }, (stat
   const { node } = command;
   if (map.gone.includes(node) || map.draining.includes(node)) return { kind: 'ok' };
   if (!map.nodes.some((entry) => entry.id === node)) return { kind: 'unknown_node', node };
-  const missing = checkDrain(map, node, state.rules);
+  const missing = checkDrain(map, node);
   if (missing !== null) return { kind: 'plan_impossible', missing };
   state.changeMap({ kind: 'draining', node });
   return { kind: 'ok' };

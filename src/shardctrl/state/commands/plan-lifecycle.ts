@@ -37,7 +37,7 @@ export const planControl = defineCommand(
     } else {
       state.putPlan({ ...plan, status: command.action === 'pause' ? 'paused' : 'running' });
       const resumed = command.action === 'resume' && plan.status === 'paused';
-      if (resumed && state.rules > 3) for (const move of plan.moves) excludePause(state, plan.id, move, stampMs);
+      if (resumed) for (const move of plan.moves) excludePause(state, plan.id, move, stampMs);
     }
     return { kind: 'ok' };
   },

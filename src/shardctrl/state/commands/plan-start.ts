@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import { targetLevel } from '../../model/feature-level.js';
 import { WEIGHT_MAX, WEIGHT_MIN } from '../../model/limits.js';
-import { isNoop, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
+import { isNoop, MAX_PAUSE_DEFAULT_MS, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
 import { isRestoring } from '../../model/restore.js';
 import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
 import type { ShardMap } from '../../model/shard-map.js';
@@ -16,14 +16,10 @@ import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
 
-/** What a null `maxPauseMs` means in the log. Changing it would alter how old entries are applied. */
-const LEGACY_MAX_PAUSE_MS = 5_000;
-
 const nodeIds = z.array(field.name).max(1_024).readonly().default([]);
 
 const planFields = {
-  maxPauseMs: z.number().min(1).nullable().default(null),
-  /** Proposed only from feature level 1. */
+  maxPauseMs: z.number().min(1).default(MAX_PAUSE_DEFAULT_MS),
   adaptivePause: z.literal(true).optional(),
   /** Bytes per second; null means unlimited. */
   maxRate: z.number().min(1).nullable().default(null),
@@ -67,7 +63,6 @@ export const reshard = defineCommand(
     const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
     return startPlan(state, 'reshard', draft, { ...command, cause: autoSplit?.cause }, stampMs, command.figures);
   },
-  { level: ({ splitSources, autoSplit }) => (splitSources.length > 0 || autoSplit !== undefined ? 1 : 0) },
 );
 
 /** If ownership changed after the statistics were collected, slots may have been counted twice or missed. */
@@ -124,7 +119,7 @@ function checkAutoSplit(
   stats: SlotStatsSnapshot | null,
   stampMs: number,
 ): string | null {
-  const { autoSplitBytes = null } = state.settings;
+  const { autoSplitBytes } = state.settings;
   if (autoSplitBytes === null) return 'automatic splitting is disabled';
   const slots = state.requireMap().shards.find(({ id }) => id === shard)?.slots ?? [];
   const size = stats && checkSize(slots, new SlotSizes(stats).by('bytes'), autoSplitBytes);
@@ -168,7 +163,7 @@ function startPlan(
   if (draft.weights.length > 0) state.changeMap({ kind: 'weights', weights: draft.weights });
   // A script that repeats a no-op request must not push real plans out of the history.
   const last = state.latestPlan();
-  const replaceLast = state.rules > 1 && noop && last !== null && last.kind === kind && isNoop(last);
+  const replaceLast = noop && last !== null && last.kind === kind && isNoop(last);
   const plan = state.addPlan(newPlan(kind, draft, noop, limits, stampMs), stats, replaceLast);
   if (cause !== undefined) state.putPlan({ ...plan, cause });
   return { kind: 'plan_started', plan: plan.id, done: noop };
@@ -188,7 +183,7 @@ function newPlan(
     reason: null,
     createdMs: stampMs,
     endedMs: noop ? stampMs : null,
-    maxPauseMs: maxPauseMs ?? LEGACY_MAX_PAUSE_MS,
+    maxPauseMs,
     ...(adaptivePause && { adaptivePause }),
     ...(maxRate === null ? {} : { maxRate }),
     moves: draft.moves.map(({ from, to, slots, split }, i) => ({

@@ -37,8 +37,6 @@ export const recover = defineCommand(
     }
     return { kind: 'ok' };
   },
-  // The survivor may have missed the entry that activated the level.
-  { level: ({ step }) => (step === 'force' ? 0 : 1) },
 );
 
 function abandonWork(state: ControllerState, stampMs: number): void {

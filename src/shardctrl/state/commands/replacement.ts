@@ -39,7 +39,6 @@ export const rebuildReplica = defineCommand(
     const rebuilds = [...others, { node, replica, cause }];
     return { ...result, epoch: state.changeMap({ kind: 'rebuilds', group, rebuilds }) };
   },
-  { level: 1 },
 );
 
 /** Deletes the record of a rebuild that has completed or is no longer needed. */
@@ -53,7 +52,6 @@ export const endRebuild = defineCommand(
     state.changeMap({ kind: 'rebuilds', group, rebuilds });
     return { kind: 'ok' };
   },
-  { level: 1 },
 );
 
 /** Starts replacing the given incarnation of a node. The member driver then removes its replicas. */
@@ -69,7 +67,6 @@ export const replaceNode = defineCommand(
     const changed = current === incarnation && !isReplacing(map, node);
     return { kind: 'registered', epoch: changed ? state.changeMap({ kind: 'replacing', node }) : map.epoch, changed };
   },
-  { level: 1 },
 );
 
 /**
@@ -89,5 +86,4 @@ export const readmitNode = defineCommand(
     state.changeMap({ kind: 'readmitted', node, incarnation: to });
     return { kind: 'ok' };
   },
-  { level: 1 },
 );

@@ -33,7 +33,6 @@ export const beginRestore = defineCommand(
     state.changeMap({ kind: 'restore', restore });
     return { kind: 'restore', restore };
   },
-  { level: 1 },
 );
 
 /** Enters `phase` if it may follow the current one. Returns the restore either way. */
@@ -54,5 +53,4 @@ export const advanceRestore = defineCommand(
     state.changeMap({ kind: 'restore', restore });
     return { kind: 'restore', restore };
   },
-  { level: 1 },
 );

@@ -4,14 +4,14 @@ import * as z from 'zod';
 import { targetLevel } from '../../model/feature-level.js';
 import { defineCommand, field } from './define.js';
 
-/** Instructs the shards to log a level. `pledged` has the incarnations of the nodes that have pledged it. */
+/** Instructs the shards to log a level. `incarnations` are the nodes that have made it their minimum level. */
 export const raiseLevel = defineCommand(
   'raise_level',
-  { level: field.level, pledged: z.array(field.name).readonly() },
-  (state, { level, pledged }) => {
+  { level: field.level, incarnations: z.array(field.name).readonly() },
+  (state, { level, incarnations }) => {
     const map = state.requireMap();
     if (level <= targetLevel(map)) return { kind: 'ok' };
-    const joined = map.nodes.find(({ incarnation }) => !pledged.includes(incarnation));
+    const joined = map.nodes.find(({ incarnation }) => !incarnations.includes(incarnation));
     if (joined !== undefined) return { kind: 'upgrade_blocked', detail: `${joined.id} joined during finalization` };
     const plan = state.runningPlan();
     if (plan !== null) return { kind: 'upgrade_blocked', detail: `plan ${plan.id} is not finished` };

@@ -50,7 +50,8 @@ it('encodes a map once for all nodes', async () => {
   const send = leaderWith({ map: () => counted, retired: () => [], retiredHistories: () => [] });
   const request = pack({ op: 'map', epoch: null });
   const responses = await Promise.all(map.nodes.map(({ id }) => send(id, request)));
-  for (const response of responses) expect(unpack(response)).toEqual({ ok: true, value: { map, retired: [] } });
+  for (const response of responses)
+    expect(unpack(response)).toEqual({ ok: true, value: { map, retired: [], histories: [] } });
   expect(packed).toBe(1);
 });
 
@@ -64,7 +65,9 @@ async function followPlan(nodes: number): Promise<{ fetches: number; behind: num
   const controller = {
     map: () => {
       fetches++;
-      return new Promise((resolve) => clock.after(1, () => resolve({ map: { ...map, epoch }, retired: [] })));
+      return new Promise((resolve) =>
+        clock.after(1, () => resolve({ map: { ...map, epoch }, retired: [], histories: [] })),
+      );
     },
   };
   const host = { get: () => undefined };

@@ -3,11 +3,12 @@ import { describe, expect, it } from 'vitest';
 import type { MapResponse } from '../../../../src/kv/cluster/map/controller-methods.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
 import { ReplicaReconciler } from '../../../../src/kv/cluster/replica/replica-reconciler.js';
-import { ALL_SLOTS, type ShardMap, withMapDefaults } from '../../../../src/shardctrl/index.js';
+import { ALL_SLOTS, type ShardMap } from '../../../../src/shardctrl/index.js';
+import { completeMap } from '../../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
 function mapOf(epoch: number, shards: readonly number[], members = ['n1', 'n2']): ShardMap {
-  return withMapDefaults({
+  return completeMap({
     clusterId: 'c',
     epoch,
     shards: shards.map((id) => ({
@@ -68,7 +69,7 @@ function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
   });
   /** Publishes a map at the controller and delivers it to the node. */
   const publish = async (map: ShardMap, retired: readonly number[] = []): Promise<void> => {
-    controller.newest = { map, retired };
+    controller.newest = { map, retired, histories: [] };
     maps.offer(map, retired, []);
     await scheduler.runFor(1);
     await new Promise(setImmediate);
@@ -125,7 +126,7 @@ describe('ReplicaReconciler', () => {
 
   it('does not recreate a retired shard from an old map', async () => {
     const { scheduler, maps, controller, log } = setup();
-    controller.newest = { map: mapOf(9, [1]), retired: [2] };
+    controller.newest = { map: mapOf(9, [1]), retired: [2], histories: [] };
     maps.offer(mapOf(3, [1, 2]), [], []);
     await scheduler.runFor(1_000);
     await new Promise(setImmediate);
@@ -136,7 +137,7 @@ describe('ReplicaReconciler', () => {
   it('removes a shard that the fetched map shows as retired', async () => {
     const { scheduler, maps, controller, log, publish } = setup();
     await publish(mapOf(1, [1]));
-    controller.newest = { map: mapOf(3, []), retired: [1] };
+    controller.newest = { map: mapOf(3, []), retired: [1], histories: [] };
     maps.offer(mapOf(2, [1], ['n2', 'n3']), [], []);
     await scheduler.runFor(1_000);
     expect(log.at(-1)).toBe('remove 1');
@@ -147,7 +148,7 @@ describe('ReplicaReconciler', () => {
     maps.offer(mapOf(3, [1]), [], []);
     await scheduler.runFor(1_000);
     expect(log).toEqual([]);
-    controller.newest = { map: mapOf(3, [1]), retired: [] };
+    controller.newest = { map: mapOf(3, [1]), retired: [], histories: [] };
     await scheduler.runFor(1_000);
     await new Promise(setImmediate);
     expect(log).toHaveLength(1);
@@ -244,7 +245,7 @@ describe('ReplicaReconciler after a membership change', () => {
   it('does not remove a replica because of an old map', async () => {
     const { scheduler, maps, controller, log, publish } = setup();
     await publish(mapOf(1, [1]));
-    controller.newest = { map: mapOf(7, [1]), retired: [] };
+    controller.newest = { map: mapOf(7, [1]), retired: [], histories: [] };
     maps.offer(changed(2, { members: [n2(2)] }), [], []);
     await scheduler.runFor(1_000);
     await new Promise(setImmediate);

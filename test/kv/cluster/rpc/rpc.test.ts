@@ -189,7 +189,7 @@ describe('a raw call', () => {
   it.each([
     [99, 'unknown method 99'],
     [Method.Get, 'handler failed: boom'],
-  ])('to method %i gets the error "%s" in a frame kind that older nodes ignore', async (method, message) => {
+  ])('to method %i gets the error "%s" in an error frame', async (method, message) => {
     const { a, b, scheduler } = setup();
     b.rpc.handle(Method.Get, fail);
     a.call('b', method);

@@ -72,6 +72,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
   const load = new CountedRequests();
   const fake = {
     failure: null,
+    group: 1,
     applied: 1,
     isLeader: true,
     isReadyLeader: true,
@@ -79,7 +80,8 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     stalenessMs: () => 0,
     machine: {
       txns: new TxnTable(),
-      level: 0,
+      level: 1,
+      handoffs: new Map(),
       clockMs: 77,
       serves: () => true,
       load: () => false,
@@ -224,7 +226,8 @@ describe('serveForwarded', () => {
       encodeGetRequest({ shard: 1, maxStalenessMs: 500, sessionIndex: null, key: Buffer.from('k') }),
     );
     const none = {
-      level: 0,
+      level: 1,
+      handoffs: new Map(),
       clockMs: 77,
       serves: () => false,
       stateOf: () => 0,

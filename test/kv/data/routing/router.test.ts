@@ -22,7 +22,8 @@ import {
 } from '../../../../src/kv/storage/store/index.js';
 import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
 import type { ProposalRejection, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../../src/raft/index.js';
-import { ALL_SLOTS, type ShardMap, SlotState, slotOfKey, withMapDefaults } from '../../../../src/shardctrl/index.js';
+import { ALL_SLOTS, type ShardMap, SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
+import { completeMap } from '../../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { errorOf, get, put } from '../../../support/sim-cluster.js';
 import { CountedRequests } from '../../reshard/load/counted-requests.js';
@@ -90,7 +91,7 @@ interface Call {
 }
 
 function mapOf(epoch: number, shard = SHARD, members = ['n1', 'n2', 'n3']): ShardMap {
-  return withMapDefaults({
+  return completeMap({
     clusterId: 'c',
     epoch,
     shards: [{ id: shard, slots: ALL_SLOTS, members: members.map((node, i) => ({ node, replica: i + 1 })) }],
@@ -170,7 +171,7 @@ class Fixture {
   }
 
   reply(call: Call, result: KvResult): void {
-    call.done({ kind: 'reply', body: encodeResultReply(0, encodeResult(result)) });
+    call.done({ kind: 'reply', body: encodeResultReply(0, encodeResult(result), '') });
   }
 
   reject(call: Call, reason: Rejection, leader: string | null = null): void {
@@ -576,7 +577,7 @@ describe('a forwarded write', () => {
 
   it('is retried as soon as a new map arrives', async () => {
     const { fixture, outcomes, call } = forwarded();
-    fixture.reply(call, { ...FROZEN, state: SlotState.Purging });
+    fixture.reply(call, { ...FROZEN, state: SlotState.None });
     await fixture.run(1);
     expect(fixture.calls).toHaveLength(1);
     fixture.maps.offer(mapOf(4, 2, ['n5']), [], []);
@@ -605,7 +606,7 @@ describe('a forwarded write', () => {
   it('is retried at once if the map changed during the attempt', () => {
     const { fixture, call } = forwarded();
     fixture.maps.offer(mapOf(4, 2, ['n5']), [], []);
-    fixture.reply(call, { ...FROZEN, state: SlotState.Purging });
+    fixture.reply(call, { ...FROZEN, state: SlotState.None });
     expect(fixture.calls.map(({ to }) => to)).toEqual(['n2', 'n5']);
   });
 

@@ -6,10 +6,11 @@ import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { encodeRates, encodeSizes, type LoadResponse } from '../../../../src/kv/reshard/load/load-codec.js';
 import type { LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
 import { LoadService } from '../../../../src/kv/reshard/load/load-service.js';
-import { type ShardMap, withMapDefaults } from '../../../../src/shardctrl/index.js';
+import type { ShardMap } from '../../../../src/shardctrl/index.js';
+import { completeMap } from '../../../shardctrl/support/map-of.js';
 import { stubRpc } from '../../cluster/rpc/stub-rpc.js';
 
-const MAP: ShardMap = withMapDefaults({
+const MAP: ShardMap = completeMap({
   clusterId: 'c',
   epoch: 1,
   shards: [

@@ -13,7 +13,6 @@ const SMALL_RECORDS = Array.from({ length: 256 }, () => Buffer.alloc(100));
 async function copy({
   page = SMALL_RECORDS as Uint8Array[],
   commitMs = 5,
-  mayCompress = true,
   response = (_number: number): SlotResponse => ({ kind: 'ok' }),
 }) {
   const scheduler = new SimScheduler();
@@ -26,7 +25,7 @@ async function copy({
     inflight--;
     return response(number);
   };
-  const stream = new PageStream({ clock, move: 7, slots: [[0, 9]], mayCompress, send });
+  const stream = new PageStream({ clock, move: 7, slots: [[0, 9]], send });
   const run = async () => {
     for (let i = 0; i < 11; i++) await stream.write(page);
     return stream.endWith(page, INSTALL);
@@ -74,7 +73,6 @@ describe('PageStream', () => {
 
   it.each([
     ['on a fast path', {}, 0],
-    ['at feature level 0', { commitMs: 40, mayCompress: false }, 0],
     ['a page that would stall the event loop', { commitMs: 40, page: [Buffer.alloc(300_000)] }, 0],
     ['after a page that did not shrink', { commitMs: 40, page: [new SimRandom(1).bytes(200_000)] }, 1],
   ])('does not compress %s', async (_, options, pages) => {

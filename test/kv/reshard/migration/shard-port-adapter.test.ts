@@ -26,7 +26,17 @@ it('gives a leader that is found late only the remaining copy timeout', async ()
   } as unknown as ShardClientOptions);
   const port = new ShardPortAdapter({ clock, shardClient, rpc } as unknown as ShardPortOptions);
   const copied = port.copy(
-    { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, dirtyKeysMax: null },
+    {
+      from: 1,
+      to: 2,
+      move: 7,
+      slots: [[0, 9]],
+      since: null,
+      maxRate: null,
+      cursor: null,
+      throttled: true,
+      writeDelayMs: 0,
+    },
     10_000,
   );
   await scheduler.runFor(4_000);

@@ -88,7 +88,9 @@ describe('copy to a slow or unreachable destination', () => {
         slots: [[0, 9]],
         since: null,
         maxRate: null,
-        dirtyKeysMax: null,
+        cursor: null,
+        throttled: true,
+        writeDelayMs: 0,
         timeoutMs: 600_000,
       })
       .then((response) => responses.push([response, scheduler.nowMs]));

@@ -38,6 +38,8 @@ function setup(takesMs: readonly number[]) {
     settled: true,
     leader: 1,
     term: term(1),
+    newcomers: [],
+    silent: [],
   };
   const orUnavailable = async <T>(response: Promise<T | null>): Promise<T> => {
     const value = await response;

@@ -69,7 +69,7 @@ export class FakeKv implements KvService {
   }
 
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]> {
-    return runBatch({ clock, router: this, rpc: { call() {} }, maps }, requests, context);
+    return runBatch({ clock, router: this, rpc: { call() {} } }, requests, context);
   }
 
   async transact(): Promise<TxnOutcome> {

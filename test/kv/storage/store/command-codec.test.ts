@@ -15,10 +15,9 @@ import {
   type KvCommand,
   type KvResult,
   type LookupResult,
-  type SlotPurge,
   stampCommand,
 } from '../../../../src/kv/storage/store/index.js';
-import { normalizeSlots, SLOT_COUNT, slotOfKey } from '../../../../src/shardctrl/index.js';
+import { normalizeSlots, SLOT_COUNT } from '../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
 import { Machine } from './support/machine.js';
 
@@ -50,21 +49,6 @@ const round = count;
 const digest = fc.uint8Array({ minLength: 16, maxLength: 16 }).map((b) => Buffer.from(b).toString('hex'));
 const kind = <K extends string>(name: K) => fc.constant(name);
 
-const words = fc.uint32Array({ minLength: 4, maxLength: 4 });
-const totals = fc.record({ keys: count, bytes: count, idempotency: count, digest: words });
-const part = fc
-  .record({ key, expiresMs: count, tokens: fc.array(idempotencyKey, { maxLength: 2 }), digest: words, left: totals })
-  .map(({ key, expiresMs, tokens, digest, left }) => ({
-    slot: slotOfKey(key),
-    digest,
-    remaining: left,
-    keys: [{ key, expiresMs }],
-    idempotency: tokens.map((idempotencyKey) => ({ key, idempotencyKey, expiresMs })),
-  }));
-const parts = fc
-  .uniqueArray(part, { minLength: 1, maxLength: 3, selector: ({ slot }) => slot })
-  .map((found) => found.sort((a, b) => a.slot - b.slot));
-
 const changeRow = fc
   .tuple(fc.constantFrom(Table.DirtyKey, Table.Tombstone), fc.nat(SLOT_COUNT - 1), bytes)
   .map(([table, slot, rest]) => Buffer.from([table, slot >> 8, slot & 0xff, 0, ...rest]));
@@ -86,7 +70,6 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
     idempotency: tokens,
   }),
   fc.record({ kind: kind('page'), move, slots, records: fc.array(bytes, { maxLength: 3 }) }),
-  fc.record({ kind: kind('purge'), move, parts }),
   fc.record({ kind: kind('forget'), rows: fc.array(changeRow, { maxLength: 3 }) }),
   fc.record({ kind: kind('init'), slots }),
   fc.record({ kind: kind('mark'), token: idempotencyKey }),
@@ -100,12 +83,13 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
     digest,
     revision: fc.maxSafeNat().map((n) => Math.floor(n / 2)),
     clockMs: count,
+    handoff: fc.record({ freeze: fc.tuple(count, count), inherited: fc.array(fc.tuple(count, count)) }),
   }),
   fc.record({ kind: kind('fence'), move, round, slots }),
   fc.record({ kind: kind('thaw'), move, round, slots }),
   fc.record({ kind: kind('abort_import'), move, slots }),
   fc.record({ kind: kind('unfreeze'), move, slots }),
-  fc.record({ kind: kind('delete'), move, slots }),
+  fc.record({ kind: kind('release'), move, slots }),
 );
 
 describe('command codec', () => {
@@ -171,7 +155,6 @@ const RESULTS: readonly KvResult[] = [
   { kind: 'busy' },
   { kind: 'installed', index: 3, totals: { keys: 1, bytes: 2, digest: '0'.repeat(32), idempotencyRecords: 0 } },
   { kind: 'expired', keys: 3 },
-  { kind: 'purged', left: 0 },
   { kind: 'marked', index: 9 },
 ];
 
@@ -225,26 +208,7 @@ describe('command traits and validation', () => {
     expect([addsData(bytes), hasIdempotencyKey(bytes), hasTtl(bytes)]).toEqual(expected);
   });
 
-  const digest = new Uint32Array(4);
-  const part = (slot: number, keys: SlotPurge['keys'] = []): SlotPurge => ({
-    slot,
-    digest,
-    remaining: { keys: 0, bytes: 0, idempotency: 0, digest },
-    keys,
-    idempotency: [],
-  });
-  const purge = (...parts: SlotPurge[]): KvCommand => ({ kind: 'purge', move: 7, parts });
-
-  it('accepts a purge of the first and last slots', () => {
-    const command = purge(part(0), part(SLOT_COUNT - 1));
-    expect(decodeCommand(encodeCommand(command, 1))).toMatchObject({ command });
-  });
-
   it.each<[string, KvCommand, string]>([
-    ['a purge of no slot', purge(), 'invalid slot set'],
-    ['a purge of one slot twice', purge(part(5), part(5)), 'invalid slot set'],
-    ['a purge beyond the last slot', purge(part(SLOT_COUNT)), 'invalid slot set'],
-    ['a purge of a key of another slot', purge(part(5, [{ key: Buffer.from('k'), expiresMs: 0 }])), 'outside slot 5'],
     [
       'a dirty key beyond the last slot',
       { kind: 'forget', rows: [Buffer.of(Table.DirtyKey, SLOT_COUNT >> 8, 0, 0)] },

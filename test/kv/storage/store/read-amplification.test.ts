@@ -1,9 +1,9 @@
-/** Tests how much data exports, purges and lists read from the engine. */
+/** Tests how much data exports and lists read from the engine. */
 import { describe, expect, it, vi } from 'vitest';
 import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import { EVERYTHING, put } from './support/commands.js';
 import { Machine } from './support/machine.js';
-import { exportSince, freeze, importPages, install, purge } from './support/moves.js';
+import { exportSince, freeze, importPages, install } from './support/moves.js';
 
 const slot = slotOfKey(Buffer.from('{user}'));
 const SLOTS: SlotRanges = [[slot, slot]];
@@ -76,10 +76,5 @@ describe('mixed record sizes', { tags: 'slow' }, () => {
     expect(peakBytes).toBeLessThan(READ_BYTES_MAX);
     const receipt = await freeze(from, 7, SLOTS);
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-    await from.run({ kind: 'delete', move: 7, slots: SLOTS });
-    peakBytes = 0;
-    await purge(from, 7, SLOTS, 256);
-    expect(peakBytes).toBeLessThan(READ_BYTES_MAX);
-    expect(from.machine.purged(SLOTS)).toBe(true);
   }, 60_000);
 });

@@ -1,6 +1,6 @@
 /** Tests that reported staleness is never too low, and is tight in a healthy group. */
 import { describe, expect, it } from 'vitest';
-import { index, type Message, MessageType } from '../../../../src/raft/core/index.js';
+import { type Message, MessageType } from '../../../../src/raft/core/index.js';
 import { Channel } from '../../../../src/raft/index.js';
 import { Freshness } from '../../../../src/raft/runtime/read/freshness.js';
 import { HeartbeatEchoes } from '../../../../src/raft/runtime/read/heartbeat-echoes.js';
@@ -239,21 +239,6 @@ describe('staleness in normal operation', () => {
       for (const { replica } of world.nodes) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
     }
     expect(world.leader).toBe(world.nodes[0]);
-    await world.end();
-  });
-
-  it('is bounded under an older leader that sends no commit bound', async () => {
-    const world = await World.ready('version before');
-    const [n1, n2] = world.nodes as [WorldNode, WorldNode];
-    tapMessages(n1, (message) => (message.type === MessageType.Heartbeat ? { ...message, index: index(0) } : message));
-    await world.put(['k=1']);
-    await world.converged();
-    await world.scheduler.runFor(2_000);
-    for (let i = 0; i < 100; i++) {
-      await world.scheduler.runFor(7);
-      expect(n2.replica.stalenessMs()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
-    }
-    expect(n1.replica.isReadyLeader).toBe(true);
     await world.end();
   });
 

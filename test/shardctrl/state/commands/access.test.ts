@@ -14,8 +14,6 @@ const token = (digit: string, roles: string[], expiresMs: number | null = null):
 
 async function start() {
   const controller = await MemoryController.cluster(3, 2);
-  controller.apply({ kind: 'raise_level', level: 1, pledged: controller.map.nodes.map((node) => node.incarnation) });
-  controller.apply({ kind: 'activate_level', level: 1 });
   const put = (roles: StoredRole[], tokens: StoredToken[] = []) =>
     controller.apply({ kind: 'put_access', roles, tokens }).kind;
   return { controller, put };

@@ -8,9 +8,9 @@ const OLD = 'incarnation-n3';
 const REPLACE = { kind: 'replace_node', node: 'n3', incarnation: OLD, automatic: false } as const;
 const READMIT = { kind: 'readmit_node', node: 'n3', from: OLD, to: 'new' } as const;
 
-async function cluster(level = 1): Promise<MemoryController> {
+async function cluster(): Promise<MemoryController> {
   const controller = await MemoryController.open();
-  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodesOf(5), shards: 1, replicas: 5, level });
+  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodesOf(5), shards: 1, replicas: 5 });
   return controller;
 }
 
@@ -51,11 +51,4 @@ it('replaces automatically only while the setting is on, which other changes pre
 it('rebuilds one corrupt replica of a group at a time', async () => {
   const controller = await cluster();
   expect([remove(controller, 1, 'n3'), remove(controller, 1, 'n4')]).toEqual(['change_started', 'nothing']);
-});
-
-it('changes nothing before the upgrade is finalized', async () => {
-  const controller = await cluster(0);
-  for (const command of [REPLACE, { kind: 'change_settings', autoReplace: false } as const])
-    expect(controller.apply(command).kind).toBe('upgrade_required');
-  expect(remove(controller, 1, 'n3')).toBe('upgrade_required');
 });

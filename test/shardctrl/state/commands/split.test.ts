@@ -9,7 +9,7 @@ const RESHARD = { kind: 'reshard', shards: 3, splitSources: [1] } as const;
 /** Plans to split s3 off s1 (m1) and to copy more slots to it from s2 (m2). */
 async function planned() {
   const controller = await MemoryController.open();
-  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodeEntries(3), shards: 2, replicas: 3, level: 1 });
+  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodeEntries(3), shards: 2, replicas: 3 });
   controller.apply(RESHARD);
   return {
     controller,
@@ -20,10 +20,6 @@ async function planned() {
       controller.apply({ kind: 'change_members', group, add: [], remove: ['n2'], cause: 'test' }).kind,
   };
 }
-
-it('needs feature level 1', async () => {
-  expect((await MemoryController.cluster(3, 2)).apply(RESHARD)).toEqual({ kind: 'upgrade_required' });
-});
 
 it('never lets the new shard bootstrap itself, or receive a copy before its split', async () => {
   const { controller, shard, start } = await planned();

@@ -1,10 +1,11 @@
 /**
- * The `rolling_upgrade` fault: the cluster starts at feature level 0, its nodes restart with the newest level at random
+ * The `rolling_upgrade` fault: the cluster starts at the newest real level, its nodes restart with the test level at random
  * times, and finalization is requested again and again, whether or not it can succeed.
  */
-import { activeLevel, NEWEST_LEVEL } from '../../../../src/shardctrl/index.js';
+import { activeLevel } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
+import { TEST_LEVEL } from '../../../support/test-level.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { EXPECTED_PLAN_ERRORS } from './expected-errors.js';
@@ -20,12 +21,12 @@ const RESTARTS_WITHIN_MS = 25_000;
 const RETRY_MS = 400;
 const TIMEOUT_MS = 3_000;
 
-export const isFinalized = (nodes: readonly SimNode[]): boolean => activeLevel(newestMap(nodes)) === NEWEST_LEVEL;
+export const isFinalized = (nodes: readonly SimNode[]): boolean => activeLevel(newestMap(nodes)) === TEST_LEVEL;
 
-/** Call before any node starts. Returns the function that begins the upgrade. */
+/** Returns the function that begins the upgrade. */
 export function prepareRollingUpgrade({ scheduler, nodes, random, failed }: RollingUpgradeOptions): () => void {
   function upgrade(node: SimNode): void {
-    node.supportedLevel = NEWEST_LEVEL;
+    node.supportedLevel = TEST_LEVEL;
     // Whatever stopped the node will start it again.
     if (!node.up) return;
     node.crash('kill');
@@ -43,7 +44,6 @@ export function prepareRollingUpgrade({ scheduler, nodes, random, failed }: Roll
     });
   }
 
-  for (const node of nodes) node.supportedLevel = 0;
   return () => {
     for (const node of nodes) scheduler.after(random.between(0, RESTARTS_WITHIN_MS), () => upgrade(node));
     finalize();

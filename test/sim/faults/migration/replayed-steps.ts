@@ -48,11 +48,7 @@ const IGNORE = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 
 const roundOf = (step: Step): number => ('round' in step ? step.round : 0);
 
-/** Distinguishes steps of the same kind and move: purges by content, others by round. */
-const identityOf = (step: Step): string =>
-  step.kind === 'purge' ? `${step.parts[0]!.slot} ${step.parts[0]!.digest}` : `${roundOf(step)}`;
-
-const isSame = (a: Step, b: Step): boolean => a.kind === b.kind && a.move === b.move && identityOf(a) === identityOf(b);
+const isSame = (a: Step, b: Step): boolean => a.kind === b.kind && a.move === b.move && roundOf(a) === roundOf(b);
 
 const isStep = (command: KvCommand): command is Step => !isWrite(command) && 'move' in command;
 
@@ -121,8 +117,8 @@ export class ReplayedSteps {
     const source = newestLeaderOf(this.#options.leaders(), group)?.replica.machine as KvStateMachine | undefined;
     if (source === undefined) return;
     // A replayed Install of a later round can take effect, so it must be what the source would send.
-    const handoff = source.level > 0 && { freeze: [group, receipt.index] as const, inherited: [...source.handoffs] };
-    this.#installs.set(move, handoff ? { ...install, handoff } : install);
+    const handoff = { freeze: [group, receipt.index] as const, inherited: [...source.handoffs] };
+    this.#installs.set(move, { ...install, handoff });
   }
 
   #replayAfter(group: number, command: Step, kept: readonly Step[]): void {

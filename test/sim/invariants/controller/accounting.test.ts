@@ -304,7 +304,7 @@ describe('ControllerAccounting', () => {
     expect(await slept(90, 400)).toEqual([]);
     expect(await slept(90, 300)).toEqual([expect.stringContaining('frozen for 410 ms')]);
     const left = await end((fixture) => {
-      fixture.slotStatus = { ...UNOWNED, state: 'purging', move: fixture.move };
+      fixture.slotStatus = { ...UNOWNED, state: 'frozen', move: fixture.move };
       fixture.done(500);
     });
     expect(left).toEqual([expect.stringContaining('s1 has not purged slot 0')]);

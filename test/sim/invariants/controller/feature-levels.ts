@@ -1,6 +1,6 @@
 /**
- * Checks the order of an upgrade: the nodes pledge a level, then the shards log it, then it becomes active. Also checks
- * that a new shard reaches the cluster's level before it takes any slot.
+ * Checks the order of an upgrade: the nodes make a level their minimum, then the shards log it, then it becomes active.
+ * Also checks that a new shard reaches the cluster's level before it takes any slot.
  */
 import { kvMachineOf } from '../../../../src/kv/cluster/replica/state-access.js';
 import {
@@ -15,13 +15,13 @@ import type { ClusterState, Invariant, ReplicaView } from '../invariant.js';
 
 export class FeatureLevels implements Invariant {
   readonly name = 'feature levels';
-  readonly #pledgeOf: (node: string) => number;
+  readonly #minLevelOf: (node: string) => number;
   /** By shard: the active level when it was created, and the highest level that any replica has applied. */
   readonly #shards = new Map<number, { readonly initial: number; logged: number }>();
   #map: ShardMap | null = null;
 
-  constructor(pledgeOf: (node: string) => number) {
-    this.#pledgeOf = pledgeOf;
+  constructor(minLevelOf: (node: string) => number) {
+    this.#minLevelOf = minLevelOf;
   }
 
   check({ changed }: ClusterState): string | null {
@@ -40,8 +40,8 @@ export class FeatureLevels implements Invariant {
     const [active, target] = [activeLevel(map), targetLevel(map)];
     for (const { id } of map.shards) if (!this.#shards.has(id)) this.#shards.set(id, { initial: active, logged: 0 });
     if (before === null) return null;
-    const node = target > targetLevel(before) && before.nodes.find(({ id }) => this.#pledgeOf(id) < target);
-    if (node) return `level ${target} was committed without a pledge from ${node.id}`;
+    const node = target > targetLevel(before) && before.nodes.find(({ id }) => this.#minLevelOf(id) < target);
+    if (node) return `level ${target} was committed before it was the minimum level of ${node.id}`;
     const shard = active > activeLevel(before) && before.shards.find(({ id }) => this.#shards.get(id)!.logged < active);
     return shard ? `level ${active} became active before s${shard.id} logged it` : null;
   }

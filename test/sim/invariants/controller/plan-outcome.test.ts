@@ -28,7 +28,7 @@ const COMMAND: ReshardCommand = {
   kind: 'reshard',
   shards: 2,
   replicas: null,
-  maxPauseMs: null,
+  maxPauseMs: 5_000,
   maxRate: null,
   by: 'slots',
   weights: [],

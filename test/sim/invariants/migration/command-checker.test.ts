@@ -4,7 +4,7 @@ import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.j
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import { EVERYTHING, put } from '../../../kv/storage/store/support/commands.js';
 import { Machine } from '../../../kv/storage/store/support/machine.js';
-import { exportAll, keysIn, purge } from '../../../kv/storage/store/support/moves.js';
+import { exportAll, HANDOFF, keysIn } from '../../../kv/storage/store/support/moves.js';
 import { CommandChecker } from './command-checker.js';
 
 const SLOTS: SlotRanges = [[0, 60]];
@@ -45,6 +45,7 @@ class Replica {
     for (const command of commands) {
       const { shard } = this;
       const data = encodeCommand(command, shard.nowMs);
+      await shard.prepare(data);
       const entry: Entry = { term: term(1), index: index(shard.index + 1), kind: EntryKind.Command, data };
       result = this.#commandChecker.applied(shard.machine, entry, () => this.#tamper(shard.applyBytes(data), command));
       await shard.endRound();
@@ -53,7 +54,7 @@ class Replica {
   }
 }
 
-const step = (kind: 'begin_export' | 'abort_import' | 'unfreeze' | 'delete', move = MOVE): KvCommand =>
+const step = (kind: 'begin_export' | 'abort_import' | 'unfreeze' | 'release', move = MOVE): KvCommand =>
   ({ kind, move, slots: SLOTS }) as KvCommand;
 const freezing = (round: number, move = MOVE): KvCommand => ({ kind: 'freeze', move, round, slots: SLOTS });
 const thaw = (round: number): KvCommand => ({ kind: 'thaw', move: MOVE, round, slots: SLOTS });
@@ -66,7 +67,7 @@ const returning =
     command.kind === kind ? fake : result;
 
 describe('CommandChecker', () => {
-  it('accepts a full move with rejections, duplicates, a thaw, an abort and leftovers', async () => {
+  it('accepts a full move with rejections, duplicates, a thaw and an abort', async () => {
     const fixture = new Fixture();
     const source = await fixture.replica(1);
     await source.run(...exporting, ...exporting, step('begin_export', MOVE - 1), freezing(1), freezing(1), thaw(1));
@@ -74,18 +75,24 @@ describe('CommandChecker', () => {
     const records = (await exportAll(source.shard, SLOTS)).flat();
     const target = await fixture.replica(2);
     const page = (move: number): KvCommand => ({ kind: 'page', move, slots: SLOTS, records });
-    await target.run(page(MOVE - 1), step('abort_import', MOVE - 1), page(MOVE), page(MOVE - 1));
-    await purge(target.shard, MOVE - 1, SLOTS);
+    await target.run(page(MOVE - 1), step('abort_import', MOVE - 1), page(MOVE - 1));
     await target.run(page(MOVE), { kind: 'fence', move: MOVE, round: 1, slots: SLOTS });
     const { digest } = target.shard.machine.slotTotals(SLOTS);
-    const install = { kind: 'install', move: MOVE, slots: SLOTS, digest, revision: 9, clockMs: 1 } as const;
+    const install = {
+      kind: 'install',
+      move: MOVE,
+      slots: SLOTS,
+      digest,
+      revision: 9,
+      clockMs: 1,
+      handoff: HANDOFF,
+    } as const;
     await target.run({ ...install, round: 1 }, { ...install, round: 2, digest: '00'.repeat(16) });
     expect((await target.run({ ...install, round: 2 }, { ...install, round: 2 }, page(MOVE))).kind).toBe('ok');
-    await source.run(step('delete'), step('delete'), step('unfreeze'));
-    const found = await source.shard.machine.scanForPurge(MOVE, SLOTS).next(10);
-    await source.run(found!, step('delete'), page(MOVE + 1));
+    await source.run(step('release'), step('release'), step('unfreeze'));
+    await source.run(step('release'), page(MOVE + 1));
     expect(fixture.violations).toEqual([]);
-    expect(fixture.checked).toBeGreaterThan(30);
+    expect(fixture.checked).toBe(30);
   });
 
   it.each<[string, Tamper, KvCommand]>([
@@ -119,7 +126,7 @@ describe('CommandChecker', () => {
     const key = Buffer.from(KEY);
     const served = commandChecker.read(machine, key, machine.lookup(key));
     expect(served.kind).toBe('found');
-    for (const command of [freezing(1), step('delete')]) await shard.run(command);
+    for (const command of [freezing(1), step('release')]) await shard.run(command);
     const refused = commandChecker.read(machine, key, machine.lookup(key));
     expect(refused.kind).toBe('not_serving');
     expect(violations).toEqual([]);
@@ -137,7 +144,16 @@ describe('CommandChecker', () => {
     const target = await fixture.replica(2, returning('install', fake));
     const digest = 'ab'.repeat(16);
     await target.run({ kind: 'page', move: MOVE, slots: SLOTS, records: [] });
-    await target.run({ kind: 'install', move: MOVE, round: 1, slots: SLOTS, digest, revision: 0, clockMs: 0 });
+    await target.run({
+      kind: 'install',
+      move: MOVE,
+      round: 1,
+      slots: SLOTS,
+      digest,
+      revision: 0,
+      clockMs: 0,
+      handoff: HANDOFF,
+    });
     expect(fixture.violations).toEqual([expect.stringContaining('returned installed, but digests differ')]);
   });
 
@@ -173,7 +189,7 @@ describe('CommandChecker', () => {
     // A replica that was given the state at index 4, and is the first to apply the next entry.
     const third = await fixture.replica(1);
     for (const command of [...exporting, freezing(1)]) await third.shard.run(command);
-    await third.run(step('delete'));
+    await third.run(step('release'));
     expect(fixture.violations).toHaveLength(1);
   });
 });

@@ -59,7 +59,7 @@ export class CommandChecker {
     return this.#groups.get(group)?.model.statusOf(slot) ?? UNOWNED;
   }
 
-  /** True if the shard has no slot that is owned, moving or being purged. */
+  /** True if the shard has no slot that is owned or moving. */
   isEmpty(group: number): boolean {
     return this.#groups.get(group)?.model.isEmpty() ?? true;
   }

@@ -4,7 +4,7 @@
  */
 import type { SlotCommand, SlotResponse } from '../../../../src/shardctrl/index.js';
 
-export type SlotStateName = 'none' | 'own' | 'exporting' | 'frozen' | 'purging' | 'importing';
+export type SlotStateName = 'none' | 'own' | 'exporting' | 'frozen' | 'importing';
 export type OutcomeName = 'open' | 'installed' | 'aborted' | 'undone' | 'given';
 
 /** A slot's migration status in one shard. */
@@ -33,8 +33,6 @@ export interface Step {
   readonly move: number;
   /** 0 for steps without a round. */
   readonly round: number;
-  /** True if the shard has no leftover records in the slot. */
-  readonly purged: boolean;
 }
 
 export interface Cell {
@@ -129,10 +127,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     ],
   },
   page: {
-    accepted: either(
-      (status, step) => status.state === 'none' && step.purged && isNew(status, step),
-      inMove('importing'),
-    ),
+    accepted: either(both(at('none'), isNew), inMove('importing')),
     result: 'ok',
     effect: (status, step) => (status.state === 'none' ? enters('importing')(status, step) : {}),
     otherwise: [
@@ -213,10 +208,10 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
       ['busy', always],
     ],
   },
-  delete: {
+  release: {
     accepted: inMove('frozen'),
     result: 'ok',
-    effect: () => ({ state: 'purging', outcome: 'given' }),
+    effect: ends('none', 'given'),
     otherwise: [
       ['ok', endedAs('given')],
       ['ok', isOver],

@@ -4,10 +4,10 @@ import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { ReplicaView } from '../invariant.js';
 import { check, view } from '../stubs.js';
-import { DeleteAfterInstall } from './delete-after-install.js';
 import { LocalChangeCursor } from './local-change-cursor.js';
 import { NoCopyWhileFrozen } from './no-copy-while-frozen.js';
 import { OneOwner } from './one-owner.js';
+import { ReleaseAfterInstall } from './release-after-install.js';
 import { ThawAfterFence } from './thaw-after-fence.js';
 
 const RESULTS: Readonly<Record<string, string>> = { freeze: 'frozen', thaw: 'thawed', abort_import: 'aborted' };
@@ -54,16 +54,25 @@ describe('migration ordering rules', () => {
   });
 });
 
-describe('DeleteAfterInstall', () => {
+describe('ReleaseAfterInstall', () => {
   const slots = [[0, 9]] as const;
 
-  it('accepts a delete only after the install', () => {
-    const invariant = new DeleteAfterInstall();
-    const remove: KvCommand = { kind: 'delete', move: 7, slots };
+  it('accepts a release only after the install', () => {
+    const invariant = new ReleaseAfterInstall();
+    const remove: KvCommand = { kind: 'release', move: 7, slots };
     expect(invariant.applied(remove, { kind: 'stale' })).toBeNull();
-    expect(invariant.applied(remove, { kind: 'ok' })).toMatch(/move 7 was deleted/);
+    expect(invariant.applied(remove, { kind: 'ok' })).toMatch(/move 7 was released/);
     const totals = { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 };
-    const install: KvCommand = { kind: 'install', move: 7, slots, round: 1, digest: '', revision: 0, clockMs: 0 };
+    const install: KvCommand = {
+      kind: 'install',
+      move: 7,
+      slots,
+      round: 1,
+      digest: '',
+      revision: 0,
+      clockMs: 0,
+      handoff: { freeze: [1, 1], inherited: [] },
+    };
     expect(invariant.applied(install, { kind: 'installed', index: 3, totals })).toBeNull();
     expect(invariant.applied(remove, { kind: 'ok' })).toBeNull();
   });

@@ -5,6 +5,7 @@ import { MonotonicCounters } from './monotonic-counters.js';
 const begin: KvCommand = { kind: 'begin_export', move: 7, slots: [[0, 60]] };
 const install: KvCommand = {
   kind: 'install',
+  handoff: { freeze: [1, 1], inherited: [] },
   move: 7,
   round: 1,
   slots: [[0, 60]],

@@ -209,8 +209,8 @@ class RowChecker {
 }
 
 /**
- * Returns the first violation, or null. `rows` are all rows of a replica, in any order. The shard must have no move or
- * purge in progress.
+ * Returns the first violation, or null. `rows` are all rows of a replica, in any order. The shard must have no move in
+ * progress.
  */
 export const checkRows = (
   rows: Iterable<EngineRow>,

@@ -1,6 +1,6 @@
 /**
  * A reference model of one shard's slot states. Replays the shard's log through the guards table and compares each
- * result. It holds no records, so it gets leftovers and digests from the real state machine.
+ * result. It holds no records, so it gets digests from the real state machine.
  */
 import {
   decodeCommand,
@@ -15,7 +15,6 @@ import {
   type SlotRanges,
   SlotState,
   slotOfKey,
-  slotsOf,
 } from '../../../../src/shardctrl/index.js';
 import {
   type Cell,
@@ -32,13 +31,11 @@ export interface MachineView {
   stateOf(slot: number): SlotState;
   moveOf(slot: number): number;
   highestMoveOf(slot: number): number;
-  slotStats(slots: SlotRanges): readonly { readonly slot: number }[];
   slotTotals(slots: SlotRanges): { readonly digest: string };
 }
 
 /** State captured before a command is applied. */
 export interface Before {
-  readonly filled: ReadonlySet<number>;
   readonly digest: string | null;
 }
 
@@ -60,7 +57,6 @@ export const STATES: Readonly<Record<SlotStateName, SlotState>> = {
   own: SlotState.Own,
   exporting: SlotState.Exporting,
   frozen: SlotState.Frozen,
-  purging: SlotState.Purging,
   importing: SlotState.Importing,
 };
 const REJECTIONS: ReadonlySet<string> = new Set(['stale', 'busy', 'round_over']);
@@ -88,11 +84,7 @@ export class SlotModel {
 
   /** Call before the command is applied. */
   before(command: KvCommand, machine: MachineView): Before {
-    if (isWrite(command) || !('move' in command)) return { filled: new Set(), digest: null };
-    return {
-      filled: new Set(command.kind === 'page' ? machine.slotStats(command.slots).map(({ slot }) => slot) : []),
-      digest: command.kind === 'install' ? machine.slotTotals(command.slots).digest : null,
-    };
+    return { digest: command.kind === 'install' ? machine.slotTotals(command.slots).digest : null };
   }
 
   /** Call after the command is applied. Returns the violation, or null. */
@@ -102,16 +94,9 @@ export class SlotModel {
     if (isRestoreStep(command)) return `${command.kind} in a cluster that is in use`;
     if (command.kind === 'fence_moves' || command.kind === 'reassign') return 'a recovery without a lost majority';
     if (command.kind === 'expire') return this.#expire(command, result);
-    const violation =
-      command.kind === 'init'
-        ? this.#init(command.slots, result)
-        : command.kind === 'purge'
-          ? null
-          : this.#step(command, result, before);
+    const violation = command.kind === 'init' ? this.#init(command.slots, result) : this.#step(command, result, before);
     if (violation !== null) return `${describe(command)}: ${violation}`;
-    const slots = command.kind === 'purge' ? slotsOf(command.parts.map(({ slot }) => slot)) : command.slots;
-    if (command.kind === 'purge' || command.kind === 'delete') this.#endPurge(slots, command.move, machine);
-    const difference = this.#compare(slots, machine);
+    const difference = this.#compare(command.slots, machine);
     return difference === null ? null : `after ${describe(command)} ${difference}`;
   }
 
@@ -142,7 +127,7 @@ export class SlotModel {
   }
 
   #step(command: MoveCommand, result: KvResult, before: Before): string | null {
-    const cells = this.#cells(command, before);
+    const cells = this.#cells(command);
     const { result: expected, next } = cells[0]![1];
     if (cells.some(([, other]) => other.result !== expected || (other.next === null) !== (next === null))) {
       return REJECTIONS.has(result.kind)
@@ -169,16 +154,14 @@ export class SlotModel {
   }
 
   /** Looks up the table once for each run of adjacent slots with the same status. */
-  #cells(command: MoveCommand, { filled }: Before): [slots: number[], cell: Cell][] {
+  #cells(command: MoveCommand): [slots: number[], cell: Cell][] {
     const round = 'round' in command ? command.round : 0;
     const cells: [slots: number[], cell: Cell][] = [];
     let status: SlotStatus | null = null;
-    let purged = false;
     for (const slot of each(command.slots)) {
-      if (this.statusOf(slot) !== status || !filled.has(slot) !== purged) {
+      if (this.statusOf(slot) !== status) {
         status = this.statusOf(slot);
-        purged = !filled.has(slot);
-        cells.push([[], cell(status, { kind: command.kind, move: command.move, round, purged })]);
+        cells.push([[], cell(status, { kind: command.kind, move: command.move, round })]);
       }
       cells[cells.length - 1]![0].push(slot);
     }
@@ -193,18 +176,6 @@ export class SlotModel {
     if (first) this.#receipts.set(name, text);
     else if (this.#receipts.get(name) !== text) return `returned ${text}, originally ${this.#receipts.get(name)}`;
     return null;
-  }
-
-  /** A slot leaves the purging state once it is empty, and only through a command of its own move. */
-  #endPurge(slots: SlotRanges, move: number, machine: MachineView): void {
-    const filled = new Set(machine.slotStats(slots).map(({ slot }) => slot));
-    const ended = new Map<SlotStatus, SlotStatus>();
-    for (const slot of each(slots)) {
-      const status = this.statusOf(slot);
-      if (status.state !== 'purging' || status.move !== move || filled.has(slot)) continue;
-      if (!ended.has(status)) ended.set(status, { ...status, state: 'none', move: 0 });
-      this.#statuses[slot] = ended.get(status)!;
-    }
   }
 
   #compare(slots: SlotRanges, machine: MachineView): string | null {

@@ -8,7 +8,6 @@ import { TAG_AT } from '../../../../src/kv/storage/store/format/command-fields.j
 import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { page } from '../../../../src/kv/storage/store/migration/page-command.js';
-import { purge } from '../../../../src/kv/storage/store/migration/purge-command.js';
 import { txnFinish } from '../../../../src/kv/storage/store/txn/participant-commands.js';
 import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import type { ReceivedEvent } from '../../../support/watch-events.js';
@@ -52,7 +51,7 @@ export class CommittedChanges {
       }),
       beforeCall(KvStateMachine.prototype, 'apply', ({ data }) => {
         finishing = data[TAG_AT] === txnFinish.tag;
-        migrating = data[TAG_AT] === page.tag || data[TAG_AT] === purge.tag;
+        migrating = data[TAG_AT] === page.tag;
       }),
       beforeCall(AppliedState.prototype, 'put', (row, bytes) => {
         if (!isChange(row)) return;

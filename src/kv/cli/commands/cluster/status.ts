@@ -60,7 +60,7 @@ function renderShards(colors: Colors, view: ClusterView): Promise<string> {
   return renderTable(colors, columns, rows);
 }
 
-/** Reports a sustained imbalance. Older nodes omit `balance`. */
+/** Reports a sustained imbalance. */
 function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
   if (balance?.state !== 'unbalanced' && balance?.state !== 'stuck') return [];
   const suffix =
@@ -76,8 +76,7 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
     view.nodes.every((node) => node.state === 'healthy');
   return [
     healthy ? colors.green(view.health) : colors.yellow(view.health),
-    // Older nodes omit this field.
-    ...missingReplicaLines(view.missing_replicas ?? []).map((line) => colors.yellow(line)),
+    ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),
     ...balanceLines(colors, view),
     ...(view.certificate_warnings ?? []).map((line) => colors.yellow(`warning: ${line}`)),
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),

@@ -3,7 +3,7 @@
 import type { Argv } from 'yargs';
 import type { QuorateClient, UpgradeView } from '../../../client/index.js';
 import type { GlobalOptions } from '../../args/options.js';
-import { CliError, withHints } from '../../common/errors.js';
+import { withHints } from '../../common/errors.js';
 import { type Colors, print } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { countText } from '../../render/format.js';
@@ -33,24 +33,8 @@ async function finalize(client: QuorateClient): Promise<UpgradeView> {
 
 type Call = (client: QuorateClient) => Promise<UpgradeView>;
 
-/** Nodes of the first release lack the upgrade routes. If one of them responds, the other nodes are tried. */
-async function callUpgradedNode(args: GlobalOptions, call: Call): Promise<UpgradeView> {
-  const callAt = (endpoints: string) =>
-    withClient({ ...args, endpoints }, call).catch((error: unknown) => {
-      if (error instanceof Error && 'code' in error && error.code === 'not_found') return null;
-      throw error;
-    });
-  let view = await callAt(args.endpoints);
-  if (view !== null) return view;
-  const { nodes } = await withClient(args, (client) => client.cluster());
-  const scheme = args.endpoints.includes('https://') ? 'https://' : '';
-  for (const { http, state } of nodes) if (state === 'healthy') view ??= await callAt(scheme + http);
-  if (view === null) throw new CliError('no node has been upgraded yet; restart each node with the new build');
-  return view;
-}
-
 async function run(args: GlobalOptions, call: Call): Promise<void> {
-  const view = await withHints({ conflict: "see 'quorate upgrade status'" }, () => callUpgradedNode(args, call));
+  const view = await withHints({ conflict: "see 'quorate upgrade status'" }, () => withClient(args, call));
   await print(args.output, view, (colors) => render(colors, view));
 }
 

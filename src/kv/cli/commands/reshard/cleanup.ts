@@ -39,6 +39,6 @@ function watchCleanup(client: QuorateClient): Promise<PlanView> {
 
 function progressOf(plan: PlanView): string {
   if (plan.cleanup !== undefined) return cleanupSummary(plan.cleanup);
-  if (isFinished(plan)) return "cleanup is reported from feature level 1; see 'quorate upgrade status'";
+  if (isFinished(plan)) return 'cleanup is reported only for the latest plan';
   return `cleanup is reported when the plan has ended; ${planStateText(plan)}`;
 }

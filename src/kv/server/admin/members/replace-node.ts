@@ -19,8 +19,6 @@ export async function replaceNode(
 ): Promise<Result<ReplacementView>> {
   const { self, clock, maps, controller, liveness } = context;
   if (maps.map === null) return noMap(context);
-  const error = maps.requireLevel(1, 'node replacement');
-  if (error !== null) return { ok: false, error };
   const deadline = new Deadline(clock, timeoutMs);
   const latest = await controller.members(deadline.remainingMs);
   if (latest === null) return controllerTimeout(context, 'no_leader');

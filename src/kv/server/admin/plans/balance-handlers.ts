@@ -35,7 +35,7 @@ export function balanceHandlers(context: AdminContext): Handlers<typeof balanceR
     async balance(_, timeoutMs) {
       const status = await balance.fetchStatus(timeoutMs);
       if (status === null) return controllerTimeout(context, 'unavailable');
-      const plan = await preview(status, planLimits(context, {}), timeoutMs);
+      const plan = await preview(status, planLimits({}), timeoutMs);
       return plan.ok ? ok(balanceView(status, plan.value)) : plan;
     },
 
@@ -44,7 +44,7 @@ export function balanceHandlers(context: AdminContext): Handlers<typeof balanceR
       if (status === null) return controllerTimeout(context, 'unavailable');
       if (status.assessment === null) return fail('unavailable', `${describeBalance(status)}: try again`);
       const { moves, worst } = status.assessment;
-      const limits = planLimits(context, request);
+      const limits = planLimits(request);
       if (request.dry_run || moves.length === 0) return preview(status, limits, timeoutMs);
       const cause = worst === null ? '' : `requested by an operator: ${shardName(worst.shard)} was overloaded`;
       return proposePlanCommand(

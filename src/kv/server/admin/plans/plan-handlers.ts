@@ -28,11 +28,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const deadline = new Deadline(clock, timeoutMs);
       const spec = reshardSpec(request);
       if (!spec.ok) return spec;
-      const { replicas } = spec.value;
-      const resizes = replicas !== null && maps.map?.shards.some(({ members }) => members.length !== replicas);
-      const error = resizes ? maps.requireLevel(1, 'a different replication factor') : null;
-      if (error !== null) return { ok: false, error };
-      const limits = planLimits(context, request);
+      const limits = planLimits(request);
       const prepared = await prepareReshard(context, spec.value, request, deadline);
       if (!prepared.ok) return prepared;
       const command = { kind: 'reshard', ...prepared.value.spec, ...limits } as const;
@@ -48,7 +44,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       if (!parsed.ok) return fail('invalid_argument', `slots: ${parsed.detail}`);
       const to = parseShardName(request.to);
       if (to === null) return fail('invalid_argument', `to: "${request.to}" is not a shard id such as s1`);
-      const limits = planLimits(context, request);
+      const limits = planLimits(request);
       if (request.dry_run) return dryRunMove(context, parsed.slots, to, limits, timeoutMs);
       const command = { kind: 'move', slots: parsed.slots, to, downNodes: downNodes(context), ...limits } as const;
       const started = await proposePlanCommand(context, command, timeoutMs);
@@ -92,7 +88,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
 async function statusOf(context: AdminContext, plan: PlanState, { batches, latest }: PlanReport): Promise<PlanView> {
   const { rpc, maps, liveness, nowMs } = context;
   const view = planView(plan, batches, nowMs());
-  if (maps.level === 0 || !isFinished(plan) || plan.id !== latest) return view;
+  if (!isFinished(plan) || plan.id !== latest) return view;
   return { ...view, cleanup: await cleanupStatus({ rpc, maps, isDown: (node) => liveness.isDown(node) }) };
 }
 
@@ -113,9 +109,9 @@ export async function proposePlanCommand(
   return ok(planView(report.plan, report.batches, context.nowMs()));
 }
 
-export const planLimits = ({ maps }: AdminContext, request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
+export const planLimits = (request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
   maxPauseMs: request.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
-  ...(request.max_pause_ms === undefined && maps.level > 0 && { adaptivePause: true }),
+  ...(request.max_pause_ms === undefined && { adaptivePause: true }),
   maxRate: request.max_rate_bytes ?? null,
 });
 

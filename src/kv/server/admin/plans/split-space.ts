@@ -7,7 +7,6 @@
 import * as z from 'zod';
 import type { DiskSpace, GroupId, NodeId, ReplicaHost } from '../../../../raft/index.js';
 import {
-  activeLevel,
   draftReshard,
   groupOf,
   hostedReplicas,
@@ -65,7 +64,7 @@ export class SplitSpace {
 
   /** Returns the shards that the reshard may split. `nextShard` is the lowest shard id never used. */
   async sources(map: ShardMap, nextShard: GroupId, spec: ReshardSpec, timeoutMs = TIMEOUT_MS): Promise<SplitSources> {
-    if (activeLevel(map) < 1 || spec.shards <= map.shards.length) return NO_SPLIT_SOURCES;
+    if (spec.shards <= map.shards.length) return NO_SPLIT_SOURCES;
     const disks = await this.#gather(map, Math.min(timeoutMs, TIMEOUT_MS));
     const warnings: string[] = [];
     // Without one source the planner may choose another, which has to be checked in turn.

@@ -42,15 +42,15 @@ const replicaSchema = z.object({
   last: z.number(),
   leader: z.string().nullable(),
   state: z.enum(['ok', 'damaged', 'snapshot']),
-  /** Qualifies `damaged`. It is not a state of its own, because older nodes reject unknown states. */
+  /** Qualifies `damaged`: the replica is intact, but needs a newer build. */
   unsupported: z.boolean().optional(),
   keys: z.number().nullable(),
   bytes: z.number().nullable(),
-  /** Requests per second served by this replica. Absent in reports from older versions. */
-  reads_per_s: z.number().default(0),
-  writes_per_s: z.number().default(0),
+  /** Requests per second served by this replica. */
+  reads_per_s: z.number(),
+  writes_per_s: z.number(),
   /** Set only by the controller's leader. */
-  balance: balanceSummary.nullable().default(null),
+  balance: balanceSummary.nullable(),
   /** Set only by controller replicas, after the first backup. */
   last_backup: lastBackup.optional(),
 });

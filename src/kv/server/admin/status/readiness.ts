@@ -29,8 +29,8 @@ function replicaChecks({ self, host, maps }: AdminContext): ReadinessView['check
   for (const { id } of maps.map?.shards ?? []) {
     if (!checks.has(id) && maps.membersOf(id).includes(self)) fail(id, 'replica not created yet');
   }
-  const needs = maps.map !== null && maps.level < 1 ? 'a finalized upgrade' : 'a healthy majority of the other members';
-  for (const { group, reason } of host.corrupt()) fail(group, `corrupt: ${reason}; a rebuild needs ${needs}`);
+  for (const { group, reason } of host.corrupt())
+    fail(group, `corrupt: ${reason}; a rebuild needs a healthy majority of the other members`);
   for (const { group, node, cause } of maps.map === null ? [] : rebuildsOf(maps.map)) {
     if (node === self) fail(group, `rebuilding: ${cause}`);
   }

@@ -4,7 +4,7 @@ import { activeLevel, type ShardMap, targetLevel } from '../../../../shardctrl/i
 import type { UpgradeView } from '../../../api/index.js';
 import type { AdminContext } from '../admin-context.js';
 
-type NodeLevels = UpgradeView['nodes'][number];
+type NodeView = UpgradeView['nodes'][number];
 
 export function upgradeView(context: AdminContext, map: ShardMap, hasPlan: boolean): UpgradeView {
   const nodes = map.nodes.map(({ id }) => levelsOf(context, id));
@@ -22,13 +22,13 @@ export function upgradeView(context: AdminContext, map: ShardMap, hasPlan: boole
     : view('ready', `every node supports feature level ${newest}: run 'quorate upgrade finalize' to enable it`);
 }
 
-function levelsOf({ self, pledge, liveness }: AdminContext, id: NodeId): NodeLevels {
-  if (id === self) return { id, supported_level: pledge.supported, pledged_level: pledge.level };
+function levelsOf({ self, levels, liveness }: AdminContext, id: NodeId): NodeView {
+  if (id === self) return { id, supported_level: levels.supported, pledged_level: levels.min };
   const heartbeat = liveness.isHealthy(id) ? liveness.lastHeartbeat(id) : null;
-  return { id, supported_level: heartbeat?.supportedLevel ?? null, pledged_level: heartbeat?.pledgedLevel ?? null };
+  return { id, supported_level: heartbeat?.supportedLevel ?? null, pledged_level: heartbeat?.minLevel ?? null };
 }
 
-function obstacleOf({ id, supported_level: supported }: NodeLevels, level: number): string | null {
+function obstacleOf({ id, supported_level: supported }: NodeView, level: number): string | null {
   if (supported === null) return `${id} is unreachable (start or drain it)`;
   return supported < level ? `${id} runs an older build` : null;
 }

@@ -17,7 +17,7 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   readonly tag: number;
   /** The kinds of result that `apply` returns. */
   readonly results: readonly Result['kind'][];
-  /** The feature level that introduced the command. It has no effect on a shard below that level. Default: 0. */
+  /** The feature level that introduced the command. It has no effect on a shard below that level. Default: 1. */
   readonly level?: number;
   /** The command can grow the shard, so the leader rejects it while disk space is low. */
   readonly addsData?: boolean;

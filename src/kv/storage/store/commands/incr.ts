@@ -11,7 +11,6 @@ const EXAMINED_BYTES = 21;
 export const incr = defineWrite<IncrCommand>({
   kind: 'incr',
   tag: 20,
-  level: 1,
   results: ['incremented', 'not_a_number'],
   addsData: true,
   takesTtl: true,

@@ -96,6 +96,6 @@ export class KeyHandle {
     this.#stored = row;
     this.#live = row;
     if (state.exporting(slot)) state.dirtyKeys.record(state.rows, slot, keySubject(key), revision);
-    if (state.level > 0) state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
+    state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
   }
 }

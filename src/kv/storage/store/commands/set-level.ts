@@ -4,8 +4,6 @@
  *   body := level:u8
  */
 
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import { NEWEST_LEVEL } from '../../../../shardctrl/index.js';
 import { defineCommand } from './definition.js';
 
 export const setLevel = defineCommand<{ readonly kind: 'set_level'; readonly level: number }, { readonly kind: 'ok' }>({
@@ -14,11 +12,7 @@ export const setLevel = defineCommand<{ readonly kind: 'set_level'; readonly lev
   results: ['ok'],
   ignoresStamp: true,
   write: (writer, { level }) => writer.u8(level),
-  read(reader) {
-    const level = reader.u8('level');
-    if (level > NEWEST_LEVEL) throw new DecodeError(`sets feature level ${level}`);
-    return { level };
-  },
+  read: (reader) => ({ level: reader.u8('level') }),
   apply(state, { level }) {
     state.level = Math.max(state.level, level);
     return { kind: 'ok' };

@@ -5,7 +5,6 @@ import { defineWrite } from './write.js';
 export const touch = defineWrite<TouchCommand>({
   kind: 'touch',
   tag: 21,
-  level: 1,
   results: ['touched', 'missing'],
   takesTtl: true,
   build: (key, condition, idempotency, _payload, ttlMs) => ({ kind: 'touch', key, ttlMs, condition, idempotency }),

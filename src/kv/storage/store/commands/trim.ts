@@ -8,7 +8,6 @@ import { defineCommand } from './definition.js';
 export const trim = defineCommand<{ readonly kind: 'trim'; readonly floor: number }, { readonly kind: 'ok' }>({
   kind: 'trim',
   tag: 35,
-  level: 1,
   results: ['ok'],
   ignoresStamp: true,
   write: (writer, { floor }) => writer.f64(floor),

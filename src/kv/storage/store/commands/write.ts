@@ -2,7 +2,7 @@
  * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, and lazy expiry.
  * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
  */
-import { slotOfKey } from '../../../../shardctrl/index.js';
+import { FIRST_LEVEL, slotOfKey } from '../../../../shardctrl/index.js';
 import type { Condition, WriteResult } from '../../../api/keys.js';
 import { recordKey } from '../format/key-layout.js';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
@@ -44,7 +44,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
     kind: spec.kind,
     tag: spec.tag,
     results: [...spec.results, 'precondition_failed', 'conflict', 'not_serving', 'blocked'],
-    level: spec.level ?? 0,
+    level: spec.level ?? FIRST_LEVEL,
     isWrite: true,
     addsData: spec.addsData ?? false,
     takesTtl: spec.takesTtl ?? false,

@@ -1,5 +1,5 @@
 /**
- * Encodes the records of a `page` command. The deflated form needs feature level 1.
+ * Encodes the records of a `page` command.
  *
  *   records := plain | 0xffffffff length:u32 deflate(plain)    -- RFC 1951
  *   plain   := count:u32 (length:u32 page_record)*             -- see page-codec.ts

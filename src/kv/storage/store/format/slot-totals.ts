@@ -11,14 +11,6 @@ export interface SlotArrays {
   readonly digest: Uint32Array;
 }
 
-/** The totals of one slot, or part of one. */
-export interface RecordTotals {
-  readonly keys: number;
-  readonly bytes: number;
-  readonly idempotency: number;
-  readonly digest: Uint32Array;
-}
-
 /** Adds up the totals of `slots`. */
 export function totalsOf(totals: SlotArrays, slots: SlotRanges): SlotTotals {
   const digest = new Uint32Array(4);

@@ -6,9 +6,6 @@
  * batches. Leftovers are harmless, even in the slot's next move: a dirty key only causes an extra copy, and any later
  * record of a key has a higher revision than its tombstone.
  *
- * Older builds deleted all rows in the final step, so a follower may hold rows that the leader cannot name. After
- * opening its state, a leader therefore proposes one `forget` without rows, which deletes every unneeded row.
- *
  *   body := list(length:u16 row_key)
  */
 
@@ -22,7 +19,6 @@ import type { StoreState } from '../state/store-state.js';
 
 export interface ForgetCommand {
   readonly kind: 'forget';
-  /** The row keys to delete. Empty means all rows that no move needs. */
   readonly rows: readonly Uint8Array[];
 }
 
@@ -30,12 +26,9 @@ export const forget = defineCommand<ForgetCommand, { readonly kind: 'ok' }>({
   kind: 'forget',
   tag: 9,
   results: ['ok'],
-  // Older builds skip this command and must end up with the same clock.
-  ignoresStamp: true,
   write: (writer, { rows }) => writeList(writer, rows, (row) => writer.bytes16(row)),
   read: (reader) => ({ rows: readList(reader, () => readRowKey(reader)) }),
   apply(state, { rows }) {
-    if (rows.length === 0) forgetAll(state);
     for (const bytes of rows) {
       const row = Buffer.from(bytes);
       const slot = row.readUInt16BE(1);
@@ -53,12 +46,6 @@ function readRowKey(reader: ByteReader): Buffer {
   if (!inChangeTable || row.readUInt16BE(1) >= SLOT_COUNT)
     throw new DecodeError('has a row that is not a dirty key or tombstone');
   return row;
-}
-
-function forgetAll(state: StoreState): void {
-  state.dirtyKeys.clearWhere(state.rows, (slot) => !needsDirtyKeys(state, slot));
-  state.tombstones.clearWhere(state.rows, (slot) => !needsTombstones(state, slot));
-  if (!isMigrating(state)) state.changeTablesReset = true;
 }
 
 /** Takes a few milliseconds. */
@@ -80,7 +67,7 @@ export function nextForgetCommand(state: StoreState, limit: number): ForgetComma
   const dirtyKeys = state.dirtyKeys.rowsWhere((slot) => !needsDirtyKeys(state, slot), limit);
   const tombstones = state.tombstones.rowsWhere((slot) => !needsTombstones(state, slot), limit - dirtyKeys.length);
   const rows = [...dirtyKeys, ...tombstones];
-  return rows.length === 0 && (state.changeTablesReset || isMigrating(state)) ? null : { kind: 'forget', rows };
+  return rows.length === 0 ? null : { kind: 'forget', rows };
 }
 
 export const hasTrackedChanges = ({ dirtyKeys, tombstones }: StoreState, slot: number): boolean =>
@@ -91,6 +78,3 @@ const needsDirtyKeys = ({ slots }: StoreState, slot: number): boolean =>
 
 const needsTombstones = ({ slots }: StoreState, slot: number): boolean =>
   slots.control.state[slot] === SlotState.Importing;
-
-const isMigrating = ({ slots }: StoreState): boolean =>
-  slots.countIn(SlotState.Exporting) + slots.countIn(SlotState.Frozen) + slots.countIn(SlotState.Importing) > 0;

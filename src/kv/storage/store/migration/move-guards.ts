@@ -9,7 +9,7 @@ import { MoveOutcome, SlotState } from '../../../../shardctrl/index.js';
 import type { SlotControl } from '../state/slot-control.js';
 import type { Verdict } from './slot-transitions.js';
 
-const { None, Own, Exporting, Frozen, Purging, Importing } = SlotState;
+const { None, Own, Exporting, Frozen, Importing } = SlotState;
 
 const inMove = (control: SlotControl, slot: number, move: number): boolean => control.move[slot] === move;
 const ended = (control: SlotControl, slot: number, move: number, outcome: MoveOutcome): boolean =>
@@ -34,17 +34,14 @@ export function checkBeginExport(control: SlotControl, slot: number, move: numbe
   return state === Own ? 'do' : 'busy';
 }
 
-/**
- * `purged` means the slot holds no records. A page that arrives after `install` is `ok`: the digests matched, so its
- * records are present.
- */
-export function checkPage(control: SlotControl, slot: number, move: number, purged: boolean): Verdict {
+/** A page that arrives after `install` is `ok`: the digests matched, so its records are present. */
+export function checkPage(control: SlotControl, slot: number, move: number): Verdict {
   const state = control.state[slot];
   if (state === Importing && inMove(control, slot, move)) return 'do';
   if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
   if (ended(control, slot, move, MoveOutcome.Installed)) return 'ok';
   if (move <= control.highestMove[slot]!) return 'stale';
-  return state === None && purged ? 'do' : 'busy';
+  return state === None ? 'do' : 'busy';
 }
 
 export function checkFreeze(control: SlotControl, slot: number, move: number, round: number): Verdict {
@@ -103,14 +100,8 @@ export function checkUnfreeze(control: SlotControl, slot: number, move: number):
   return state === Own ? 'do' : 'busy';
 }
 
-export function checkDelete(control: SlotControl, slot: number, move: number): Verdict {
+export function checkRelease(control: SlotControl, slot: number, move: number): Verdict {
   if (control.state[slot] === Frozen && inMove(control, slot, move)) return 'do';
   if (ended(control, slot, move, MoveOutcome.Given) || move < control.highestMove[slot]!) return 'ok';
   return 'stale';
-}
-
-/** True if a `purge` command of `move` may delete the slot's records. */
-export function mayPurge(control: SlotControl, slot: number, move: number): boolean {
-  const state = control.state[slot];
-  return state === None || (state === Purging && inMove(control, slot, move));
 }

@@ -26,7 +26,7 @@ interface Step<Kind = string> {
   readonly slots: SlotRanges;
 }
 
-const COMMON = { level: 1, results: SLOT_RESULTS, ...MOVE_CODEC };
+const COMMON = { results: SLOT_RESULTS, ...MOVE_CODEC };
 
 /**
  * Returns how far the restore has come on this shard: `do` if it has not begun, `frozen` while the slots are closed,

@@ -3,9 +3,9 @@
  * first, then applies to all of them or to none.
  *
  *   begin_export, abort_import, unfreeze := move:f64 slots
- *   delete            := move:f64 slots [install:position]
+ *   release           := move:f64 slots [install:position]
  *   freeze, fence, thaw := move:f64 round:f64 slots
- *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 [freeze:position list(position)]
+ *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 freeze:position list(position)
  *   init              := slots
  */
 
@@ -37,7 +37,6 @@ import * as guards from './move-guards.js';
 import {
   checkSlots,
   disownSlots,
-  endPurge,
   recordArrival,
   recordFreeze,
   resultOf,
@@ -124,7 +123,6 @@ export const install = defineStep<Step<'install'>>({
       const digest = Buffer.from(command.digest, 'hex');
       if (digest.length !== 16) throw new Error('invariant: a digest must have 32 hexadecimal digits');
       writer.raw(digest).f64(command.revision).f64(command.clockMs);
-      if (command.handoff === undefined) return;
       writePosition(writer, command.handoff.freeze);
       writeList(writer, command.handoff.inherited, (position) => writePosition(writer, position));
     },
@@ -134,7 +132,6 @@ export const install = defineStep<Step<'install'>>({
       const revision = reader.count('revision');
       if (revision > REVISION_MAX) throw new DecodeError('has a revision out of range');
       const fields = { ...common, digest, revision, clockMs: reader.count('clock') };
-      if (reader.remaining < POSITION_BYTES) return fields;
       const freeze = readPosition(reader);
       return { ...fields, handoff: { freeze, inherited: readList(reader, () => readPosition(reader)) } };
     },
@@ -149,7 +146,7 @@ export const install = defineStep<Step<'install'>>({
     // Revisions and time must not go backwards for the moved keys.
     state.revision = Math.max(state.revision, command.revision);
     state.clockMs = Math.max(state.clockMs, command.clockMs);
-    if (handoff !== undefined) recordArrival(state, handoff);
+    recordArrival(state, handoff);
     const { revision, clockMs } = state;
     state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, totals });
     return { kind: 'installed', index, totals };
@@ -180,7 +177,7 @@ export const thaw = defineStep<Step<'thaw'>>({
   },
 });
 
-/** Destination: aborts the move. At feature level 0, imported records stay in the totals until they are purged. */
+/** Destination: aborts the move and gives up the records that it has imported. */
 export const abortImport = defineStep<Step<'abort_import'>>({
   kind: 'abort_import',
   tag: 15,
@@ -188,8 +185,7 @@ export const abortImport = defineStep<Step<'abort_import'>>({
   guard: guards.checkAbortImport,
   apply(state, { move, slots }) {
     endImport(state, slots);
-    if (state.level > 0) disownSlots(state, slots, move, MoveOutcome.Aborted);
-    else stepSlots(state, slots, { state: SlotState.None, outcome: MoveOutcome.Aborted, move: 0, highestMove: move });
+    disownSlots(state, slots, move, MoveOutcome.Aborted);
     return { kind: 'aborted' };
   },
 });
@@ -208,8 +204,8 @@ export const unfreeze = defineStep<Step<'unfreeze'>>({
 });
 
 /** Source: releases slots that the destination has installed, which allows their rows to be deleted. */
-export const deleteSlots = defineStep<Step<'delete'>>({
-  kind: 'delete',
+export const release = defineStep<Step<'release'>>({
+  kind: 'release',
   tag: 17,
   codec: {
     write(writer, command) {
@@ -221,17 +217,12 @@ export const deleteSlots = defineStep<Step<'delete'>>({
       return reader.remaining < POSITION_BYTES ? common : { ...common, install: readPosition(reader) };
     },
   },
-  guard: guards.checkDelete,
+  guard: guards.checkRelease,
   apply(state, { move, slots, install }) {
     if (install !== undefined) state.history.append({ kind: 'departed', slots, install });
     state.splits.delete(state.rows, splitKey(move));
     clearChanges(state, state.dirtyKeys, slots);
-    if (state.level > 0) {
-      disownSlots(state, slots, move, MoveOutcome.Given);
-    } else {
-      stepSlots(state, slots, { state: SlotState.Purging, outcome: MoveOutcome.Given });
-      endPurge(state, move, slots);
-    }
+    disownSlots(state, slots, move, MoveOutcome.Given);
     return { kind: 'ok' };
   },
 });

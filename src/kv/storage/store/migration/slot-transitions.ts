@@ -1,13 +1,11 @@
 /** Helpers for migration commands: evaluate a guard over a set of slots, build the result and change slot states. */
 import {
-  eachSlot,
   type InstallCommand,
   type MoveId,
   MoveOutcome,
   type SlotRanges,
   type SlotResponse,
   SlotState,
-  slotsOf,
 } from '../../../../shardctrl/index.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotStep } from '../state/slot-table.js';
@@ -74,7 +72,7 @@ export function recordFreeze(
 }
 
 /** Links slots that have arrived to the log of their source, for session tokens and watches. */
-export function recordArrival(state: StoreState, { freeze, inherited }: NonNullable<InstallCommand['handoff']>): void {
+export function recordArrival(state: StoreState, { freeze, inherited }: InstallCommand['handoff']): void {
   state.handoffs.merge(state.rows, [freeze, ...inherited]);
   state.history.append({ kind: 'arrived', freeze });
 }
@@ -108,18 +106,9 @@ function stepRun(state: StoreState, slot: number, end: number, step: SlotStep): 
   if (obsoleteMove !== 0) state.receipts.drop(state.rows, obsoleteMove);
 }
 
-/** Sets the slots that `move` released to `None` once they are empty. */
-export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): void {
-  const { control } = state.slots;
-  const purged = [...eachSlot(slots)].filter(
-    (slot) => control.state[slot] === SlotState.Purging && control.move[slot] === move && state.slots.isEmpty(slot),
-  );
-  stepSlots(state, slotsOf(purged), { state: SlotState.None, move: 0 });
-}
-
 /**
  * Gives up slots, whatever their state, in time proportional to their number. Their records leave the replicated state
- * at once, and each replica deletes the rows later (see docs/design/cleanup.md). Needs feature level 1.
+ * at once, and each replica deletes the rows later (see docs/design/cleanup.md).
  */
 export function disownSlots(state: StoreState, slots: SlotRanges, move: MoveId, outcome: MoveOutcome): void {
   const { filled, bytes } = state.slots.clearTotals(slots);

@@ -16,7 +16,6 @@ export interface SplitCommand extends Split {
 export const split = defineCommand<SplitCommand, SlotResponse>({
   kind: 'split',
   tag: 54,
-  level: 1,
   results: ['frozen', 'undone', 'stale', 'busy'],
   write: writeSplit,
   read: readSplit,

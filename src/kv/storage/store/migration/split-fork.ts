@@ -1,6 +1,6 @@
 /**
  * Turns a checkpoint of a split's source into the first state of the new shard. The checkpoint can be of any index
- * between `split` and `delete`, so the result may depend only on what cannot change in between: the frozen slots, the
+ * between `split` and `release`, so the result may depend only on what cannot change in between: the frozen slots, the
  * receipt and the pending split. No record is read or written.
  */
 import type { Fork, StateEngine, StateRows } from '../../../../raft/index.js';

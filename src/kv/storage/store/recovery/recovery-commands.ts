@@ -23,7 +23,7 @@ import { disownSlots, stepSlots } from '../migration/slot-transitions.js';
 import { slotsWhere } from '../state/slot-sets.js';
 import type { StoreState } from '../state/store-state.js';
 
-const { None, Own, Frozen, Purging, Importing } = SlotState;
+const { None, Own, Frozen, Importing } = SlotState;
 
 type Outcome = { readonly kind: 'ok' } | { readonly kind: 'stale' };
 
@@ -41,13 +41,12 @@ const isSuperseded = ({ slots }: StoreState, move: MoveId): boolean =>
   slots.control.highestMove.some((highest) => highest > move);
 
 /**
- * Keeps earlier moves from splitting, installing or deleting slots. Slots with a usable copy keep their
+ * Keeps earlier moves from splitting, installing or releasing slots. Slots with a usable copy keep their
  * `highestMove`, by which the copies are compared.
  */
 export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly move: MoveId }, Outcome>({
   kind: 'fence_moves',
   tag: 50,
-  level: 1,
   results: ['ok', 'stale'],
   write: (writer, { move }) => writer.f64(move),
   read: (reader) => ({ move: reader.count('move') }),
@@ -58,7 +57,7 @@ export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly
     stepSlots(state, slotsIn(Frozen), { move, freezeRound: 0 });
     stepSlots(state, slotsIn(Own), { move });
     stepSlots(state, slotsIn(Importing), { move: 0 });
-    stepSlots(state, slotsIn(None, Purging), { highestMove: move, outcome: MoveOutcome.Open });
+    stepSlots(state, slotsIn(None), { highestMove: move, outcome: MoveOutcome.Open });
     return { kind: 'ok' };
   },
 });
@@ -67,7 +66,6 @@ export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly
 export const reassign = defineCommand<ReassignCommand, Outcome>({
   kind: 'reassign',
   tag: 51,
-  level: 1,
   results: ['ok', 'stale'],
   write(writer, { move, revision, forced, slots }) {
     writer

@@ -156,11 +156,6 @@ export class ChangeTable {
     this.#slots.delete(slot);
   }
 
-  /** Deletes all rows of the slots that pass `test`. */
-  clearWhere(rows: StateRows, test: (slot: number) => boolean): void {
-    for (const slot of [...this.#slots.keys()]) if (test(slot)) this.clear(rows, slot);
-  }
-
   /** Deletes a row if it exists. */
   remove(rows: StateRows, slot: number, row: Buffer): void {
     const slotRows = this.#slots.get(slot);

@@ -1,5 +1,5 @@
 /**
- * The splits whose slots this shard still holds, from `split` until `delete`. Together with the frozen slots and the
+ * The splits whose slots this shard still holds, from `split` until `release`. Together with the frozen slots and the
  * receipt, such a row determines the first state of the new shard.
  *
  *   split := move:f64 from:f64 to:f64 slots list(replica:f64 length:u16 node)

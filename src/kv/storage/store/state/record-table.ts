@@ -14,8 +14,6 @@ import {
 } from '../format/key-layout.js';
 import type { StoreState } from './store-state.js';
 
-const EMPTY = Buffer.alloc(0);
-const PADDING = Buffer.alloc(1);
 const READ_BYTES = 1024 * 1024;
 const LARGE_RECORDS_PER_READ = 32;
 
@@ -28,9 +26,9 @@ export const recordsPerRead = (bytes: number): number =>
 
 /**
  * The value of an index row whose key says everything. The LevelDB binding leaks 32 bytes for each empty value that it
- * writes (`DisposeSliceBuffer` in classic-level 3.0.0), but version 0.1.0 would report any other as corrupt.
+ * writes (`DisposeSliceBuffer` in classic-level 3.0.0), so it has one byte.
  */
-const indexValue = ({ level }: StoreState): Buffer => (level === 0 ? EMPTY : PADDING);
+const INDEX_VALUE = Buffer.alloc(1);
 
 /** Reads a record and verifies its header. Throws `CorruptStateError`. */
 export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
@@ -66,7 +64,7 @@ export function putRecord(
   const { rows, slots } = state;
   const expiresMs = expiresOf(row);
   if (old === undefined) {
-    rows.put(slotIndexKey(slot, key), indexValue(state));
+    rows.put(slotIndexKey(slot, key), INDEX_VALUE);
   } else {
     const beforeMs = expiresOf(old);
     if (beforeMs !== 0 && beforeMs !== expiresMs) rows.delete(keyExpiryKey(beforeMs, key));
@@ -111,7 +109,7 @@ export function putIdempotency(
   if (old !== undefined) removeIdempotency(state, slot, id, old);
   const expiresMs = idempotencyExpires(row);
   state.rows.put(idempotencyRowKey(id), row);
-  state.rows.put(idempotencyExpiryKey(expiresMs, id), indexValue(state));
+  state.rows.put(idempotencyExpiryKey(expiresMs, id), INDEX_VALUE);
   state.due.idempotency.rowAdded(expiresMs);
   hashIdempotency(id, row);
   state.slots.add(slot, id.length + row.length, false);

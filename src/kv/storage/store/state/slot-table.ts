@@ -14,7 +14,7 @@ import {
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { addHash, addSum, digestText, subtractHash, subtractSum } from '../../../api/format/digest.js';
 import { controlKey, Table, tableStart } from '../format/key-layout.js';
-import { type RecordTotals, totalsOf } from '../format/slot-totals.js';
+import { totalsOf } from '../format/slot-totals.js';
 import { DirtySlots } from './dirty-slots.js';
 import { blockOf, FIELDS, SlotControl } from './slot-control.js';
 import { hashSlot, isBlank } from './slot-hash.js';
@@ -44,9 +44,7 @@ export class SlotTable {
   #isUnhashed = false;
   readonly #hashes = new Uint32Array(SLOT_COUNT * 4);
   readonly #hash = new Uint32Array(4);
-  /** Unowned slots that still hold records from an aborted import. Maintained incrementally because it is polled. */
-  readonly leftovers: Set<number> = new Set();
-  readonly #slotsInState = new Int32Array(6);
+  readonly #slotsInState = new Int32Array(Object.keys(SlotState).length);
   /** The number of slots that have each move as their `highestMove`. */
   readonly #moveRefCounts = new Map<MoveId, number>();
 
@@ -100,7 +98,6 @@ export class SlotTable {
   }
 
   #changed(slot: number): void {
-    if (this.control.state[slot] === SlotState.None) this.#updateLeftovers(slot);
     this.#totals.changed(slot);
     this.#dirtyHashes.add(slot);
   }
@@ -114,16 +111,6 @@ export class SlotTable {
     const uses = (this.#moveRefCounts.get(move) ?? 0) + delta;
     if (uses > 0) this.#moveRefCounts.set(move, uses);
     else this.#moveRefCounts.delete(move);
-    if (state !== SlotState.None) return;
-    for (const slot of this.#totals.filledIn(first, end)) {
-      if (sign > 0) this.leftovers.add(slot);
-      else this.leftovers.delete(slot);
-    }
-  }
-
-  #updateLeftovers(slot: number): void {
-    if (this.control.state[slot] === SlotState.None && !this.isEmpty(slot)) this.leftovers.add(slot);
-    else this.leftovers.delete(slot);
   }
 
   countIn(state: SlotState): number {
@@ -148,30 +135,6 @@ export class SlotTable {
     this.#dirtyBlocks.add(blockOf(first));
     for (let slot = first; slot < end; slot++) this.#dirtyHashes.add(slot);
     return this.#moveRefCounts.has(before) ? 0 : before;
-  }
-
-  /** Returns a copy of the slot's totals. */
-  totalsOf(slot: number): RecordTotals {
-    const { keys, bytes, idempotency, digest } = this;
-    return {
-      keys: keys[slot]!,
-      bytes: bytes[slot]!,
-      idempotency: idempotency[slot]!,
-      digest: digest.slice(slot * 4, slot * 4 + 4),
-    };
-  }
-
-  hasDigest(slot: number, digest: Uint32Array): boolean {
-    for (let i = 0; i < 4; i++) if (this.digest[slot * 4 + i] !== digest[i]) return false;
-    return true;
-  }
-
-  setTotals(slot: number, { keys, bytes, idempotency, digest }: RecordTotals): void {
-    this.keys[slot] = keys;
-    this.bytes[slot] = bytes;
-    this.idempotency[slot] = idempotency;
-    this.digest.set(digest, slot * 4);
-    this.#changed(slot);
   }
 
   /** Zeroes the totals of `slots`. Returns those that had records, and the size of these. */

@@ -2,13 +2,11 @@
  * The state that commands operate on: rows, slot tables, the revision counter and the clock. The in-memory part equals
  * the stored rows plus the changes of the current engine batch.
  *
- *   meta row := version:u8=1 crc:u32 layout:u8 ever_owned:u8 revision:f64 clock_ms:f64 [level:u8]
- *
- * At feature level 0, the level is left out of the meta row and the state hash.
+ *   meta row := version:u8=1 crc:u32 layout:u8 level:u8 revision:f64 clock_ms:f64
  */
 
 import { type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
-import { NEWEST_LEVEL, SlotState } from '../../../../shardctrl/index.js';
+import { FIRST_LEVEL, SlotState } from '../../../../shardctrl/index.js';
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { digestText } from '../../../api/format/digest.js';
@@ -28,7 +26,7 @@ import { TxnTable } from './txn-table.js';
 import { UnownedRows } from './unowned-rows.js';
 
 const FORMAT = 1;
-const LEVEL_AT = 23;
+const META_BYTES = 23;
 
 export class StoreState {
   readonly engine: StateEngine;
@@ -38,8 +36,6 @@ export class StoreState {
   readonly dirtyKeys: ChangeTable;
   /** Keys that were removed while their slot was importing. */
   readonly tombstones: ChangeTable;
-  /** True once a `forget` without rows has made the change tables equal on all replicas. Not replicated. */
-  changeTablesReset = false;
   readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
   readonly receipts: Receipts;
   readonly splits: MemoryTable<PendingSplit>;
@@ -53,7 +49,7 @@ export class StoreState {
   /** The highest timestamp applied, in Unix time. */
   clockMs = 0;
   /** The feature level that the shard has logged. Commands branch on this, never on the build. */
-  level = 0;
+  level: number = FIRST_LEVEL;
   readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
   onMark: ((token: string, index: number) => void) | undefined;
   readonly #migrationHash = new Uint32Array(4);
@@ -137,12 +133,19 @@ export class StoreState {
   }
 }
 
+/** Throws `UnsupportedFormatError`. Call it before loading: a higher level may have rows that would look corrupt. */
+export function checkStoredLevel(engine: StateEngine, supportedLevel: number): void {
+  const row = engine.get(META_KEY);
+  const level = row === undefined ? FIRST_LEVEL : decodeMeta(row).level;
+  if (level > supportedLevel) throw new UnsupportedFormatError(`feature level ${level}`);
+}
+
 /** Returns `fromMs` plus `durationMs`, capped to the range that rows can store. */
 export const timeAfter = (durationMs: number, fromMs: number): number =>
   Math.min(fromMs + durationMs, Number.MAX_SAFE_INTEGER);
 
 export const stateHashOf = (slots: string, migration: string, { revision, clockMs, level }: Meta): string =>
-  `${slots}-${migration}-${revision}-${clockMs}${level === 0 ? '' : `-${level}`}`;
+  `${slots}-${migration}-${revision}-${clockMs}-${level}`;
 
 export interface Meta {
   readonly revision: number;
@@ -151,14 +154,12 @@ export interface Meta {
 }
 
 function encodeMeta(meta: Meta): Buffer {
-  const row = Buffer.allocUnsafe(meta.level === 0 ? LEVEL_AT : LEVEL_AT + 1);
+  const row = Buffer.allocUnsafe(META_BYTES);
   row[0] = FORMAT;
   row[5] = LAYOUT_VERSION;
-  // `ever_owned` is no longer used.
-  row[6] = 0;
+  row[6] = meta.level;
   row.writeDoubleLE(meta.revision, 7);
   row.writeDoubleLE(meta.clockMs, 15);
-  if (meta.level > 0) row[LEVEL_AT] = meta.level;
   row.writeUInt32LE(crc32cOf(row, 5, row.length), 1);
   return row;
 }
@@ -170,8 +171,6 @@ export function decodeMeta(row: Buffer): Meta {
     throw new CorruptStateError('checksum of the meta row does not match');
   }
   if (row[5] !== LAYOUT_VERSION) throw new UnsupportedFormatError(`data layout ${row[5]}`);
-  const level = row[LEVEL_AT] ?? 0;
-  if (level > NEWEST_LEVEL) throw new UnsupportedFormatError(`feature level ${level}`);
   // See `ByteReader.count` for `trunc`.
-  return { revision: Math.trunc(row.readDoubleLE(7)), clockMs: row.readDoubleLE(15), level };
+  return { revision: Math.trunc(row.readDoubleLE(7)), clockMs: row.readDoubleLE(15), level: row[6]! };
 }

@@ -94,11 +94,6 @@ export class UnownedRows {
     const { bitmap, historyEnd } = this.#marked;
     const remaining = bitmap.map((byte, i) => byte & ~deleted.bitmap[i]!);
     this.#store(new RowSet(remaining, historyEnd > deleted.historyEnd ? historyEnd : 0));
-    this.requestCompaction();
-  }
-
-  /** Survives a restart only if there is a marker row, which feature level 0 never writes. */
-  requestCompaction(): void {
     this.#uncompacted++;
   }
 

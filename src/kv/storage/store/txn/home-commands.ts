@@ -54,7 +54,6 @@ interface Resolved {
 export const txnBegin = defineCommand<BeginCommand, Begun | NotAdmitted>({
   kind: 'txn_begin',
   tag: 26,
-  level: 1,
   results: ['begun', 'committed', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { home, part }) => writePart(writer, part).u32(home),
@@ -73,7 +72,6 @@ export const txnBegin = defineCommand<BeginCommand, Begun | NotAdmitted>({
 export const txnDecide = defineCommand<DecideCommand, Resolved>({
   kind: 'txn_decide',
   tag: 28,
-  level: 1,
   results: ['resolved'],
   write(writer, { id, decision, result }) {
     writeDecision(writeId(writer, id), decision);
@@ -104,7 +102,6 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
 export const txnResolve = defineCommand<{ readonly kind: 'txn_resolve'; readonly id: TxnId }, Resolved>({
   kind: 'txn_resolve',
   tag: 29,
-  level: 1,
   results: ['resolved'],
   write: (writer, { id }) => writeId(writer, id),
   read: (reader) => ({ id: readId(reader) }),
@@ -118,7 +115,6 @@ export const txnForget = defineCommand<
 >({
   kind: 'txn_forget',
   tag: 31,
-  level: 1,
   results: ['ok'],
   write: (writer, { ids }) => writeList(writer, ids, (id) => writeId(writer, id)),
   read: (reader) => ({ ids: readList(reader, () => readId(reader)) }),

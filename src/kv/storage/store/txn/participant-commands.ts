@@ -48,7 +48,6 @@ export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex:
 export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({
   kind: 'txn_prepare',
   tag: 27,
-  level: 1,
   results: ['voted', 'committed', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { id, part }) => writeId(writePart(writer, part), id),
@@ -61,7 +60,6 @@ export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({
 export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
   kind: 'txn_finish',
   tag: 30,
-  level: 1,
   results: ['ok'],
   write(writer, { id, commit }) {
     writeId(writer, id);

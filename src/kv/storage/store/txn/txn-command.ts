@@ -22,7 +22,6 @@ interface TxnCommand {
 export const txn = defineCommand<TxnCommand, NotAdmitted | Invalid>({
   kind: 'txn',
   tag: 25,
-  level: 1,
   results: ['committed', 'txn_invalid', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { part, shard }) => writePart(writer, part).u32(shard),

@@ -23,7 +23,7 @@ import { type Finding, Findings } from './findings.js';
 import { hashMemoryState, type MemoryState } from './memory-state.js';
 import { listRecords, type RecordListing } from './record-listing.js';
 import { RecordScan } from './record-scan.js';
-import { checkRecords, checkStoredState, describeLeftovers, isAbortedImport, wasAborted } from './state-checks.js';
+import { checkRecords, checkStoredState, describeLeftovers } from './state-checks.js';
 import { readStoredState, type StoredState } from './stored-state.js';
 
 export interface CheckpointRequest {
@@ -151,13 +151,10 @@ export class Checkpoint {
     afterPage: AfterPage,
   ): Promise<SlotRanges | null> {
     const leftovers = new Map<number, number>();
-    let counted = 0;
     for (const [first, last] of gone) {
       const count = (slot: number): boolean => {
-        const seen = leftovers.get(slot) ?? 0;
-        if (seen === 0 && !wasAborted(this.#memory, slot)) counted++;
-        leftovers.set(slot, seen + 1);
-        return counted < LEFTOVER_SLOTS_MAX;
+        leftovers.set(slot, (leftovers.get(slot) ?? 0) + 1);
+        return leftovers.size < LEFTOVER_SLOTS_MAX;
       };
       const rows: readonly (readonly [Buffer, Buffer])[] = [
         [slotIndexKey(first), slotIndexKey(last + 1)],
@@ -177,12 +174,8 @@ export class Checkpoint {
   #reportLeftovers(slot: number, rows: number, stored: StoredState | null, findings: Findings): boolean {
     const read = this.#scan === null ? 0 : this.#totals.keys[slot]! + this.#totals.idempotency[slot]!;
     const onDisk = Math.max(rows, read);
-    const aborted = isAbortedImport(this.#memory, slot, onDisk);
-    const inState = stored === null ? null : describeLeftovers(stored, this.#memory, slot, aborted);
-    const parts = [
-      ...(onDisk === 0 || aborted ? [] : [`records on disk: ${onDisk}`]),
-      ...(inState === null ? [] : [inState]),
-    ];
+    const inState = stored === null ? null : describeLeftovers(stored, this.#memory, slot);
+    const parts = [...(onDisk === 0 ? [] : [`records on disk: ${onDisk}`]), ...(inState === null ? [] : [inState])];
     if (parts.length > 0) findings.add('remains', [[slot, slot]], null, parts.join(', '));
     return parts.length > 0;
   }

@@ -80,12 +80,13 @@ function storedTotalsMismatch(stored: SlotArrays, memory: SlotArrays, slot: numb
 /** Describes what the state still holds of a slot that should be purged, or returns null. */
 export function describeLeftovers(
   { slots, dirtyKeys, tombstones }: StoredState,
-  { totals }: MemoryState,
+  { totals, control }: MemoryState,
   slot: number,
-  aborted: boolean,
 ): string | null {
   const state = slots.control.state[slot];
-  const [keys, idempotency] = aborted ? [0, 0] : [totals.keys[slot]!, totals.idempotency[slot]!];
+  // A later import that was aborted may have left tombstones, for whose deletion no move waits.
+  const aborted = control.state[slot] === SlotState.None && control.outcome[slot] === MoveOutcome.Aborted;
+  const [keys, idempotency] = [totals.keys[slot]!, totals.idempotency[slot]!];
   const parts = [
     ...(state === SlotState.None ? [] : [`slot is in state ${STATES[state as SlotState]}`]),
     ...(keys === 0 ? [] : [`the totals count ${counted(keys, 'key')}`]),
@@ -95,23 +96,10 @@ export function describeLeftovers(
   return parts.length === 0 ? null : parts.join(', ');
 }
 
-/** True if the slot's last move was an aborted import. */
-export const wasAborted = ({ control }: MemoryState, slot: number): boolean =>
-  control.state[slot] === SlotState.None && control.outcome[slot] === MoveOutcome.Aborted;
-
-/**
- * True if the slot's records stem from a later, aborted import and are awaiting their own purge. An import starts only
- * on an empty slot, so records included in the totals cannot be left over from the earlier move.
- */
-export function isAbortedImport(memory: MemoryState, slot: number, onDisk: number): boolean {
-  return wasAborted(memory, slot) && onDisk <= memory.totals.keys[slot]! + memory.totals.idempotency[slot]!;
-}
-
 const STATES: Readonly<Record<SlotState, string>> = {
   [SlotState.None]: 'none',
   [SlotState.Own]: 'own',
   [SlotState.Exporting]: 'exporting',
   [SlotState.Frozen]: 'frozen',
-  [SlotState.Purging]: 'purging',
   [SlotState.Importing]: 'importing',
 };

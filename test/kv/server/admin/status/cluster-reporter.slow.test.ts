@@ -57,7 +57,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
       isHealthy: () => true,
       lastHeartbeat: () => null,
     },
-    pledge: { supported: 1, level: 1 },
+    levels: { supported: 1, min: 1 },
     diskSpace: { isNearlyFull: () => false, acceptsWrites: () => true },
     controllerNodes: () => ['n1'],
   } as unknown as AdminContext);

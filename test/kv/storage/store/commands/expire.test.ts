@@ -58,7 +58,7 @@ describe('expiry', () => {
   it('removes only keys that are due and unchanged', async () => {
     await shard.run(put('a', '1', { ttlMs: 100 }));
     await shard.run(put('b', '1', { ttlMs: 100 }));
-    const rows = (await shard.dump()).length;
+    const rows = await shard.countRows();
     shard.nowMs += 100;
     const found = await due();
     expect(found?.keys.map(({ key }) => key.toString())).toEqual(['a', 'b']);
@@ -66,7 +66,7 @@ describe('expiry', () => {
     expect(await shard.run(found!)).toEqual({ kind: 'expired', keys: 1 });
     expect(lookup('b').kind).toBe('found');
     // The record, slot index, expiry index and totals of `a`.
-    expect((await shard.dump()).length).toBe(rows - 4);
+    expect(await shard.countRows()).toBe(rows - 4);
     expect(await shard.run(found!)).toEqual({ kind: 'expired', keys: 0 });
     expect(
       await shard.run({ kind: 'expire', keys: [{ key: Buffer.from('b'), revision: 3 }], idempotency: [] }),

@@ -13,7 +13,6 @@ const lookup = () => shard.machine.lookup(Buffer.from('k'));
 
 beforeEach(async () => {
   shard = await Machine.create();
-  shard.apply({ kind: 'set_level', level: 1 });
   shard.apply({ kind: 'init', slots: EVERYTHING });
 });
 

@@ -20,7 +20,6 @@ const events = (): string[] =>
 
 beforeEach(async () => {
   shard = await Machine.create();
-  await shard.run({ kind: 'set_level', level: 1 });
   await shard.run({ kind: 'init', slots: A });
 });
 
@@ -37,8 +36,8 @@ describe('change history', () => {
     await shard.run(del('a'));
     const record = { value: Buffer.from('v'), contentType: 'text/plain', revision: 1, version: 1, expiresMs: 0 };
     expect(changes()).toEqual([
-      { kind: 'put', index: 3, key, record, valueOmitted: false },
-      { kind: 'delete', index: 4, key, revision: 2 },
+      { kind: 'put', index: 2, key, record, valueOmitted: false },
+      { kind: 'delete', index: 3, key, revision: 2 },
     ]);
   });
 
@@ -59,7 +58,6 @@ describe('change history', () => {
     const rejected = [put('a', 'v', { condition: { kind: 'absent' } }), del('{a}missing'), put('b', 'unowned')];
     for (const command of [write, write, ...rejected]) await shard.run(command);
     const destination = await Machine.create();
-    await destination.run({ kind: 'set_level', level: 1 });
     await moveSlots(shard, destination, 1, A);
     expect(changes(destination)).toEqual([]);
     expect(events()).toEqual(['put 1']);

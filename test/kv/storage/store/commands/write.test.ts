@@ -62,10 +62,10 @@ describe('put and delete', () => {
   });
 
   it('leaves no rows of a deleted key', async () => {
-    const before = (await shard.dump()).length;
+    const before = await shard.countRows();
     await shard.run(put('a', '1', { ttlMs: 5_000 }));
     await shard.run(del('a'));
-    expect((await shard.dump()).length).toBe(before);
+    expect(await shard.countRows()).toBe(before);
     expect(shard.machine.servedTotals()).toEqual({ keys: 0, bytes: 0 });
   });
 
@@ -167,11 +167,11 @@ describe('idempotency keys', () => {
 
   it('removes expired records with the expire command', async () => {
     await shard.run(put('a', '1', { idempotency: token('t', 1) }));
-    const rows = (await shard.dump()).length;
+    const rows = await shard.countRows();
     shard.nowMs += 600_000;
     const due = await shard.machine.nextExpireCommand(shard.nowMs, 10);
     expect(due).toEqual({ kind: 'expire', keys: [], idempotency: [{ key: Buffer.from('a'), idempotencyKey: 't' }] });
     expect(await shard.run(due!)).toEqual({ kind: 'expired', keys: 1 });
-    expect((await shard.dump()).length).toBe(rows - 2);
+    expect(await shard.countRows()).toBe(rows - 2);
   });
 });

@@ -46,8 +46,9 @@ const FINGERPRINT = '07'.repeat(16);
 const DIGEST = '0123456789abcdef0123456789abcdef';
 const KEYS = [{ key: Buffer.from('k'), idempotencyKey: 't' }];
 /** 7,629: the slot of `k`. */
-const K_SLOT = 'cd1d';
 const TOKENS = bytesOf('01000000', '0100', text('k'), '01', text('t'));
+
+const HANDOFF = { freeze: [1, 2], inherited: [[3, 5]] } as const;
 
 const COMMANDS: readonly (readonly [KvCommand, string])[] = [
   [put('k', 'v'), bytesOf('0101', STAMP, '0000', '0100', ZERO, ZERO, text('k'), text('v'))],
@@ -91,29 +92,6 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
     { kind: 'page', move: 2, slots: SLOTS, records: [Buffer.from('rec')] },
     bytesOf('0104', STAMP, TWO, SLOTS_BYTES, '01000000', '03000000', text('rec')),
   ],
-  [
-    {
-      kind: 'purge',
-      move: 2,
-      parts: [
-        {
-          slot: slotOfKey(Buffer.from('k')),
-          digest: Uint32Array.of(1, 2, 3, 4),
-          remaining: { keys: 1, bytes: 2, idempotency: 3, digest: Uint32Array.of(5, 6, 7, 8) },
-          keys: [{ key: Buffer.from('k'), expiresMs: 5 }],
-          idempotency: [{ key: Buffer.from('k'), idempotencyKey: 't', expiresMs: 1 }],
-        },
-      ],
-    },
-    bytesOf(
-      '0108',
-      bytesOf(STAMP, TWO, '01000000'),
-      bytesOf(K_SLOT, '01000000', '02000000', '03000000', '04000000'),
-      bytesOf(ONE, TWO, THREE, '05000000', '06000000', '07000000', '08000000'),
-      bytesOf('01000000', '0100', text('k'), FIVE),
-      bytesOf('01000000', '0100', text('k'), '01', text('t'), ONE),
-    ),
-  ],
   [{ kind: 'init', slots: SLOTS }, bytesOf('0106', STAMP, SLOTS_BYTES)],
   [
     { kind: 'forget', rows: [Buffer.from('15123400', 'hex'), Buffer.from('16000001', 'hex')] },
@@ -123,14 +101,14 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
   [{ kind: 'begin_export', move: 2, slots: SLOTS }, bytesOf('010a', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'freeze', move: 2, round: 3, slots: SLOTS }, bytesOf('010b', STAMP, TWO, THREE, SLOTS_BYTES)],
   [
-    { kind: 'install', move: 2, round: 3, slots: SLOTS, digest: DIGEST, revision: 1, clockMs: 5 },
-    bytesOf('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, ONE, FIVE),
+    { kind: 'install', move: 2, round: 3, slots: SLOTS, digest: DIGEST, revision: 1, clockMs: 5, handoff: HANDOFF },
+    bytesOf('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, ONE, FIVE, ONE, TWO, '01000000', THREE, FIVE),
   ],
   [{ kind: 'fence', move: 2, round: 3, slots: SLOTS }, bytesOf('010d', STAMP, TWO, THREE, SLOTS_BYTES)],
   [{ kind: 'thaw', move: 2, round: 3, slots: SLOTS }, bytesOf('010e', STAMP, TWO, THREE, SLOTS_BYTES)],
   [{ kind: 'abort_import', move: 2, slots: SLOTS }, bytesOf('010f', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'unfreeze', move: 2, slots: SLOTS }, bytesOf('0110', STAMP, TWO, SLOTS_BYTES)],
-  [{ kind: 'delete', move: 2, slots: SLOTS }, bytesOf('0111', STAMP, TWO, SLOTS_BYTES)],
+  [{ kind: 'release', move: 2, slots: SLOTS }, bytesOf('0111', STAMP, TWO, SLOTS_BYTES)],
   [{ kind: 'trim', floor: 3 }, bytesOf('0123', STAMP, THREE)],
   [{ kind: 'restore_close', move: 2, slots: SLOTS }, bytesOf('012e', STAMP, TWO, SLOTS_BYTES)],
   [
@@ -151,22 +129,9 @@ const problem = (...parts: readonly string[]): string => {
 };
 
 describe('command encoding', () => {
-  it.each<[KvCommand, string]>([
-    [{ kind: 'delete', move: 2, slots: SLOTS, install: [1, 5] }, bytesOf('0111', STAMP, TWO, SLOTS_BYTES, ONE, FIVE)],
-    [
-      {
-        kind: 'install',
-        move: 2,
-        round: 3,
-        slots: SLOTS,
-        digest: DIGEST,
-        revision: 1,
-        clockMs: 5,
-        handoff: { freeze: [1, 2], inherited: [[3, 5]] },
-      },
-      bytesOf('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, ONE, FIVE, ONE, TWO, '01000000', THREE, FIVE),
-    ],
-  ])('appends the fields of feature level 1 to %j', (command, bytes) => {
+  it('appends the optional position to a release', () => {
+    const command: KvCommand = { kind: 'release', move: 2, slots: SLOTS, install: [1, 5] };
+    const bytes = bytesOf('0111', STAMP, TWO, SLOTS_BYTES, ONE, FIVE);
     expect(hex(encodeCommand(command, 5))).toBe(bytes);
     expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ stampMs: 5, command });
   });
@@ -237,7 +202,7 @@ describe('command encoding', () => {
     const install = (revision: number): string => {
       const bytes = Buffer.alloc(8);
       bytes.writeDoubleLE(revision);
-      return problem('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, hex(bytes), FIVE);
+      return problem('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, hex(bytes), FIVE, ONE, TWO, '00000000');
     };
     expect([install(2 ** 52), install(2 ** 52 + 1)]).toEqual(['none', 'command has a revision out of range']);
   });
@@ -255,7 +220,15 @@ describe('command encoding', () => {
       expect(encoded({ kind: 'mark', token: mark })).toThrow('invalid mark');
     }
     expect(encoded({ kind: 'init', slots: [[5, 4]] })).toThrow('in order');
-    const install = { kind: 'install', move: 1, round: 1, slots: SLOTS, revision: 1, clockMs: 1 } as const;
+    const install = {
+      kind: 'install',
+      move: 1,
+      round: 1,
+      slots: SLOTS,
+      revision: 1,
+      clockMs: 1,
+      handoff: HANDOFF,
+    } as const;
     expect(encoded({ ...install, digest: 'abc' })).toThrow('32 hexadecimal digits');
   });
 
@@ -346,8 +319,8 @@ describe('result encoding', () => {
     expect(result('0108')).toEqual(wrong('result has unknown kind 8'));
     expect(lookup('0101')).toEqual(wrong('result has unknown kind 1'));
     expect(result('0103', '00')).toEqual(wrong('result has 1 trailing bytes'));
-    expect(result('0106', '3412', '06', TWO)).toEqual(wrong('result has unknown slot state 6'));
-    expect(result('0106', '3412', '05', TWO)).toMatchObject({ kind: 'not_serving', state: 5 });
+    expect(result('0106', '3412', '05', TWO)).toEqual(wrong('result has unknown slot state 5'));
+    expect(result('0106', '3412', '04', TWO)).toMatchObject({ kind: 'not_serving', state: 4 });
     expect(result('010a', text('{'))).toEqual(wrong('result is not valid JSON'));
     for (const response of ['null', '1', '{}', '{"kind":"found"}']) {
       expect(result('010a', text(response)), response).toEqual(wrong('result has an unknown JSON kind'));
@@ -369,7 +342,7 @@ describe('result encoding', () => {
       'round_over',
       'mismatch',
     ];
-    for (const kind of [...kinds, 'busy', 'expired', 'purged', 'marked']) {
+    for (const kind of [...kinds, 'busy', 'expired', 'marked']) {
       expect(decodeResult(fromHex('010a', text(JSON.stringify({ kind }))))).toEqual({ kind });
     }
   });

@@ -12,7 +12,6 @@ import { exportSince, freeze, importPages } from '../support/moves.js';
 const BEGIN: KvCommand = { kind: 'begin_export', move: 7, slots: BOTH };
 const UNDO: KvCommand = { kind: 'unfreeze', move: 7, slots: BOTH };
 const ABORT: KvCommand = { kind: 'abort_import', move: 7, slots: BOTH };
-const ALL: KvCommand = { kind: 'forget', rows: [] };
 
 const changeRows = async ({ engine }: Machine): Promise<Buffer[]> =>
   [...(await tableRows(engine, Table.DirtyKey)), ...(await tableRows(engine, Table.Tombstone))].map(({ key }) => key);
@@ -44,13 +43,9 @@ describe.each([
     const shard = await make();
     expect(shard.machine.nextForgetCommand(9)).toBeNull();
     await shard.run({ kind: 'forget', rows: await changeRows(shard) });
-    await shard.run(ALL);
     expect(await changeRows(shard)).toHaveLength(2);
     await shard.run(end);
     expect(await changeRows(shard)).toEqual([]);
-    // Other replicas may have kept theirs.
-    expect(shard.machine.nextForgetCommand(9)).toEqual(ALL);
-    await shard.run(ALL);
     expect(shard.machine.nextForgetCommand(9)).toBeNull();
   });
 
@@ -61,7 +56,7 @@ describe.each([
     for (const command of [piece, piece]) await shard.run(command);
     expect(await changeRows(shard)).toHaveLength(401);
     expect(shard.machine.purged(A)).toBe(false);
-    for (const command of [ALL, piece]) await shard.run(command);
+    for (const command of [shard.machine.nextForgetCommand(999)!, piece]) await shard.run(command);
     expect(await changeRows(shard)).toEqual([]);
     expect(shard.machine.stateHash()).toBe((await Machine.restoredFrom(shard)).machine.stateHash());
   });

@@ -7,7 +7,7 @@ import type { StateEngine } from '../../../../../src/raft/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
-import { exportAll, exportSince, freeze, importPages, install, purge } from '../support/moves.js';
+import { exportAll, exportSince, freeze, importPages, install } from '../support/moves.js';
 
 const BUSY = { timeout: 120_000 };
 const SLOT = slotOfKey(Buffer.from('{a}'));
@@ -52,7 +52,7 @@ describe('large change tables', BUSY, () => {
       'done',
       [
         { kind: 'freeze', move: 7, round: 1, slots: SLOTS },
-        { kind: 'delete', move: 7, slots: SLOTS },
+        { kind: 'release', move: 7, slots: SLOTS },
       ],
     ],
   ])('are deleted in batches once the move is %s', async (_, steps) => {
@@ -62,7 +62,6 @@ describe('large change tables', BUSY, () => {
     expect(shard.machine.nextForgetCommand(1)).toBeNull();
     for (const step of steps) await shard.run(step);
     expect(before - (await changeRows(shard))).toBeLessThanOrEqual(1_000);
-    await purge(shard, 7, SLOTS, 1_000);
     expect(shard.machine.purged(SLOTS)).toBe(false);
     expect(Math.max(...(await forget(shard)))).toBe(256);
     expect(await changeRows(shard)).toBe(0);
@@ -92,7 +91,6 @@ describe('large change tables', BUSY, () => {
     await importPages(to, 7, SLOTS, await exportAll(from, SLOTS, 30_000));
     await to.run({ kind: 'abort_import', move: 7, slots: SLOTS });
     await from.run({ kind: 'unfreeze', move: 7, slots: SLOTS });
-    await purge(to, 7, SLOTS, 1_000);
     expect([await changeRows(from), await changeRows(to)]).toEqual([MANY + 2, MANY]);
     const late = from.machine.nextForgetCommand(10)!;
     await from.run(put('{a}5', 'again'));
@@ -116,36 +114,6 @@ describe('large change tables', BUSY, () => {
     await shard.run(put('{a}new', 'v'));
     expect(shard.machine.changesAfter(SLOTS, 0)).toBe(2);
     expect((await exportSince(shard, SLOTS, 0, 30_000)).flat().length).toBe(2);
-  });
-
-  it('are deleted on followers even if the leader has no rows', async () => {
-    const [leader, follower] = [await exported(), await exported()];
-    for (const shard of [leader, follower]) await shard.run({ kind: 'unfreeze', move: 7, slots: SLOTS });
-    await forget(leader);
-    await leader.reopen();
-    expect([await changeRows(leader), await changeRows(follower)]).toEqual([0, MANY + 2]);
-    for (
-      let next = leader.machine.nextForgetCommand(256);
-      next !== null;
-      next = leader.machine.nextForgetCommand(256)
-    ) {
-      for (const shard of [leader, follower]) await shard.run(next);
-    }
-    expect(await changeRows(follower)).toBe(0);
-    expect(follower.machine.stateHash()).toBe(leader.machine.stateHash());
-  });
-
-  it('are deleted without advancing the clock', async () => {
-    const [replica, earlier] = [await Machine.create(), await Machine.create()];
-    for (const shard of [replica, earlier]) await shard.run({ kind: 'init', slots: EVERYTHING });
-    replica.nowMs += 40;
-    await replica.run(replica.machine.nextForgetCommand(256)!);
-    // The next leader's clock is slightly behind.
-    for (const shard of [replica, earlier]) {
-      shard.nowMs = 1_000_010;
-      await shard.run(put('k', 'v', { ttlMs: 5_000 }));
-    }
-    expect(await replica.dump()).toEqual(await earlier.dump());
   });
 
   it('are loaded in pages at open', async () => {

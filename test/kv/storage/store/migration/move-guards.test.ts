@@ -8,7 +8,7 @@ import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
 import { put } from '../support/commands.js';
 import { A, shardAfter } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
-import { exportAll, keysIn, moveSlots, purge } from '../support/moves.js';
+import { exportAll, HANDOFF, keysIn, moveSlots } from '../support/moves.js';
 
 const SLOTS: SlotRanges = [
   [0, 80],
@@ -24,7 +24,7 @@ async function owner(): Promise<Machine> {
   return shard;
 }
 
-const step = (kind: 'begin_export' | 'abort_import' | 'unfreeze' | 'delete', move = MOVE): KvCommand =>
+const step = (kind: 'begin_export' | 'abort_import' | 'unfreeze' | 'release', move = MOVE): KvCommand =>
   ({ kind, move, slots: SLOTS }) as KvCommand;
 const freezing = (round: number, move = MOVE): KvCommand => ({ kind: 'freeze', move, round, slots: SLOTS });
 const thaw = (round: number, move = MOVE): KvCommand => ({ kind: 'thaw', move, round, slots: SLOTS });
@@ -50,18 +50,14 @@ async function installed(): Promise<Machine> {
 
 const SITUATIONS = {
   'NONE, new': async () => after(await Machine.create(), { kind: 'expire', keys: [], idempotency: [] }),
-  'NONE, left-overs of import 10': async () => after(await importer(), step('abort_import')),
-  'NONE, import 10 aborted and purged': async () => {
+  'NONE, import 10 aborted': async () => after(await importer(), step('abort_import')),
+  'NONE, import 10 aborted and swept': async () => {
     const shard = await after(await importer(), step('abort_import'));
-    await purge(shard, MOVE, SLOTS);
+    await shard.sweep();
     return shard;
   },
   'NONE, 10 aborted before it began': async () => after(await Machine.create(), step('abort_import')),
-  'NONE, given away by 10': async () => {
-    const shard = await after(await owner(), step('begin_export'), freezing(1), step('delete'));
-    await purge(shard, MOVE, SLOTS);
-    return shard;
-  },
+  'NONE, given away by 10': async () => after(await owner(), step('begin_export'), freezing(1), step('release')),
   'OWN, new': () => owner(),
   'OWN, 10 undone': async () => after(await owner(), step('begin_export'), step('unfreeze')),
   'OWN, 10 undone before it began': async () => after(await owner(), step('unfreeze')),
@@ -70,7 +66,6 @@ const SITUATIONS = {
   'FROZEN 10, round 1': async () => after(await owner(), step('begin_export'), freezing(1)),
   'EXPORTING 10, thawed round 1': async () => after(await owner(), step('begin_export'), freezing(1), thaw(1)),
   'FROZEN 10, round 2': async () => after(await owner(), step('begin_export'), freezing(1), thaw(1), freezing(2)),
-  'PURGING 10': async () => after(await owner(), step('begin_export'), freezing(1), step('delete')),
   'IMPORTING 10': () => importer(),
   'IMPORTING 10, fenced round 1': async () => after(await importer(), fence(1)),
 } as const;
@@ -83,13 +78,13 @@ const COLUMNS = [
   'freeze2',
   'install1',
   'install2',
-  'bar1',
-  'bar2',
+  'fence1',
+  'fence2',
   'thaw1',
   'thaw2',
   'abort',
   'unfreeze',
-  'delete',
+  'release',
 ] as const;
 type Column = (typeof COLUMNS)[number];
 
@@ -106,12 +101,8 @@ const UNDONE: Row = 'undone stale stale stale stale stale stale stale stale stal
 /** The results for the current move (10), a newer one (11) and an older one (9, or null if there is none). */
 const TABLE: Readonly<Record<Situation, readonly [same: Row, newer: Row, older: Row | null]>> = {
   'NONE, new': [NEWER_AT_NONE, NEWER_AT_NONE, null],
-  'NONE, left-overs of import 10': [
-    ABORTED,
-    'busy busy stale stale stale stale stale stale stale stale aborted* busy stale',
-    OLDER,
-  ],
-  'NONE, import 10 aborted and purged': [ABORTED, NEWER_AT_NONE, OLDER],
+  'NONE, import 10 aborted': [ABORTED, NEWER_AT_NONE, OLDER],
+  'NONE, import 10 aborted and swept': [ABORTED, NEWER_AT_NONE, OLDER],
   'NONE, 10 aborted before it began': [ABORTED, NEWER_AT_NONE, OLDER],
   'NONE, given away by 10': [
     'stale stale stale stale stale stale stale stale stale stale stale stale ok',
@@ -146,7 +137,6 @@ const TABLE: Readonly<Record<Situation, readonly [same: Row, newer: Row, older: 
     NEWER_AT_BUSY,
     OLDER,
   ],
-  'PURGING 10': ['stale stale stale stale stale stale stale stale stale stale stale stale ok', NEWER_AT_BUSY, OLDER],
   'IMPORTING 10': [
     'stale ok stale stale installed* installed* ok* ok* stale stale aborted* stale stale',
     NEWER_AT_BUSY,
@@ -172,11 +162,11 @@ function command(column: Column, move: number, shard: Machine): KvCommand {
     case 'install1':
     case 'install2': {
       const round = column === 'install1' ? 1 : 2;
-      return { kind: 'install', move, round, slots: SLOTS, digest, revision: 1, clockMs: 1 };
+      return { kind: 'install', move, round, slots: SLOTS, digest, revision: 1, clockMs: 1, handoff: HANDOFF };
     }
-    case 'bar1':
-    case 'bar2':
-      return fence(column === 'bar1' ? 1 : 2, move);
+    case 'fence1':
+    case 'fence2':
+      return fence(column === 'fence1' ? 1 : 2, move);
     case 'thaw1':
     case 'thaw2':
       return thaw(column === 'thaw1' ? 1 : 2, move);
@@ -184,8 +174,8 @@ function command(column: Column, move: number, shard: Machine): KvCommand {
       return step('abort_import', move);
     case 'unfreeze':
       return step('unfreeze', move);
-    case 'delete':
-      return step('delete', move);
+    case 'release':
+      return step('release', move);
   }
 }
 
@@ -239,14 +229,13 @@ describe('a single-slot move', () => {
     expect(await shard.run({ kind: 'page', ...move, records: [] })).toEqual({ kind: 'busy' });
   });
 
-  it('rejects a purge before the delete, and a freeze or thaw after it', async () => {
+  it('rejects a freeze or thaw after the release', async () => {
     const shard = await shardAfter(
       put('{a}', 'v'),
       { kind: 'begin_export', ...move },
       { kind: 'freeze', round: 1, ...move },
     );
-    expect(await shard.machine.scanForPurge(MOVE, A).next(9)).toBeNull();
-    await shard.run({ kind: 'delete', ...move });
+    await shard.run({ kind: 'release', ...move });
     for (const kind of ['freeze', 'thaw'] as const) {
       expect(await shard.run({ kind, round: 1, ...move })).toEqual({ kind: 'stale' });
     }

@@ -44,7 +44,6 @@ it.each<[string, KvCommand[], string]>([
   ],
 ])('%s', async (_, commands, results) => {
   const shard = await Machine.create();
-  shard.apply({ kind: 'set_level', level: 1 });
   const kinds: string[] = [];
   for (const command of commands) kinds.push((await shard.run(command)).kind);
   expect(kinds.join(' ')).toBe(results);

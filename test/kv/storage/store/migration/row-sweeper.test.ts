@@ -8,9 +8,8 @@ import { scanReport } from '../support/checkpoints.js';
 import { del, put, token } from '../support/commands.js';
 import { A, B, BOTH, shardAfter, times } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
-import { exportAll, importPages, moveSlots, purge } from '../support/moves.js';
+import { moveSlots } from '../support/moves.js';
 
-const LEVEL_1: KvCommand = { kind: 'set_level', level: 1 };
 const ROWS_PER_PUT = 5;
 
 const puts = (tag: string, count: number): KvCommand[] =>
@@ -19,18 +18,11 @@ const puts = (tag: string, count: number): KvCommand[] =>
 const release = (slots: SlotRanges, move = 7): KvCommand[] => [
   { kind: 'begin_export', move, slots },
   { kind: 'freeze', move, round: 1, slots },
-  { kind: 'delete', move, slots },
+  { kind: 'release', move, slots },
 ];
 
 /** A shard that has released three keys of `A` and keeps `kept` keys of `B`. */
-const released = (kept = 3): Promise<Machine> =>
-  shardAfter(LEVEL_1, ...puts('{a}', 3), ...puts('{b}', kept), ...release(A));
-
-async function emptyShard(): Promise<Machine> {
-  const shard = await Machine.create();
-  await shard.run(LEVEL_1);
-  return shard;
-}
+const released = (kept = 3): Promise<Machine> => shardAfter(...puts('{a}', 3), ...puts('{b}', kept), ...release(A));
 
 async function storedRows({ engine }: Machine, slots: SlotRanges): Promise<number> {
   const rows = await engine.range({ gte: tableStart(Table.Record), lt: tableStart(Table.DirtyKey) });
@@ -64,24 +56,6 @@ describe('unowned rows', () => {
     const copy = await Machine.restoredFrom(shard);
     expect([await storedRows(copy, A), await storedRows(copy, B)]).toEqual([0, 3 * ROWS_PER_PUT]);
     expect([copy.machine.unowned.phase, copy.machine.stateHash()]).toEqual([null, shard.machine.stateHash()]);
-  });
-
-  // The Spin model covers level 1 because of this equivalence.
-  it.each(['delete', 'abort_import'])('leave the state of a level 0 %s and its purge', async (kind) => {
-    const pages = await exportAll(await shardAfter(...puts('{a}', 3)), A);
-    const hashAt = async (level: number): Promise<string> => {
-      const shard = await shardAfter(...puts('{a}', 3), { kind: 'set_level', level }, ...release(A));
-      await purge(shard, 7, A);
-      if (kind === 'abort_import') {
-        await importPages(shard, 8, A, pages);
-        await shard.run({ kind, move: 8, slots: A });
-        expect((await purge(shard, 8, A)).length > 0).toBe(level === 0);
-      }
-      expect(await tableRows(shard.engine, Table.Unowned)).toHaveLength(level);
-      await shard.run(LEVEL_1);
-      return shard.machine.stateHash();
-    };
-    expect(await hashAt(1)).toBe(await hashAt(0));
   });
 });
 
@@ -135,12 +109,12 @@ describe('RowSweeper', () => {
 
 describe('a slot that returns', () => {
   it.each([0, 1, 4])('keeps its new records and none of the old, after %i steps of cleanup', async (steps) => {
-    const [shard, other] = [await shardAfter(LEVEL_1, ...puts('{a}', 3)), await emptyShard()];
+    const [shard, other] = [await shardAfter(...puts('{a}', 3)), await Machine.create()];
     await moveSlots(shard, other, 7, A);
     await other.run(del('{a}2'));
     await shard.sweep(steps);
     await moveSlots(other, shard, 8, A);
-    await shard.run({ kind: 'delete', move: 7, slots: A });
+    await shard.run({ kind: 'release', move: 7, slots: A });
     await shard.sweep();
     expect(times(3, (i) => shard.machine.lookup(Buffer.from(`{a}${i}`)).kind)).toEqual(['found', 'found', 'missing']);
     expect((await scanReport(shard)).findings).toEqual([]);

@@ -6,7 +6,7 @@ import type { KvResult } from '../../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
-import { exportAll, exportSince, freeze, importPages, install, keysIn, moveSlots, purge } from '../support/moves.js';
+import { exportAll, exportSince, freeze, importPages, install, keysIn, moveSlots } from '../support/moves.js';
 
 /** These tests are CPU-bound. */
 const LONG_TIMEOUT = { timeout: 120_000 };
@@ -165,8 +165,7 @@ describe('a move', () => {
     await importPages(to, 7, SLOTS, pages);
     expect(await install(to, 7, SLOTS, receipt, 2)).toMatchObject({ kind: 'installed' });
     expect(lookup(to, KEYS[1]!)).toEqual({ kind: 'missing' });
-    await from.run({ kind: 'delete', move: 7, slots: SLOTS });
-    await purge(from, 7, SLOTS);
+    await from.run({ kind: 'release', move: 7, slots: SLOTS });
     for (const shard of [from, to]) {
       expect((await shard.dump()).filter((row) => row.startsWith('15') || row.startsWith('16'))).toEqual([]);
     }
@@ -179,22 +178,19 @@ describe('a move', () => {
     const oldPages = await exportAll(a, SLOTS);
     await importPages(b, 7, SLOTS, oldPages);
     await install(b, 7, SLOTS, receipt);
-    await a.run({ kind: 'delete', move: 7, slots: SLOTS });
-    const purged = (await a.machine.scanForPurge(7, SLOTS).next(100))!;
-    await purge(a, 7, SLOTS);
+    await a.run({ kind: 'release', move: 7, slots: SLOTS });
     await b.run(del(KEYS[1]!));
     await b.run(put(KEYS[2]!, 'newer'));
     await moveSlots(b, a, 8, SLOTS);
     const [hashA, hashB] = [a.machine.stateHash(), b.machine.stateHash()];
     const late: KvResult[] = [];
-    late.push(await a.run({ kind: 'delete', move: 7, slots: SLOTS }));
+    late.push(await a.run({ kind: 'release', move: 7, slots: SLOTS }));
     late.push(await a.run({ kind: 'unfreeze', move: 7, slots: SLOTS }));
     late.push(await a.run({ kind: 'freeze', move: 7, round: 2, slots: SLOTS }));
-    late.push(await a.run(purged));
     late.push(await b.run({ kind: 'page', move: 7, slots: SLOTS, records: oldPages.flat() }));
     late.push(await install(b, 7, SLOTS, receipt));
     late.push(await b.run({ kind: 'abort_import', move: 7, slots: SLOTS }));
-    expect(late.map(({ kind }) => kind)).toEqual(['ok', 'ended', 'stale', 'purged', 'stale', 'stale', 'ended']);
+    expect(late.map(({ kind }) => kind)).toEqual(['ok', 'ended', 'stale', 'stale', 'stale', 'ended']);
     expect([a.machine.stateHash(), b.machine.stateHash()]).toEqual([hashA, hashB]);
     expect(lookup(a, KEYS[1]!)).toEqual({ kind: 'missing' });
     expect(a.machine.servedTotals().keys).toBe(KEYS.length - 1 + OUTSIDE.length);
@@ -263,7 +259,7 @@ describe('receipts', () => {
 });
 
 describe('a cancelled move', () => {
-  it('purges an aborted import before the next one starts', async () => {
+  it('gives up the records of an aborted import, and accepts the next one', async () => {
     const [from, to] = [await source(), await Machine.create()];
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     await freeze(from, 7, SLOTS);
@@ -271,10 +267,6 @@ describe('a cancelled move', () => {
     await importPages(to, 7, SLOTS, pages);
     expect(await to.run({ kind: 'abort_import', move: 7, slots: SLOTS })).toEqual({ kind: 'aborted' });
     expect(await from.run({ kind: 'unfreeze', move: 7, slots: SLOTS })).toEqual({ kind: 'ok' });
-    expect(to.machine.purged(SLOTS)).toBe(false);
-    expect(to.machine.slotsWithLeftovers().length).toBeGreaterThan(0);
-    expect(await to.run({ kind: 'page', move: 8, slots: SLOTS, records: [] })).toEqual({ kind: 'busy' });
-    await purge(to, 7, SLOTS);
     expect(to.machine.purged(SLOTS)).toBe(true);
     expect((await to.dump()).filter((row) => /^1[0-6]/.test(row))).toEqual([]);
     expect(await moveSlots(from, to, 8, SLOTS)).toMatchObject({ kind: 'installed' });

@@ -16,7 +16,7 @@ const slotOf = (tag: string) => slotsOf([slotOfKey(Buffer.from(tag))]);
 const STEP = { move: 5, slots: slotOf('a') };
 const SPLIT = { kind: 'split', ...STEP, from: 1, to: 2, members: [{ node: 'n1', replica: 1 }] } as const;
 const CANCEL: KvCommand = { kind: 'unfreeze', ...STEP };
-const DELETE: KvCommand = { kind: 'delete', ...STEP };
+const RELEASE: KvCommand = { kind: 'release', ...STEP };
 const PUT = put('a', '1');
 const ID = { home: 9, index: 1 };
 const lock = (key: string): KvCommand => ({ kind: 'txn_prepare', id: ID, part: part([put(key, 'x')]) });
@@ -36,7 +36,6 @@ let source: Machine;
 
 beforeEach(async () => {
   source = await Machine.create();
-  await run({ kind: 'set_level', level: 1 });
   await run({ kind: 'init', slots: [slotOf('x'), slotOf('y')].reduce(subtractSlots, EVERYTHING) });
 });
 
@@ -58,7 +57,7 @@ it.each<[string, KvCommand[], string]>([
   ['needs all of its slots', [{ ...SPLIT, slots: EVERYTHING }, PUT], 'busy stored'],
   [
     'ignores a repeat after the slots return',
-    [SPLIT, DELETE, ...arrival('a', 6, 2), SPLIT],
+    [SPLIT, RELEASE, ...arrival('a', 6, 2), SPLIT],
     'frozen ok ok installed stale',
   ],
 ])('%s', async (_, commands, results) => {
@@ -116,7 +115,7 @@ it('derives the same state from a later checkpoint, without transactions, histor
   expect(eventsOf(late)).toEqual([{ kind: 'arrived', index: fork!.index, freeze: [1, fork!.index] }]);
 });
 
-it.each<KvCommand>([DELETE, { kind: 'reassign', move: 9, revision: 0, forced: false, slots: EVERYTHING }])(
+it.each<KvCommand>([RELEASE, { kind: 'reassign', move: 9, revision: 0, forced: false, slots: EVERYTHING }])(
   'rejects a checkpoint from after $kind',
   async (command) => {
     await run(PUT, SPLIT);

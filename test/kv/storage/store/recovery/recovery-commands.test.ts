@@ -3,15 +3,24 @@ import { expect, it } from 'vitest';
 import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
 import { del, EVERYTHING, part, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
+import { HANDOFF } from '../support/moves.js';
 
 const STEP = { move: 5, slots: EVERYTHING };
 const INIT: KvCommand = { kind: 'init', slots: EVERYTHING };
 const EXPORT: KvCommand = { kind: 'begin_export', ...STEP };
 const FREEZE: KvCommand = { kind: 'freeze', ...STEP, round: 1 };
 const PAGE: KvCommand = { kind: 'page', ...STEP, records: [] };
-const INSTALL: KvCommand = { kind: 'install', ...STEP, round: 1, digest: '0'.repeat(32), revision: 0, clockMs: 0 };
+const INSTALL: KvCommand = {
+  kind: 'install',
+  ...STEP,
+  round: 1,
+  digest: '0'.repeat(32),
+  revision: 0,
+  clockMs: 0,
+  handoff: HANDOFF,
+};
 const SPLIT: KvCommand = { kind: 'split', ...STEP, from: 1, to: 2, members: [{ node: 'n1', replica: 1 }] };
-const DELETE: KvCommand = { kind: 'delete', ...STEP };
+const RELEASE: KvCommand = { kind: 'release', ...STEP };
 const FENCE: KvCommand = { kind: 'fence_moves', move: 9 };
 const KEEP: KvCommand = { kind: 'reassign', move: 9, revision: 0, forced: false, slots: EVERYTHING };
 const DROP: KvCommand = { ...KEEP, slots: [] };
@@ -24,7 +33,7 @@ it.each<[string, KvCommand[], string]>([
   ['fences an import that has not begun', [FENCE, PAGE], 'ok stale'],
   [
     'keeps a frozen copy',
-    [INIT, PUT, EXPORT, FREEZE, FENCE, DELETE, KEEP, del('a')],
+    [INIT, PUT, EXPORT, FREEZE, FENCE, RELEASE, KEEP, del('a')],
     'ok stored ok frozen ok stale ok deleted',
   ],
   ['fences a split in flight', [INIT, FENCE, SPLIT, KEEP, SPLIT], 'ok ok busy ok stale'],
@@ -34,6 +43,5 @@ it.each<[string, KvCommand[], string]>([
   ['drops the locks of dropped slots', [INIT, PREPARE, DROP, PUT, KEEP, PUT], 'ok voted ok not_serving ok stored'],
 ])('%s', async (_, commands, results) => {
   const shard = await Machine.create();
-  shard.apply({ kind: 'set_level', level: 1 });
   expect(commands.map((command) => shard.apply(command).kind).join(' ')).toBe(results);
 });

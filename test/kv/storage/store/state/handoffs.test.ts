@@ -6,7 +6,6 @@ import { Machine } from '../support/machine.js';
 async function receive(shard: Machine, move: number, freeze: LogPosition, ...inherited: LogPosition[]): Promise<void> {
   const step = { move, slots: [[move, move]] } as const;
   const receipt = { digest: ZERO_DIGEST, revision: 0, clockMs: 0 };
-  await shard.run({ kind: 'set_level', level: 1 });
   await shard.run({ kind: 'page', ...step, records: [] });
   await shard.run({ kind: 'install', ...step, round: 1, ...receipt, handoff: { freeze, inherited } });
 }

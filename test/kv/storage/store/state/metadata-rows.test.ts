@@ -208,13 +208,10 @@ describe('the meta row', () => {
       return bytes;
     };
     const row = signed(Buffer.from(`01000000000201${double(6)}${double(7)}`, 'hex'));
-    expect(decodeMeta(row)).toEqual({ revision: 6, clockMs: 7, level: 0 });
-    const never = Buffer.from(row);
-    never[6] = 0;
-    expect(decodeMeta(signed(never))).toEqual(decodeMeta(row));
+    expect(decodeMeta(row)).toEqual({ revision: 6, clockMs: 7, level: 1 });
     expect(() => decodeMeta(Buffer.of(2))).toThrow('the meta row has format 2, expected 1');
     expect(() => decodeMeta(row.subarray(0, 6))).toThrow('checksum of the meta row does not match');
-    expect(() => decodeMeta(never.fill(0, 1, 5))).toThrow('checksum of the meta row does not match');
+    expect(() => decodeMeta(Buffer.from(row).fill(0, 1, 5))).toThrow('checksum of the meta row does not match');
     const old = Buffer.from(row);
     old[5] = 1;
     expect(() => decodeMeta(signed(old))).toThrow('this build does not support data layout 1');

@@ -4,7 +4,7 @@ import { hashPair } from '../../../../../src/kv/api/format/digest.js';
 import { FIELDS, SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
 import { type SlotStep, SlotTable } from '../../../../../src/kv/storage/store/state/slot-table.js';
 import type { StateEngine } from '../../../../../src/raft/index.js';
-import { MoveOutcome, SLOT_COUNT, SlotState, slotsOf } from '../../../../../src/shardctrl/index.js';
+import { MoveOutcome, SLOT_COUNT, SlotState } from '../../../../../src/shardctrl/index.js';
 import { MemoryRows } from '../support/memory-rows.js';
 
 /** Writes the table and loads it again. */
@@ -50,24 +50,8 @@ describe('SlotTable', () => {
     expect(ends).toEqual([11, 256, 300, 301, 512, 767, 768, 769, 999, 1_000]);
     for (const table of [byRun, await reopened(byRun)]) {
       expect(table.stateHash()).toBe(bySlot.stateHash());
-      expect([table.countIn(SlotState.Frozen), table.leftovers.size]).toEqual([990, 0]);
+      expect(table.countIn(SlotState.Frozen)).toBe(990);
     }
-  });
-
-  it('tracks unowned slots with records, also after a restart', async () => {
-    const table = made([[3, { state: SlotState.Importing }]]);
-    add(table, 3, 'key');
-    add(table, 4, 'token', false);
-    add(table, 5, 'served');
-    table.step(5, { state: SlotState.Own });
-    expect([...table.leftovers]).toEqual([4]);
-    table.step(3, { state: SlotState.None });
-    expect(slotsOf(table.leftovers)).toEqual([[3, 4]]);
-    expect(slotsOf((await reopened(table)).leftovers)).toEqual([[3, 4]]);
-    subtract(table, 4, 'token', false);
-    expect([...table.leftovers]).toEqual([3]);
-    table.step(3, { state: SlotState.Importing });
-    expect([...table.leftovers]).toEqual([]);
   });
 
   it('counts slots by state', async () => {
@@ -80,7 +64,7 @@ describe('SlotTable', () => {
     ]);
     for (const each of [table, await reopened(table)]) {
       const counts = Object.values(SlotState).map((state) => each.countIn(state));
-      expect(counts).toEqual([16_381, 1, 0, 2, 0, 0]);
+      expect(counts).toEqual([16_381, 1, 0, 2, 0]);
     }
   });
 
@@ -203,12 +187,11 @@ describe('slot comparison', () => {
   );
 
   it('hashes each total of an otherwise empty slot', () => {
-    const empty = { keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) };
-    const digests = [0, 1, 2, 3].map((word) => ({ digest: empty.digest.with(word, 1) }));
-    const hashes = [{}, { keys: 1 }, { bytes: 1 }, { idempotency: 1 }, ...digests].map((totals) => {
+    const hashes = [null, 'keys', 'bytes', 'idempotency', 0, 1, 2, 3].map((total) => {
       const table = new SlotTable();
+      if (typeof total === 'number') table.digest[4 * (SLOT_COUNT - 1) + total] = 1;
+      else if (total !== null) table[total as 'keys'][SLOT_COUNT - 1] = 1;
       table.step(SLOT_COUNT - 1, { state: SlotState.Own });
-      table.setTotals(SLOT_COUNT - 1, { ...empty, ...totals });
       return table.stateHash();
     });
     expect(new Set(hashes).size).toBe(hashes.length);

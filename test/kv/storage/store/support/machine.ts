@@ -138,6 +138,11 @@ export class Machine {
     return result;
   }
 
+  /** Counts the lines of `dump` other than the events of the change history, which only grows. */
+  async countRows(): Promise<number> {
+    return (await this.dump()).filter((line) => !line.startsWith('{')).length;
+  }
+
   /** Reloads the state machine from its rows. */
   async reopen(): Promise<void> {
     await this.engine.close();

@@ -11,6 +11,9 @@ import type { Machine } from './machine.js';
 /** A single or replicated state machine. */
 export type Shard = Pick<Machine, 'machine' | 'run'>;
 
+/** For an `install` whose origin does not matter. */
+export const HANDOFF = { freeze: [1, 1], inherited: [] } as const;
+
 /** `count` different keys of these slots. */
 export function keysIn(slots: SlotRanges, count: number, prefix = 'k'): string[] {
   const keys: string[] = [];
@@ -47,7 +50,7 @@ export function copyJob(
   send: (page: Buffer) => Promise<SlotResponse>,
 ): CopyJob {
   const clock = { monotonicMs: () => 0 };
-  const stream = new PageStream({ clock, move: 7, slots, mayCompress: false, send: ([page]) => send(page!) });
+  const stream = new PageStream({ clock, move: 7, slots, send: ([page]) => send(page!) });
   const pageSize = () => ({ rows: 256, bytes: 32 * 1024 });
   return { machine, slots, stream, pageSize, pace: () => stream.drain(), shouldStop: () => false };
 }
@@ -79,18 +82,7 @@ export function install(
   round = 1,
 ): Promise<KvResult> {
   const { digest, revision, clockMs } = receipt;
-  return destination.run({ kind: 'install', move, round, slots, digest, revision, clockMs });
-}
-
-/** Returns the record count of each command. */
-export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit = 3): Promise<number[]> {
-  const counts: number[] = [];
-  const pass = shard.machine.scanForPurge(move, slots);
-  for (let found = await pass.next(limit); found !== null; found = await pass.next(limit)) {
-    counts.push(found.parts.reduce((sum, part) => sum + part.keys.length + part.idempotency.length, 0));
-    await shard.run(found);
-  }
-  return counts;
+  return destination.run({ kind: 'install', move, round, slots, digest, revision, clockMs, handoff: HANDOFF });
 }
 
 /** Runs a complete move and returns the result of `install`. */
@@ -100,7 +92,7 @@ export async function moveSlots(from: Shard, to: Shard, move: MoveId, slots: Slo
   await importPages(to, move, slots, await exportAll(from, slots));
   const response = await install(to, move, slots, receipt);
   if (response.kind !== 'installed') throw new Error(`Install was answered with ${JSON.stringify(response)}`);
-  await from.run({ kind: 'delete', move, slots });
-  await purge(from, move, slots);
+  await from.run({ kind: 'release', move, slots });
+
   return response;
 }

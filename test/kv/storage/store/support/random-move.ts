@@ -7,7 +7,7 @@ import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js'
 import type { KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
 import type { FreezeReceipt, MoveId, SlotRanges } from '../../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../../support/random.js';
-import { exportSince, freeze, importPages, install } from './moves.js';
+import { exportSince, freeze, HANDOFF, importPages, install } from './moves.js';
 import type { ReplicatedShard } from './replicated-shard.js';
 
 /** The probability per step while the source serves the slots. */
@@ -88,7 +88,7 @@ export class RandomMove {
     const records = await source.next({ rows: 100, bytes: this.#pageBytes() });
     const response = await this.#to.run({ kind: 'page', move: this.#id, slots: this.slots, records });
     if (response.kind === 'busy') {
-      // Leftovers of an earlier move must be purged first.
+      // An earlier move of the slots has yet to end there.
       expect(this.#to.machine.purged(this.slots)).toBe(false);
       return;
     }
@@ -123,7 +123,7 @@ export class RandomMove {
     const drained = this.#random.chance(0.7);
     if (drained) await this.#drain();
     const { digest, revision, clockMs } = this.#receipt!;
-    this.#to.sendLate({ kind: 'install', ...this.#inRound(), digest, revision, clockMs });
+    this.#to.sendLate({ kind: 'install', ...this.#inRound(), digest, revision, clockMs, handoff: HANDOFF });
     if (this.#random.chance(0.15)) this.phase = 'aborting';
     else if (this.#random.chance(0.25)) await this.#thaw();
     else await this.#install(drained);
@@ -172,7 +172,7 @@ export class RandomMove {
       this.phase = 'installed';
       return;
     }
-    // Leftovers of an earlier move must be purged first.
+    // An earlier move of the slots has yet to end there.
     if (response.kind === 'busy') return;
     expect(response).toEqual({ kind: 'aborted' });
     expect(await this.#from.run({ kind: 'unfreeze', ...step })).toEqual({ kind: 'ok' });
@@ -180,7 +180,7 @@ export class RandomMove {
   }
 
   async #release(): Promise<void> {
-    expect(await this.#from.run({ kind: 'delete', move: this.#id, slots: this.slots })).toEqual({ kind: 'ok' });
+    expect(await this.#from.run({ kind: 'release', move: this.#id, slots: this.slots })).toEqual({ kind: 'ok' });
     this.phase = 'purging';
   }
 

@@ -49,7 +49,6 @@ export class RandomShards {
   static async create(seed: number): Promise<RandomShards> {
     const made = new RandomShards(seed);
     made.#shards = await Promise.all(CLOCKS_MS.map((nowMs, i) => ReplicatedShard.create(made.#random.fork(i), nowMs)));
-    for (const shard of made.#shards) await shard.run({ kind: 'set_level', level: seed & 1 });
     await made.#shards[0]!.run({ kind: 'init', slots: EVERYTHING });
     return made;
   }
@@ -61,7 +60,7 @@ export class RandomShards {
     else if (dice < 0.4) this.#wait();
     else if (dice < 0.45) this.counts.expired += await shard.expire(this.#random.int(1, 5));
     else if (dice < 0.55) await shard.repeat();
-    else if (dice < 0.61) await shard.purgeSome();
+    else if (dice < 0.61) await shard.sweepSome();
     else if (dice < 0.63) await shard.forgetSome();
     else if (dice < 0.65) await shard.changeLeader();
     else if (dice < 0.7) this.#planMove();
@@ -86,7 +85,7 @@ export class RandomShards {
     }
   }
 
-  /** A change must alter the slot's digest, on which install and purge rely. */
+  /** A change must alter the slot's digest, on which install relies. */
   async #writeTo(owner: ReplicatedShard, command: WriteCommand): Promise<void> {
     const slot = slotOfKey(command.key);
     const before = owner.machine.slotTotals([[slot, slot]]).digest;
@@ -177,18 +176,14 @@ export class RandomShards {
 
   /** Finishes all moves and checks that they left no data behind. */
   async calm(): Promise<void> {
-    for (let step = 0; !this.#isQuiescent(); step++) {
+    for (let step = 0; this.#moves.length > 0; step++) {
       if (step === SETTLE_STEPS_MAX) throw new Error(`no progress in calm: ${this.#moves.map(({ phase }) => phase)}`);
       await this.#moveOn();
-      await this.#random.pick(this.#shards).purgeSome();
+      await this.#random.pick(this.#shards).sweepSome();
       await this.#random.pick(this.#shards).forgetSome();
     }
     for (const shard of this.#shards) while (await shard.forgetSome());
     for (const shard of this.#shards) await shard.check(subtractSlots(EVERYTHING, shard.machine.servedSlots()));
     for (const slot of SLOTS) this.#checkSlot(slot);
-  }
-
-  #isQuiescent(): boolean {
-    return this.#moves.length === 0 && this.#shards.every(({ machine }) => machine.slotsWithLeftovers().length === 0);
   }
 }

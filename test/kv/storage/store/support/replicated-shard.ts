@@ -8,7 +8,7 @@ import {
   type KvStateMachine,
   stampCommand,
 } from '../../../../../src/kv/storage/store/index.js';
-import { eachSlot, type SlotRanges, SlotState, unionSlots } from '../../../../../src/shardctrl/index.js';
+import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../../support/random.js';
 import { scanReport } from './checkpoints.js';
 import { Machine } from './machine.js';
@@ -16,11 +16,6 @@ import { Machine } from './machine.js';
 const ROUND_MAX = 8;
 const RESTART = 0.1;
 const SNAPSHOT = 0.05;
-
-interface Purge {
-  readonly leader: KvStateMachine;
-  readonly pass: ReturnType<KvStateMachine['scanForPurge']>;
-}
 
 /**
  * The leader applies one entry per round. The follower uses random rounds and restarts. They occasionally swap roles.
@@ -31,7 +26,6 @@ export class ReplicatedShard {
   #follower: Machine;
   /** Entries until the follower's round ends. */
   #left = 1;
-  #purge: Purge | null = null;
   /** Commands sent so far, excluding writes. */
   readonly #sent: Buffer[] = [];
   /** The stamp of the next entry. */
@@ -117,14 +111,9 @@ export class ReplicatedShard {
     return keys;
   }
 
-  /** Applies one purge command, or deletes some of the leader's unowned rows. */
-  async purgeSome(): Promise<void> {
-    await this.#leader.sweep(3);
-    if (this.#purge?.leader !== this.machine) this.#purge = this.#beginPurge();
-    if (this.#purge === null) return;
-    const batch = await this.#purge.pass.next(this.#random.int(1, 12));
-    if (batch === null) this.#purge = null;
-    else await this.run(batch);
+  /** Deletes some of the leader's unowned rows. */
+  sweepSome(): Promise<void> {
+    return this.#leader.sweep(3);
   }
 
   /** Applies one `forget` command. Returns false if there is none. */
@@ -133,14 +122,6 @@ export class ReplicatedShard {
     if (piece === null) return false;
     expect(await this.run(piece)).toEqual({ kind: 'ok' });
     return true;
-  }
-
-  #beginPurge(): Purge | null {
-    const leader = this.machine;
-    const slots = unionSlots(leader.slotsInState(SlotState.Purging), leader.slotsWithLeftovers());
-    if (slots.length === 0) return null;
-    const slot = this.#random.pick([...eachSlot(slots)]);
-    return { leader, pass: leader.scanForPurge(leader.moveOf(slot) || leader.highestMoveOf(slot), slots) };
   }
 
   /** Checks that both replicas have equal, consistent rows and no data in the `gone` slots. */

@@ -6,7 +6,7 @@ import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.j
 import { ClientModel } from './client-model.js';
 import { del, EVERYTHING, put, token } from './commands.js';
 import { Machine } from './machine.js';
-import { exportAll, install, keysIn, purge } from './moves.js';
+import { exportAll, install, keysIn } from './moves.js';
 
 const MOVING: SlotRanges = [
   [0, 300],
@@ -33,8 +33,8 @@ type MoveStep =
   | 'freeze'
   | 'copy'
   | 'install'
-  | 'delete'
-  | 'purge'
+  | 'release'
+  | 'sweep'
   | 'fence'
   | 'thaw'
   | 'abort'
@@ -73,8 +73,8 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
         'freeze',
         'copy',
         'install',
-        'delete',
-        'purge',
+        'release',
+        'sweep',
         'fence',
         'thaw',
         'abort',
@@ -87,7 +87,7 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
 
 /**
  * The driver reorders and repeats steps and loses results, but obeys the protocol: unfreeze only after the abort, thaw
- * after the fence, delete after the install is published, and a new move only after this one has ended on both shards.
+ * after the fence, release after the install is published, and a new move only after this one has ended on both shards.
  */
 export class TwoShards {
   readonly shards: Machine[] = [];
@@ -175,16 +175,15 @@ export class TwoShards {
     }
   }
 
-  async end(at: 'delete' | 'purge' | 'abort' | 'unfreeze' | 'next', from: number, to: number): Promise<void> {
+  async end(at: 'release' | 'sweep' | 'abort' | 'unfreeze' | 'next', from: number, to: number): Promise<void> {
     const { move } = this;
     const slots = MOVING;
     switch (at) {
-      case 'delete':
-        if (this.phase === 'published') await this.run(from, { kind: 'delete', move, slots });
+      case 'release':
+        if (this.phase === 'published') await this.run(from, { kind: 'release', move, slots });
         return;
-      case 'purge':
-        await purge(this.shards[from]!, move, slots, 2);
-        await purge(this.shards[to]!, move, slots, 2);
+      case 'sweep':
+        for (const shard of this.shards) await shard.sweep(2);
         if (this.phase === 'published' && this.shards[from]!.machine.purged(slots)) this.phase = 'ended';
         return;
       case 'abort': {
@@ -217,8 +216,8 @@ export class TwoShards {
   following(): Exclude<MoveStep, 'on'> {
     const course = {
       running: ['begin', 'freeze', 'copy', 'install'],
-      published: ['delete', 'purge'],
-      aborted: ['unfreeze', 'purge', 'next'],
+      published: ['release', 'sweep'],
+      aborted: ['unfreeze', 'sweep', 'next'],
       ended: ['next'],
     } as const;
     const steps = course[this.phase];

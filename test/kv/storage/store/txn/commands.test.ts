@@ -26,14 +26,8 @@ const decision = { succeeded: true, revision: 50, participants: [[2, 7]] } as co
 
 let shard: Machine;
 
-async function emptyShard(): Promise<Machine> {
-  const machine = await Machine.create();
-  await machine.run({ kind: 'set_level', level: 1 });
-  return machine;
-}
-
 beforeEach(async () => {
-  shard = await emptyShard();
+  shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
 });
 
@@ -86,7 +80,7 @@ it('keeps a decision until it is forgotten, and holds up the move of its anchor'
   const id = await begin();
   await decide(id);
   shard.nowMs += 3_600_000;
-  await moveSlots(shard, await emptyShard(), 1, slots);
+  await moveSlots(shard, await Machine.create(), 1, slots);
   await shard.reopen();
   expect(await shard.run({ kind: 'txn_resolve', id })).toMatchObject({ decision });
   expect(shard.machine.purged(slots)).toBe(false);
@@ -139,7 +133,7 @@ it('expires a key after an abort, and before locking it', async () => {
 });
 
 it('uses up the round of a busy freeze, and exports what a finish writes', async () => {
-  const destination = await emptyShard();
+  const destination = await Machine.create();
   const commit = await prepare();
   await shard.run({ kind: 'begin_export', move: 1, slots });
   await importPages(destination, 1, slots, await exportAll(shard, slots));
@@ -155,7 +149,7 @@ it('uses up the round of a busy freeze, and exports what a finish writes', async
 });
 
 it('fails a comparison with a key that expired early because an install advanced the clock', async () => {
-  const destination = await emptyShard();
+  const destination = await Machine.create();
   await moveSlots(shard, destination, 1, slots);
   await destination.run(put('k', 'holder', { ttlMs: 1_000 }));
   const compare = [{ key: KEY, value: Buffer.from('holder') }];
@@ -174,7 +168,7 @@ it('replays a transaction whose other key has moved away', async () => {
     part: { ...part([put('a', 'v'), put('k', 'v')]), idempotency: token('t', 1) },
   } as const;
   const first = await shard.run(txn);
-  await moveSlots(shard, await emptyShard(), 1, slots);
+  await moveSlots(shard, await Machine.create(), 1, slots);
   expect(await shard.run(txn)).toEqual(first);
 });
 

@@ -314,7 +314,7 @@ describe('a checkpoint of corrupt rows reports', () => {
       },
       close: () => view.close(),
     };
-    const meta = { revision: 0, clockMs: 0, level: 0 };
+    const meta = { revision: 0, clockMs: 0, level: 1 };
     const kept = {
       index: 1,
       totals: new TotalsTable(),
@@ -367,6 +367,7 @@ describe('migrated slots', () => {
     const keys = keysIn(SLOTS, 5);
     for (const key of keys) await from.run(put(key, 'v', { idempotency: token('t', 1) }));
     await moveSlots(from, to, 1, SLOTS);
+    await from.sweep();
     return { from, to, keys };
   }
 
@@ -393,23 +394,15 @@ describe('migrated slots', () => {
     }
   });
 
-  it('are not reported for the counted records of a later aborted import', async () => {
-    const { from, to, keys } = await moved();
+  it('are not reported for the unowned rows of a later aborted import', async () => {
+    const { from, to } = await moved();
     await to.run({ kind: 'begin_export', move: 2, slots: SLOTS });
     await importPages(from, 2, SLOTS, await exportAll(to, SLOTS));
     await from.run({ kind: 'abort_import', move: 2, slots: SLOTS });
-    expect(from.machine.purged(SLOTS)).toBe(false);
     for (const records of [true, false]) {
       const { findings, odd } = await scanReport(from, { records, gone: SLOTS });
       expect([findings.map(findingsOf), odd]).toEqual([[], NO_SLOTS]);
     }
-    const slot = slotOf(keys[0]!);
-    const uncounted = keysIn([[slot, slot]], 2, 'more-')[1]!;
-    await tamper(from, { key: slotIndexKey(slot, Buffer.from(uncounted)), value: Buffer.alloc(0) });
-    const { findings } = await scanReport(from, { records: false, gone: SLOTS });
-    expect(findings.map(findingsOf)).toContain(
-      `remains ${slot} -: records on disk: 3, the totals count 1 key, the totals count 1 idempotency record`,
-    );
   });
 
   it('are reported even among many slots of an aborted import', { tags: 'slow' }, async () => {

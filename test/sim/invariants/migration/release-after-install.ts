@@ -1,0 +1,13 @@
+/** Checks that a source releases slots only after the destination has installed them in the same move. */
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
+
+export class ReleaseAfterInstall {
+  readonly #installed = new Set<number>();
+
+  applied(command: KvCommand, result: KvResult): string | null {
+    // The new shard of a split has no `install`, but confirms its slots in a committed `fence`.
+    if ('move' in command && result.kind === 'installed') this.#installed.add(command.move);
+    if (command.kind !== 'release' || result.kind !== 'ok' || this.#installed.has(command.move)) return null;
+    return `release after install: move ${command.move} was released at its source but never installed`;
+  }
+}
