@@ -171,6 +171,9 @@ const DISTURBS_CONTROLLER_OUTAGE: readonly Fault[] = [
 /** Faults that lose data permanently. */
 const DISK_LOSSES = ['corruption', 'wipe', 'disk_rollback'] as const;
 
+export const losesData = (faults: ReadonlySet<Fault>): boolean =>
+  faults.has('disk_replacement') || DISK_LOSSES.some((fault) => faults.has(fault));
+
 /** Faults that keep slots or leaderships moving. */
 const DISTURBS_AUTO_BALANCE: readonly Fault[] = [
   'slot_moves',

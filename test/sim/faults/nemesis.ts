@@ -12,7 +12,7 @@ import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';
-import { SHORT_PAUSE_MS } from '../common/constants.js';
+import { MEMBERS_MIN, SHORT_PAUSE_MS } from '../common/constants.js';
 import type { Trace } from '../common/trace.js';
 import type { ReplicaView } from '../invariants/invariant.js';
 import type { LeaderEvent } from '../invariants/replica-watcher.js';
@@ -24,7 +24,7 @@ import { DisableAutomation } from './admin/disable-automation.js';
 import { PendingCalls } from './admin/pending-calls.js';
 import { PlanControl } from './admin/plan-control.js';
 import { RandomReshards } from './admin/random-reshards.js';
-import { type Fault, networkFaults, TIMED_FAULTS } from './catalog.js';
+import { type Fault, losesData, networkFaults, TIMED_FAULTS } from './catalog.js';
 import { LostResponses } from './client/lost-responses.js';
 import { DiskNemesis } from './disk/disk-nemesis.js';
 import { LateSync } from './disk/late-sync.js';
@@ -66,8 +66,6 @@ export interface NemesisOptions {
   readonly writeElsewhere: (nodes: readonly string[], slots: SlotRanges) => Promise<readonly string[]>;
   /** Returns the last entry seen committed in the group. */
   readonly committed: (group: GroupId) => { readonly index: number; readonly term: number } | null;
-  /** Size of the smallest group. */
-  readonly replicas: number;
   readonly trace: Trace;
   readonly failed: (what: string) => void;
   /** Called when a paused process resumes, before it handles any event. */
@@ -122,6 +120,12 @@ const IMPOSSIBLE_PAUSES_MS = [1] as const;
 function listedRange(random: SimRandom): string {
   const first = slotOfKey(Buffer.from(random.pick(FIXED_KEYS)));
   return `${first}-${Math.min(SLOT_COUNT - 1, first + random.int(0, 1_000))}`;
+}
+
+/** With spare nodes, a plan also moves the replicas of a shard that it has split off. */
+function changesMembers({ faults, nodes }: NemesisOptions): boolean {
+  const reshards = faults.has('reshard') || faults.has('plan_options') || faults.has('splits');
+  return faults.has('membership') || faults.has('auto_balance') || (reshards && nodes.length > MEMBERS_MIN);
 }
 
 type PlanResult = { ok: true; value: { id: string } } | { ok: false; error: { code: string; detail: string } };
@@ -198,9 +202,8 @@ export class Nemesis {
     this.#disks = new DiskNemesis({
       ...options,
       random: random.fork('disks'),
-      membersChange: options.faults.has('membership') || options.faults.has('auto_balance'),
+      membersChange: changesMembers(options),
       replacesDisks: options.faults.has('disk_replacement'),
-      spared: (node) => options.faults.has('membership') && !this.#membership.mayLose(node),
       restartWithin: (node, limitMs) => this.#restartWithin(node, limitMs),
     });
     this.#deposedRead = new DeposedLeaderRead({
@@ -256,7 +259,7 @@ export class Nemesis {
     this.#membership = new MembershipNemesis({
       ...options,
       random: random.fork('roster'),
-      diskLoss: options.faults.has('membership_disk_loss'),
+      losesData: losesData(options.faults),
       restart: (node) => node.start(),
     });
     this.#randomReshards = new RandomReshards({
@@ -264,6 +267,7 @@ export class Nemesis {
       random: random.fork('plan options'),
       calls: this.#calls,
       pausesMs: [null, ...this.#pausesMs],
+      losesData: losesData(options.faults),
       slowDisks: options.faults.has('slow_disk'),
     });
     this.#autoBalance = new AutoBalance({ ...options, random: random.fork('auto balance'), calls: this.#calls });

@@ -19,8 +19,6 @@ export interface ClusterShape {
   /** The initial members, followed by nodes that may join later. */
   readonly nodes: readonly Pick<SimNodeOptions, Drawn>[];
   readonly raft: RaftSettings;
-  /** Initial replicas per shard. */
-  readonly replicas: number;
 }
 
 /** Do not reorder the draws from the `shape` stream: that would change every regression seed. */
@@ -54,7 +52,7 @@ export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
     clockRate: faults.has('clock_rate') ? random.between(1 - MAX_CLOCK_DRIFT, 1 + MAX_CLOCK_DRIFT) : 1,
     syncMs: faults.has('slow_disk') ? random.between(5, 150) : 2,
   }));
-  return { nodes, raft, replicas: bootstrap.replicas ?? Math.min(3, count) };
+  return { nodes, raft };
 }
 
 function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftSettings {

@@ -265,7 +265,6 @@ export class Simulation {
       writeElsewhere: (nodes, slots) => workload.writeElsewhere(nodes, slots),
       leaders: () => this.#cluster.replicas().filter((view) => view.replica.role === 'leader'),
       committed: (group) => this.#invariants.committed.last(group),
-      replicas: this.#shape.replicas,
       trace: this.#trace,
       failed: (what) => this.#fail(what),
       resumed: () => this.#invariants.resumed(),

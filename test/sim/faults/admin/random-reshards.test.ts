@@ -28,6 +28,7 @@ async function trigger(respond: (request: ReshardRequest) => Result<PlanView>) {
     trace: new Trace(scheduler, false),
     pausesMs: [null, 40],
     slowDisks: false,
+    losesData: false,
     failed: (what) => failures.push(what),
   });
   for (let i = 0; i < 100; i++) options.begin();

@@ -10,7 +10,7 @@ import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
-import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
+import { DRY_RUN_PAUSE_MS, MEMBERS_MIN } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
 import { checkDryRun } from '../../invariants/controller/plan-outcome.js';
 import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.js';
@@ -25,6 +25,8 @@ export interface RandomReshardsOptions {
   readonly pausesMs: readonly (number | null)[];
   /** Disables rate limits, which serialize batches and on slow disks would outlast the recovery phase. */
   readonly slowDisks: boolean;
+  /** True if a node may lose its disk in this run. */
+  readonly losesData: boolean;
   readonly failed: (what: string) => void;
   readonly calls: PendingCalls;
 }
@@ -77,6 +79,8 @@ export class RandomReshards {
     const known = shards > now.length ? [...now, next] : now;
     const weighed = random.chance(0.8) ? random.shuffle(known).slice(0, random.int(1, 2)) : [];
     const excluded = random.chance(0.4) ? [random.pick(now)] : [];
+    // While a replica is rebuilt, excluding one of three nodes yields shards of two, which may include the damaged one.
+    const mayExclude = !this.#options.losesData || map.nodes.length > MEMBERS_MIN;
     return {
       shards,
       dry_run: false,
@@ -86,7 +90,7 @@ export class RandomReshards {
         ? {}
         : { weights: Object.fromEntries(weighed.map((name) => [name, random.pick(WEIGHTS)])) }),
       ...(excluded.length === 0 ? {} : { exclude_shards: excluded }),
-      ...(random.chance(0.25) ? { exclude_nodes: [random.pick(map.nodes).id] } : {}),
+      ...(random.chance(0.25) && mayExclude ? { exclude_nodes: [random.pick(map.nodes).id] } : {}),
       ...(random.chance(0.2) && !this.#options.slowDisks ? { max_rate_bytes: random.pick(RATES) } : {}),
       ...(random.chance(0.3) ? { method: 'copy' } : {}),
       ...(maxPauseMs === null ? {} : { max_pause_ms: maxPauseMs }),

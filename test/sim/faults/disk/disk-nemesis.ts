@@ -1,13 +1,16 @@
 /**
  * Disk faults: stalls, full disks, failed syncs, corruption, wipes and rollbacks. Permanent data loss affects at most
- * one node at a time, and none if groups have two members, because no store survives the loss of a majority.
+ * one node at a time, and none while any group has two members, because no store survives the loss of a majority.
  */
 
 import { keyOfRecord, Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import type { GroupId } from '../../../../src/raft/index.js';
+import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
+import { newestMap } from '../../cluster/newest-map.js';
 import type { CorruptionTarget, SimNode } from '../../cluster/sim-node.js';
+import { MEMBERS_MIN } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
 import { DiskReplacement } from './disk-replacement.js';
 import { DiskRollback } from './disk-rollback.js';
@@ -21,14 +24,10 @@ export interface DiskNemesisOptions {
   readonly nodes: readonly SimNode[];
   /** Returns the last entry seen committed in the group. */
   readonly committed: (group: GroupId) => { readonly index: number; readonly term: number } | null;
-  /** Size of the smallest group. */
-  readonly replicas: number;
   /** True if other faults cause membership changes. */
   readonly membersChange: boolean;
   /** True if wiped nodes are replaced under their id. */
   readonly replacesDisks: boolean;
-  /** True if the current membership could not tolerate losing this node. */
-  readonly spared: (node: SimNode) => boolean;
   readonly restartWithin: (node: SimNode, limitMs: number) => void;
   /** Makes a client read the key at the node where its value is corrupt. */
   readonly readCorrupt: (node: string, key: string) => void;
@@ -42,6 +41,7 @@ export class DiskNemesis {
   readonly #random: SimRandom;
   readonly #rollback: DiskRollback;
   #victim: SimNode | null = null;
+  #newestMap: ShardMap | null = null;
   #corruptions = 0;
   #syncFailures = 0;
   #finished = false;
@@ -117,17 +117,31 @@ export class DiskNemesis {
     this.#options.scheduler.after(this.#random.between(500, 6_000), () => node.limitDisk(Number.POSITIVE_INFINITY));
   }
 
-  /** True if the cluster can tolerate permanent damage to this node. */
+  /** Returns the newest map seen so far. The nodes that had it may be down by now. */
+  #refreshMap(): ShardMap | null {
+    const map = newestMap(this.#options.nodes);
+    if (map !== null && map.epoch > (this.#newestMap?.epoch ?? 0)) this.#newestMap = map;
+    return this.#newestMap;
+  }
+
+  /**
+   * True if every group can lose a replica on this node and no drain depends on it. The initial size of the groups
+   * does not tell: a shard that is created while a node is being replaced may start with two members.
+   */
+  #isExpendable(node: SimNode): boolean {
+    const map = this.#refreshMap();
+    if (map === null || (this.#victim ?? node) !== node || !map.nodes.some(({ id }) => id === node.id)) return false;
+    const sizes = groupsOf(map).flatMap(([, { members, replicas }]) => [members.length, replicas]);
+    return map.draining.length === 0 && Math.min(...sizes) >= MEMBERS_MIN;
+  }
+
   #mayLose(node: SimNode): boolean {
-    const { replicas, spared } = this.#options;
-    if (replicas < 3 || (this.#victim !== null && this.#victim !== node) || spared(node)) return false;
-    return node.diskFault === 'none' || node.diskFault === 'corrupt';
+    return this.#isExpendable(node) && (node.diskFault === 'none' || node.diskFault === 'corrupt');
   }
 
   /** A node may be rolled back repeatedly, since what it has persisted in between is tracked. */
   #mayRollBack(node: SimNode): boolean {
-    if (node.diskFault === 'rolled_back') return !this.#options.spared(node);
-    return this.#mayLose(node) && node.diskFault === 'none';
+    return this.#isExpendable(node) && (node.diskFault === 'none' || node.diskFault === 'rolled_back');
   }
 
   /** Selects the node as this run's victim. It must be undamaged, so that any loss can be attributed. */
@@ -165,6 +179,7 @@ export class DiskNemesis {
     node.wipe();
     this.#options.trace.add('nemesis', `wiping the disk of ${node.id}`);
     const release = (): void => {
+      this.#refreshMap();
       this.#victim = null;
     };
     if (this.#options.replacesDisks) this.replacement.begin(node, release);

@@ -8,11 +8,12 @@
  */
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import type { GroupId } from '../../../../src/raft/index.js';
-import { groupsOf, type ShardEntry } from '../../../../src/shardctrl/index.js';
+import type { ShardEntry } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
+import { MEMBERS_MIN } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
@@ -22,7 +23,7 @@ export interface MembershipNemesisOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   /** True if a node may lose its disk in this run. */
-  readonly diskLoss: boolean;
+  readonly losesData: boolean;
   readonly restart: (node: SimNode) => void;
   readonly failed: (what: string) => void;
 }
@@ -52,8 +53,6 @@ const LEARNER_DRAIN_PROBABILITY = 0.4;
 /** Share of runs that remove and re-add a member while it is paused. */
 const RE_ADD_PROBABILITY = 0.3;
 const RE_ADD_INTERVAL_MS = 500;
-/** The smallest group that tolerates a failure. */
-const MEMBERS_MIN = 3;
 
 export class MembershipNemesis {
   readonly #options: MembershipNemesisOptions;
@@ -83,7 +82,7 @@ export class MembershipNemesis {
     const pairs = options.random.fork('pairs');
     this.#pairs = pairs.chance(0.4) ? pairs : null;
     const reAdds = options.random.fork('comebacks');
-    this.#reAdds = reAdds.chance(RE_ADD_PROBABILITY) && !options.diskLoss ? reAdds : null;
+    this.#reAdds = reAdds.chance(RE_ADD_PROBABILITY) && !options.losesData ? reAdds : null;
   }
 
   begin(): void {
@@ -159,29 +158,22 @@ export class MembershipNemesis {
     scheduler.after(pauseMs, () => clock.resume());
   }
 
-  /** True if every group can tolerate losing this node: all have three members or more, and no drain depends on it. */
-  mayLose(node: SimNode): boolean {
-    const map = newestMap(this.#options.nodes);
-    if (!this.#options.diskLoss || map === null || !map.nodes.some(({ id }) => id === node.id)) return false;
-    return map.draining.length === 0 && groupsOf(map).every(([, { members }]) => members.length >= MEMBERS_MIN);
-  }
-
   #drainIsDue(): boolean {
     if (this.#drainsExhaustively) return this.#random.chance(EXHAUSTIVE_DRAIN_PROBABILITY);
     return this.#drains < DRAINS_MAX && this.#random.chance(DRAIN_PROBABILITY);
   }
 
   #drain(): void {
-    const { diskLoss, nodes } = this.#options;
+    const { losesData, nodes } = this.#options;
     const lost = nodes.find((node) => node.diskFault !== 'none');
-    if (diskLoss && lost === undefined) return this.#change();
+    if (losesData && lost === undefined) return this.#change();
     this.#drainNode((lost ?? this.#random.pick(nodes)).id);
   }
 
   #drainNode(id: string): void {
     const done = (): void => {
       this.#drains++;
-      if (this.#pairs === null || this.#options.diskLoss || this.#drains >= DRAINS_MAX) return;
+      if (this.#pairs === null || this.#options.losesData || this.#drains >= DRAINS_MAX) return;
       const others = newestMap(this.#options.nodes)?.nodes.filter((node) => node.id !== id) ?? [];
       if (others.length > 0) this.#drainNode(this.#pairs.pick(others).id);
     };
@@ -206,7 +198,7 @@ export class MembershipNemesis {
     const others = map.nodes.flatMap(({ id }) => (members.includes(id) || isLost(id) ? [] : [id]));
     const add = others.length > 0 && this.#random.chance(0.7) ? [this.#random.pick(others)] : [];
     // Keep three members, so that the shard still tolerates a failure.
-    const spare = (members.length > MEMBERS_MIN || given !== null) && !this.#options.diskLoss;
+    const spare = (members.length > MEMBERS_MIN || given !== null) && !this.#options.losesData;
     const removes = given !== null || this.#random.chance(0.7);
     const remove = (spare || add.length > 0) && removes ? [this.#random.pick(members)] : [];
     if (add.length + remove.length > 0) this.#requestChange(shard, add, remove, this.#random);
@@ -227,11 +219,11 @@ export class MembershipNemesis {
    * that it cannot catch up first.
    */
   reconfigured({ replica }: ReplicaView): void {
-    const { diskLoss, nodes } = this.#options;
+    const { losesData, nodes } = this.#options;
     const joining = nodes.find(({ id }) => replica.conf.learners.some((learner) => learner.node === id));
     if (
       joining === undefined ||
-      diskLoss ||
+      losesData ||
       this.#drains >= DRAINS_MAX ||
       !this.#learnerDrains.chance(LEARNER_DRAIN_PROBABILITY)
     )
