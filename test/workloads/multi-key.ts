@@ -1,9 +1,10 @@
-/** Mixes transactions with plain reads and writes of the same keys, and checks for strict serializability. */
-import type { GetResult, QuorateClient } from '../../src/kv/client/index.js';
+/** Mixes transactions with reads, lists and writes of the same keys, and checks for strict serializability. */
+import type { GetResult, ListedKey, QuorateClient } from '../../src/kv/client/index.js';
 import { type Access, checkSerializable, type Transaction } from '../checker/serializability.js';
 import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
 
+type Consistency = 'linearizable' | 'session';
 type Accesses = Pick<Transaction, 'reads' | 'writes'>;
 
 export function multiKey(env: Environment): ClientWorkload {
@@ -11,10 +12,11 @@ export function multiKey(env: Environment): ClientWorkload {
   const history: Transaction[] = [];
   /** The value last read from each key, so that conditions sometimes hold. */
   const lastRead = new Map<string, string | null>();
+  const clients = new Set<QuorateClient>();
   let count = 0;
 
-  function readOf(key: string, found: GetResult | null): Access {
-    const value = found?.value.toString() ?? null;
+  function readOf(key: string, found: GetResult | ListedKey | null): Access {
+    const value = found?.value?.toString() ?? null;
     lastRead.set(key, value);
     return { key, value, version: found?.version ?? 0 };
   }
@@ -24,7 +26,7 @@ export function multiKey(env: Environment): ClientWorkload {
     const value = `t${++count}`;
     const { result, ...finished } = await call(env, value, () => run(value));
     history.push({ ...finished, ...(result ?? { reads: [], writes: written.map((key) => ({ key, value })) }) });
-    return finished;
+    return { result, ...finished };
   }
 
   const get = (client: QuorateClient, key: string) =>
@@ -36,11 +38,43 @@ export function multiKey(env: Environment): ClientWorkload {
       return { reads: [], writes: [{ key, value, version }] };
     });
 
+  /**
+   * Reads keys one by one or with a list. Neither is a snapshot, so each key counts as a separate operation. A session
+   * read may be ordered before its call, but must still return a committed value.
+   */
+  async function readEach(client: QuorateClient, random: SimRandom, some: readonly string[], consistency: Consistency) {
+    const lists = random.chance(0.5);
+    const name = `${consistency} ${lists ? 'list' : 'get'} ${++count}`;
+    const { result = [], ...finished } = await call(env, name, async () => {
+      if (!lists) return Promise.all(some.map(async (key) => readOf(key, await client.get(key, { consistency }))));
+      const found = new Map<string, ListedKey>();
+      for await (const item of client.list({ prefix: env.prefix, limit: random.pick([3, 100]), consistency }))
+        found.set(item.key.toString(), item);
+      return keys.map((key) => readOf(key, found.get(key) ?? null));
+    });
+    const callMs = consistency === 'session' ? 0 : finished.callMs;
+    for (const read of result) history.push({ ...finished, callMs, reads: [read], writes: [] });
+    return result;
+  }
+
+  /** Passes the session on to other clients, which may use nodes whose replicas have not heard of the transaction. */
+  async function readInSession(writer: QuorateClient, random: SimRandom, name: string, seen: readonly Access[]) {
+    const some = [...new Set(seen.map(({ key }) => key))];
+    const readers = random.shuffle([...clients]).slice(0, 3);
+    for (const reader of readers) reader.joinSession(writer.sessionToken);
+    const reads = await Promise.all(readers.map((reader) => readEach(reader, random, some, 'session')));
+    for (const read of reads.flat()) {
+      const newer = seen.find(({ key, version }) => key === read.key && version! > read.version!);
+      if (newer)
+        env.fail(`a session read after ${name} saw ${read.key} at version ${read.version}, not ${newer.version}`);
+    }
+  }
+
   async function transact(client: QuorateClient, random: SimRandom): Promise<void> {
     const read = random.shuffle(keys).slice(0, random.int(1, 3));
     const written = random.shuffle(keys).slice(0, random.int(0, 3));
     const expected = random.chance(0.4) ? lastRead.get(read[0]!) : undefined;
-    await record(written, async (value) => {
+    const { name, result } = await record(written, async (value) => {
       const txn = client.txn();
       if (expected === null) txn.ifAbsent(read[0]!);
       else if (expected !== undefined) txn.ifValue(read[0]!, expected);
@@ -55,11 +89,13 @@ export function multiKey(env: Environment): ClientWorkload {
       return { reads, writes: stored.map(({ version }, i) => ({ key: written[i]!, value, version })) };
     });
     // The client is answered before the participants have written, so this read races with them.
-    if (written.length > 0) await get(client, random.pick(written));
+    if (result && random.chance(0.5)) await readInSession(client, random, name, [...result.reads, ...result.writes]);
+    else if (written.length > 0) await readEach(client, random, written, 'linearizable');
   }
 
   return {
     async step(client, random) {
+      clients.add(client);
       if (random.chance(0.7)) await transact(client, random);
       else await random.pick([get, put])(client, random.pick(keys));
     },

@@ -4,7 +4,7 @@
  */
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { NetworkFaults } from '../../support/network.js';
-import type { SimRandom } from '../../support/random.js';
+import { SimRandom } from '../../support/random.js';
 import { requestedMethod } from '../../support/transport/rpc-frames.js';
 import { tornPage } from './migration/torn-pages.js';
 
@@ -67,6 +67,8 @@ export const FAULTS = [
   'rolling_upgrade',
   'disk_replacement',
   'splits',
+  'txn_messages',
+  'txn_interruption',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -138,6 +140,8 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['rolling_upgrade', 0.25],
   ['disk_replacement', 0.25],
   ['splits', 0.4],
+  ['txn_messages', 0.6],
+  ['txn_interruption', 0.35],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */
@@ -150,6 +154,7 @@ const DISTURBS_JOINT_PARTITION: readonly Fault[] = [
   'message_drop',
   'isolated_candidate',
   'late_sync',
+  'txn_interruption',
 ];
 
 /** A controller outage needs shard leaders that stay in place and connected. */
@@ -166,6 +171,7 @@ const DISTURBS_CONTROLLER_OUTAGE: readonly Fault[] = [
   'isolated_candidate',
   'graceful_stop',
   'splits',
+  'txn_interruption',
 ];
 
 /** Faults that lose data permanently. */
@@ -187,10 +193,12 @@ const DISTURBS_AUTO_BALANCE: readonly Fault[] = [
   'leader_isolation',
   'all_down',
   'splits',
+  'txn_interruption',
 ];
 
 /** Draws a non-empty set of faults, adding prerequisites and removing conflicting faults. */
-export function drawFaults(random: SimRandom): Set<Fault> {
+export function drawFaults(seed: number): Set<Fault> {
+  const random = new SimRandom(seed).fork('faults');
   const density = random.between(0.15, 0.5);
   const faults = new Set(FAULTS.filter((fault) => !INDEPENDENT_FAULTS.has(fault) && random.chance(density)));
   // Torn pages excuse digest mismatches, which most seeds should treat as bugs.

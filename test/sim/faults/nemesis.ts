@@ -13,6 +13,7 @@ import type { SimHttp } from '../../support/sim-http.js';
 import { newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';
 import { MEMBERS_MIN, SHORT_PAUSE_MS } from '../common/constants.js';
+import { withSpies } from '../common/spy.js';
 import type { Trace } from '../common/trace.js';
 import type { ReplicaView } from '../invariants/invariant.js';
 import type { LeaderEvent } from '../invariants/replica-watcher.js';
@@ -43,6 +44,7 @@ import { LeaderIsolation } from './raft/leader-isolation.js';
 import { MessageDrop } from './raft/message-drop.js';
 import { floodWithReads } from './raft/read-flood.js';
 import { SnapshotRace } from './raft/snapshot-race.js';
+import { InterruptedCommit } from './txn/interrupted-commit.js';
 
 export interface NemesisOptions {
   readonly scheduler: SimScheduler;
@@ -84,6 +86,9 @@ const EXPECTED_ERRORS: ReadonlySet<string> = new Set([
 /** Minimum time between reshards, which are slow and would crowd out other faults. */
 const RESHARD_INTERVAL_MS = 12_000;
 
+/** Long enough for a shard to elect another leader and to compact its log. */
+const MAX_ISOLATION_MS = 6_000;
+
 const ADMIN_TIMEOUT_MS = 5_000;
 /** Probability that creating an engine fails in runs with `disk_full`. */
 const ENGINE_FAILURE_RATE = 0.3;
@@ -103,6 +108,7 @@ const ROLLBACK_INTERVAL_MS = 6_000;
 const READ_FLOOD_INTERVAL_MS = 10_000;
 const PLAN_OPTIONS_INTERVAL_MS = 6_000;
 const SPLIT_INTERVAL_MS = 3_000;
+const TXN_INTERRUPTION_INTERVAL_MS = 3_000;
 const ISOLATED_CANDIDATE_INTERVAL_MS = 8_000;
 const DEPOSED_READ_INTERVAL_MS = 5_000;
 const MESSAGE_DROP_INTERVAL_MS = 6_000;
@@ -141,6 +147,7 @@ export class Nemesis {
   readonly #triggered: TriggeredFaults;
   readonly #interruptedChange: InterruptedChange;
   readonly #interruptedSplit: InterruptedSplit;
+  readonly #interruptedCommit: InterruptedCommit;
   readonly #disks: DiskNemesis;
   readonly #deposedRead: DeposedLeaderRead;
   readonly #outage: ControllerOutage;
@@ -190,14 +197,19 @@ export class Nemesis {
       transferLeader: (view, to) => this.#transferLeader(view, to),
       quickRestart: (view) => this.#quickRestart(this.#node(view.node)),
     });
-    this.#interruptedSplit = new InterruptedSplit({
+    const interruptions = {
       ...options,
-      random: random.fork('splits'),
-      transferLeader: (view) => this.#transferLeader(view),
-      quickRestart: (node) => this.#quickRestart(node),
-      cancelPlan: () => this.#planControl.cancel(),
+      transferLeader: (view: ReplicaView) => this.#transferLeader(view),
+      quickRestart: (node: SimNode) => this.#quickRestart(node),
+      isolate: (node: SimNode) => this.#isolate(node),
       isActive: () => this.#active,
+    };
+    this.#interruptedSplit = new InterruptedSplit({
+      ...interruptions,
+      random: random.fork('splits'),
+      cancelPlan: () => this.#planControl.cancel(),
     });
+    this.#interruptedCommit = new InterruptedCommit({ ...interruptions, random: random.fork('two-phase commit') });
     this.#timedFaults = TIMED_FAULTS.filter((fault) => options.faults.has(fault));
     this.#disks = new DiskNemesis({
       ...options,
@@ -285,7 +297,13 @@ export class Nemesis {
     http.faults.late = faults.has('late_request') ? random.fork('late requests').between(0.01, 0.1) : 0;
   }
 
-  start(): void {
+  /** Injects faults while `run` is pending. Call `recover` afterwards. */
+  during(run: () => Promise<unknown>): Promise<unknown> {
+    this.#start();
+    return withSpies(run, this.#interruptedCommit.spies());
+  }
+
+  #start(): void {
     if (this.#timedFaults.length > 0) this.#repeat(this.#intervalMs, () => this.#inject());
     const { faults, nodes } = this.#options;
     if (faults.has('disk_full')) for (const node of nodes) node.engineFailureRate = ENGINE_FAILURE_RATE;
@@ -314,6 +332,8 @@ export class Nemesis {
     if (faults.has('mid_step_crash')) this.#repeat(MID_STEP_INTERVAL_MS, () => this.#midStep.inject(this.#anyNode()));
     if (faults.has('plan_options')) this.#repeat(PLAN_OPTIONS_INTERVAL_MS, () => this.#randomReshards.begin());
     if (faults.has('splits')) this.#repeat(SPLIT_INTERVAL_MS, () => this.#randomReshards.splitOrMerge());
+    if (faults.has('txn_interruption'))
+      this.#repeat(TXN_INTERRUPTION_INTERVAL_MS, () => this.#interruptedCommit.begin());
     if (faults.has('auto_balance')) {
       this.#repeat(BALANCE_INTERVAL_MS, () => this.#autoBalance.begin());
       this.#repeat(HOT_READ_INTERVAL_MS, () => this.#autoBalance.readHotKeys());
@@ -371,6 +391,7 @@ export class Nemesis {
     if (!this.#active) return;
     this.#triggered.applied(command, result, group);
     this.#interruptedSplit.applied(command, result);
+    this.#interruptedCommit.applied(command, group);
     this.#replayedSteps.applied(command, result, group);
     if (this.#options.faults.has('controller_outage')) this.#outage.applied(command, result, group);
     if (this.#options.faults.has('restarted_leader')) this.#restartedLeader.applied(command, result, group);
@@ -457,6 +478,13 @@ export class Nemesis {
   #quickRestart(node: SimNode): void {
     node.crash(this.#random.chance(0.5) ? 'kill' : 'power-cut');
     this.#restartWithin(node, this.#random.pick([5, 50, 500]));
+  }
+
+  #isolate({ id }: SimNode): void {
+    const { network, nodes, scheduler, trace } = this.#options;
+    trace.add('nemesis', `isolating ${id}`);
+    network.isolate(id, nodes);
+    scheduler.after(this.#random.between(200, MAX_ISOLATION_MS), () => network.heal());
   }
 
   #restartWithin(node: SimNode, limitMs: number): void {

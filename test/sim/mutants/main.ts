@@ -4,6 +4,7 @@
  */
 import type { Plugin } from 'esbuild';
 import { readFlags, whole } from '../../command-line.js';
+import { drawFaults } from '../faults/catalog.js';
 import { runJobs } from '../runner/pool.js';
 import { isCrash, type Mutant, pluginFor } from './mutant.js';
 import { MUTANTS } from './table.js';
@@ -58,7 +59,9 @@ async function passesUnmutated(seed: number): Promise<boolean> {
 
 /** Returns the failure that catches the mutant. Throws with the reason if there is none. */
 async function catchMutant(mutant: Mutant, plugin: Plugin): Promise<Failure> {
-  const seeds = new Set([mutant.seed, ...Array.from({ length: flags.seeds }, (_, i) => i + 1)]);
+  const all = Array.from({ length: flags.seeds }, (_, i) => i + 1);
+  const likely = all.filter((seed) => mutant.faults?.every((fault) => drawFaults(seed).has(fault)));
+  const seeds = new Set([mutant.seed, ...likely, ...all]);
   const failure = await firstFailure(seeds, [plugin], mutant.caughtBy);
   if (failure === null) throw new Error(`survived ${seeds.size} seeds (${mutant.property})`);
   if (failure.crashed) throw new Error(`seed ${failure.seed} only crashed; check the snippet: ${failure.violation}`);

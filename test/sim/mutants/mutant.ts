@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Plugin } from 'esbuild';
+import type { Fault } from '../faults/catalog.js';
 
 export interface Mutant {
   readonly name: string;
@@ -14,6 +15,8 @@ export interface Mutant {
   readonly replace: string;
   /** Text that the violation must contain, if the mutant is meant to test one particular check. */
   readonly caughtBy?: string;
+  /** The faults that expose the mutant. Seeds that draw all of them are tried before the others. */
+  readonly faults?: readonly Fault[];
   /** A seed that has caught the mutant. It is tried first. */
   readonly seed: number;
 }

@@ -62,6 +62,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/replication.ts',
     find: 'core.log.termOrZero(replicated) !== core.term',
     replace: 'false',
+    faults: ['leader_isolation'],
     seed: 2,
   },
   {
@@ -96,6 +97,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/log/in-process-log-storage.ts',
     find: 'this.#log.sync();',
     replace: 'try { this.#log.sync(); } catch {}',
+    faults: ['sync_failure'],
     seed: 2,
   },
   {
@@ -104,6 +106,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/log/segments/segment-scan.ts',
     find: 'classifyGaps(found, synced)',
     replace: 'classifyGaps(found, 0)',
+    faults: ['corruption'],
     seed: 1,
   },
   {
@@ -148,6 +151,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/fork/fork-state.ts',
     find: 'await checkpoint.sync();',
     replace: '',
+    faults: ['splits'],
     seed: 15,
   },
   {
@@ -156,6 +160,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/forker.ts',
     find: 'replica.conf.voters.length === 0 &&',
     replace: '',
+    faults: ['splits'],
     seed: 15,
   },
   {
@@ -164,6 +169,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/cluster/replica/replica-reconciler.ts',
     find: '|| !hasInitialMembers',
     replace: '',
+    faults: ['splits'],
     seed: 15,
   },
 
@@ -174,6 +180,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/leadership.ts',
     find: 'committedIndex(this.voters, this.outgoing)',
     replace: 'committedIndex(this.voters, [])',
+    faults: ['joint_partition'],
     seed: 7,
   },
   {
@@ -182,6 +189,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/membership.ts',
     find: 'behind !== NO_REPLICA',
     replace: 'false',
+    faults: ['membership'],
     seed: 2,
   },
 
@@ -288,6 +296,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'txns.holderOf(key)',
     replace: 'undefined',
     caughtBy: 'dependency cycle',
+    faults: ['txn_messages'],
     seed: 1,
   },
   {
@@ -341,6 +350,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'Math.max(state.clockMs, stampOf(asBuffer(entry.data)))',
     replace: 'stampOf(asBuffer(entry.data))',
+    faults: ['wall_jump'],
     seed: 4,
   },
 
@@ -367,6 +377,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/migration/slot-commands.ts',
     find: 'totals.digest !== command.digest',
     replace: 'false',
+    faults: ['torn_page'],
     seed: 2,
   },
   {
@@ -399,6 +410,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/migration/batch-run.ts',
     find: 'if (this.#isSourceServing) await',
     replace: 'await',
+    faults: ['late_install'],
     seed: 2,
   },
 
@@ -443,6 +455,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/cluster/peers/readmission.ts',
     find: 'host.has(CONTROLLER_GROUP)',
     replace: 'false',
+    faults: ['disk_replacement'],
     seed: 13,
   },
   {
@@ -451,6 +464,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/model/shard-map.ts',
     find: 'groupsOf(map).some(([, group]) => hasReplicaOn(group, node))',
     replace: 'false',
+    faults: ['disk_replacement'],
     seed: 13,
   },
   {
@@ -535,6 +549,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/maintenance/backup/assign-parts.ts',
     find: '({ decisions }) => decisions',
     replace: '() => []',
+    faults: ['txn_messages'],
     seed: 1,
   },
   {
@@ -584,6 +599,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'child.revision = frozen.revision;',
     replace: '',
     caughtBy: 'split inheritance',
+    faults: ['splits'],
     seed: 15,
   },
   {
@@ -593,6 +609,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'child.clockMs = frozen.clockMs;',
     replace: 'child.clockMs = source.clockMs;',
     caughtBy: 'split inheritance',
+    faults: ['splits'],
     seed: 1,
   },
   {
@@ -601,16 +618,101 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/reshard/migration/split-source.ts',
     find: 'await shardClient.page(to, [probe], CONFIRM_TIMEOUT_MS)',
     replace: "{ kind: 'installed', index: frozen.index, totals: frozen }",
+    faults: ['splits'],
     seed: 15,
   },
 
   // Two-phase commit
+  {
+    name: 'unknown-decision-aborts',
+    property: 'participants stay prepared while the outcome of the decision is unknown',
+    file: 'src/kv/data/txn/two-phase-commit.ts',
+    find: "if (outcome.kind === 'unknown') return outcome;",
+    replace: "if (outcome.kind === 'unknown') return this.#abort(id).then(() => outcome);",
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'unknown-decision-rejected',
+    property: 'a transaction that may have committed is not reported as rejected',
+    file: 'src/kv/data/txn/two-phase-commit.ts',
+    find: "if (outcome.kind === 'unknown') return outcome;",
+    replace: "if (outcome.kind === 'unknown') return LEADERSHIP_LOST;",
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'participant-presumes-abort',
+    property: 'a participant never decides on its own',
+    file: 'src/kv/data/txn/recovery-task.ts',
+    find: "if (outcome !== null && outcome.kind !== 'resolved') return;",
+    replace: '',
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'lost-finish-confirmed',
+    property: 'a decision is resent until every participant has confirmed it',
+    file: 'src/kv/data/txn/finisher.ts',
+    find: "kind === 'ok' ?",
+    replace: 'true ?',
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'repeated-prepare-commits',
+    property: 'a prepare that is repeated after its finish writes nothing',
+    file: 'src/kv/storage/store/txn/participant-commands.ts',
+    find: 'commit?.prepareIndex === prepared.index',
+    replace: 'commit !== null',
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'pending-record-kept',
+    property: 'a home aborts the attempts that have no coordinator',
+    file: 'src/kv/data/txn/recovery-task.ts',
+    find: "proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));",
+    replace: 'continue;',
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'list-ignores-locks',
+    property: 'a list sees every acknowledged transaction',
+    file: 'src/kv/data/routing/list-service.ts',
+    find: 'staleMs === null ? await awaitRangeUnlock',
+    replace: 'false ? await awaitRangeUnlock',
+    caughtBy: 'multi-key',
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'session-omits-participants',
+    property: 'a session read sees the writes of its transaction on every shard',
+    file: 'src/kv/data/txn/two-phase-commit.ts',
+    find: 'latest([...participants,',
+    replace: 'latest([',
+    caughtBy: 'a session read after',
+    faults: ['txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'split-ignores-locks',
+    property: 'the slots of a split have no locks',
+    file: 'src/kv/storage/store/migration/split-command.ts',
+    find: 'state.txns.hasLocksIn(slots)',
+    replace: 'false',
+    faults: ['splits', 'txn_messages'],
+    seed: 1,
+  },
   {
     name: 'decision-forgotten-early',
     property: 'a decision outlives the locks of its participants',
     file: 'src/kv/data/txn/finisher.ts',
     find: 'missing.length === 0',
     replace: 'true',
+    faults: ['txn_messages'],
     seed: 1,
   },
   {
@@ -619,6 +721,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/balance/auto-splitter.ts',
     find: 'id !== source.id',
     replace: 'false',
+    faults: ['auto_balance'],
     seed: 62,
   },
   {
@@ -635,6 +738,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/state/txn-table.ts',
     find: 'keys.some(({ slot }) => containsSlot(slots, slot))',
     replace: 'false',
+    faults: ['slot_moves', 'txn_messages'],
     seed: 4,
   },
 ];

@@ -11,6 +11,7 @@ const MIB = 1024 * 1024;
 /** Share of runs in which several nodes have the same host label. */
 const SHARED_HOSTS = 0.15;
 const HOSTS = ['h1', 'h2', 'h3'] as const;
+const NEED_TWO_SHARDS: readonly Fault[] = ['slot_moves', 'auto_balance', 'txn_messages', 'txn_interruption'];
 
 type Faults = ReadonlySet<Fault>;
 type Drawn = 'id' | 'bootstrap' | 'initialMembers' | 'joins' | 'raft' | 'journal' | 'labels' | 'clockRate' | 'syncMs';
@@ -29,8 +30,7 @@ export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
   const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`);
   const initialMembers = new Map(ids.map((id) => [id, addressOf(id)]));
   const bootstrap = {
-    // Moving slots needs at least two shards.
-    shards: random.int(faults.has('slot_moves') || faults.has('auto_balance') ? 2 : 1, 3),
+    shards: random.int(NEED_TWO_SHARDS.some((fault) => faults.has(fault)) ? 2 : 1, 3),
     // Sometimes five, and sometimes two, where one failure stops writes but must lose no data.
     replicas: drawReplicas(count, random),
   };

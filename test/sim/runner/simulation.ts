@@ -21,7 +21,6 @@ import { runDisaster } from '../disaster/disaster.js';
 import { lateHolds } from '../faults/admin/late-holds.js';
 import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
-import { lostFinishes } from '../faults/client/lost-finishes.js';
 import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
 import { lateForks } from '../faults/migration/late-forks.js';
@@ -103,7 +102,7 @@ export class Simulation {
     this.#random = new SimRandom(options.seed);
     this.#trace = new Trace(this.#scheduler, options.keepTrace);
     this.#network = new SimNetwork(this.#scheduler, this.#random);
-    this.#faults = drawFaults(this.#random.fork('faults'));
+    this.#faults = drawFaults(options.seed);
     if (options.only !== undefined)
       for (const fault of this.#faults) if (!options.only.includes(fault)) this.#faults.delete(fault);
     this.#shape = drawShape(this.#random, this.#faults);
@@ -167,10 +166,9 @@ export class Simulation {
     const lists = new ShortLists(this.#random.fork('short lists'));
     const batches = new SmallBatches(this.#random.fork('small batches'));
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
-    const finishes = lostFinishes(this.#random.fork('lost finishes'));
     const forks = lateForks(this.#random.fork('late forks'));
     const holds = lateHolds(nodes, this.#random.fork('late holds'));
-    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [finishes, forks, holds]))));
+    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [forks, holds]))));
     workload.close();
     if (this.#violation === null) {
       const verdict = checkLinearizable(registerModel, history.operations());
@@ -272,10 +270,9 @@ export class Simulation {
     this.#nemesis = nemesis;
     this.#invariants.commandChecker.onApplied((group, command, result) => nemesis.applied(command, result, group));
     this.#invariants.watcher.onLeader((view, what) => nemesis.onRaftEvent(view, what));
-    nemesis.start();
     beginUpgrade?.();
     const endMs = this.#scheduler.nowMs + this.#options.seconds * 1000;
-    await this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1);
+    await nemesis.during(() => this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1));
     if (this.#violation !== null) return;
     nemesis.recover();
     backups.stop();

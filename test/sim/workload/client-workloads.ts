@@ -8,12 +8,11 @@ import type { SimRandom } from '../../support/random.js';
 import { bank } from '../../workloads/bank.js';
 import { locks } from '../../workloads/locks.js';
 import { multiKey } from '../../workloads/multi-key.js';
-import { type ClientWorkload, type Environment, REJECTIONS } from '../../workloads/workload.js';
+import { type ClientWorkload, call, type Environment, keysOf, REJECTIONS } from '../../workloads/workload.js';
 import type { Trace } from '../common/trace.js';
 
 const WORKLOADS = { bank, 'multi-key': multiKey, locks };
 const CLIENTS = 3;
-const MAX_BURSTS = 5;
 /** Enough consecutive steps to last from the start of a small move until its cutover. */
 const BURST_STEPS = 6;
 
@@ -70,15 +69,18 @@ export class ClientWorkloads {
     await Promise.all(loops);
   }
 
-  /** Runs transfers in a new bank with accounts in `slots`. The periodic steps hardly ever meet a cutover. */
+  /** Runs transactions on new keys, some of them in `slots`. The periodic steps hardly ever meet a cutover. */
   async burst(slots: SlotRanges, createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
-    if (++this.#bursts > MAX_BURSTS) return;
-    const name = `moving-bank-${this.#bursts}`;
-    // The prefix is also the hash tag of two accounts.
-    const workload = bank(this.#environment(name, keysIn(slots, 1, `${name}/`)[0]!));
+    const kind = ++this.#bursts % 2 === 0 ? 'multi-key' : 'bank';
+    const name = `moving-${kind}-${this.#bursts}`;
+    // The prefix is also the hash tag of two keys.
+    const env = this.#environment(name, keysIn(slots, 1, `${name}/`)[0]!);
+    const workload = WORKLOADS[kind](env);
     this.#workloads.push([name, workload]);
     const client = createClient(name);
     const random = this.#options.random.fork(`${name} steps`);
+    // Unlike a random step, this is certain to lock a key in the slots.
+    await call(env, 'snapshot', () => client.snapshot(keysOf(env, 6)));
     for (let step = 0; step < BURST_STEPS && running(); step++) await workload.step(client, random);
   }
 

@@ -4,20 +4,14 @@
  */
 import type { KvCommand, KvResult, SplitCommand } from '../../../../src/kv/storage/store/index.js';
 import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
-import type { SimNode } from '../../cluster/sim-node.js';
 import { leaderOf } from '../../invariants/invariant.js';
-import type { TriggeredFaultsOptions } from './triggered-faults.js';
+import type { InterruptionOptions } from './triggered-faults.js';
 
-interface InterruptedSplitOptions extends TriggeredFaultsOptions {
-  readonly nodes: readonly SimNode[];
-  readonly quickRestart: (node: SimNode) => void;
+interface InterruptedSplitOptions extends InterruptionOptions {
   readonly cancelPlan: () => void;
-  readonly isActive: () => boolean;
 }
 
 const DELAYS_MS = [0, 5, 30, 150] as const;
-/** Long enough for the source to compact its log past the split. */
-const MAX_ISOLATION_MS = 6_000;
 
 export class InterruptedSplit {
   readonly #options: InterruptedSplitOptions;
@@ -39,27 +33,20 @@ export class InterruptedSplit {
   }
 
   #interruptions({ from, members }: SplitCommand): (() => void)[] {
-    const { nodes, random, leaders, transferLeader, quickRestart, cancelPlan } = this.#options;
+    const { nodes, random, leaders, transferLeader, quickRestart, isolate, cancelPlan } = this.#options;
     const hosts = nodes.filter(({ id }) => members.some(({ node }) => node === id));
     const leader = hosts.find(({ id }) => id === leaderOf(leaders(), from)?.node) ?? hosts[0]!;
     return [
       () => quickRestart(leader),
       () => quickRestart(random.pick(hosts)),
       () => hosts.forEach(quickRestart),
-      () => this.#isolate(leader),
-      () => this.#isolate(random.pick(hosts)),
+      () => isolate(leader),
+      () => isolate(random.pick(hosts)),
       () => {
         const controller = leaderOf(leaders(), CONTROLLER_GROUP);
         if (controller !== undefined) transferLeader(controller);
       },
       cancelPlan,
     ];
-  }
-
-  #isolate({ id }: SimNode): void {
-    const { network, nodes, random, scheduler, trace } = this.#options;
-    trace.add('nemesis', `isolating ${id} during a split`);
-    network.isolate(id, nodes);
-    scheduler.after(random.between(200, MAX_ISOLATION_MS), () => network.heal());
   }
 }

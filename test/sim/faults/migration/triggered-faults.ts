@@ -14,12 +14,13 @@ import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimRandom } from '../../../support/random.js';
 import { isInstallOf } from '../../../support/transport/rpc-frames.js';
+import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
 import type { TargetedTraffic } from '../../workload/workload.js';
 import type { Fault } from '../catalog.js';
 
-export interface TriggeredFaultsOptions {
+interface TriggeredFaultsOptions {
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
   readonly random: SimRandom;
@@ -32,9 +33,22 @@ export interface TriggeredFaultsOptions {
   readonly trace: Trace;
 }
 
+/** For triggered faults that also fail nodes. */
+export interface InterruptionOptions extends TriggeredFaultsOptions {
+  readonly nodes: readonly SimNode[];
+  readonly quickRestart: (node: SimNode) => void;
+  /** Partitions the node from all others for up to a few seconds. */
+  readonly isolate: (node: SimNode) => void;
+  /** False once the recovery phase has begun. */
+  readonly isActive: () => boolean;
+}
+
 /** Limits per move. With more, it never finishes, or deleted keys are rewritten before a lost delete can show. */
 const MAX_BURSTS = 2;
 const MAX_RESETS = 2;
+
+/** Per run, since each starts a workload of its own. */
+const MAX_MOVES_WITH_TRANSACTIONS = 5;
 
 const MAX_LATE_INSTALLS = 2;
 /** Install delays, chosen to exceed the short and the long `max_pause_ms` that the nemesis uses. */
@@ -83,7 +97,8 @@ export class TriggeredFaults {
   applied(command: KvCommand, result: KvResult, group: number): void {
     const { targetSlots } = this.#options;
     if (result.kind === 'ok' && command.kind === 'begin_export') {
-      if (this.#trafficProbability > 0 && !this.#budgets.has(command.move)) targetSlots(command.slots, 'transactions');
+      const isEarly = !this.#budgets.has(command.move) && this.#budgets.size < MAX_MOVES_WITH_TRANSACTIONS;
+      if (this.#trafficProbability > 0 && isEarly) targetSlots(command.slots, 'transactions');
       this.#budgets.set(command.move, this.#budgetFor(group));
       // These keys expire while the slots are frozen or just after they have moved.
       if (this.#shortLived.chance(this.#trafficProbability)) targetSlots(command.slots, 'short_lived');
