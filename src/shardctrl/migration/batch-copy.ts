@@ -18,7 +18,10 @@ type CopyOutcome = Copied | Abort | null;
 const THROTTLED_TIMEOUT_FACTOR = 5;
 /** Fewer changes than this are copied without the throttle, since they take only milliseconds. */
 const THROTTLED_CHANGES_MIN = 256;
-/** By pressure. The longest is well below the time after which a router gives up on an attempt. */
+/**
+ * How long the source delays writes to the slots, for each level of pressure. The longest delay is well below the time
+ * after which a router gives up on an attempt.
+ */
 const WRITE_DELAYS_MS = [0, 0, 4, 16, 64, 128, 256];
 /** Lock key that serializes rate-limited copies. No shard has id 0. */
 const RATE_LIMITED_COPIES = 0;
@@ -74,13 +77,19 @@ export class BatchCopy {
     }
   }
 
-  /** Grows with the progress of the scan from an eighth to three quarters of the limit. */
+  /**
+   * The number of dirty keys above which writers are slowed. It grows with the scan from an eighth to three quarters of
+   * the limit that aborts the batch, so that the scan ends before that limit is reached.
+   */
   #dirtyKeysAllowed({ totalBytes }: ScanProgress): number {
     const progress = Math.min(1, this.#progress.bytes / Math.max(1, totalBytes));
     return (this.#context.scope.settings.dirtyKeysMax * (1 + 5 * progress)) / 8;
   }
 
-  /** A call gains on the writers if they change at most half as many records as it copies. */
+  /**
+   * Copies changes until few are left. A call gains on the writers if they change at most half as many records as it
+   * copies; one that does not raises the pressure.
+   */
   async #catchUp(first: Copied, pauseMs: number): Promise<CopyOutcome> {
     const { scope, untilPlanEnds } = this.#context;
     const { cutoverThreshold, catchUpPassesMax } = scope.settings;
@@ -92,7 +101,8 @@ export class BatchCopy {
       const gains = 2 * (last.left - copied.left) > copied.records;
       last = copied;
       if (gains) continue;
-      // The cutover will be like this call, plus the freeze.
+      // The backlog no longer shrinks, but it may be small enough: a cutover takes about as long as this call, plus the
+      // Freeze.
       if (2 * copied.tookMs <= pauseMs) break;
       losses++;
       this.raisePressure();
@@ -122,8 +132,8 @@ export class BatchCopy {
       const startedMs = context.nowMs;
       const response = await this.#call(request, timeoutMs, limit);
       if (response?.kind === 'copied') return { ...response, tookMs: context.nowMs - startedMs };
-      if (response !== null && response.response.kind !== 'busy')
-        return abort(`${shardName(request.to)} rejected a page: ${response.response.kind}`);
+      if (response !== null && response.reason.kind !== 'busy')
+        return abort(`${shardName(request.to)} rejected a page: ${response.reason.kind}`);
       if (limit.cancelled() || (limit.deadlineMs !== null && context.nowMs >= limit.deadlineMs)) return null;
       if (response === null) {
         timeoutMs *= 2;

@@ -100,7 +100,10 @@ export class BatchRun {
 
   // Rollback
 
-  /** Frozen slots return to the source only after the destination has responded `aborted`. */
+  /**
+   * Aborts the move, or publishes it if the destination has already installed. Frozen slots return to the source only
+   * after the destination has responded `aborted`; until then, a delayed Install could create a second owner.
+   */
   async #rollBack(reason: string): Promise<'published' | 'ended'> {
     const { from, to, move } = this.#batch;
     const cancelled = await this.#scope.propose({ kind: 'cancel_batch', move, reason: reason.slice(0, 1_000) });
@@ -123,13 +126,16 @@ export class BatchRun {
     return this.#inherited === null && !this.#pauses.isRunning;
   }
 
-  /** Install is final. The source is still frozen and returns its receipt again on a repeated Freeze. */
+  /**
+   * Publishes a batch that was installed while it was being cancelled. The source is still frozen, and returns its
+   * receipt again on a repeated Freeze.
+   */
   async #rollForward(installed: Installed): Promise<'published' | 'ended'> {
     const outcome = await this.#publish(await this.#fetchFreezeReceipt(), installed);
     return outcome.kind === 'published' ? 'published' : 'ended';
   }
 
-  /** Searches for the frozen round; earlier rounds respond `round_over`. */
+  /** An earlier driver may have run the cutover, so the round is unknown. Earlier rounds respond `round_over`. */
   async #fetchFreezeReceipt(): Promise<FreezeReceipt> {
     for (let round = 1; ; round++) {
       const command: SlotCommand = { ...this.#context.command('freeze'), round };
@@ -153,7 +159,11 @@ export class BatchRun {
   #releaseCommand(): SlotCommand {
     const { move, to } = this.#batch;
     const batches = this.#scope.controller.state().batches();
-    const index = batches.find((batch) => batch.move === move)?.installIndex;
+    const batch = batches.find((batch) => batch.move === move);
+    // Until the publication, the source may hold the only complete copy.
+    if (batch !== undefined && batch.phase !== 'published')
+      throw new Error(`invariant: move ${move} is released in the phase ${batch.phase}`);
+    const index = batch?.installIndex;
     return index === undefined
       ? this.#context.command('release')
       : { ...this.#context.command('release'), install: [to, index] };

@@ -32,7 +32,10 @@ export class CutoverLock {
     }
   }
 
-  /** If true, the destination may be unable to commit, and further slots frozen for it would stay frozen too. */
+  /**
+   * True while a frozen batch waits for the destination to confirm a Fence. The destination may then be unable to
+   * commit, and any other slots frozen for it would stay unavailable too.
+   */
   hasPendingFence(destination: GroupId): boolean {
     return this.#pendingFences.has(destination);
   }

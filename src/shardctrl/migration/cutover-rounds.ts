@@ -1,6 +1,6 @@
 /**
  * Runs rounds of copy and cutover (Freeze, last changes, Install) until a batch is installed. A cutover
- * that exceeds the pause budget is fenced (Fence), resumed (Thaw) and retried in the next round.
+ * that exceeds the pause budget is fenced at the destination, thawed at the source and retried in the next round.
  */
 
 import type { LeaderScope } from '../leader-scope.js';
@@ -49,7 +49,7 @@ type Publish = (frozen: FreezeReceipt, installed: Installed) => Promise<BatchOut
 const CUTOVER_TIMEOUT_FACTOR = 8;
 /** A cutover takes a commit at each shard and a round trip between them. The rest allows for jitter. */
 const PAUSE_PER_COMMITS = 3;
-/** In case an outage delayed the commits that were measured. */
+/** Bounds the adaptive pause budget, because an outage may have delayed the commits from which it is computed. */
 const ADAPTIVE_PAUSE_MAX_MS = 2_000;
 
 export class CutoverRounds {
@@ -79,7 +79,8 @@ export class CutoverRounds {
     let cursor: ChangeCursor | null = null;
     const { freezesMax, notReadyMax } = this.#scope.settings;
     let notReady = 0;
-    // Locks end when their home shard is available, so these rounds have no limit.
+    // A Freeze that meets a transaction's lock uses up its round number, but does not count towards `freezesMax`. It
+    // paused nobody, and the lock ends as soon as the transaction's home shard is available.
     let locked = 0;
     for (let round = 1; round <= freezesMax; ) {
       const outcome = await this.#round(round + locked, cursor);
@@ -116,7 +117,8 @@ export class CutoverRounds {
     const copied = await this.#copy.prepareCutover(since, this.#pauseBudgetMs);
     if (copied === null) return PLAN_ENDING;
     if (copied.kind === 'abort') return copied;
-    // An empty copy never contacts the destination, so probe it before taking the source's lock.
+    // A copy without changes never contacts the destination, so it may be down unnoticed. Finding that out under the
+    // source's lock would hold up the cutovers to other destinations.
     const aborted = await this.#context.waitForDestination();
     if (aborted !== null) return aborted;
     const outcome = await this.#cutOverUnderLock(round, copied.changeCursor);
@@ -159,7 +161,8 @@ export class CutoverRounds {
     const request: CutoverRequest = { from, to, move, round, slots, since, maxPauseMs };
     const call = (limitMs: number): Promise<CutoverResponse> => this.#scope.shards.cutOver(request, limitMs);
     this.#pauses.start();
-    // Retry until there is a response: only a round known to be frozen can be thawed.
+    // A call that times out may or may not have frozen the slots, and only a round that is known to be frozen can be
+    // thawed. The same round is therefore repeated until the source responds.
     const timeoutMs = Math.min(CUTOVER_TIMEOUT_FACTOR * maxPauseMs, this.#scope.settings.callTimeoutMs);
     const response = await this.#context.trace.step(
       'cutover',
@@ -178,13 +181,13 @@ export class CutoverRounds {
       case 'mismatch':
         return this.#handleMismatch(response.frozen, response.totals);
       case 'rejected': {
-        if (response.shard === from && response.response.kind === 'busy') {
+        if (response.shard === from && response.reason.kind === 'busy') {
           this.#pauses.discard();
           this.#context.trace.event('info', 'cutover deferred: a transaction holds locks in the slots', { round });
           return { kind: 'locked', cursor: since };
         }
         const step = response.shard === from ? 'Freeze' : 'Install';
-        return abort(`${shardName(response.shard)} rejected ${step}: ${response.response.kind}`);
+        return abort(`${shardName(response.shard)} rejected ${step}: ${response.reason.kind}`);
       }
     }
   }

@@ -39,8 +39,12 @@ export class ProgressRecorder {
     await this.#record();
   }
 
-  /** Must precede the first cutover: a driver that resumes a batch relies on its slots never having been frozen. */
+  /**
+   * Clears the cursor in the controller's log. This must precede the first cutover: a new driver resumes a batch that
+   * has a cursor at round 1, which is safe only if its slots have never been frozen.
+   */
   async close(): Promise<void> {
+    if (this.cursor !== null) throw new Error('invariant: a cutover before the bulk copy has finished');
     this.#mayRecord = false;
     if (this.#isResumable) await this.#record();
   }

@@ -51,7 +51,7 @@ export class SplitRun {
     const { from, to, move } = this.#batch;
     const response = await this.#context.trace.step('split', this.#split(limit));
     if (response === null) return limit.cancelled() ? PLAN_ENDING.reason : SPLIT_DEFERRED;
-    if (response.kind === 'rejected') return `${shardName(response.shard)} rejected Split: ${response.response.kind}`;
+    if (response.kind === 'rejected') return `${shardName(response.shard)} rejected Split: ${response.reason.kind}`;
     const { frozen, installed, pauseMs } = response;
     if (pauseMs !== null) this.#scope.pauses?.record(pauseMs);
     const receipt = receiptOf(frozen, installed, pauseMs);
@@ -67,7 +67,7 @@ export class SplitRun {
     const call = (timeoutMs: number) => scope.shards.split(this.#request, timeoutMs);
     for (let attempt = 1; ; attempt++) {
       const response = await scope.retry(this.#context, call, limit, scope.settings.splitTimeoutMs);
-      if (response?.kind !== 'rejected' || response.response.kind !== 'busy') return response;
+      if (response?.kind !== 'rejected' || response.reason.kind !== 'busy') return response;
       this.#context.setStalled(true);
       await scope.sleep(scope.backoffMs(attempt));
     }

@@ -138,7 +138,7 @@ export type CopyResponse =
       /** Set by a bulk copy. */
       readonly scan?: ScanProgress | undefined;
     }
-  | { readonly kind: 'rejected'; readonly response: SlotResponse };
+  | { readonly kind: 'rejected'; readonly reason: SlotResponse };
 
 export type MemberStepResponse = { readonly kind: 'begun' } | { readonly kind: 'rejected'; readonly detail: string };
 
@@ -188,7 +188,7 @@ export type CutoverResponse =
   /** The slots are frozen and the destination's digest differs. */
   | { readonly kind: 'mismatch'; readonly frozen: FreezeReceipt; readonly totals: SlotTotals }
   /** The source rejected Freeze, or the destination rejected a page or Install. */
-  | { readonly kind: 'rejected'; readonly shard: GroupId; readonly response: SlotResponse };
+  | { readonly kind: 'rejected'; readonly shard: GroupId; readonly reason: SlotResponse };
 
 /**
  * Tells the source leader to hand slots to the new shard `to`, whose blank replicas are on the source's nodes.

@@ -34,7 +34,7 @@ const methodsOf = (moves: readonly { readonly method: string }[]): string[] => m
 const deferSplits = () =>
   vi
     .spyOn(SplitSource.prototype, 'split')
-    .mockResolvedValue({ ok: true, value: { kind: 'rejected', shard: 1, response: { kind: 'busy' } } });
+    .mockResolvedValue({ ok: true, value: { kind: 'rejected', shard: 1, reason: { kind: 'busy' } } });
 
 afterEach(() => vi.restoreAllMocks());
 

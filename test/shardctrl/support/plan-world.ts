@@ -333,7 +333,7 @@ export class PlanWorld {
     const passedMs = (): number => this.clock.monotonicMs() - beganMs;
     const response = this.#command(from, { kind: 'freeze', move, round, slots });
     await new Promise<void>((resume) => this.scheduler.after(this.#latency(), resume));
-    if (response.kind !== 'frozen') return { kind: 'rejected', shard: from, response };
+    if (response.kind !== 'frozen') return { kind: 'rejected', shard: from, reason: response };
     const frozen = response.receipt;
     const { digest, revision, clockMs } = frozen;
     const command: SlotCommand = {
@@ -352,9 +352,9 @@ export class PlanWorld {
       const copy = { from, to, move, slots, since, maxRate: null, cursor: null, throttled: false, writeDelayMs: 0 };
       const copied = await this.#copy(handle, copy, { command, withinMs }, withinMs + 2 * passedMs());
       if (copied.kind === 'copied') return { ...late, changeCursor: copied.changeCursor };
-      const response = copied.response;
+      const response = 'reason' in copied ? copied.reason : copied.response;
       if (response.kind === 'mismatch') return { kind: 'mismatch', frozen, totals: response.totals };
-      if (response.kind !== 'installed') return { kind: 'rejected', shard: to, response: response };
+      if (response.kind !== 'installed') return { kind: 'rejected', shard: to, reason: response };
       return { kind: 'installed', frozen, installed: response, pauseMs: passedMs() };
     } catch (error) {
       if (error instanceof ShardUnavailable) return late;
@@ -390,13 +390,13 @@ export class PlanWorld {
     const deliver = (upTo: number, page: FakePage | null): CopyResponse | Answered => {
       // Install is sent even without a page.
       if (page === null && install !== null) return { kind: 'answered', response: this.#command(to, install.command) };
-      if (page === null) return { kind: 'rejected', response: { kind: 'stale' } };
+      if (page === null) return { kind: 'rejected', reason: { kind: 'stale' } };
       // An empty copy sends no page, so it does not notice an unreachable destination.
       const hasPage = sequence === null || [...page.values()].some((entries) => entries.size > 0);
       if ((hasPage || install !== null) && (this.down.has(to) || !this.shards.all.has(to)))
         throw new ShardUnavailable(`s${to} does not response`);
       const rejection = hasPage ? this.shards.mergePage(to, move, page) : null;
-      if (rejection !== null) return { kind: 'rejected', response: rejection };
+      if (rejection !== null) return { kind: 'rejected', reason: rejection };
       if (install !== null && takesMs <= install.withinMs) {
         return { kind: 'answered', response: this.#command(to, install.command) };
       }

@@ -93,10 +93,10 @@ const copyResponse = z.discriminatedUnion('kind', [
     left: count,
     scan: scan.optional(),
   }),
-  z.object({ kind: z.literal('rejected'), response: slotResponse }),
+  z.object({ kind: z.literal('rejected'), reason: slotResponse }),
 ]);
 const handedOver = z.object({ kind: z.literal('installed'), frozen, installed, pauseMs: z.number().nullable() });
-const rejected = z.object({ kind: z.literal('rejected'), shard: count, response: slotResponse });
+const rejected = z.object({ kind: z.literal('rejected'), shard: count, reason: slotResponse });
 const cutoverResponse: z.ZodType<CutoverResponse> = z.discriminatedUnion('kind', [
   handedOver,
   z.object({ kind: z.literal('late'), frozen, changeCursor }),

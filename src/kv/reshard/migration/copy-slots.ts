@@ -29,7 +29,8 @@ export interface Copied {
 export async function copyRecords(job: CopyJob, cursor: string | null): Promise<Copied> {
   const { machine, slots, stream } = job;
   const records = machine.exportRecords(slots, cursor === null ? null : Buffer.from(cursor, 'base64'));
-  // Sent alone and even if empty: it opens the import, may be rejected, and measures the path for compression.
+  // The first page opens the import, so it is sent even if the slots are empty. No other page follows until it is
+  // confirmed: the destination may reject the move, and the round trip decides whether to compress.
   const first = await records.next(job.pageSize());
   await job.pace(workOf(first));
   await stream.write(first);
@@ -37,7 +38,8 @@ export async function copyRecords(job: CopyJob, cursor: string | null): Promise<
   if (!job.shouldStop()) await sendPages(job, records);
   const next = records.position?.toString('base64') ?? null;
   const scan = { cursor: next, keys: records.keys, bytes: records.bytes, totalBytes: machine.slotTotals(slots).bytes };
-  // All changes since `begin_export` must follow: an earlier attempt may have copied a key that was then deleted.
+  // The scan cannot see deletions, and an earlier attempt may have copied a key that has been deleted since. The
+  // catch-up must therefore start with the first change after `begin_export`, not with those after this scan.
   return { upTo: 0, scan };
 }
 

@@ -22,7 +22,8 @@ export async function importPage(
   { shards, diskGuard, throttle, onSlotsChanged }: DestinationOptions,
   { shard, commands }: RequestOf<typeof shardMethods.page>,
 ): Promise<LeaderResponse<SlotResponse>> {
-  // A page that comes with its install is accepted even on a nearly full disk, because the slots are frozen.
+  // A nearly full disk rejects pages, but not the last one, which comes with the Install. Clients are waiting for the
+  // frozen slots, and that page is small.
   if (commands.every(addsData) && !diskGuard.acceptsWrites(shard)) return shards.redirect(shard);
   const responses = await Promise.all(commands.map((command) => shards.propose(shard, Buffer.from(command))));
   const last = responses.at(-1)!;

@@ -154,7 +154,8 @@ export class OrphanedMoves {
       const slot = slots[0]![0];
       if (machine?.stateOf(slot) !== SlotState.Frozen || machine.moveOf(slot) !== move) return;
       if (machine.freezeRoundOf(slot) !== round) return;
-      // While the slots are frozen here, they cannot have moved beyond the destination.
+      // The hint needs an epoch at which no later move of the slots is in the map. They cannot move on from the
+      // destination until this shard has released them, so the current epoch is one.
       const epoch = this.#options.maps.epoch;
       const outcome = await this.#sendCommand(to, fence);
       if (outcome === 'ok') await shards.slotCommand(from, { kind: 'thaw', move, round, slots });
@@ -178,7 +179,8 @@ export class OrphanedMoves {
       const state = machine.stateOf(slot);
       if (state !== SlotState.Exporting && state !== SlotState.Frozen) break;
       if (state === SlotState.Exporting && clock.monotonicMs() >= this.#driverDeadlinesMs.get(move)!) {
-        // Fencing this round is harmless: it has already ended, or is 0.
+        // The search sends a Fence, which must not stop a live round. The slots are exporting, so their last round has
+        // already ended, or is 0.
         const found = to ?? (await this.#findDestination({ from, move, round: machine.freezeRoundOf(slot), slots }));
         if (found === 'none') {
           // Nothing has been copied yet. The driver may be waiting to stay within the plan's rate limit.

@@ -99,10 +99,12 @@ export class MigrationSource {
     if (source === null) return shards.redirect(from);
     const startedMs = clock.monotonicMs();
     const throttledJob = throttle.start('copy', request.maxRate);
-    // Change sequence numbers are local to a leader and term. Any other cursor restarts from the first dirty key.
+    // Each replica numbers its dirty keys in memory, so a cursor means nothing on another replica or after a restart.
+    // With a cursor from another leader or term, all dirty keys are sent again, which is harmless.
     const issuer = `${self}/${source.term}`;
     const isOwnCursor = since?.issuer === issuer;
-    // Without the barrier, a deposed leader could copy stale state.
+    // A deposed leader may not know that it is, and would copy records that lack the latest writes. A cursor of our own
+    // shows that this term has already passed the barrier during the move.
     if (!isOwnCursor && !(await shards.readBarrier(source))) return shards.redirect(from);
     const sender = new PageSender({
       clock,
@@ -118,6 +120,8 @@ export class MigrationSource {
     };
     try {
       const value = await readState(host, source, async (machine): Promise<CopyResponse | InstallSent> => {
+        // The bulk copy scans the engine, which lags behind the applied state. A write from before `begin_export` is
+        // not a dirty key, so it would be missed if it had not reached the engine yet.
         if (since === null) await source.settled();
         const stream = new PageStream({
           clock,
@@ -127,7 +131,7 @@ export class MigrationSource {
         });
         const result = await work({ slots, machine, stream, ...pacing }, isOwnCursor ? since.sequence : 0);
         if ('kind' in result) return { kind: 'install_sent', response: result };
-        if (stream.rejection !== null) return { kind: 'rejected', response: stream.rejection };
+        if (stream.rejection !== null) return { kind: 'rejected', reason: stream.rejection };
         const { upTo, ...scan } = result;
         const left = machine.changesAfter(slots, upTo);
         return { kind: 'copied', ...stream.sent, ...scan, changeCursor: { issuer, sequence: upTo }, left };
@@ -157,7 +161,8 @@ export class MigrationSource {
     const respond = (value: CutoverResponse) => ({ ok: true, value }) as const;
     // If a previous leader froze the slots, the length of the pause is unknown.
     const startsPause = shards.leaderMachine(from)?.stateOf(slots[0]![0]) === SlotState.Exporting;
-    // Read before the freeze, so that no map up to this epoch can reflect the cutover.
+    // A node ignores an ownership hint if its map is newer than the hint's epoch, since that map may show a later move.
+    // The epoch is read before the freeze, when no map can show this cutover yet.
     const { epoch } = maps;
     const startedMs = clock.monotonicMs();
     const elapsedMs = (): number => clock.monotonicMs() - startedMs;
@@ -165,12 +170,14 @@ export class MigrationSource {
     const freeze = await shards.slotCommand(from, { kind: 'freeze', move, round, slots });
     this.#delayWrites(request, 0);
     if (!freeze.ok) return freeze;
-    if (freeze.value.kind !== 'frozen') return respond({ kind: 'rejected', shard: from, response: freeze.value });
+    if (freeze.value.kind !== 'frozen') return respond({ kind: 'rejected', shard: from, reason: freeze.value });
     const frozen = freeze.value.receipt;
     const machine = shards.leaderMachine(from);
     if (machine === null) return shards.redirect(from);
 
-    // Estimate the next commit from this one, capped in case an outage delayed it.
+    // What is left of the pause budget goes to the last changes and the Install. Even if the Freeze has used it all,
+    // they get the time of one more commit, since backing out would take longer. That time is estimated from the
+    // Freeze, and capped in case an outage delayed it.
     const commitMs = Math.min(elapsedMs(), maxPauseMs, MAX_COMMIT_MS);
     const budgetMs = Math.max(maxPauseMs - elapsedMs(), commitMs);
     const { digest, revision, clockMs } = frozen;
@@ -187,9 +194,9 @@ export class MigrationSource {
     if (!copy.ok) return shards.leader(from) === null ? copy : respond({ kind: 'late', frozen, changeCursor: since });
     if (copy.value.kind === 'copied') return respond({ kind: 'late', frozen, changeCursor: copy.value.changeCursor });
 
-    const outcome = copy.value.response;
+    const outcome = copy.value.kind === 'rejected' ? copy.value.reason : copy.value.response;
     if (outcome.kind === 'mismatch') return respond({ kind: 'mismatch', frozen, totals: outcome.totals });
-    if (outcome.kind !== 'installed') return respond({ kind: 'rejected', shard: to, response: outcome });
+    if (outcome.kind !== 'installed') return respond({ kind: 'rejected', shard: to, reason: outcome });
     hints.broadcast({ slots, shard: to, epoch });
     return respond({ kind: 'installed', frozen, installed: outcome, pauseMs: startsPause ? elapsedMs() : null });
   }

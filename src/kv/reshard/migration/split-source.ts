@@ -40,7 +40,7 @@ type Response = LeaderResponse<SplitResponse>;
 
 const rejection = (shard: number, response: SlotResponse): Response => ({
   ok: true,
-  value: { kind: 'rejected', shard, response },
+  value: { kind: 'rejected', shard, reason: response },
 });
 
 export class SplitSource {

@@ -220,11 +220,11 @@ describe('cutover', () => {
   });
 
   it.each([
-    ['a rejected freeze', { freeze: { kind: 'stale' } }, { kind: 'rejected', shard: 1, response: { kind: 'stale' } }],
+    ['a rejected freeze', { freeze: { kind: 'stale' } }, { kind: 'rejected', shard: 1, reason: { kind: 'stale' } }],
     [
       'a rejected install',
       { response: async () => ({ kind: 'aborted' }) },
-      { kind: 'rejected', shard: 2, response: { kind: 'aborted' } },
+      { kind: 'rejected', shard: 2, reason: { kind: 'aborted' } },
     ],
     [
       'a digest mismatch',

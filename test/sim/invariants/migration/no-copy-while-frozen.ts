@@ -26,7 +26,7 @@ export class NoCopyWhileFrozen {
           async function (this: ShardPortAdapter, request, ...rest) {
             const response = await cutOver.call(this, request, ...rest);
             // Slots with locks are not frozen, and that round can never freeze them later.
-            if (response.kind === 'rejected' && response.shard === request.from && response.response.kind === 'busy')
+            if (response.kind === 'rejected' && response.shard === request.from && response.reason.kind === 'busy')
               mayBeFrozen.delete(request.move);
             return response;
           },

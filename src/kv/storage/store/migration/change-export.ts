@@ -17,7 +17,10 @@ const READ_AHEAD_ROWS = 32;
 export class ChangeExport implements Export {
   readonly #state: StoreState;
   readonly #changes: readonly TrackedChange[];
-  /** Copied, because a subject is renumbered when it changes again. */
+  /**
+   * The changes' sequence numbers when the export began. A key that changes again gets a higher number, which would
+   * make `position` skip changes that have not been sent.
+   */
   readonly #sequences: readonly number[];
   readonly #end: number;
   #next = 0;

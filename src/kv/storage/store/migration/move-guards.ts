@@ -44,6 +44,10 @@ export function checkPage(control: SlotControl, slot: number, move: number): Ver
   return state === None ? 'do' : 'busy';
 }
 
+/**
+ * A round freezes at most once. If a delayed Freeze of a thawed round took effect, the slots would stop being served
+ * with no driver about to resume them.
+ */
 export function checkFreeze(control: SlotControl, slot: number, move: number, round: number): Verdict {
   const state = control.state[slot];
   if (!inMove(control, slot, move)) return 'stale';
@@ -62,6 +66,10 @@ export function checkInstall(control: SlotControl, slot: number, move: number, r
   return round > control.fencedRound[slot]! ? 'do' : 'round_over';
 }
 
+/**
+ * Install and Fence of a round race in the destination's log, and the first wins. `ok` therefore proves that the round
+ * will never be installed, which is what allows the source to thaw.
+ */
 export function checkFence(control: SlotControl, slot: number, move: number, round: number): Verdict {
   if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
   if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
@@ -80,6 +88,10 @@ export function checkThaw(control: SlotControl, slot: number, move: number, roun
   return state === Exporting && round <= last && round > 0 ? 'thawed' : 'stale';
 }
 
+/**
+ * The abort is recorded even if no page has arrived yet. Otherwise a delayed page and Install could make this shard a
+ * second owner after the source has resumed.
+ */
 export function checkAbortImport(control: SlotControl, slot: number, move: number): Verdict {
   const state = control.state[slot];
   if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
@@ -90,6 +102,7 @@ export function checkAbortImport(control: SlotControl, slot: number, move: numbe
   return state === None ? 'do' : 'busy';
 }
 
+/** The abort is recorded even if the move has not begun here, so that a delayed BeginExport or Split is rejected. */
 export function checkUnfreeze(control: SlotControl, slot: number, move: number): Verdict {
   const state = control.state[slot];
   if (isSplit(control, slot, move)) return 'frozen';

@@ -140,6 +140,7 @@ function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): 
   putRecord(state, slot, key, rowKey, old, Buffer.from(row));
 }
 
+/** Idempotency records have no revision. An id is reused only after it has expired, so the later expiry is newer. */
 function mergeIdempotency(state: StoreState, item: Extract<PageItem, { kind: 'idempotency' }>): void {
   const { slot, key, token, id, row } = item;
   const old = state.importMarks.isNew(slot, idempotencyRowKey(id)) ? undefined : readIdempotency(state, id);

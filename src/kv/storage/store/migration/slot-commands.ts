@@ -104,7 +104,8 @@ export const freeze = defineStep<Step<'freeze'>>({
   guard: guards.checkFreeze,
   apply(state, { move, round, slots }, index) {
     if (state.txns.hasLocksIn(slots)) {
-      // The round is used up: the driver concludes that it was never frozen, so a delayed repeat must not freeze it.
+      // On `busy` the driver concludes that this round never froze, and neither fences nor thaws it. A delayed
+      // duplicate could arrive after the locks are gone, so the round is used up to keep that from freezing the slots.
       stepSlots(state, slots, { freezeRound: round });
       return { kind: 'busy' };
     }
@@ -143,7 +144,8 @@ export const install = defineStep<Step<'install'>>({
     if (totals.digest !== command.digest) return { kind: 'mismatch', totals };
     endImport(state, slots);
     stepSlots(state, slots, { state: SlotState.Own, outcome: MoveOutcome.Installed, move: 0 });
-    // Revisions and time must not go backwards for the moved keys.
+    // Each shard has its own revision counter and clock. If the destination's were lower, a moved key could get a
+    // revision that it has had before, which defeats conditional writes, and its expiry would be delayed.
     state.revision = Math.max(state.revision, command.revision);
     state.clockMs = Math.max(state.clockMs, command.clockMs);
     recordArrival(state, handoff);
@@ -171,7 +173,8 @@ export const thaw = defineStep<Step<'thaw'>>({
   tag: 14,
   codec: ROUND_CODEC,
   guard: guards.checkThaw,
-  apply(state, { slots }) {
+  apply(state, { move, slots }) {
+    assertUnchangedSinceFreeze(state, move, slots);
     stepSlots(state, slots, { state: SlotState.Exporting });
     return { kind: 'thawed' };
   },
@@ -219,6 +222,7 @@ export const release = defineStep<Step<'release'>>({
   },
   guard: guards.checkRelease,
   apply(state, { move, slots, install }) {
+    assertUnchangedSinceFreeze(state, move, slots);
     if (install !== undefined) state.history.append({ kind: 'departed', slots, install });
     state.splits.delete(state.rows, splitKey(move));
     clearChanges(state, state.dirtyKeys, slots);
@@ -244,6 +248,16 @@ export const init = defineCommand<{ readonly kind: 'init'; readonly slots: SlotR
     return { kind: verdict === 'stale' ? 'stale' : 'ok' };
   },
 });
+
+/**
+ * The destination installs the slots as they were at the freeze. A write or a lock that the source accepted after it
+ * would be lost with the release, so the source stops instead and keeps its copy.
+ */
+function assertUnchangedSinceFreeze(state: StoreState, move: MoveId, slots: SlotRanges): void {
+  if (state.txns.hasLocksIn(slots)) throw new Error(`invariant: a frozen slot of move ${move} is locked`);
+  if (state.receipts.get(move)?.totals.digest !== state.slots.rangeTotals(slots).digest)
+    throw new Error(`invariant: the slots of move ${move} have changed since their freeze`);
+}
 
 export function endImport(state: StoreState, slots: SlotRanges): void {
   clearChanges(state, state.tombstones, slots);

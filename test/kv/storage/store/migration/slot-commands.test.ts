@@ -1,8 +1,9 @@
 /** Tests complete and aborted moves between two state machines. */
 import fc from 'fast-check';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js';
 import type { KvResult } from '../../../../../src/kv/storage/store/index.js';
+import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
 import { type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
@@ -31,6 +32,15 @@ async function source(): Promise<Machine> {
 const lookup = (shard: Machine, key: string) => shard.machine.lookup(Buffer.from(key));
 
 describe('a move', () => {
+  it.each(['release', 'thaw'] as const)('stops the source at %s if a frozen slot has changed', async (kind) => {
+    const from = await source();
+    await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
+    await freeze(from, 7, SLOTS);
+    const bug = vi.spyOn(SlotControl.prototype, 'serves').mockReturnValue(true);
+    await from.run(put(KEYS[0]!, 'written while frozen')).finally(() => bug.mockRestore());
+    await expect(from.run({ kind, move: 7, round: 1, slots: SLOTS })).rejects.toThrow('changed since their freeze');
+  });
+
   it('transfers values, metadata and idempotency records, and leaves nothing behind', async () => {
     const [from, to] = [await source(), await Machine.create()];
     const before = KEYS.map((key) => lookup(from, key));
