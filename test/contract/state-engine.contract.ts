@@ -258,7 +258,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       });
     });
 
-    describe('unreadable rows', () => {
+    describe('unreadable rows', { tags: 'slow' }, () => {
       const COUNT = 5000;
       const range = { gte: bytes('k'), lt: bytes('l') };
       const corruption = { code: 'ENGINE_CORRUPT' };
@@ -297,7 +297,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         { pages: 'of one row', size: { limit: 1 } },
         { pages: 'of 20 kB', size: { maxBytes: 20_000 } },
         { pages: 'of snapshot size', size: { maxBytes: 256 * 1024, limit: 4096 } },
-      ])('are never left out of pages $pages', { tags: 'slow' }, async ({ size }) => {
+      ])('are never left out of pages $pages', async ({ size }) => {
         const readAll = async (reader: Pick<EngineSnapshot, 'range'>, seen: string[]): Promise<void> => {
           for (let gte = range.gte; ; ) {
             const page = await reader.range({ ...range, ...size, gte });

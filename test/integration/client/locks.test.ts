@@ -152,7 +152,7 @@ test('releases a lock whose acquisition was aborted in flight', () =>
     expect(await client.get('l')).toBeNull();
   }));
 
-test('an election reports each leader once, regardless of renewals', () =>
+test('an election reports each leader once, regardless of renewals', { tags: 'slow' }, () =>
   simulate(async ({ client, other, sleep }) => {
     const election = client.election('e');
     const leaders = election.observe();
@@ -165,7 +165,8 @@ test('an election reports each leader once, regardless of renewals', () =>
     await ada.release();
     await bob;
     expect([await next(), await next(), await next()]).toEqual(['ada', null, 'bob']);
-  }));
+  }),
+);
 
 test('an election rejects a key that is not a lock', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {

@@ -13,7 +13,7 @@ const hot = async (cluster: SimCluster, id: string, limit = 10) =>
   unwrap(await cluster.settle(cluster.node(id).admin.hot({ limit }, 3_000)));
 
 describe('hot slots and keys', () => {
-  it('match the client load on every node', async () => {
+  it('match the client load on every node', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const [first, second] = tagsOf(cluster, 1, 2) as [string, string];
     await sendLoad(cluster, [`${first}a`, `${first}b`, `${second}c`], 30, 30);

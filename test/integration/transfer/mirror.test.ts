@@ -89,7 +89,7 @@ slowScenario('writes only the differences, deletions too, after its cursor has e
   expect(mirror.status.applied).toBe(deleted + 2);
 });
 
-scenario('ignores a delayed write of its predecessor, which then stops', async (scene) => {
+slowScenario('ignores a delayed write of its predecessor, which then stops', async (scene) => {
   const { source, start, until, expectEqual } = scene;
   const old = start();
   await expectEqual(old.mirror);
@@ -149,7 +149,7 @@ slowScenario('converges after restarts during writes and reshards on both sides'
   await expectEqual(start().mirror);
 });
 
-scenario('overwrites a destination with data only after a reset', async (scene) => {
+slowScenario('overwrites a destination with data only after a reset', async (scene) => {
   await scene.destination.put('own', 'v');
   expect(await scene.start().ended).toContain('already has keys');
   await reset(scene.destination, ALL);

@@ -108,7 +108,7 @@ describe('PlanDriver', () => {
     expect(max).toBe(1);
   });
 
-  it('Partial: serves migrated slots while another move is blocked', async () => {
+  it('Partial: serves migrated slots while another move is blocked', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(3);
     world.fill([[0, 16_383]], 1);
     world.down.add(2);
@@ -170,7 +170,7 @@ describe('PlanDriver', () => {
     world.expectConsistent();
   });
 
-  it('does not count leader changes as failures', async () => {
+  it('does not count leader changes as failures', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(2);
     world.fill([[4, 4]], 3_000);
     world.copyMs = 1;
@@ -674,7 +674,7 @@ describe('rate limiting', () => {
   it.each<[string, number, ControllerCommand]>([
     ['to one shard', 3, { kind: 'move', slots: [[0, 5]], to: 2, maxRate: RATE }],
     ['to four new shards', 1, { kind: 'reshard', shards: 5, maxRate: RATE }],
-  ])('never overlaps rate-limited copies of large slots %s', async (_, shards, plan) => {
+  ])('never overlaps rate-limited copies of large slots %s', { tags: 'slow' }, async (_, shards, plan) => {
     const world = await PlanWorld.make(shards, 1, { batchKeys: 100, batchBytes: 1_000 });
     for (let slot = 0; slot < 16_384; slot += 1_024) world.fill([[slot, slot]], 1_000);
     world.fill([[1, 5]], 1_000);

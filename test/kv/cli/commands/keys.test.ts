@@ -229,7 +229,7 @@ describe('invalid UTF-8', () => {
     ['put', ['caf\\351', 'x'], 'key: .*--enc b64url'],
     ['get', ['caf\\351'], 'key: .*--enc b64url'],
     ['put', ['k', 'a\\377b'], 'value: .*stdin'],
-  ])('rejects %s %j', async (command, words, message) => {
+  ])('rejects %s %j', { tags: 'slow' }, async (command, words, message) => {
     const { exit, err, requests } = await typed(command, ...words);
     expect(exit).toBe(2);
     expect(err).toMatch(new RegExp(`^quorate: ${message}.*\\n$`));
