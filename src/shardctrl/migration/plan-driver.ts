@@ -201,8 +201,7 @@ class PlanReconciler {
       await shards.probeWritable(move.to, timeoutMs);
     };
     if ((await this.#scope.retry(pending, probe, limit)) === null) return;
-    // A source at level 0 may be unable to resume a copy.
-    const sizes = level === 0 ? { ...settings, wideBatch: null } : batchSizesFor(settings, plan.maxRate !== undefined);
+    const sizes = batchSizesFor(settings, plan.maxRate !== undefined);
     const slotsMax = Math.max(sizes.batchSlots, sizes.wideBatch?.slots ?? 0);
     const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), slotsMax);
     const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);

@@ -28,7 +28,7 @@ const FINAL_BACKUPS = 6;
 
 const isExpected = (error: unknown): boolean =>
   error instanceof QuorateError
-    ? error.code === 'unavailable' || error.code === 'upgrade_required'
+    ? error.code === 'unavailable'
     : error instanceof BackupError && error.message.startsWith('giving up');
 
 export class Backups {

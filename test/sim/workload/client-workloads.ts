@@ -43,7 +43,7 @@ export class ClientWorkloads {
     const { trace, failed } = this.#options;
     return {
       prefix,
-      rejections: new Set([...REJECTIONS, 'upgrade_required']),
+      rejections: REJECTIONS,
       now: () => this.#now(),
       sleep: (ms) => this.#sleep(ms),
       log: (call) => trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),

@@ -76,7 +76,7 @@ export class Counters {
     const counter = this.#counters.find(({ key }) => key === op.key)!;
     const amount = op.op === 'incr' ? BigInt(op.by!) : 0n;
     if (status === 504) return;
-    if (error?.retryable || error?.code === 'upgrade_required') return counter.ledger.rejected(amount);
+    if (error?.retryable) return counter.ledger.rejected(amount);
     if (status !== 200 && status !== 404) return this.#options.failed(`counters: ${op.key}: ${error?.detail}`);
     if (op.op === 'touch' && status === 200) counter.touched = true;
     else this.#observe(counter, value, amount);

@@ -16,7 +16,7 @@ interface WatcherOptions {
   readonly failed: (what: string) => void;
 }
 
-const RETRYABLE = new Set(['unavailable', 'slot_moving', 'upgrade_required']);
+const RETRYABLE = new Set(['unavailable', 'slot_moving']);
 const CONNECTION_MS_MAX = 8_000;
 /** Long enough for slots to move several times meanwhile. */
 const ABSENCE_MS_MAX = 5_000;

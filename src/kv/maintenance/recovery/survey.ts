@@ -46,7 +46,8 @@ export async function takeSurvey(
     next = membersOf(reports).filter((node) => !responses.has(node) && !declared.includes(node));
   }
   const { map, retired, clusterId } = newestOf(reports);
-  if (clusterId === null) throw new Obstacle('conflict', `${self} has no data; use another node`, { isFinal: true });
+  // The CLI chooses its hint by this code: a node without data does not know the cluster's feature level.
+  if (clusterId === null) throw new Obstacle('upgrade_required', `${self} has no data`, { isFinal: true });
   const earlier = (map?.nodes ?? []).filter(isDeclaredLost).map(({ id }) => id);
   const lost = [...new Set([...declared, ...earlier])].sort(compareNodeIds);
   checkNodes(reports, lost);

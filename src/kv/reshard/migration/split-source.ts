@@ -95,7 +95,7 @@ export class SplitSource {
       const installed = await shardClient.page(to, [probe], CONFIRM_TIMEOUT_MS);
       if (installed.kind !== 'installed') return rejection(to, installed);
       const pauseMs = pausedAtMs === null ? null : clock.monotonicMs() - pausedAtMs;
-      // A member that has no checkpoint by the time it applies `delete` needs a snapshot.
+      // A member that has no checkpoint by the time it applies `release` needs a snapshot.
       await members.run('start', request);
       return { ok: true, value: { kind: 'installed', frozen, installed, pauseMs } };
     } catch (error) {

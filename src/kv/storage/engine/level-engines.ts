@@ -140,7 +140,7 @@ class LevelEngines implements StateEngines {
   async emptyTrash(): Promise<void> {
     const { directory } = this.#options;
     const trash = join(directory, TRASH);
-    // `remove` uses these names when it cannot create the trash directory, as older builds always did.
+    // `remove` uses these names when it cannot create the trash directory.
     const siblings = (await readdir(directory)).filter((name) => name.startsWith(`${TRASH}-`));
     for (const name of siblings) await rm(join(directory, name), { recursive: true, force: true });
     if (!(await this.#makeTrash())) return;

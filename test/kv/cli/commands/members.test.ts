@@ -103,10 +103,7 @@ describe('nodes add', () => {
 });
 
 describe('nodes replace', () => {
-  test.each([
-    ['conflict', "see 'quorate nodes list'"],
-    ['upgrade_required', 'a lost node blocks that, so add a node with a new ID and drain the lost one'],
-  ] as const)('says what to do after %s', async (code, hint) => {
+  test.each([['conflict', "see 'quorate nodes list'"]] as const)('says what to do after %s', async (code, hint) => {
     const { exit, err } = await runAgainst(() => problem(409, code, 'rejected'), ['nodes', 'replace', 'n3']);
     expect([exit, err]).toEqual([1, `quorate: rejected; ${hint}\n`]);
   });

@@ -97,7 +97,7 @@ export class AutoBalance {
       `split above ${bytes} bytes`,
       (admin) => admin.changeSettings({ auto_split_bytes: bytes }, TIMEOUT_MS),
       IGNORE,
-      new Set([...EXPECTED_PLAN_ERRORS, 'upgrade_required']),
+      EXPECTED_PLAN_ERRORS,
     );
   }
 

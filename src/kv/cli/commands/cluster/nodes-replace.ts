@@ -9,7 +9,6 @@ import { waitUntilRebuilt } from './rebuild-progress.js';
 
 const HINTS = {
   plan_impossible: 'bring the other members back with their data first',
-  upgrade_required: 'a lost node blocks that, so add a node with a new ID and drain the lost one',
   conflict: "see 'quorate nodes list'",
   not_found: "see 'quorate nodes list'",
   outcome_unknown: "check 'quorate nodes list'; it is safe to retry",
