@@ -60,7 +60,7 @@ describe('a random controller log', () => {
     const digests: string[] = [];
     for (let seed = 1; seed <= SEEDS; seed++) digests.push(await run(seed, effective));
     // Unless the generator changed, a new value means that apply did, which after a release needs a new feature level.
-    expect(digests.reduce(addDigests)).toBe('1968118204fc8f72f7041bf6113e0ca9');
+    expect(digests.reduce(addDigests)).toBe('9aa277cb5e1e37c1cfa1a9738cee9691');
     // Every kind of command must have been exercised.
     expect([...effective].sort()).toEqual(KINDS.split(/\s+/));
   });

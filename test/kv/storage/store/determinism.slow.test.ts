@@ -1,7 +1,7 @@
 /** Property tests for replica determinism, digests and moves between two shards. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { KvCommand } from '../../../../src/kv/storage/store/index.js';
+import { encodeCommand, type KvCommand } from '../../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import { EVERYTHING, put, token } from './support/commands.js';
 import { Machine } from './support/machine.js';
@@ -93,6 +93,7 @@ describe('replicas', () => {
           let left = rounds[0]!;
           for (const [at, { command, nowMs }] of log.entries()) {
             other.nowMs = nowMs;
+            await other.prepare(encodeCommand(command, nowMs));
             other.apply(command);
             if (--left > 0) continue;
             await other.endRound();
