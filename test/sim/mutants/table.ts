@@ -216,7 +216,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/read/leader-contact.ts',
     find: 'note(bound, asOfMs',
     replace: 'note(this.#core.commit, asOfMs',
-    seed: 4,
+    seed: 1,
   },
 
   // Idempotency
