@@ -42,6 +42,8 @@ export class InterruptedCommit {
   readonly #seenSplits = new Set<number>();
   /** All calls are lost until then. */
   #cutOffUntilMs = 0;
+  /** The same for single attempts. */
+  readonly #attemptCutOffUntilMs = new Map<string, number>();
   #armed: `${Phase} ${Step['kind']}` | null = null;
 
   constructor(options: InterruptionOptions) {
@@ -122,14 +124,22 @@ export class InterruptedCommit {
   }
 
   #cutOff(): void {
-    this.#cutOffUntilMs = this.#options.scheduler.nowMs + this.#options.random.between(2_000, 4_000);
+    this.#cutOffUntilMs = this.#cutOffEndMs();
+  }
+
+  #cutOffEndMs(): number {
+    return this.#options.scheduler.nowMs + this.#options.random.between(2_000, 4_000);
   }
 
   async #call(clock: Clock, shard: number, step: RemoteStep, send: Send): Promise<unknown> {
     const { random, scheduler, trace } = this.#options;
-    const name = `s${step.id.home}/${step.id.index} to s${shard}`;
+    const attempt = `s${step.id.home}/${step.id.index}`;
+    const name = `${attempt} to s${shard}`;
     this.#calls.push({ name, clock, send });
-    const isCutOff = scheduler.nowMs < this.#cutOffUntilMs;
+    // A single lost finish is made up for by a retry, or by the participant's query.
+    if (step.kind === 'txn_finish' && !this.#attemptCutOffUntilMs.has(attempt))
+      this.#attemptCutOffUntilMs.set(attempt, this.#disturbs(step) && random.chance(0.2) ? this.#cutOffEndMs() : 0);
+    const isCutOff = scheduler.nowMs < Math.max(this.#cutOffUntilMs, this.#attemptCutOffUntilMs.get(attempt) ?? 0);
     if (!isCutOff && !this.#disturbs(step)) return send();
     const wait = () => delay(clock, random.between(0, random.pick(DELAYS_MS)));
     const lose = () => wait().then(() => LOST);
