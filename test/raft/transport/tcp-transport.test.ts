@@ -155,11 +155,11 @@ describe('TCP transport', () => {
     const b = await open('n2');
     const peer = client(b);
     const hello = encodeHello({ clusterId: 'c1', node: 'n1', incarnation: 'raw', target: 'n2' });
-    hello.writeUInt16LE(2, 4);
+    hello.writeUInt16LE(1, 4);
     peer.socket.write(hello);
     await peer.ended();
-    expect(new HandshakeReader().push(peer.received)!.version).toBe(1);
-    expect(reasons()).toEqual(['inbound_refused: unknown_version: n2 speaks protocol version 1, not 2']);
+    expect(new HandshakeReader().push(peer.received)!.version).toBe(2);
+    expect(reasons()).toEqual(['inbound_refused: unknown_version: n2 speaks protocol version 2, not 1']);
   });
 
   it('rejects a listener with another protocol version', async () => {
@@ -176,7 +176,7 @@ describe('TCP transport', () => {
     const events = eventsOf(a);
     toRaw(a, raw);
     await until(() => events.length === 1);
-    expect(events).toEqual(['raw rejected unknown_version: raw speaks protocol version 9, we speak 1']);
+    expect(events).toEqual(['raw rejected unknown_version: raw speaks protocol version 9, we speak 2']);
   });
 
   it('rejects a listener with the wrong node id', async () => {
@@ -386,7 +386,7 @@ describe('TCP transport', () => {
     expect(await a.discover(later.address)).toBeNull();
     expect(reasons()).toEqual([
       'outbound_broken: handshake checksum mismatch',
-      `outbound_refused: unknown_version: ${later.address} speaks protocol version 9, we speak 1`,
+      `outbound_refused: unknown_version: ${later.address} speaks protocol version 9, we speak 2`,
     ]);
     expect(a.stats()).toMatchObject({ malformed: 1, handshakesRejected: 1, dials: 2 });
   });

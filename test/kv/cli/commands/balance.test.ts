@@ -95,6 +95,7 @@ describe('balance', () => {
     slots: '5-7,90',
     slot_count: 4,
     from: 's1',
+    method: 'copy',
     to: 's2',
     phase,
     keys: null,

@@ -44,4 +44,5 @@ export const CLUSTER = {
     },
   ],
   controller: { leader: 'n1', term: 1, members: ['n1', 'n2'] },
+  missing_replicas: [],
 };
