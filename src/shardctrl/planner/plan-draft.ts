@@ -111,9 +111,10 @@ function placeNew(
   const sources = new Map(splits.map(({ from, to }) => [to, map.shards.find(({ id }) => id === from)!]));
   const nodes = activeNodes(map).filter((node) => !excludeNodes.includes(node.id));
   const desiredReplicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.replicas));
-  // A shard that is rebuilding a replica is smaller only for the moment.
+  // A shard that is rebuilding a replica is smaller only for the moment. It will grow as far as the cluster allows,
+  // whichever nodes this plan excludes.
   const sizes = map.shards.map(({ members, replicas, rebuilds = [] }) =>
-    rebuilds.length === 0 ? members.length : Math.min(replicas, nodes.length),
+    rebuilds.length === 0 ? members.length : Math.min(replicas, activeNodes(map).length),
   );
   const replicas = spec.replicas ?? Math.max(...sizes);
   const placed = placeShards({

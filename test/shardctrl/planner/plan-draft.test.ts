@@ -189,6 +189,12 @@ describe('draftReshard with exclusions', () => {
     ]);
   });
 
+  it('does not lower the replica count to fit excluded nodes while a replica is rebuilt', () => {
+    const rebuilds = [{ node: 'n3', replica: 3, cause: 'lost' }];
+    const map = mapOf([{ ...shard(1, ALL_SLOTS, 2), replicas: 3, rebuilds }], 3);
+    expect(missing(reshardWith(map, 2, { excludeNodes: ['n1'] }))).toMatch(/^3 replicas per shard need 3 nodes/);
+  });
+
   it('explains when excluded nodes make the plan impossible', () => {
     expect(missing(reshardWith(two, 3, { excludeNodes: ['n1', 'n2', 'n5'] }))).toBe(
       '3 replicas per shard need 3 nodes, the cluster has 2: 1 more node needed; excluded nodes are not counted: n1, n2, n5',
