@@ -229,7 +229,7 @@ export interface StateEngine {
   getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]>;
   /**
    * Writes a batch atomically, in call order. A power loss preserves a prefix of the batches. After a failure, all
-   * later writes reject with the same error. `ops` and its bytes must not change until the promise settles.
+   * later writes reject with the same error.
    */
   write(ops: readonly EngineOp[]): Promise<void>;
   /** Makes durable every write that resolved before the call. */

@@ -72,10 +72,11 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       it('does not alias input or output buffers', async () => {
         const key = bytes('a');
         const value = bytes('1');
-        await engine.write([{ key, value }]);
-        await engine.write([{ key: key.fill('b'), value: value.fill('2') }]);
+        const first = engine.write([{ key, value }]);
+        const second = engine.write([{ key: key.fill('b'), value: value.fill('2') }]);
         key.fill('x');
         value.fill('x');
+        await Promise.all([first, second]);
         engine.get(bytes('a'))!.fill('y');
         (await engine.range(ALL))[0]!.value.fill('y');
         expect(texts(await engine.range(ALL))).toEqual([
@@ -258,7 +259,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       });
     });
 
-    describe('unreadable rows', { tags: 'slow' }, () => {
+    describe('unreadable rows', () => {
       const COUNT = 5000;
       const range = { gte: bytes('k'), lt: bytes('l') };
       const corruption = { code: 'ENGINE_CORRUPT' };

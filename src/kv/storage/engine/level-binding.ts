@@ -1,11 +1,12 @@
 /**
  * Everything that relies on undocumented behaviour of the LevelDB binding (classic-level and abstract-level). Each
- * function protects data or the disk in a way that the public interface cannot; nothing here exists for speed. The
+ * function protects data or the disk in a way that the public interface cannot; only `BatchPool` exists for speed. The
  * versions are pinned, and level-binding.test.ts fails if the behaviour changes.
  */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ClassicLevel, Iterator } from 'classic-level';
+import type { EngineOp } from '../../../raft/index.js';
 import { tableNames } from './recovery/table-format.js';
 
 /** On Node, `Level` is `ClassicLevel`, but only the latter's type declares `compactRange` and `getProperty`. */
@@ -59,6 +60,50 @@ export function openIterator(db: Db, snapshot: NativeSnapshot, options: Iterator
     if (more.length > 0) throw new Error('invariant: a LevelDB iterator returned rows after it was aborted');
   };
   return { iterator, abortAndCheck };
+}
+
+/** The methods that abstract-level specifies for implementations of a chained batch. */
+interface NativeBatch {
+  _put(key: Uint8Array, value: Uint8Array): void;
+  _del(key: Uint8Array): void;
+  _clear(): void;
+  _write(options: { sync: boolean }): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** A cleared batch keeps its capacity, so a larger one is not reused. */
+const REUSED_BYTES_MAX = 1024 * 1024;
+
+/**
+ * Writes through a reused native batch. The public interface offers two ways, both worse: an array batch costs more
+ * than three times the CPU per row, and a chained batch allows one write and is then freed only by a major garbage
+ * collection, which its size does not trigger.
+ */
+export class BatchPool {
+  readonly #db: Db;
+  #spare: NativeBatch | null = null;
+
+  constructor(db: Db) {
+    this.#db = db;
+  }
+
+  /** Copies the operations. The result writes them; call it at most once, while the database is open. */
+  encode(ops: readonly EngineOp[]): () => Promise<void> {
+    const batch = this.#spare ?? (this.#db.batch() as unknown as NativeBatch);
+    this.#spare = null;
+    let bytes = 0;
+    for (const { key, value } of ops) {
+      bytes += key.length + (value?.length ?? 0);
+      if (value === null) batch._del(key);
+      else batch._put(key, value);
+    }
+    return async () => {
+      await batch._write({ sync: false });
+      batch._clear();
+      if (this.#spare === null && bytes <= REUSED_BYTES_MAX) this.#spare = batch;
+      else await batch.close();
+    };
+  }
 }
 
 export interface LiveTable {

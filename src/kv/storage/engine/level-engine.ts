@@ -21,7 +21,7 @@ import type {
 } from '../../../raft/index.js';
 import type { TableFile } from './compression-ratio.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
-import { type Db, liveTables } from './level-binding.js';
+import { BatchPool, type Db, liveTables } from './level-binding.js';
 import { writeCheckpoint } from './level-checkpoint.js';
 import { LevelView, readRange, SENTINEL_KEY } from './level-range.js';
 import type { WriteBuffers } from './level-write-buffers.js';
@@ -63,9 +63,6 @@ interface SharedParts {
   readonly writeBuffers: WriteBuffers;
 }
 
-const toOperation = ({ key, value }: EngineOp) =>
-  value === null ? { type: 'del' as const, key } : { type: 'put' as const, key, value: value as Buffer };
-
 export class LevelEngine implements StateEngine {
   readonly #name: string;
   readonly #directory: string;
@@ -73,6 +70,7 @@ export class LevelEngine implements StateEngine {
   readonly #shared: SharedParts;
   readonly #onClosed: () => void;
   readonly #reclaimer: Reclaimer;
+  readonly #batches: BatchPool;
   /** `getMany` holds a native snapshot while it runs, so it must not overlap a write. */
   readonly #lock = new ReadWriteLock();
   /** The tail of the write queue. After a write fails, all later writes fail with the same error. */
@@ -93,6 +91,7 @@ export class LevelEngine implements StateEngine {
     this.#name = name;
     this.#directory = directory;
     this.#db = db;
+    this.#batches = new BatchPool(db);
     this.#shared = shared;
     this.#onClosed = onClosed;
     this.#reclaimer = new Reclaimer({
@@ -149,7 +148,8 @@ export class LevelEngine implements StateEngine {
       bytes += op.key.length + (op.value?.length ?? 0) + ROW_OVERHEAD_BYTES;
     }
     this.#shared.writeBuffers.grow(this, bytes);
-    return this.#enqueue(() => this.#lock.write(() => this.#write(ops)));
+    const writeBatch = this.#batches.encode(ops);
+    return this.#enqueue(() => this.#lock.write(() => this.#write(writeBatch)));
   }
 
   #enqueue(work: () => Promise<void>): Promise<void> {
@@ -283,15 +283,13 @@ export class LevelEngine implements StateEngine {
    * No native snapshot may be open during a write (see level-range.ts): compaction can start before the event loop sees
    * the write complete.
    */
-  async #write(ops: readonly EngineOp[]): Promise<void> {
+  async #write(writeBatch: () => Promise<void>): Promise<void> {
     for (const view of this.#views) view.releaseSnapshot();
     const before = new LevelView(this.#db);
     before.releaseSnapshot();
     this.#beforeWrite = before;
     try {
-      // The binding frees an array batch once it is written. It would free a chained batch only in a major garbage
-      // collection, which the batch's size does not trigger, so every byte written would stay in memory until then.
-      await this.#mapErrors(this.#db.batch(ops.map(toOperation)));
+      await this.#mapErrors(writeBatch());
       this.#writesDone++;
     } finally {
       this.#beforeWrite = null;

@@ -7,7 +7,7 @@ import { basename, dirname, join } from 'node:path';
 import { Level } from 'level';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import { type Db, liveTables, openIterator } from '../../../../src/kv/storage/engine/level-binding.js';
+import { BatchPool, type Db, liveTables, openIterator } from '../../../../src/kv/storage/engine/level-binding.js';
 import { corruptBlock } from './level-image.js';
 
 const KEY = Buffer.from('k');
@@ -93,4 +93,18 @@ it('writes no info log, and removes an existing one', async () => {
     await engine.close();
     expect(infoLogs()).toEqual([]);
   }
+});
+
+it('writes again through the same native batch, without its earlier rows', async () => {
+  const created = vi.spyOn(db, 'batch');
+  const batches = new BatchPool(db);
+  const other = Buffer.from('other');
+  await batches.encode([{ key: KEY, value: KEY }])();
+  expect(await db.get(KEY)).toEqual(KEY);
+  await db.put(KEY, other);
+  await batches.encode([{ key: other, value: other }])();
+  expect(await db.getMany([KEY, other])).toEqual([other, other]);
+  await batches.encode([{ key: other, value: null }])();
+  expect(await db.get(other)).toBeUndefined();
+  expect(created).toHaveBeenCalledTimes(1);
 });
