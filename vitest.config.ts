@@ -15,6 +15,14 @@ const NOT_UNIT = [
 /** Files that are not loaded, by `--mode`. The scripts in package.json add a filter on the tag `slow`. */
 const EXCLUDED: Record<string, string[]> = { fast: [SLOW_FILES], unit: [SLOW_FILES, ...NOT_UNIT] };
 
+/** Every core already has a worker, so parallel garbage collection only costs CPU. A large heap needs less of it. */
+const WORKER_FLAGS = [
+  '--single-threaded-gc',
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
+  '--initial-heap-size=400',
+];
+
 export default defineConfig(({ mode }) => ({
   test: {
     include: ['test/**/*.test.ts'],
@@ -25,6 +33,8 @@ export default defineConfig(({ mode }) => ({
     hookTimeout: 30_000,
     // Tests on real processes check failover times, which more workers would distort on a small machine.
     maxWorkers: 2,
+    // The slow tier measures memory, and so keeps the defaults.
+    execArgv: mode in EXCLUDED ? WORKER_FLAGS : [],
     // Sharing loaded modules halves the cost of small files. Tests must restore any global state they change.
     isolate: false,
     // Keeps transformed modules between runs, keyed by their content. `npx vitest --clearCache` deletes them.

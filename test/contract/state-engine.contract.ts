@@ -259,7 +259,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       });
     });
 
-    describe('unreadable rows', () => {
+    describe('unreadable rows', { tags: 'slow' }, () => {
       const COUNT = 5000;
       const range = { gte: bytes('k'), lt: bytes('l') };
       const corruption = { code: 'ENGINE_CORRUPT' };
