@@ -20,9 +20,9 @@ type DecodedCommand =
   | ({ readonly ok: true } & z.output<typeof envelope>)
   | { readonly ok: false; readonly detail: string };
 
-/** `stampMs` is the proposal timestamp (Unix time). */
-export function encodeControllerCommand(command: ControllerCommand, stampMs: number): Buffer {
-  return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ timestampMs: stampMs, command }))]);
+/** `timestampMs` is the proposal timestamp (Unix time). */
+export function encodeControllerCommand(command: ControllerCommand, timestampMs: number): Buffer {
+  return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ timestampMs, command }))]);
 }
 
 /** Decodes and validates an entry. One that sets a level above `supportedLevel` is invalid. Never throws. */

@@ -64,9 +64,9 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     const decoded = decodeControllerCommand(entry.data, this.#supportedLevel);
     if (!decoded.ok) throw new UnsupportedFormatError(`log entry ${entry.index} (${decoded.detail})`);
     const state = this.#opened;
-    const stampMs = Math.max(decoded.timestampMs, state.clockMs);
-    const result = applyCommand(state, decoded.command, { index: entry.index, stampMs });
-    state.advanceClock(stampMs);
+    const timestampMs = Math.max(decoded.timestampMs, state.clockMs);
+    const result = applyCommand(state, decoded.command, { index: entry.index, timestampMs });
+    state.advanceClock(timestampMs);
     state.sweep();
     this.#changed = true;
     return result;

@@ -208,8 +208,8 @@ export class ControllerState {
   }
 
   /** The clock never goes backwards. */
-  advanceClock(stampMs: number): void {
-    if (this.#meta !== null && stampMs > this.#meta.clockMs) this.#putMeta({ clockMs: stampMs });
+  advanceClock(timestampMs: number): void {
+    if (this.#meta !== null && timestampMs > this.#meta.clockMs) this.#putMeta({ clockMs: timestampMs });
   }
 
   /** Applies a delta and returns the new epoch. */

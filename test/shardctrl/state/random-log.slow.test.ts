@@ -26,11 +26,11 @@ async function run(seed: number, effective: Set<string>): Promise<string> {
     const command = commands.next();
     nowMs += random.pick([0, 1, 1_000.5, 300_000]);
     // A new leader's clock may be behind.
-    const stampMs = nowMs - random.pick([0, 500]);
+    const timestampMs = nowMs - random.pick([0, 500]);
     if (random.chance(0.05)) restarting = await restarting.reopened();
     const context = (): string => `seed ${seed}, step ${step}: ${JSON.stringify(command).slice(0, 500)}`;
-    const result = applied(steady, command, stampMs, context);
-    expect(applied(restarting, command, stampMs, context), context()).toEqual(result);
+    const result = applied(steady, command, timestampMs, context);
+    expect(applied(restarting, command, timestampMs, context), context()).toEqual(result);
     expect(restarting.machine.stateHash(), context()).toBe(steady.machine.stateHash());
     expectSingleOwners(steady.map);
     if (!WITHOUT_EFFECT.test(result.kind)) effective.add(command.kind);
@@ -44,11 +44,11 @@ async function run(seed: number, effective: Set<string>): Promise<string> {
 function applied(
   at: MemoryController,
   command: ControllerCommand,
-  stampMs: number,
+  timestampMs: number,
   context: () => string,
 ): ControllerResult {
   try {
-    return at.apply(command, stampMs);
+    return at.apply(command, timestampMs);
   } catch (error) {
     throw new Error(context(), { cause: error });
   }

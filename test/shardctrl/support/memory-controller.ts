@@ -86,8 +86,8 @@ export class MemoryController {
     return MemoryController.open(copy, this.#index);
   }
 
-  apply(command: ControllerCommand, stampMs = this.nowMs): ControllerResult {
-    return this.applyBytes(encodeControllerCommand(command, stampMs));
+  apply(command: ControllerCommand, timestampMs = this.nowMs): ControllerResult {
+    return this.applyBytes(encodeControllerCommand(command, timestampMs));
   }
 
   applyBytes(data: Uint8Array): ControllerResult {

@@ -16,7 +16,7 @@ import {
   type LookupResult,
   levelOf,
   lockKey,
-  stampCommand,
+  setTimestamp,
   type TxnPart,
   writeTarget,
 } from '../../storage/store/index.js';
@@ -126,7 +126,7 @@ export class LocalExecutor {
     const clock = proposalClockOf(replica.group);
     if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');
     const entry = buffer === 'owned' ? command : Buffer.from(command);
-    stampCommand(entry, clock.next(machine.clockMs));
+    setTimestamp(entry, clock.next(machine.clockMs));
     replica.propose(entry, waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter));
   }
 

@@ -56,7 +56,7 @@ interface PageRequest {
   /** Null for a linearizable or session read. */
   readonly maxStalenessMs: number | null;
   /** Present for a session read. */
-  readonly session_index?: number | undefined;
+  readonly sessionIndex?: number | undefined;
   readonly timeoutMs: number;
 }
 
@@ -81,7 +81,7 @@ const requestSchema: z.ZodType<PageRequest> = z.object({
     keysOnly: z.boolean(),
   }),
   maxStalenessMs: z.number().nullable(),
-  session_index: z.number().optional(),
+  sessionIndex: z.number().optional(),
   timeoutMs: z.number(),
 });
 
@@ -197,7 +197,7 @@ export class ListService {
 
   async #fetchForSession(read: PageRead, index: number | null, listing: Listing): Promise<PageResponse | null> {
     if (index === null) return this.#fetchPage(read, listing);
-    const page = await this.#fetchPage({ ...read, session_index: index }, listing);
+    const page = await this.#fetchPage({ ...read, sessionIndex: index }, listing);
     // Overdue keys are left out of the list, but a lagging replica may only have missed their renewal.
     const hasOverdue = page?.items.some((item) => this.#options.clusterClock.isOverdue(item.expiresMs));
     return hasOverdue ? this.#fetchPage(read, listing) : page;
@@ -214,7 +214,7 @@ export class ListService {
     const canReadLocally =
       replica !== undefined &&
       (request.maxStalenessMs !== null ||
-        hasReached(replica, request.session_index ?? null) ||
+        hasReached(replica, request.sessionIndex ?? null) ||
         leaders.canConfirmRead(replica));
     if (retry.attempt % 2 === 1 && canReadLocally) {
       const page = await readFrom(self);
@@ -232,7 +232,7 @@ export class ListService {
     const replica = this.#options.host.get(list.shard);
     if (replica === undefined || replica.failure !== null) return null;
     const staleMs = list.maxStalenessMs;
-    if (staleMs === null ? !hasReached(replica, list.session_index ?? null) : replica.stalenessMs() > staleMs) {
+    if (staleMs === null ? !hasReached(replica, list.sessionIndex ?? null) : replica.stalenessMs() > staleMs) {
       // A leader can refresh its state with a read barrier.
       if (staleMs !== null && !replica.isLeader) return null;
       if (!(await readBarrier(replica, this.#options.clock, list.timeoutMs))) return null;

@@ -11,7 +11,7 @@ import {
   type KvStateMachine,
   SLOT_RESULTS,
   type SplitCommand,
-  stampCommand,
+  setTimestamp,
 } from '../../storage/store/index.js';
 
 const READ_BARRIER_TIMEOUT_MS = 2_000;
@@ -62,7 +62,7 @@ export class LocalShards {
   async propose(shard: GroupId, command: Buffer): Promise<LeaderResponse<SlotResponse>> {
     const replica = this.leader(shard);
     if (replica === null) return this.redirect(shard);
-    stampCommand(command, this.#options.proposalClockOf(shard).next(kvMachineOf(replica).clockMs));
+    setTimestamp(command, this.#options.proposalClockOf(shard).next(kvMachineOf(replica).clockMs));
     const outcome = await propose(replica, command);
     if (outcome.kind !== 'applied') return this.redirect(shard);
     const result = outcome.result as KvResult;

@@ -3,50 +3,57 @@
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
 import { FIRST_LEVEL } from '../../../shardctrl/index.js';
 import type { Idempotency } from '../../api/keys.js';
-import { COMMAND_HEAD_BYTES, COMMAND_VERSION, malformed, STAMP_AT, TAG_AT, Trait } from './format/command-fields.js';
+import {
+  COMMAND_HEAD_BYTES,
+  COMMAND_VERSION,
+  malformed,
+  TAG_AT,
+  TIMESTAMP_AT,
+  Trait,
+} from './format/command-fields.js';
 import type { Malformed } from './format/types.js';
 import { writeHasToken, writeHasTtl } from './format/write-codec.js';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
 
-interface StampedCommand {
+interface TimestampedCommand {
   /** The leader's Unix time when it proposed the command. */
-  readonly stampMs: number;
+  readonly timestampMs: number;
   readonly command: KvCommand;
 }
 
 /** Encodes a command. Throws on input that the API layer must reject, such as an oversized key. */
-export function encodeCommand(command: KvCommand, stampMs: number): Buffer {
+export function encodeCommand(command: KvCommand, timestampMs: number): Buffer {
   const definition = definitionOf(command);
   const bytes = definition.encode(command);
   bytes[0] = COMMAND_VERSION;
   bytes[TAG_AT] = definition.tag;
-  stampCommand(bytes, stampMs);
+  setTimestamp(bytes, timestampMs);
   return bytes;
 }
 
 /** Overwrites the timestamp of an encoded command. */
-export function stampCommand(command: Buffer, stampMs: number): void {
-  command.writeDoubleLE(stampMs, STAMP_AT);
+export function setTimestamp(command: Buffer, timestampMs: number): void {
+  command.writeDoubleLE(timestampMs, TIMESTAMP_AT);
 }
 
-export const stampOf = (command: Buffer): number => wholeNumber(command.readDoubleLE(STAMP_AT), 'stamp');
+export const timestampOf = (command: Buffer): number => wholeNumber(command.readDoubleLE(TIMESTAMP_AT), 'timestamp');
 
 /** Validates the header of an encoded command and returns its definition. Throws `DecodeError`. */
 export function decodeHeader(bytes: Buffer): AnyDefinition {
   if (bytes.length < COMMAND_HEAD_BYTES) throw new DecodeError('is truncated in its header');
   if (bytes[0] !== COMMAND_VERSION) throw new DecodeError(`has format ${bytes[0]}, expected ${COMMAND_VERSION}`);
-  stampOf(bytes);
+  timestampOf(bytes);
   const definition = traitsOf(bytes);
   if (definition === undefined) throw new DecodeError(`has unknown kind ${bytes[TAG_AT]}`);
   return definition;
 }
 
 /** Decodes arbitrary bytes without throwing. The command's byte fields are views into `data`. */
-export function decodeCommand(data: Uint8Array): StampedCommand | Malformed {
+export function decodeCommand(data: Uint8Array): TimestampedCommand | Malformed {
   const bytes = asBuffer(data);
   try {
     const command = decodeHeader(bytes).decode(bytes);
-    return { stampMs: stampOf(bytes), command };
+    return { timestampMs: timestampOf(bytes), command };
   } catch (error) {
     return malformed(error);
   }

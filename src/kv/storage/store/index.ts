@@ -18,7 +18,7 @@ export {
   hasTtl,
   isTxn,
   levelOf,
-  stampCommand,
+  setTimestamp,
   writeTarget,
 } from './command-codec.js';
 export type { ExpireCommand } from './commands/expire.js';

@@ -19,7 +19,7 @@ import {
 } from '../../../shardctrl/index.js';
 import { decodeCheckedRecord } from '../../api/format/record-codec.js';
 import { BackupView } from './backup/backup-view.js';
-import { stampOf } from './command-codec.js';
+import { timestampOf } from './command-codec.js';
 import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
 import { EntryLoader } from './entry-loader.js';
@@ -105,7 +105,7 @@ export class KvStateMachine implements StateMachine {
       return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
     }
     state.history.beginEntry(entry.index, state.clockMs);
-    if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(asBuffer(entry.data)));
+    if (!definition.ignoresTimestamp) state.clockMs = Math.max(state.clockMs, timestampOf(asBuffer(entry.data)));
     const result = definition.apply(state, command, entry.index);
     this.#entries.release();
     return result;

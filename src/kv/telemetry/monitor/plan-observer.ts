@@ -56,9 +56,9 @@ export class PlanObserver {
   }
 
   /** True for a change from before this process started, which it applies again from its log. */
-  #isReplayed(stampMs: number): boolean {
+  #isReplayed(timestampMs: number): boolean {
     const { clock, clusterClock } = this.#options;
-    return clusterClock.nowMs() - stampMs > clock.monotonicMs() - this.#startedMs;
+    return clusterClock.nowMs() - timestampMs > clock.monotonicMs() - this.#startedMs;
   }
 
   #logChange(before: string, plan: PlanState): void {

@@ -5,8 +5,8 @@ import { defineCommand, field } from './define.js';
 export const recordBackup = defineCommand(
   'record_backup',
   { createdMs: field.count, keys: field.count, bytes: field.count },
-  (state, { createdMs: reportedMs, keys, bytes }, { stampMs }) => {
-    const createdMs = Math.min(reportedMs, stampMs);
+  (state, { createdMs: reportedMs, keys, bytes }, { timestampMs }) => {
+    const createdMs = Math.min(reportedMs, timestampMs);
     if (createdMs >= (state.lastBackup?.createdMs ?? 0)) state.putLastBackup({ createdMs, keys, bytes });
     return { kind: 'ok' };
   },

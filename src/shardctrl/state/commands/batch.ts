@@ -42,7 +42,7 @@ const receiptSchema = z.object({
 export const startBatch = defineCommand(
   'start_batch',
   { plan: field.name, planMove: field.name, slots: field.slots },
-  (state, command, { index, stampMs }) => {
+  (state, command, { index, timestampMs }) => {
     const plan = state.runningPlan();
     if (plan === null || plan.id !== command.plan) return { kind: 'nothing', detail: 'the plan is not running' };
     if (plan.status === 'paused' || plan.ending !== null)
@@ -61,7 +61,7 @@ export const startBatch = defineCommand(
     if (owner === undefined || !includesSlots(owner.slots, command.slots)) {
       throw new Error(`invariant: move ${move.id} of ${plan.id} takes slots that ${shardName(move.from)} does not own`);
     }
-    state.putMove(plan.id, { ...move, startedMs: move.startedMs ?? stampMs });
+    state.putMove(plan.id, { ...move, startedMs: move.startedMs ?? timestampMs });
     state.putBatch({
       move: index,
       plan: plan.id,
@@ -72,7 +72,7 @@ export const startBatch = defineCommand(
       ...(move.split && { split: move.split }),
       phase: 'running',
       reason: null,
-      startedMs: stampMs,
+      startedMs: timestampMs,
       receipt: 0,
       epoch: 0,
     });
@@ -114,13 +114,13 @@ export const batchProgress = defineCommand(
 export const publish = defineCommand(
   'publish',
   { move: field.count, receipt: receiptSchema },
-  (state, command, { stampMs }) => {
+  (state, command, { timestampMs }) => {
     const batch = state.batches.get(command.move);
     if (batch === undefined) return ENDED;
     if (batch.phase === 'published') return { kind: 'published', epoch: batch.epoch };
     const { plan, move } = planOf(state, batch);
     const { receipt } = command;
-    const pauseMs = receipt.pauseMs ?? Math.max(0, stampMs - receipt.freezeClockMs);
+    const pauseMs = receipt.pauseMs ?? Math.max(0, timestampMs - receipt.freezeClockMs);
     const epoch = state.changeMap({ kind: 'owner', slots: batch.slots, from: batch.from, to: batch.to });
     state.putMove(plan.id, {
       ...move,
@@ -131,7 +131,7 @@ export const publish = defineCommand(
       pauseMs: Math.max(move.pauseMs ?? 0, pauseMs),
       failures: 0,
       lastFailure: null,
-      publishedMs: stampMs,
+      publishedMs: timestampMs,
       forward: plan.ending === null ? move.forward : unionSlots(move.forward, batch.slots),
     });
     const number = plan.receipts + 1;
@@ -140,7 +140,7 @@ export const publish = defineCommand(
     state.putBatch(batch.split ? published : { ...published, installIndex: receipt.installIndex });
     state.recordFreeze(batch.from, receipt.freezeIndex);
     const { planMove, slots, startedMs } = batch;
-    const times = { startedMs, publishedMs: stampMs };
+    const times = { startedMs, publishedMs: timestampMs };
     state.putReceipt(plan.id, number, {
       ...receipt,
       pauseMs,

@@ -37,7 +37,7 @@ export const init = defineCommand(
     level: field.level.default(FIRST_LEVEL),
     autoReplace: z.boolean().default(false),
   },
-  (state, command, { stampMs }) => {
+  (state, command, { timestampMs }) => {
     if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
     const { clusterId, nodes, shards, replicas, level } = command;
     const duplicate = checkDuplicates(nodes);
@@ -60,7 +60,7 @@ export const init = defineCommand(
       level,
       targetLevel: level,
     };
-    state.initialise(map, stampMs);
+    state.initialise(map, timestampMs);
     if (command.autoReplace) state.putSettings({ ...state.settings, autoReplace: true });
     return { kind: 'initialised', epoch: 1 };
   },

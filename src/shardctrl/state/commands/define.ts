@@ -10,7 +10,7 @@ import type { ControllerResult } from './result.js';
 export interface EntryContext {
   readonly index: number;
   /** The entry's timestamp (Unix time), never lower than that of an earlier entry. */
-  readonly stampMs: number;
+  readonly timestampMs: number;
 }
 
 interface CommandTraits<Command> {

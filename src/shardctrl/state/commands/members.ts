@@ -51,7 +51,7 @@ export const changeMembers = defineCommand(
     seen: z.array(field.count).max(REPLICAS_MAX).readonly().nullable().default(null),
     cause: field.text,
   },
-  (state, command, { index, stampMs }) => {
+  (state, command, { index, timestampMs }) => {
     const map = state.requireMap();
     const { group, add, remove, cause } = command;
     const current = groupOf(map, group);
@@ -84,7 +84,7 @@ export const changeMembers = defineCommand(
       replicas,
       ...(command.rebuild ? { rebuild: true as const } : {}),
       cause,
-      startedMs: stampMs,
+      startedMs: timestampMs,
       givenUp: null,
     });
     trackResize(state, group, false);

@@ -19,7 +19,7 @@ function planIfRunning(state: ControllerState, id: PlanId): PlanState | null {
 export const planControl = defineCommand(
   'plan_control',
   { plan: field.name, action: z.enum(['pause', 'resume', 'cancel']) },
-  (state, command, { stampMs }) => {
+  (state, command, { timestampMs }) => {
     const known = state.plan(command.plan);
     if (known === null) return { kind: 'unknown_plan', plan: command.plan };
     const plan = planIfRunning(state, command.plan);
@@ -37,21 +37,21 @@ export const planControl = defineCommand(
     } else {
       state.putPlan({ ...plan, status: command.action === 'pause' ? 'paused' : 'running' });
       const resumed = command.action === 'resume' && plan.status === 'paused';
-      if (resumed) for (const move of plan.moves) excludePause(state, plan.id, move, stampMs);
+      if (resumed) for (const move of plan.moves) excludePause(state, plan.id, move, timestampMs);
     }
     return { kind: 'ok' };
   },
 );
 
 /** Shifts the move's timestamps past the pause, so that it does not distort the estimate of remaining time. */
-function excludePause(state: ControllerState, plan: PlanId, move: PlanMove, stampMs: number): void {
+function excludePause(state: ControllerState, plan: PlanId, move: PlanMove, timestampMs: number): void {
   const { startedMs, publishedMs } = move;
   if (startedMs === null || isMoved(move)) return;
   const workedMs = (publishedMs ?? startedMs) - startedMs;
   state.putMove(plan, {
     ...move,
-    startedMs: stampMs - workedMs,
-    publishedMs: publishedMs === null ? null : stampMs,
+    startedMs: timestampMs - workedMs,
+    publishedMs: publishedMs === null ? null : timestampMs,
   });
 }
 
@@ -67,21 +67,25 @@ export const planFailed = defineCommand('plan_failed', { plan: field.name, reaso
 });
 
 /** Removes a retiring shard from the map once it owns no slots and has no batches. */
-export const shardRetired = defineCommand('shard_retired', { shard: field.shard }, (state, command, { stampMs }) => {
-  if (state.tombstones.has(command.shard)) return { kind: 'ok' };
-  const plan = state.runningPlan();
-  if (plan === null || !plan.retiring.includes(command.shard)) {
-    return { kind: 'nothing', detail: `no running plan retires ${shardName(command.shard)}` };
-  }
-  const shard = state.requireMap().shards.find((entry) => entry.id === command.shard);
-  if (shard === undefined) throw new Error(`invariant: retiring shard ${shardName(command.shard)} is not in the map`);
-  if (shard.slots.length > 0) return { kind: 'nothing', detail: `${shardName(shard.id)} still owns slots` };
-  if (inBatch(state, shard.id)) return { kind: 'nothing', detail: `${shardName(shard.id)} is not purged yet` };
-  retire(state, shard, stampMs);
-  return { kind: 'ok' };
-});
+export const shardRetired = defineCommand(
+  'shard_retired',
+  { shard: field.shard },
+  (state, command, { timestampMs }) => {
+    if (state.tombstones.has(command.shard)) return { kind: 'ok' };
+    const plan = state.runningPlan();
+    if (plan === null || !plan.retiring.includes(command.shard)) {
+      return { kind: 'nothing', detail: `no running plan retires ${shardName(command.shard)}` };
+    }
+    const shard = state.requireMap().shards.find((entry) => entry.id === command.shard);
+    if (shard === undefined) throw new Error(`invariant: retiring shard ${shardName(command.shard)} is not in the map`);
+    if (shard.slots.length > 0) return { kind: 'nothing', detail: `${shardName(shard.id)} still owns slots` };
+    if (inBatch(state, shard.id)) return { kind: 'nothing', detail: `${shardName(shard.id)} is not purged yet` };
+    retire(state, shard, timestampMs);
+    return { kind: 'ok' };
+  },
+);
 
-function retire(state: ControllerState, shard: ShardEntry, stampMs: number): void {
+function retire(state: ControllerState, shard: ShardEntry, timestampMs: number): void {
   const epoch = state.changeMap({ kind: 'retired', shard: shard.id });
   state.dropChange(shard.id);
   const members = [...shard.members, ...shard.joining];
@@ -89,7 +93,7 @@ function retire(state: ControllerState, shard: ShardEntry, stampMs: number): voi
     shard: shard.id,
     members,
     epoch,
-    retiredMs: stampMs,
+    retiredMs: timestampMs,
     historyEnd: state.takeLastFreeze(shard.id),
   });
 }
@@ -103,7 +107,7 @@ function inBatch(state: ControllerState, shard: GroupId): boolean {
 export const planFinished = defineCommand(
   'plan_finished',
   { plan: field.name, warnings: z.array(field.text).max(WARNINGS_MAX).readonly() },
-  (state, command, { stampMs }) => {
+  (state, command, { timestampMs }) => {
     const plan = planIfRunning(state, command.plan);
     if (plan === null) return NOT_RUNNING;
     if (state.batches.size > 0) return { kind: 'nothing', detail: 'batches are in flight' };
@@ -113,14 +117,14 @@ export const planFinished = defineCommand(
       plan.retiring.every((shard) => state.tombstones.has(shard));
     if (!complete && plan.ending === null) return { kind: 'nothing', detail: 'the plan is not complete' };
     // With no batch in flight, every attempt to split these shards off has been fenced.
-    for (const shard of state.requireMap().shards) if (!isFormed(shard)) retire(state, shard, stampMs);
+    for (const shard of state.requireMap().shards) if (!isFormed(shard)) retire(state, shard, timestampMs);
     const endReason = plan.ending?.reason ?? null;
     state.putPlan({
       ...plan,
       status: complete ? 'done' : (plan.ending?.outcome ?? 'failed'),
       reason: complete && endReason !== null ? `${endReason}, when all of it had been installed` : endReason,
       ending: null,
-      endedMs: stampMs,
+      endedMs: timestampMs,
       warnings: [...plan.warnings, ...command.warnings],
     });
     return { kind: 'ok' };

@@ -54,14 +54,15 @@ export const reshard = defineCommand(
     /** Marks a proposal from the balance driver rather than an operator. */
     autoSplit: z.object({ shard: field.shard, cause: field.text }).optional(),
   },
-  (state, command, { stampMs }) => {
+  (state, command, { timestampMs }) => {
     const outdated = state.runningPlan() === null ? checkStatsCurrent(state, command.figures) : null;
     if (outdated !== null) return outdated;
     const { autoSplit } = command;
-    const blocked = autoSplit === undefined ? null : checkAutoSplit(state, autoSplit.shard, command.figures, stampMs);
+    const blocked =
+      autoSplit === undefined ? null : checkAutoSplit(state, autoSplit.shard, command.figures, timestampMs);
     if (blocked !== null) return { kind: 'nothing', detail: blocked };
     const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
-    return startPlan(state, 'reshard', draft, { ...command, cause: autoSplit?.cause }, stampMs, command.figures);
+    return startPlan(state, 'reshard', draft, { ...command, cause: autoSplit?.cause }, timestampMs, command.figures);
   },
 );
 
@@ -82,9 +83,9 @@ const sameOwners = (a: ShardMap, b: ShardMap): boolean =>
 export const moveSlots = defineCommand(
   'move',
   { slots: field.slots, to: field.shard, ...planFields },
-  (state, command, { stampMs }) => {
+  (state, command, { timestampMs }) => {
     const draft = (map: ShardMap): DraftResult => draftMove(map, command.slots, command.to, command.downNodes);
-    return startPlan(state, 'move', draft, command, stampMs);
+    return startPlan(state, 'move', draft, command, timestampMs);
   },
 );
 
@@ -101,37 +102,37 @@ export const balance = defineCommand(
     cause: field.text,
     ...planFields,
   },
-  (state, command, { stampMs }) => {
+  (state, command, { timestampMs }) => {
     const { moves, auto, downNodes } = command;
-    const blocked = auto ? checkAutoBalance(state, stampMs) : null;
+    const blocked = auto ? checkAutoBalance(state, timestampMs) : null;
     if (blocked !== null) return { kind: 'nothing', detail: blocked };
-    return startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, stampMs);
+    return startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, timestampMs);
   },
 );
 
-function checkAutoBalance(state: ControllerState, stampMs: number): string | null {
-  return state.settings.balance.auto ? checkQuiescent(state, stampMs) : 'automatic balancing is disabled';
+function checkAutoBalance(state: ControllerState, timestampMs: number): string | null {
+  return state.settings.balance.auto ? checkQuiescent(state, timestampMs) : 'automatic balancing is disabled';
 }
 
 function checkAutoSplit(
   state: ControllerState,
   shard: number,
   stats: SlotStatsSnapshot | null,
-  stampMs: number,
+  timestampMs: number,
 ): string | null {
   const { autoSplitBytes } = state.settings;
   if (autoSplitBytes === null) return 'automatic splitting is disabled';
   const slots = state.requireMap().shards.find(({ id }) => id === shard)?.slots ?? [];
   const size = stats && checkSize(slots, new SlotSizes(stats).by('bytes'), autoSplitBytes);
-  return size?.isSplittable ? checkQuiescent(state, stampMs) : 'the shard no longer needs a split';
+  return size?.isSplittable ? checkQuiescent(state, timestampMs) : 'the shard no longer needs a split';
 }
 
 /** Rechecks the conditions for an automatic plan, which may have changed since the proposal. */
-function checkQuiescent(state: ControllerState, stampMs: number): string | null {
+function checkQuiescent(state: ControllerState, timestampMs: number): string | null {
   if (state.changes.size > 0) return 'a membership change is in progress';
   if (state.requireMap().draining.length > 0) return 'a node is being drained';
   const lastMs = state.lastPlanMs('balance');
-  const tooSoon = lastMs !== null && stampMs < lastMs + AUTO_BALANCE_COOLDOWN_MS;
+  const tooSoon = lastMs !== null && timestampMs < lastMs + AUTO_BALANCE_COOLDOWN_MS;
   return tooSoon ? `the last balance plan started less than ${AUTO_BALANCE_COOLDOWN_MS / 60_000} minutes ago` : null;
 }
 
@@ -140,7 +141,7 @@ function startPlan(
   kind: PlanState['kind'],
   draftFrom: (map: ShardMap) => DraftResult,
   { cause, ...limits }: PlanLimits & { readonly cause?: string | undefined },
-  stampMs: number,
+  timestampMs: number,
   stats: SlotStatsSnapshot | null = null,
 ): ControllerResult {
   const running = state.runningPlan();
@@ -164,7 +165,7 @@ function startPlan(
   // A script that repeats a no-op request must not push real plans out of the history.
   const last = state.latestPlan();
   const replaceLast = noop && last !== null && last.kind === kind && isNoop(last);
-  const plan = state.addPlan(newPlan(kind, draft, noop, limits, stampMs), stats, replaceLast);
+  const plan = state.addPlan(newPlan(kind, draft, noop, limits, timestampMs), stats, replaceLast);
   if (cause !== undefined) state.putPlan({ ...plan, cause });
   return { kind: 'plan_started', plan: plan.id, done: noop };
 }
@@ -174,15 +175,15 @@ function newPlan(
   draft: PlanDraft,
   noop: boolean,
   { maxPauseMs, adaptivePause, maxRate }: PlanLimits,
-  stampMs: number,
+  timestampMs: number,
 ): Omit<PlanState, 'id'> {
   return {
     kind,
     status: noop ? 'done' : 'running',
     ending: null,
     reason: null,
-    createdMs: stampMs,
-    endedMs: noop ? stampMs : null,
+    createdMs: timestampMs,
+    endedMs: noop ? timestampMs : null,
     maxPauseMs,
     ...(adaptivePause && { adaptivePause }),
     ...(maxRate === null ? {} : { maxRate }),

@@ -20,12 +20,12 @@ export const recover = defineCommand(
     map: shardMapSchema,
     retired: z.array(field.shard).readonly(),
   },
-  (state, { step, generation, map, retired }, { index, stampMs }) => {
+  (state, { step, generation, map, retired }, { index, timestampMs }) => {
     if (step !== 'force' && map.epoch !== state.map?.epoch) {
       return { kind: 'nothing', detail: 'the shard map changed concurrently' };
     }
-    if (state.map === null) state.initialise({ ...map, epoch: 1 }, stampMs);
-    abandonWork(state, stampMs);
+    if (state.map === null) state.initialise({ ...map, epoch: 1 }, timestampMs);
+    abandonWork(state, timestampMs);
     const seen = Math.max(map.epoch, state.requireMap().epoch);
     const epoch = step === 'force' ? (Math.round(seen / EPOCH_GAP) + 1) * EPOCH_GAP : seen + 1;
     if (step === 'force') state.pruneAllEpochs(epoch);
@@ -33,17 +33,17 @@ export const recover = defineCommand(
     state.changeMap({ kind: 'recovered', map: { ...map, epoch, recovery } });
     for (const { id } of map.shards) state.dropTombstone(id);
     for (const shard of retired) {
-      if (!state.tombstones.has(shard)) state.putTombstone({ shard, members: [], epoch, retiredMs: stampMs });
+      if (!state.tombstones.has(shard)) state.putTombstone({ shard, members: [], epoch, retiredMs: timestampMs });
     }
     return { kind: 'ok' };
   },
 );
 
-function abandonWork(state: ControllerState, stampMs: number): void {
+function abandonWork(state: ControllerState, timestampMs: number): void {
   for (const move of [...state.batches.keys()]) state.dropBatch(move);
   for (const group of [...state.changes.keys()]) state.dropChange(group);
   const plan = state.runningPlan();
   if (plan === null) return;
   const reason = 'ended by the recovery from a lost majority';
-  state.putPlan({ ...plan, status: 'failed', reason, ending: null, endedMs: stampMs });
+  state.putPlan({ ...plan, status: 'failed', reason, ending: null, endedMs: timestampMs });
 }

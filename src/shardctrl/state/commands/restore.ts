@@ -18,7 +18,7 @@ const { shape } = restoreSchema;
 export const beginRestore = defineCommand(
   'begin_restore',
   { after: field.count, backup: shape.backup, keys: field.count, revision: field.count, clockMs: field.count },
-  (state, { after, backup, keys, revision: saved, clockMs }, { index, stampMs }) => {
+  (state, { after, backup, keys, revision: saved, clockMs }, { index, timestampMs }) => {
     const map = state.requireMap();
     if (map.restore !== undefined && (isRestoring(map) || map.restore.id !== after)) {
       if (map.restore.backup === backup) return { kind: 'restore', restore: map.restore };
@@ -27,7 +27,7 @@ export const beginRestore = defineCommand(
     const plan = state.runningPlan();
     if (plan !== null) return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} is not finished` };
     // Exceeds the revisions issued after the backup, including those of earlier restores of it.
-    const revision = Math.max(saved + 1, Math.floor(stampMs) * REVISIONS_PER_MS);
+    const revision = Math.max(saved + 1, Math.floor(timestampMs) * REVISIONS_PER_MS);
     const initial = { phase: 'closing', loaded: false, reason: null } as const;
     const restore = { id: index, backup, keys, clockMs, revision, ...initial };
     state.changeMap({ kind: 'restore', restore });

@@ -146,7 +146,7 @@ describe('serveForwarded', () => {
     const before = Buffer.from(body);
     send(Method.Write, body);
     expect(body.equals(before)).toBe(true);
-    expect(decodeCommand(proposed[0]!.data)).toMatchObject({ stampMs: 123 });
+    expect(decodeCommand(proposed[0]!.data)).toMatchObject({ timestampMs: 123 });
   });
 
   it.each([

@@ -472,7 +472,9 @@ describe('the error at the deadline', () => {
     fixture.clusterClock.addSample('n3', fixture.clock.wallMs(), 0);
     await fixture.run(100);
     const { data, waiter } = fixture.replica.proposed[1]!;
-    expect((decodeCommand(data) as { stampMs: number }).stampMs).toBeGreaterThan(fixture.clock.wallMs() - 1_000);
+    expect((decodeCommand(data) as { timestampMs: number }).timestampMs).toBeGreaterThan(
+      fixture.clock.wallMs() - 1_000,
+    );
     waiter.applied(STORED, 2 as never);
     expect(outcomes).toMatchObject([{ kind: 'stored' }]);
   });

@@ -15,7 +15,7 @@ import {
   type KvCommand,
   type KvResult,
   type LookupResult,
-  stampCommand,
+  setTimestamp,
 } from '../../../../src/kv/storage/store/index.js';
 import { normalizeSlots, SLOT_COUNT } from '../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
@@ -95,10 +95,10 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
 describe('command codec', () => {
   it('round-trips commands with their latest timestamp', { tags: 'slow' }, () => {
     fc.assert(
-      fc.property(command, count, count, (given, firstMs, stampMs) => {
+      fc.property(command, count, count, (given, firstMs, timestampMs) => {
         const encoded = encodeCommand(given, firstMs);
-        stampCommand(encoded, stampMs);
-        expect(decodeCommand(encoded)).toEqual({ stampMs, command: given });
+        setTimestamp(encoded, timestampMs);
+        expect(decodeCommand(encoded)).toEqual({ timestampMs, command: given });
       }),
       { seed: 1, numRuns: 2_000 },
     );
@@ -117,8 +117,8 @@ describe('command codec', () => {
     await shard.run({ kind: 'init', slots: [[0, 9_000]] });
     const mutated = fc
       .tuple(command, count, fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { maxLength: 4 }), fc.nat(30))
-      .map(([given, stampMs, changes, cut]) => {
-        const encoded = Buffer.from(encodeCommand(given, stampMs));
+      .map(([given, timestampMs, changes, cut]) => {
+        const encoded = Buffer.from(encodeCommand(given, timestampMs));
         for (const [at, value] of changes) if (at < encoded.length) encoded[at] = value;
         return encoded.subarray(0, encoded.length - Math.max(0, cut - 25));
       });

@@ -23,6 +23,6 @@ export function tornPage(frame: Uint8Array, random: SimRandom): Uint8Array | nul
   const page = decoded.command;
   const missing = random.int(0, page.records.length - 1);
   const records = page.records.filter((_, i) => i !== missing);
-  const command = new Uint8Array(encodeCommand({ ...page, records }, decoded.stampMs));
+  const command = new Uint8Array(encodeCommand({ ...page, records }, decoded.timestampMs));
   return Buffer.concat([frame.subarray(0, HEADER_BYTES), pack({ ...request, commands: [command, ...behind] })]);
 }

@@ -29,7 +29,7 @@ describe('TimestampsAdvance', () => {
     [5_000, 0, false],
     [1_000, 10_000, true],
     [999, 10_000, false],
-  ])('going from 1000 to %i in 10 s, with %i ms suspended, is valid: %s', (stampMs, sleepMs, valid) => {
+  ])('going from 1000 to %i in 10 s, with %i ms suspended, is valid: %s', (timestampMs, sleepMs, valid) => {
     const failed: string[] = [];
     const time = { trueMs: 0, sleptMs: 0 };
     const stamps = new TimestampsAdvance({
@@ -40,7 +40,7 @@ describe('TimestampsAdvance', () => {
     });
     stamps.given(time, 1_000);
     Object.assign(time, { trueMs: 10_000, sleptMs: sleepMs });
-    stamps.given(time, stampMs);
+    stamps.given(time, timestampMs);
     expect(failed.length === 0).toBe(valid);
   });
 });

@@ -31,7 +31,7 @@ export interface TimestampsAdvanceOptions {
 
 export class TimestampsAdvance {
   readonly #options: TimestampsAdvanceOptions;
-  readonly #last = new WeakMap<object, { readonly stampMs: number; readonly awakeMs: number }>();
+  readonly #last = new WeakMap<object, { readonly timestampMs: number; readonly awakeMs: number }>();
 
   constructor(options: TimestampsAdvanceOptions) {
     this.#options = options;
@@ -45,9 +45,9 @@ export class TimestampsAdvance {
         'next',
         (next) =>
           function (this: ProposalClock, appliedMs) {
-            const stampMs = next.call(this, appliedMs);
-            self.given(this, stampMs);
-            return stampMs;
+            const timestampMs = next.call(this, appliedMs);
+            self.given(this, timestampMs);
+            return timestampMs;
           },
       ),
       beforeCall(Replica.prototype, 'propose', function (data) {
@@ -56,12 +56,12 @@ export class TimestampsAdvance {
     ]);
   }
 
-  given(clock: object, stampMs: number): void {
+  given(clock: object, timestampMs: number): void {
     const { failed, sleptMs, trueMs } = this.#options;
     const awakeMs = trueMs() - sleptMs();
-    const last = this.#last.get(clock) ?? { stampMs, awakeMs };
-    this.#last.set(clock, { stampMs, awakeMs });
-    const [grownMs, passedMs] = [stampMs - last.stampMs, awakeMs - last.awakeMs];
+    const last = this.#last.get(clock) ?? { timestampMs, awakeMs };
+    this.#last.set(clock, { timestampMs, awakeMs });
+    const [grownMs, passedMs] = [timestampMs - last.timestampMs, awakeMs - last.awakeMs];
     if (grownMs < Math.max(0, PACE_MIN * passedMs - ROUNDING_MS))
       failed(`timestamps advanced by only ${grownMs} ms in ${passedMs.toFixed(0)} ms`);
   }
@@ -70,7 +70,7 @@ export class TimestampsAdvance {
     if (!hasTtl(command)) return;
     const { earlyMs, failed, sleptMs, trueMs } = this.#options;
     const decoded = decodeCommand(command);
-    const behindMs = 'stampMs' in decoded ? trueMs() - decoded.stampMs : 0;
+    const behindMs = 'timestampMs' in decoded ? trueMs() - decoded.timestampMs : 0;
     if (behindMs > earlyMs() + Math.min(sleptMs(), UNNOTICED_SLEEP_MS))
       failed(`a write with a TTL got a timestamp ${behindMs.toFixed(0)} ms in the past`);
   }

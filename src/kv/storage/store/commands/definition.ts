@@ -22,7 +22,7 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   /** The command can grow the shard, so the leader rejects it while disk space is low. */
   readonly addsData?: boolean;
   /** The command's timestamp does not advance the replicated clock. */
-  readonly ignoresStamp?: boolean;
+  readonly ignoresTimestamp?: boolean;
   /** The command is a client's write to one key. Set by `defineWrite`. */
   readonly isWrite?: boolean;
   /** The write has a `ttlMs` field. The leader holds back a non-zero TTL until it can trust its clock. */

@@ -10,7 +10,7 @@ export const setLevel = defineCommand<{ readonly kind: 'set_level'; readonly lev
   kind: 'set_level',
   tag: 18,
   results: ['ok'],
-  ignoresStamp: true,
+  ignoresTimestamp: true,
   write: (writer, { level }) => writer.u8(level),
   read: (reader) => ({ level: reader.u8('level') }),
   apply(state, { level }) {

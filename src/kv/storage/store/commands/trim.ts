@@ -9,7 +9,7 @@ export const trim = defineCommand<{ readonly kind: 'trim'; readonly floor: numbe
   kind: 'trim',
   tag: 35,
   results: ['ok'],
-  ignoresStamp: true,
+  ignoresTimestamp: true,
   write: (writer, { floor }) => writer.f64(floor),
   read: (reader) => ({ floor: reader.count('floor') }),
   load: ({ history, clockMs }, { floor }, hold) => hold.attempt(() => history.locateTrim(floor, clockMs)),

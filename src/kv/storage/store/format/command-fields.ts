@@ -19,7 +19,7 @@ import type { Malformed } from './types.js';
 
 export const COMMAND_VERSION = 1;
 export const TAG_AT = 1;
-export const STAMP_AT = 2;
+export const TIMESTAMP_AT = 2;
 export const COMMAND_HEAD_BYTES = 10;
 export const POSITION_BYTES = 16;
 

@@ -20,7 +20,7 @@ export const mark = defineCommand<MarkCommand, { readonly kind: 'marked'; readon
   kind: 'mark',
   tag: 7,
   results: ['marked'],
-  ignoresStamp: true,
+  ignoresTimestamp: true,
   write(writer, { token }) {
     if (!TOKEN.test(token)) throw new Error('invariant: invalid mark token');
     writer.bytes16(Buffer.from(token, 'latin1'));

@@ -65,6 +65,6 @@ it.each([
 ])('pins the encoding %s', (hex, command) => {
   const bytes = Buffer.from(hex.replaceAll(' ', ''), 'hex');
   expect(encodeCommand(command, 5)).toEqual(bytes);
-  expect(decodeCommand(bytes)).toEqual({ stampMs: 5, command });
+  expect(decodeCommand(bytes)).toEqual({ timestampMs: 5, command });
   expect(decodeCommand(bytes.subarray(0, -1))).toMatchObject({ kind: 'malformed' });
 });

@@ -133,12 +133,12 @@ describe('command encoding', () => {
     const command: KvCommand = { kind: 'release', move: 2, slots: SLOTS, install: [1, 5] };
     const bytes = bytesOf('0111', STAMP, TWO, SLOTS_BYTES, ONE, FIVE);
     expect(hex(encodeCommand(command, 5))).toBe(bytes);
-    expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ stampMs: 5, command });
+    expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ timestampMs: 5, command });
   });
 
   it.each(COMMANDS)('is stable for %j', (command, bytes) => {
     expect(hex(encodeCommand(command, 5))).toBe(bytes);
-    expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ stampMs: 5, command });
+    expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ timestampMs: 5, command });
   });
 
   it.each(COMMANDS)('rejects truncation and trailing bytes for %j', (command, bytes) => {
@@ -155,7 +155,7 @@ describe('command encoding', () => {
     expect(problem('0101', STAMP.slice(2))).toBe('command is truncated in its header');
     expect(problem(head, '0000', '0100', ZERO)).toBe('command is truncated in its header');
     expect(problem('0101', '000000000000e03f', '0000', '0100', ZERO, ZERO, text('k'))).toContain(
-      'stamp is not a whole',
+      'timestamp is not a whole',
     );
     expect(problem(head, '0800', '0100', ZERO, ZERO, text('k'))).toBe('command has unknown flags 8');
     expect(problem(head, '0000', '0000', ZERO, ZERO, text('k'))).toBe('command has a key of 0 bytes');
@@ -235,9 +235,9 @@ describe('command encoding', () => {
   it('round-trips large commands', () => {
     const records = [300, 1, 5_000].map((length) => Buffer.alloc(length, length));
     const page: KvCommand = { kind: 'page', move: 2, slots: SLOTS, records };
-    expect(decodeCommand(encodeCommand(page, 5))).toEqual({ stampMs: 5, command: page });
+    expect(decodeCommand(encodeCommand(page, 5))).toEqual({ timestampMs: 5, command: page });
     const longest = put('k'.repeat(1_024), 'v', { contentType: 'x'.repeat(1_022) });
-    expect(decodeCommand(encodeCommand(longest, 5))).toEqual({ stampMs: 5, command: longest });
+    expect(decodeCommand(encodeCommand(longest, 5))).toEqual({ timestampMs: 5, command: longest });
   });
 
   it('decodes negative zero as zero', () => {

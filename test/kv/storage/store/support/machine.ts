@@ -71,7 +71,7 @@ export class Machine {
   engine!: StateEngine;
   #rows!: RoundRows;
   #index = 0;
-  /** The stamp of the next entry. */
+  /** The timestamp of the next entry. */
   nowMs = 1_000_000;
 
   static async create(): Promise<Machine> {

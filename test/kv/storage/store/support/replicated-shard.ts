@@ -6,7 +6,7 @@ import {
   type KvCommand,
   type KvResult,
   type KvStateMachine,
-  stampCommand,
+  setTimestamp,
 } from '../../../../../src/kv/storage/store/index.js';
 import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../../support/random.js';
@@ -28,7 +28,7 @@ export class ReplicatedShard {
   #left = 1;
   /** Commands sent so far, excluding writes. */
   readonly #sent: Buffer[] = [];
-  /** The stamp of the next entry. */
+  /** The timestamp of the next entry. */
   nowMs: number;
 
   private constructor(random: SimRandom, nowMs: number, leader: Machine, follower: Machine) {
@@ -63,7 +63,7 @@ export class ReplicatedShard {
     if (this.#sent.length === 0) return;
     const latest = this.#sent.slice(-this.#random.int(1, this.#sent.length));
     const data = Buffer.from(this.#random.pick(latest));
-    stampCommand(data, this.nowMs);
+    setTimestamp(data, this.nowMs);
     await this.#append(data);
   }
 

@@ -223,7 +223,8 @@ it('asks for disk space and a synchronized clock only before taking locks', () =
 });
 
 it('keeps the log encoding stable', () => {
-  for (const [command] of COMMANDS) expect(decodeCommand(encodeCommand(command, 0))).toEqual({ stampMs: 0, command });
+  for (const [command] of COMMANDS)
+    expect(decodeCommand(encodeCommand(command, 0))).toEqual({ timestampMs: 0, command });
   expect(COMMANDS.map(([command]) => encodeCommand(command, 0).toString('hex'))).toMatchSnapshot();
 });
 
