@@ -246,9 +246,9 @@ describe('resharding', () => {
     const holds = gateRequests((method) => method === backupMethods.hold);
     const backup = start();
     await reach(holds);
-    const deletion = gateCommand('delete');
+    const release = gateCommand('release');
     unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 3, dry_run: false }, TIMEOUT_MS)));
-    await reach(deletion);
+    await reach(release);
     const moved = keyOn(cluster, 3, 'c');
     await putMs(moved, '1');
     holds.open();
