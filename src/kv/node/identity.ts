@@ -58,9 +58,12 @@ export const DATA_DIR_MODE = 0o700;
 export const newIncarnation = (): string => randomBytes(16).toString('hex');
 
 function createIdentity(dataDir: string, id: string): Identity {
-  // Nothing says which node or cluster these replicas belong to.
-  if (hasLog(join(dataDir, 'log'))) {
-    throw new Error(`${dataDir} has a log but no node.json: restore the file, or empty data_dir and replace the node`);
+  // Nothing says which node, cluster or version these files belong to, and a new node would delete the state.
+  const found = hasLog(join(dataDir, 'log')) ? 'a log' : hasState(dataDir) ? 'the state of replicas' : null;
+  if (found !== null) {
+    throw new Error(
+      `${dataDir} has ${found} but no node.json: restore the file, or empty data_dir and replace the node`,
+    );
   }
   try {
     mkdirSync(dataDir, { recursive: true, mode: DATA_DIR_MODE });
@@ -120,6 +123,12 @@ export function openIdentity(dataDir: string, id: string): Identity {
 /** True if the log directory contains a segment. An empty volume may still hold other entries. */
 export const hasLog = (directory: string): boolean =>
   existsSync(directory) && readdirSync(directory).some((name) => name.endsWith('.wal'));
+
+/** Looks for engines by name, because `state` may be a mount point with other entries, such as `lost+found`. */
+function hasState(dataDir: string): boolean {
+  const directory = join(dataDir, 'state');
+  return existsSync(directory) && readdirSync(directory).some((name) => /^g\d+-/.test(name));
+}
 
 /** Replaces the file atomically and durably. */
 export function saveIdentity(dataDir: string, identity: Identity): void {

@@ -98,6 +98,12 @@ describe('node.json', () => {
     expect([readdirSync(directory), readFileSync(join(directory, 'node.json'), 'utf8')]).toEqual([['node.json'], text]);
   });
 
+  it('is not created beside the state of replicas, which a new node would delete', () => {
+    mkdirSync(join(directory, 'state', 'g1-1'), { recursive: true });
+    expect(() => openIdentity(directory, 'n1')).toThrow('has the state of replicas but no node.json');
+    expect(readdirSync(directory)).toEqual(['state']);
+  });
+
   it('stores the minimum level', () => {
     saveIdentity(directory, { ...openIdentity(directory, 'n1'), minLevel: 2 });
     expect(JSON.parse(readFileSync(join(directory, 'node.json'), 'utf8'))).toMatchObject({ format: 3, min_level: 2 });
