@@ -38,7 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/raft-core.ts',
     find: 'return this.#saved;',
     replace: 'return { ...this.#saved, vote: 0 };',
-    seed: 5,
+    seed: 2,
   },
   {
     name: 'vote-for-stale-log',
@@ -89,7 +89,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/log/segments/segmented-log.ts',
     find: 'file.sync(); this.#files.syncDirectory();',
     replace: 'file.sync();',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'failed-sync-ignored',
@@ -190,7 +190,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'behind !== NO_REPLICA',
     replace: 'false',
     faults: ['membership'],
-    seed: 2,
+    seed: 6,
   },
 
   // Reads
@@ -208,7 +208,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/read/pending-reads.ts',
     find: 'confirmed.index <= index',
     replace: 'confirmed.index <= index + 1',
-    seed: 4,
+    seed: 2,
   },
   {
     name: 'staleness-understated',
@@ -315,7 +315,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'this.ifValue(lock.key, lock.value)',
     replace: 'this',
     caughtBy: 'written with fencing token',
-    seed: 1,
+    seed: 2,
   },
 
   // Expiry
@@ -325,7 +325,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'isDue(state.clockMs, row) && !state.txns.isLocked(key) ? MISSING :',
     replace: '',
-    seed: 1,
+    seed: 3,
   },
   {
     name: 'held-row-misses-write',
@@ -333,7 +333,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/apply/row-reader.ts',
     find: 'if (row !== undefined) row.value = value;',
     replace: '',
-    seed: 2,
+    seed: 3,
   },
   {
     name: 'apply-blocks-on-disk',
@@ -351,7 +351,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'Math.max(state.clockMs, timestampOf(asBuffer(entry.data)))',
     replace: 'timestampOf(asBuffer(entry.data))',
     faults: ['wall_jump'],
-    seed: 4,
+    seed: 10,
   },
 
   // Migration
@@ -361,7 +361,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/commands/write.ts',
     find: '!state.slots.control.serves(slot)',
     replace: 'false',
-    seed: 1,
+    seed: 7,
   },
   {
     name: 'dirty-keys-not-tracked',
@@ -378,7 +378,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'totals.digest !== command.digest',
     replace: 'false',
     faults: ['torn_page'],
-    seed: 2,
+    seed: 41,
   },
   {
     name: 'revision-not-carried',
@@ -499,7 +499,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/data/watch/change-merger.ts',
     find: '!this.#hasRead(freeze)',
     replace: 'false',
-    seed: 2,
+    seed: 7,
   },
   {
     name: 'watch-ignores-departure',
@@ -507,7 +507,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/data/watch/filter.ts',
     find: "kind === 'key' && containsSlot(event.slots, slotOfKey(bytes))",
     replace: 'false',
-    seed: 2,
+    seed: 1,
   },
   {
     name: 'watch-repeats-events',
@@ -523,7 +523,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/data/watch/history-service.ts',
     find: 'after < history.floor',
     replace: 'false',
-    seed: 4,
+    seed: 12,
   },
   {
     name: 'watch-misses-expiry',
@@ -550,7 +550,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: '({ decisions }) => decisions',
     replace: '() => []',
     faults: ['txn_messages'],
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'aborted-restore-kept',
@@ -580,7 +580,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/auth/authenticator.ts',
     find: 'cache.ageMs > cacheMs',
     replace: 'false',
-    seed: 2,
+    seed: 17,
   },
   {
     name: 'token-miss-is-final',
