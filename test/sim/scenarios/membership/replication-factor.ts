@@ -1,7 +1,11 @@
-/** Changes a shard's replication factor and changes it back. The accounting invariant checks each plan's outcome. */
-import { activeNodes, shardName } from '../../../../src/shardctrl/index.js';
+/**
+ * Changes a shard's replication factor and changes it back. The accounting invariant checks each plan's outcome. If a
+ * node is spare, a member is being replaced meanwhile, and the plan must not take the end of that change for its own.
+ */
+import { activeNodes, isMember, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { healthyMap } from '../helpers/healthy-map.js';
+import { awaitSettled, beginChange } from '../helpers/membership.js';
 import { reshard } from '../helpers/small-reshards.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';
 
@@ -13,12 +17,15 @@ async function play(context: ScenarioContext, random: SimRandom): Promise<void> 
   const shard = random.pick(map.shards);
   // With a single shard included, no slots move.
   const others = map.shards.filter((other) => other !== shard).map(({ id }) => shardName(id));
-  const nodes = activeNodes(map).filter(({ id }) => !shard.avoids.includes(id)).length;
+  const nodes = activeNodes(map).filter(({ id }) => !shard.avoids.includes(id));
   const before = shard.members.length;
-  const sizes = [2, 3, 4, 5].filter((size) => size <= nodes && size !== before);
-  if (sizes.length === 0 || before > nodes) return;
+  const sizes = [2, 3, 4, 5].filter((size) => size <= nodes.length && size !== before);
+  if (sizes.length === 0 || before > nodes.length) return;
+  const spare = nodes.find(({ id }) => !isMember(shard, id));
+  if (spare !== undefined) await beginChange(context, shard.id, [spare.id], [shard.members.at(-1)!.node]);
   for (const replicas of [random.pick(sizes), before]) {
     const request = { shards: map.shards.length, replicas, exclude_shards: others, dry_run: false };
-    if (!(await reshard(context, request))) return;
+    if (!(await reshard(context, request))) break;
   }
+  await awaitSettled(context, `the replication factor of ${shardName(shard.id)} was changed`);
 }
