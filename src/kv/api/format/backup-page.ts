@@ -7,8 +7,7 @@ import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { ByteWriter } from './byte-writer.js';
 import { addHash, digestText } from './digest.js';
 import { hashIdempotency } from './idempotency-codec.js';
-import type { PageRecord } from './page-codec.js';
-import { decodePageRecord, type PageItem } from './page-codec.js';
+import { decodePageRecord, type PageItem, type PageRecord } from './page-codec.js';
 import { hashRecord } from './record-codec.js';
 
 export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;

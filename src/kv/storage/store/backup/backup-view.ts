@@ -8,8 +8,7 @@ import { appliedIndexOf, type EngineRow, type EngineSnapshot, type Work } from '
 import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { idempotencyFault, parseIdempotencyId } from '../../../api/format/idempotency-codec.js';
-import type { PageRecord } from '../../../api/format/page-codec.js';
-import { encodePageRecord, PageKind } from '../../../api/format/page-codec.js';
+import { encodePageRecord, PageKind, type PageRecord } from '../../../api/format/page-codec.js';
 import { hashRecord, recordFault, slotOf } from '../../../api/format/record-codec.js';
 import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart } from '../format/key-layout.js';
 import { lockName } from '../format/txn-keys.js';

@@ -2,8 +2,12 @@
 import type { Work } from '../../../../raft/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../shardctrl/index.js';
 import { idempotencyId } from '../../../api/format/idempotency-codec.js';
-import type { PageRecord } from '../../../api/format/page-codec.js';
-import { encodeIdempotencyRecord, encodeKeyRecord, encodeRemoval } from '../../../api/format/page-codec.js';
+import {
+  encodeIdempotencyRecord,
+  encodeKeyRecord,
+  encodeRemoval,
+  type PageRecord,
+} from '../../../api/format/page-codec.js';
 import { tokenRowKey } from '../commands/idempotency.js';
 import { recordKey } from '../format/key-layout.js';
 import { SubjectKind, type TrackedChange } from '../state/change-table.js';

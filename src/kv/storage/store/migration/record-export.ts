@@ -6,8 +6,7 @@
  */
 import type { EngineRow, Work } from '../../../../raft/index.js';
 import { ALL_SLOTS, containsSlot, type SlotRanges, slotOfKey } from '../../../../shardctrl/index.js';
-import type { PageRecord } from '../../../api/format/page-codec.js';
-import { encodeIdempotencyRecord, encodeKeyRecord } from '../../../api/format/page-codec.js';
+import { encodeIdempotencyRecord, encodeKeyRecord, type PageRecord } from '../../../api/format/page-codec.js';
 import {
   idempotencyStart,
   idOfIdempotencyRow,
