@@ -97,11 +97,11 @@ export class ChangeRun implements StallListener {
     return new Set([...before, ...target].map(({ node }) => node).filter(isUnfit));
   }
 
-  #trackLearners(change: MemberChange, { newcomers: reports = [], term }: Membership): void {
+  #trackLearners(change: MemberChange, { learners, term }: Membership): void {
     const { clock, settings } = this.#scope;
     const lagging: NodeId[] = [];
     for (const { node, replica } of change.givenUp === null ? addedMembers(change) : []) {
-      const progress = reports.find(({ id }) => id === replica);
+      const progress = learners.find(({ id }) => id === replica);
       if (progress === undefined) continue;
       const tracker = this.#trackers.get(replica) ?? new CatchUpTracker();
       this.#trackers.set(replica, tracker);

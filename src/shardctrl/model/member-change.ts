@@ -62,7 +62,7 @@ export interface Membership {
   readonly leader: ReplicaId;
   readonly term: Term;
   /** Progress of the learners. */
-  readonly newcomers: readonly LearnerProgress[];
+  readonly learners: readonly LearnerProgress[];
   /** Voters that do not respond to the leader, even if their nodes are up. */
   readonly silent: readonly ReplicaId[];
 }

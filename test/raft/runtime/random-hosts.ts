@@ -398,7 +398,7 @@ export class RandomHosts {
     const term = replica.status().term;
     const step = nextMemberStep(
       change,
-      { conf, confIndex, settled, leader, term, newcomers: [], silent: [] },
+      { conf, confIndex, settled, leader, term, learners: [], silent: [] },
       new Set(),
     );
     if (step.kind === 'change') replica.proposeConfChange(step.change, confIndex);

@@ -17,7 +17,7 @@ const membershipOf = (conf: ConfState, leader: number, settled = true): Membersh
   confIndex: index(1),
   settled,
   term: term(1),
-  newcomers: [],
+  learners: [],
   silent: [],
 });
 const NOBODY = new Set<string>();

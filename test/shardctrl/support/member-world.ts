@@ -226,7 +226,7 @@ export class MemberWorld {
   #membership(id: GroupId): Membership | null {
     const group = this.#withLeader(id);
     if (group === null) return null;
-    const newcomers = group.conf.learners.map((member) => ({ id: member.id, ...this.#progress(id, member) }));
+    const learners = group.conf.learners.map((member) => ({ id: member.id, ...this.#progress(id, member) }));
     const { conf, leader } = group;
     return {
       conf,
@@ -234,7 +234,7 @@ export class MemberWorld {
       settled: this.settled(id),
       leader,
       term: term(group.term),
-      newcomers,
+      learners,
       silent: [],
     };
   }

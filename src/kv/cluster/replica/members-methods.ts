@@ -40,10 +40,9 @@ const membership = z.object({
   settled: z.boolean(),
   leader: count,
   term: count,
-  /** Learners. */
-  newcomers: z.array(learner).optional(),
+  learners: z.array(learner),
   /** Voters that have not responded recently. */
-  silent: z.array(count).optional(),
+  silent: z.array(count),
 });
 const stepResponse = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('begun') }),

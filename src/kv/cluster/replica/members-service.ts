@@ -39,9 +39,9 @@ async function readMembership(replica: Replica | undefined, clock: Clock): Promi
   const confirmed = replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS));
   if (!confirmed || !replica.isReadyLeader) return { ok: false, leader: replica?.leaderNode ?? null };
   const { conf, confIndex, confSettled: settled, id: leader } = replica;
-  const newcomers = learnerProgress(replica);
+  const learners = learnerProgress(replica);
   const silent = inactiveVoters(replica);
-  return { ok: true, value: { conf, confIndex, settled, leader, term: term(replica.term), newcomers, silent } };
+  return { ok: true, value: { conf, confIndex, settled, leader, term: term(replica.term), learners, silent } };
 }
 
 function takeStep(replica: Replica | undefined, seenAt: Index, step: MemberStep): LeaderResponse<MemberStepResponse> {

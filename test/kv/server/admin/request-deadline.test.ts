@@ -38,7 +38,7 @@ function setup(takesMs: readonly number[]) {
     settled: true,
     leader: 1,
     term: term(1),
-    newcomers: [],
+    learners: [],
     silent: [],
   };
   const orUnavailable = async <T>(response: Promise<T | null>): Promise<T> => {
