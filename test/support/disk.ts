@@ -174,6 +174,9 @@ export interface DiskInterruption {
 /** File contents by name. */
 export type DiskCopy = ReadonlyMap<string, Buffer>;
 
+/** The name of the end mark in the copies that stand for a power cut. */
+const END_MARK = 'END';
+
 export class SimDisk implements LogFiles {
   readonly directory: string;
   readonly #random: Random;
@@ -181,6 +184,8 @@ export class SimDisk implements LogFiles {
   #files = new Map<string, SimFile>();
   /** The directory as of its last sync. */
   #names = new Map<string, SimFile>();
+  /** The versions of the end mark that a power cut can leave: the last synced one and the latest. */
+  #endMark: { synced: Buffer; latest: Buffer } = { synced: EMPTY, latest: EMPTY };
   #capacityBytes = Number.POSITIVE_INFINITY;
   #isShort: (reserveShare: number) => boolean = () => false;
   /** What a free-space check reports. */
@@ -248,20 +253,22 @@ export class SimDisk implements LogFiles {
       list: () => alive().list(),
       create: (name) => alive().create(name),
       open: (name) => alive().open(name),
+      openEndMark: () => alive().openEndMark(),
       remove: (name) => alive().remove(name),
       syncDirectory: () => alive().syncDirectory(),
       isLowOnSpace: (reserveShare) => alive().isLowOnSpace(reserveShare),
     };
   }
 
-  /** Copies all files, including unsynced data. */
+  /** Copies all segments, including unsynced data. */
   copy(): DiskCopy {
     return new Map(this.list().map((name) => [name, this.contents(name)]));
   }
 
   /** Returns the worst case after a power cut: only synced data, and no removed files. */
   syncedCopy(): DiskCopy {
-    return new Map([...this.#files].map(([name, file]) => [name, file.durableToRead()]));
+    const segments = [...this.#files].map(([name, file]) => [name, file.durableToRead()] as const);
+    return new Map(segments).set(END_MARK, this.#endMark.latest);
   }
 
   /** Durably replaces all files with the copy. No process may be running. */
@@ -269,7 +276,32 @@ export class SimDisk implements LogFiles {
     this.#generation++;
     this.#files = new Map();
     this.#names = new Map();
-    for (const [name, bytes] of copy) this.#place(name, bytes);
+    const mark = copy.get(END_MARK) ?? EMPTY;
+    this.#endMark = { synced: mark, latest: mark };
+    for (const [name, bytes] of copy) if (name !== END_MARK) this.#place(name, bytes);
+  }
+
+  /** The mark takes no space, and its writes do not count as disk operations. */
+  openEndMark(): LogFile {
+    const generation = this.#generation;
+    const mark = (): { synced: Buffer; latest: Buffer } => {
+      if (generation !== this.#generation) throw new ProcessGone('invariant: file used after its process crashed');
+      return this.#endMark;
+    };
+    return {
+      sizeBytes: () => mark().latest.length,
+      read: (offset, length) => mark().latest.subarray(offset, offset + length),
+      write: (buffers) => {
+        mark().latest = Buffer.concat(buffers);
+      },
+      truncate: (length) => {
+        mark().latest = mark().latest.subarray(0, length);
+      },
+      sync: () => {
+        mark().synced = mark().latest;
+      },
+      close: () => {},
+    };
   }
 
   create(name: string): LogFile {
@@ -300,6 +332,9 @@ export class SimDisk implements LogFiles {
     this.#newGeneration();
     const after = this.#survivingNames(this);
     for (const file of new Set(after.values())) file.reset(this.#survivors(file));
+    // The mark's unsynced writes survive about half of the power cuts.
+    const mark = this.syncs % 2 === 0 ? this.#endMark.latest : this.#endMark.synced;
+    this.#endMark = { synced: mark, latest: mark };
     this.#files = after;
     this.#names = new Map(after);
   }
@@ -307,7 +342,10 @@ export class SimDisk implements LogFiles {
   /** Returns one possible result of a power cut, without changing the disk. */
   randomCrashCopy(random: Random): DiskCopy {
     const scratch = new SimDisk({ random, sectorBytes: this.#sectorBytes });
-    return new Map([...scratch.#survivingNames(this)].map(([name, file]) => [name, scratch.#survivors(file)]));
+    const segments = [...scratch.#survivingNames(this)].map(
+      ([name, file]) => [name, scratch.#survivors(file)] as const,
+    );
+    return new Map(segments).set(END_MARK, this.#endMark.latest);
   }
 
   #survivingNames(of: SimDisk): Map<string, SimFile> {

@@ -14,6 +14,10 @@ import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } fro
 
 const QUARANTINE = 'quarantine';
 
+/** The end mark lies outside `log/`, so that it also reveals a directory that was replaced by an older copy. */
+const openLog = (dataDir: string): Promise<LogStorage> =>
+  openLogStorage({ directory: join(dataDir, 'log'), endMarkFile: join(dataDir, 'log.end') });
+
 /** @throws if the directory is in use, belongs to another node or version, or leads to no cluster */
 export async function openDataDir(
   config: NodeConfig,
@@ -29,13 +33,13 @@ export async function openDataDir(
   let reason = 'the log is lost';
   try {
     // Opening a missing log would create an empty one and hide the loss.
-    if (!isMember || hasLog(directory)) return { identity, wal: await openLogStorage({ directory }) };
+    if (!isMember || hasLog(directory)) return { identity, wal: await openLog(dataDir) };
   } catch (error) {
     if (!isMember || !(error instanceof LogCorruptError)) throw error;
     reason = `the log is corrupt: ${error.message}`;
   }
   event('error', `${reason}; starting as a new incarnation`, { quarantine: join(dataDir, QUARANTINE) });
-  return { identity: await reincarnate(dataDir, identity), wal: await openLogStorage({ directory }) };
+  return { identity: await reincarnate(dataDir, identity), wal: await openLog(dataDir) };
 }
 
 /** The new log is created last, so after a crash at any step the log is still unusable and the steps are repeated. */
@@ -49,7 +53,7 @@ async function reincarnate(dataDir: string, old: Identity): Promise<Identity> {
   const identity = { ...old, incarnation: newIncarnation() };
   saveIdentity(dataDir, identity);
   // A member never starts on a log that was created by the same open.
-  await (await openLogStorage({ directory })).close();
+  await (await openLog(dataDir)).close();
   return identity;
 }
 

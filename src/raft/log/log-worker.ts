@@ -11,6 +11,7 @@ import { type Frame, FrameKind, RingReader, SharedControl } from './shared-ring.
 
 export interface LogWorkerData extends Omit<SegmentedLogOptions, 'salt'> {
   readonly directory: string;
+  readonly endMarkFile: string | undefined;
   readonly salt: Uint8Array;
   readonly control: SharedArrayBuffer;
   readonly ring: SharedArrayBuffer;
@@ -28,6 +29,8 @@ const SYNC_BYTES_MAX = 4 * 1024 * 1024;
 const MAINTENANCE_BYTES = 256 * 1024;
 const SYNC_MARKER_DELAY_MS = 20;
 const RETRY_FULL_MS = 100;
+/** How often to look for deleted or shortened segments. A sync checks only the last one. */
+const CHECK_INTERVAL_MS = 1_000;
 const NO_FRAMES: readonly Frame[] = [];
 
 function main(): void {
@@ -43,9 +46,10 @@ function main(): void {
       return received.message;
     };
     const ring = new RingReader(control, data.ring, receiveRing);
-    const log = openLog(data, control, port);
+    const files = new NodeLogFiles(data.directory, control.syncDurations, data.endMarkFile);
+    const log = openLog(files, data, control, port);
     try {
-      serve(log, control, ring, post);
+      serve(log, files, control, ring, post);
     } catch (error) {
       log.abandon();
       throw error;
@@ -60,8 +64,8 @@ function main(): void {
 }
 
 /** A separate function, so that the long-lived stack frame of `main` does not retain the recovered entries. */
-function openLog(data: LogWorkerData, control: SharedControl, port: MessagePort): SegmentedLog {
-  const { log, recovered, fresh } = SegmentedLog.open(new NodeLogFiles(data.directory, control.syncDurations), {
+function openLog(files: NodeLogFiles, data: LogWorkerData, control: SharedControl, port: MessagePort): SegmentedLog {
+  const { log, recovered, fresh } = SegmentedLog.open(files, {
     segmentBytes: data.segmentBytes,
     zeroAheadBytes: data.zeroAheadBytes,
     salt: Buffer.from(data.salt),
@@ -72,8 +76,19 @@ function openLog(data: LogWorkerData, control: SharedControl, port: MessagePort)
   return log;
 }
 
-function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, post: (message: null) => void): void {
+function serve(
+  log: SegmentedLog,
+  files: NodeLogFiles,
+  control: SharedControl,
+  ring: RingReader,
+  post: (message: null) => void,
+): void {
+  let checkedMs = performance.now();
   for (let closing = false; !closing; ) {
+    if (performance.now() - checkedMs >= CHECK_INTERVAL_MS) {
+      files.checkSegments();
+      checkedMs = performance.now();
+    }
     const frames = ring.take(SYNC_BYTES_MAX);
     if (frames.length === 0) {
       log.sync();
@@ -103,11 +118,11 @@ function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, post
 const batchesOf = (frames: readonly Frame[]): Buffer[] =>
   frames.filter((frame) => frame.kind === FrameKind.Batch).map((frame) => frame.bytes);
 
-/** Waits for the next frame. After a short idle time, it records the last sync (see `writeSyncMarker`). */
+/** Waits for the next frame or check. After a short idle time, it records the last sync (see `writeSyncMarker`). */
 function sleep(log: SegmentedLog, control: SharedControl, seen: number): void {
   if (control.writtenWithin(seen, SYNC_MARKER_DELAY_MS)) return;
   log.writeSyncMarker();
-  control.writtenWithin(seen, Number.POSITIVE_INFINITY);
+  control.writtenWithin(seen, CHECK_INTERVAL_MS);
 }
 
 const isClosing = (frames: readonly Frame[]): boolean => frames.some((frame) => frame.kind === FrameKind.Close);

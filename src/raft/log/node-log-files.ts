@@ -19,6 +19,7 @@ import {
 import { join } from 'node:path';
 import { DurationHistogram } from '../duration-histogram.js';
 import { freeBuffer } from './free-buffer.js';
+import { LogCorruptError } from './segments/log-error.js';
 import type { LogFile, LogFiles } from './segments/log-files.js';
 
 const MIB = 1024 * 1024;
@@ -120,13 +121,67 @@ class NodeLogFile implements LogFile {
   }
 }
 
+/**
+ * Writes to a file that was deleted or shortened still succeed. A segment therefore checks for that in each sync, so
+ * that the node does not go on acknowledging entries that its next start would not find.
+ */
+class SegmentFile extends NodeLogFile {
+  readonly #fd: number;
+  readonly #path: string;
+  readonly #open: Set<SegmentFile>;
+  #leastBytes: number;
+
+  /** The file is a member of `open` until it is closed. */
+  constructor(fd: number, syncDurations: DurationHistogram, path: string, open: Set<SegmentFile>) {
+    super(fd, syncDurations);
+    this.#fd = fd;
+    this.#path = path;
+    this.#leastBytes = this.sizeBytes();
+    this.#open = open.add(this);
+  }
+
+  override write(buffers: readonly Uint8Array[], offset: number): void {
+    // Extending the file would hide that it was shortened.
+    const end = buffers.reduce((sum, buffer) => sum + buffer.length, offset);
+    if (end > this.#leastBytes) this.check();
+    super.write(buffers, offset);
+    this.#leastBytes = Math.max(this.#leastBytes, end);
+  }
+
+  override truncate(length: number): void {
+    this.check();
+    super.truncate(length);
+    this.#leastBytes = length;
+  }
+
+  override sync(): void {
+    super.sync();
+    this.check();
+  }
+
+  check(): void {
+    const { nlink, size } = fstatSync(this.#fd);
+    if (nlink === 0) throw new LogCorruptError(`${this.#path} was deleted or replaced while in use`);
+    if (size < this.#leastBytes)
+      throw new LogCorruptError(`${this.#path} was truncated from ${this.#leastBytes} to ${size} bytes while in use`);
+  }
+
+  override close(): void {
+    this.#open.delete(this);
+    super.close();
+  }
+}
+
 export class NodeLogFiles implements LogFiles {
   readonly directory: string;
+  readonly #endMarkFile: string;
+  readonly #segments = new Set<SegmentFile>();
   readonly #syncDurations: DurationHistogram;
 
   /** Creates the directory if it does not exist. */
-  constructor(directory: string, syncDurations = new DurationHistogram()) {
+  constructor(directory: string, syncDurations = new DurationHistogram(), endMarkFile = join(directory, 'END')) {
     this.directory = directory;
+    this.#endMarkFile = endMarkFile;
     this.#syncDurations = syncDurations;
     mkdirSync(directory, { recursive: true });
   }
@@ -136,12 +191,26 @@ export class NodeLogFiles implements LogFiles {
   }
 
   create(name: string): LogFile {
-    const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL;
-    return new NodeLogFile(openSync(this.#path(name), flags, 0o644), this.#syncDurations);
+    return this.#openSegment(name, constants.O_RDWR | constants.O_CREAT | constants.O_EXCL);
   }
 
   open(name: string): LogFile {
-    return new NodeLogFile(openSync(this.#path(name), constants.O_RDWR), this.#syncDurations);
+    return this.#openSegment(name, constants.O_RDWR);
+  }
+
+  #openSegment(name: string, flags: number): LogFile {
+    const path = this.#path(name);
+    return new SegmentFile(openSync(path, flags, 0o644), this.#syncDurations, path, this.#segments);
+  }
+
+  openEndMark(): LogFile {
+    const fd = openSync(this.#endMarkFile, constants.O_RDWR | constants.O_CREAT, 0o644);
+    return new NodeLogFile(fd, this.#syncDurations);
+  }
+
+  /** Throws `LogCorruptError` if another program has deleted or shortened an open segment. */
+  checkSegments(): void {
+    for (const segment of this.#segments) segment.check();
   }
 
   remove(name: string): void {

@@ -19,6 +19,8 @@ import { type BatchWaiters, type ReadyBatch, WriteBatcher } from './write-batche
 interface OpenLogOptions {
   /** Created if it does not exist. */
   readonly directory: string;
+  /** Where to record how far the log is synced. Default: `END` in `directory`. */
+  readonly endMarkFile?: string;
   /** Default 64 MiB. */
   readonly segmentBytes?: number;
   /** Zeros to preallocate after the tail, which makes syncs cheaper. Default 256 KiB. */
@@ -38,6 +40,7 @@ export async function openLogStorage(options: OpenLogOptions): Promise<LogStorag
   const ring = new SharedArrayBuffer(RING_BYTES);
   const workerData: LogWorkerData = {
     directory: options.directory,
+    endMarkFile: options.endMarkFile,
     segmentBytes: options.segmentBytes ?? DEFAULT_SEGMENT_BYTES,
     zeroAheadBytes: options.zeroAheadBytes ?? DEFAULT_ZERO_AHEAD_BYTES,
     salt: randomBytes(8),

@@ -114,7 +114,7 @@ export const preambleBytes = (bytes: Buffer, segment: number): number =>
 /** Declares tests that corrupt a log at every `step`-th byte. */
 export function describeSweeps(name: string, newDisk: DiskFactory, step: number): void {
   describe(`a log of one segment, ${name}`, { timeout: 120_000 }, () => {
-    it('keeps exactly the complete batches after truncation', () => {
+    it('keeps exactly the complete batches after truncation, if the end mark is lost too', () => {
       const log = written('closed');
       const segment = log.segments[0]!;
       const bytes = contents(log, segment);

@@ -89,7 +89,7 @@ describe('recovery from corruption', () => {
       log.sync();
       while (log.maintain(4096)) log.sync();
       log.abandon();
-      expect(files.list()).toEqual(['0000000002.wal']);
+      expect(files.list().filter((name) => name.endsWith('.wal'))).toEqual(['0000000002.wal']);
       return files;
     }
 

@@ -20,6 +20,8 @@ export interface LogFiles {
   /** Fails if the file exists. The new file is durable only after `syncDirectory`. */
   create(name: string): LogFile;
   open(name: string): LogFile;
+  /** Opens or creates the file of the end mark (end-mark.ts), which is not a segment. */
+  openEndMark(): LogFile;
   remove(name: string): void;
   syncDirectory(): void;
   /** True if less than this share of the state engines' reserve is free. They cannot wait for space as the log can. */

@@ -1,10 +1,12 @@
 /**
- * Recovers the log at startup: replays all segments into a `GroupTable`, notes corruption and truncates a torn tail.
+ * Recovers the log at startup: replays all segments into a `GroupTable`, notes corruption and truncates a torn tail. A
+ * log that ends before its end mark is not torn: it has lost synced records.
  *
  * A last segment that is barely longer than its preamble and shows no sync comes from an interrupted rollover, and is
  * deleted. If its predecessor is gone, however, its preamble must have been durable. Recovery then fails if it is
  * unreadable, because an empty log would let groups be recreated without their votes and entries.
  */
+import type { EndMark } from './end-mark.js';
 import { missingGroup, sameDigest } from './group-digest.js';
 import { GroupTable } from './group-table.js';
 import { LogCorruptError } from './log-error.js';
@@ -53,37 +55,41 @@ interface Candidate extends OpenSegment {
 }
 
 /** Throws `LogCorruptError` if a segment belongs to another log, or if lost groups cannot be identified. */
-export function recover(files: LogFiles): Recovery {
+export function recover(files: LogFiles, mark: EndMark | null): Recovery {
   const candidates: Candidate[] = [];
   try {
-    return recoverFrom(files, candidates);
+    return recoverFrom(files, candidates, mark);
   } catch (error) {
     for (const candidate of candidates) candidate.file.close();
     throw error;
   }
 }
 
-function recoverFrom(files: LogFiles, candidates: Candidate[]): Recovery {
+function recoverFrom(files: LogFiles, candidates: Candidate[], found: EndMark | null): Recovery {
   openCandidates(files, candidates);
   const fresh = candidates.length === 0;
   const salt = saltOf(files, candidates);
+  // The mark may be left from a log that this one has replaced.
+  const mark = fresh || (salt !== null && found?.salt.equals(salt) !== true) ? null : found;
   const table = new GroupTable();
-  const replay: Replay = { table, salt, last: null, lastHasHole: false };
+  const replay: Replay = { table, salt, mark, last: null, lastHasHole: false };
   for (let i = 0; i < candidates.length - 1; i++) replaySealed(replay, candidates, i);
   replayLast(files, replay, candidates);
   if (candidates.length > 0 && salt === null) {
     throw new LogCorruptError(`${files.directory}: no segment of the log has a readable header`);
   }
   findLostGroups(files, table, replay.last);
+  const isShort = noteLostEnd(replay);
   const known = corruptCount(table);
   table.finishRecovery();
-  const foundCorruption = replay.lastHasHole || corruptCount(table) > known;
+  const foundCorruption = isShort || replay.lastHasHole || corruptCount(table) > known;
   return { fresh, table, segments: candidates, salt: candidates.length === 0 ? null : salt, foundCorruption };
 }
 
 interface Replay {
   readonly table: GroupTable;
   readonly salt: Buffer | null;
+  readonly mark: EndMark | null;
   /** The last batch replayed. */
   last: ScannedBatch | null;
   lastHasHole: boolean;
@@ -128,7 +134,8 @@ function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): v
   const bytes = last.file.read(0, last.file.sizeBytes());
   const mayBeUnused = last.segment === FIRST_SEGMENT || candidates.at(-2)?.segment === last.segment - 1;
   const proven = mayBeUnused ? provenPreamble(replay.table, last.segment, bytes.length) : 'preamble';
-  const scan = scanSegment(bytes, last.segment, replay.salt, proven, last.name);
+  const synced = replay.mark?.segment === last.segment ? replay.mark.offset : proven;
+  const scan = scanSegment(bytes, last.segment, replay.salt, synced, last.name);
   if (scan.synced === 0 && mayBeUnused) {
     candidates.pop();
     last.file.close();
@@ -241,6 +248,20 @@ function findLostGroups(files: LogFiles, table: GroupTable, last: ScannedBatch |
     );
   }
   table.createLost(group, `all records of group ${group} are lost`);
+}
+
+/** Returns true if the log ends before its mark. Any group may then have lost records, or all of them. */
+function noteLostEnd({ table, mark, last }: Replay): boolean {
+  if (mark === null) return false;
+  const segment = last?.header.segment ?? FIRST_SEGMENT;
+  const end = last?.end ?? SEGMENT_HEADER_BYTES;
+  if (segment > mark.segment || (segment === mark.segment && end >= mark.offset)) return false;
+  const reason =
+    `the log was synced up to byte ${mark.offset} of ${segmentName(mark.segment)}, ` +
+    `but is truncated or corrupt after byte ${end} of ${segmentName(segment)}`;
+  table.hole(reason);
+  for (const group of mark.groups) if (!table.groups.has(group)) table.createLost(group, reason);
+  return true;
 }
 
 function corruptCount(table: GroupTable): number {

@@ -7,6 +7,7 @@
 import type { LogStats } from '../../ports.js';
 import { BatchEncoder } from './batch-encoder.js';
 import { BlockedWrites } from './blocked-writes.js';
+import { encodeEndMark, readEndMark } from './end-mark.js';
 import type { GroupTable, RecordPlace } from './group-table.js';
 import { LogFullError } from './log-error.js';
 import { isDiskFull, type LogFile, type LogFiles, writeZeros } from './log-files.js';
@@ -52,6 +53,7 @@ export interface OpenedLog {
 
 export class SegmentedLog {
   readonly #files: LogFiles;
+  readonly #endMark: LogFile;
   readonly #options: SegmentedLogOptions;
   readonly #salt: Buffer;
   readonly #table: GroupTable;
@@ -71,17 +73,43 @@ export class SegmentedLog {
 
   /** Recovers or creates the log. Throws `LogCorruptError`, `LogFullError` or an I/O error. */
   static open(files: LogFiles, options: SegmentedLogOptions): OpenedLog {
-    const recovery = recover(files);
+    const endMark = files.openEndMark();
+    try {
+      return SegmentedLog.#recover(files, endMark, options);
+    } catch (error) {
+      endMark.close();
+      throw error;
+    }
+  }
+
+  static #recover(files: LogFiles, endMark: LogFile, options: SegmentedLogOptions): OpenedLog {
+    const recovery = recover(files, readEndMark(endMark));
+    if (recovery.fresh && endMark.sizeBytes() > 0) {
+      // After a crash during the creation of the first segment, an earlier log's mark would make it look truncated.
+      endMark.truncate(0);
+      endMark.sync();
+    }
     const recovered = takeStoredGroups(recovery.table);
-    const log = new SegmentedLog(files, options, recovery.table, recovery.segments, recovery.salt ?? options.salt);
+    const log = new SegmentedLog(
+      files,
+      endMark,
+      options,
+      recovery.table,
+      recovery.segments,
+      recovery.salt ?? options.salt,
+    );
     if ((recovery.segments.length === 0 || recovery.foundCorruption) && log.#roll(0) === 'full') {
       throw new LogFullError(`the disk is full: cannot open the log in ${files.directory}`);
     }
+    log.#writeEndMark();
+    // The mark may have moved back. If a power cut restored the old one, the rebuilt groups would count as corrupt.
+    if (recovery.foundCorruption) endMark.sync();
     return { log, recovered, fresh: recovery.fresh };
   }
 
   private constructor(
     files: LogFiles,
+    endMark: LogFile,
     options: SegmentedLogOptions,
     table: GroupTable,
     segments: OpenSegment[],
@@ -91,6 +119,7 @@ export class SegmentedLog {
       throw new Error(`segmentBytes must be from ${2 * SEGMENT_HEADER_BYTES} to ${1024 ** 3}`);
     }
     this.#files = files;
+    this.#endMark = endMark;
     this.#options = options;
     this.#table = table;
     this.#segments = segments;
@@ -213,6 +242,18 @@ export class SegmentedLog {
     head.file.sync();
     this.#syncs++;
     this.#synced = head.lengthBytes;
+    this.#writeEndMark();
+  }
+
+  #writeEndMark(): void {
+    const groups = [...this.#table.groups.keys()];
+    const mark = encodeEndMark({ salt: this.#salt, segment: this.#head.segment, offset: this.#synced, groups });
+    try {
+      this.#endMark.write([mark], 0);
+    } catch (error) {
+      // An outdated mark only detects less, which is no reason to stop the log.
+      if (!isDiskFull(error)) throw error;
+    }
   }
 
   /**
@@ -295,6 +336,7 @@ export class SegmentedLog {
   /** Closes the files without syncing. A sync that follows a failed one could falsely report success. */
   abandon(): void {
     for (const segment of this.#segments) segment.file.close();
+    this.#endMark.close();
   }
 
   /** True while shrinking, or if more than half of the log is garbage, beyond an allowance of three segments. */
