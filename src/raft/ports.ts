@@ -264,6 +264,10 @@ export interface StateEngines {
    * even after a failure. A failure or a crash can leave an incomplete engine, which must be removed.
    */
   checkpoint(source: StateEngine, name: string): Promise<StateEngine>;
+  /** Durably and atomically records why the engine's replica must not start again. The note is deleted with the engine. */
+  writeStopNote(name: string, note: string): Promise<void>;
+  /** Returns null if the engine has no note or does not exist. */
+  readStopNote(name: string): Promise<string | null>;
   /** Deletes the engine from disk, if it exists. */
   remove(name: string): Promise<void>;
   list(): Promise<string[]>;

@@ -38,6 +38,17 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       await harness.cleanup();
     });
 
+    it('keeps a stop note across restarts, until its engine is removed', async () => {
+      expect([await engines.readStopNote('shard-1'), await engines.readStopNote('none')]).toEqual([null, null]);
+      await engines.writeStopNote('shard-1', 'a reason');
+      await engine.close();
+      engines = await harness.restart();
+      expect(await engines.readStopNote('shard-1')).toBe('a reason');
+      await engines.remove('shard-1');
+      engine = await engines.open('shard-1');
+      expect(await engines.readStopNote('shard-1')).toBeNull();
+    });
+
     describe('reads and writes', () => {
       it('puts, gets and deletes', async () => {
         expect(engine.get(bytes('a'))).toBeUndefined();

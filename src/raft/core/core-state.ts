@@ -1,4 +1,5 @@
 /** The mutable state shared by the modules of the core (Raft paper, Figure 2), and the transitions between roles. */
+import { DivergedError } from './errors.js';
 import { ForwardedReads } from './forwarded-reads.js';
 import { Leadership } from './leadership.js';
 import { LogView } from './log-view.js';
@@ -230,7 +231,7 @@ export class CoreState {
       return;
     }
     if (this.leader !== NO_REPLICA) {
-      throw new Error(`invariant: both ${this.leader} and ${from} are leaders in term ${this.term}`);
+      throw new DivergedError(`invariant: both ${this.leader} and ${from} are leaders in term ${this.term}`);
     }
     this.becomeFollower(this.term, from);
   }

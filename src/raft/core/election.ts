@@ -78,9 +78,12 @@ const commitInfo = ({ log }: CoreState): { readonly commit: Index; readonly hint
   hint: index(log.termOrZero(log.commit)),
 });
 
-/** Adopts the commit index of a vote message of any term, if the local log has the same entry (Log Matching). */
-export function learnCommitted(core: CoreState, { commit, hint: commitTerm }: Message): void {
+/** Adopts the commit index of a vote message, if the local log has the same entry (Log Matching). */
+export function learnCommitted(core: CoreState, { type, term: sentTerm, commit, hint: commitTerm }: Message): void {
   const { log } = core;
+  // A pre-vote request does not raise our term to its sender's. The leader of our term may rightly lack an entry that
+  // was committed in a later one, and its Appends would then look like divergence.
+  if (type === MessageType.PreVote && sentTerm > core.term + 1) return;
   if (core.leading !== null || log.snapshotPending || commit <= log.commit || !log.matches(commit, commitTerm)) return;
   log.commitTo(commit);
   // The new commit index may cover a membership change. The campaign would then count votes under an outdated

@@ -5,7 +5,8 @@
 
 import { isMember } from './confchange.js';
 import type { CoreState } from './core-state.js';
-import { LostEntriesError } from './lost-entries-error.js';
+import { checkLeaderTerm, checkLeaderTermFrom, checkSameEntry, entryChecksum } from './divergence.js';
+import { LostEntriesError } from './errors.js';
 import { message } from './messages.js';
 import { type Entry, index, type Message, MessageType, term } from './types.js';
 
@@ -34,10 +35,12 @@ function accept(core: CoreState, request: Message, upTo: number): void {
 export function handleAppend(core: CoreState, append: Message): void {
   const { log } = core;
   if (!wellFormed(append)) return;
-  // A delayed Append can start below our commit index, where its previous entry may be compacted and cannot be
-  // compared. Every leader holds all committed entries, so we acknowledge those, and it continues from there.
-  if (append.index < log.commit) {
-    accept(core, append, log.commit);
+  checkLeaderTermFrom(log, append.hint, append.term);
+  checkLeaderTerm(log, append.index, append.logTerm);
+  // A delayed Append can start in the compacted part of our log, where entries cannot be compared. Every leader holds
+  // all committed entries, so we acknowledge that part, and it continues from there.
+  if (append.index < log.base) {
+    accept(core, append, log.base);
     return;
   }
   // A group's initial configuration is not in its log, so a joining replica cannot learn it from entries. It rejects
@@ -47,12 +50,15 @@ export function handleAppend(core: CoreState, append: Message): void {
     reject(core, append);
     return;
   }
+  checkSameEntry(log, append.index, append.context);
   appendEntries(core, append.entries);
   const lastNew = append.index + append.entries.length;
   // This Append proves only that our log equals the leader's up to `lastNew`. Later entries may be left from an earlier
   // leader, and must not be committed by this leader's commit index.
   log.commitTo(Math.min(append.commit, lastNew));
-  accept(core, append, lastNew);
+  // If the leader's log ended with this Append and we have committed more, either the Append was delayed or the leader
+  // lacks committed entries. Only the leader can tell, from an acknowledgement beyond its log.
+  accept(core, append, append.reject ? Math.max(lastNew, log.commit) : lastNew);
 }
 
 /** Truncates only on a conflict, since a delayed Append must not remove acknowledged entries (section 3.5). */
@@ -60,7 +66,11 @@ function appendEntries(core: CoreState, entries: readonly Entry[]): void {
   const { log } = core;
   for (const entry of entries) {
     if (entry.index <= log.last) {
-      if (log.termOrZero(entry.index) === entry.term) continue;
+      checkLeaderTerm(log, entry.index, entry.term);
+      if (log.termOrZero(entry.index) === entry.term) {
+        checkSameEntry(log, entry.index, entryChecksum(entry));
+        continue;
+      }
       log.truncateFrom(entry.index);
       core.writes.truncated(entry.index);
     }
@@ -95,6 +105,7 @@ function commitFromHeartbeat({ log }: CoreState, { commit, term: leaderTerm, rej
 }
 
 export function handleHeartbeat(core: CoreState, heartbeat: Message): void {
+  checkLeaderTermFrom(core.log, heartbeat.index, heartbeat.term);
   commitFromHeartbeat(core, heartbeat);
   core.outbox.send(
     message(MessageType.HeartbeatResponse, core.id, heartbeat.from, core.term, {
@@ -109,6 +120,7 @@ export function handleInstallSnapshot(core: CoreState, install: Message): void {
   const { log } = core;
   const snapshot = install.snapshot;
   if (snapshot === null || snapshot.term > install.term) return;
+  checkLeaderTerm(log, snapshot.index, snapshot.term);
   // Restoring a snapshot at or below the commit index would move the state backwards. One whose configuration lacks
   // this replica dates from before it was added; the leader sends a newer one.
   if (snapshot.index <= log.commit || !isMember(snapshot.conf, core.id)) {

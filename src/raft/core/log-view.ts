@@ -6,7 +6,7 @@
  * `base` is the compaction point; only the term of that entry is kept. `stable` is the last durable index. The `handed`
  * cursors track what has been returned in a Ready. Truncation can move `stable` and `handedToWrite` back.
  */
-import { LostEntriesError } from './lost-entries-error.js';
+import { LostEntriesError } from './errors.js';
 import { CHUNK_ENTRIES, PackedEntries } from './packed-entries.js';
 import { type Entry, EntryKind, type Index, NO_ENTRIES, type SnapshotMeta, type Term } from './types.js';
 

@@ -36,6 +36,8 @@ export class MemberProgress {
   ackedRound = 0;
   /** The heartbeat interval in which `paused` was last cleared. */
   resumedBeat = -1;
+  /** No Append has been sent in the current state. */
+  isFirstAppend = true;
   /** In `snapshot`: list the member in the next `Ready.snapshotsTo`. */
   snapshotDue = false;
 
@@ -48,6 +50,7 @@ export class MemberProgress {
   #enter(state: ProgressState): void {
     this.sentTo = 0;
     this.state = state;
+    this.isFirstAppend = true;
     this.paused = false;
     this.snapshotDue = false;
     this.inflights.clear();
@@ -117,6 +120,7 @@ export class MemberProgress {
       this.sentTo = this.next - 1 + entries;
     }
     this.paused = true;
+    this.isFirstAppend = false;
     this.sentCommit = Math.min(Math.max(this.sentCommit, commit), this.next - 1);
   }
 

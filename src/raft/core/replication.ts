@@ -3,6 +3,8 @@
  * the driver takes a Ready, so that proposals are batched.
  */
 import type { CoreState } from './core-state.js';
+import { checksumAt } from './divergence.js';
+import { DivergedError } from './errors.js';
 import type { Leadership } from './leadership.js';
 import { message } from './messages.js';
 import type { MemberProgress } from './progress.js';
@@ -77,6 +79,10 @@ function sendAppend(core: CoreState, member: MemberProgress): void {
       // those.
       commit: index(Math.min(log.commit, previous + entries.length)),
       entries,
+      // These let the follower detect diverged logs (divergence.ts). Once they match, a checksum would add nothing.
+      hint: index(core.leadership.firstOwn),
+      context: member.state === 'probe' || member.isFirstAppend ? checksumAt(log, previous) : 0,
+      reject: previous + entries.length === log.last,
     }),
   );
   member.sent(entries.length, bytes, log.commit);
@@ -115,8 +121,14 @@ function sendHeartbeat(core: CoreState, lead: Leadership, member: MemberProgress
 export function handleAppendResponse(core: CoreState, response: Message): void {
   const lead = core.leadership;
   const member = lead.member(response.from);
-  // A removed member may still respond. An acknowledgement past the end of our log must never count towards a commit.
-  if (member === undefined || (!response.reject && response.index > core.log.last)) return;
+  // A removed member may still respond.
+  if (member === undefined) return;
+  // A leader's log only grows, so the member has committed entries that this leader never had.
+  if (!response.reject && response.index > core.log.last) {
+    throw new DivergedError(
+      `replica ${member.id} has committed entry ${response.index}, but this leader's log ends at ${core.log.last}`,
+    );
+  }
   lead.markActive(member);
   if (response.reject) {
     backTrack(core, member, response);

@@ -20,14 +20,10 @@ export function step(core: CoreState, incoming: Message): void {
   // A node whose replica is rebuilt gets a new replica id. Messages for the old id assume its log and its votes, so
   // they are dropped, as are those with an impossible sender.
   if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NO_REPLICA) return;
+  if (incoming.term > core.term && !acceptHigherTerm(core, incoming)) return;
   if (isVoteMessage(incoming.type)) learnCommitted(core, incoming);
-  if (incoming.term > core.term) {
-    if (!acceptHigherTerm(core, incoming)) return;
-  } else if (incoming.term < core.term) {
-    handleLowerTerm(core, incoming);
-    return;
-  }
-  dispatch(core, incoming);
+  if (incoming.term < core.term) handleLowerTerm(core, incoming);
+  else dispatch(core, incoming);
 }
 
 const isFromLeader = (type: MessageType): boolean =>

@@ -105,7 +105,7 @@ export type MessageType = (typeof MessageType)[keyof typeof MessageType];
 
 /**
  * All message types share one shape, and thus one V8 hidden class. Unused fields hold 0, false, `NO_ENTRIES` or null.
- * Heartbeats and votes reuse some fields as described below.
+ * Appends, heartbeats and votes reuse some fields as described below.
  */
 export interface Message {
   readonly type: MessageType;
@@ -126,15 +126,19 @@ export interface Message {
   /** The sender's commit index. In Append and Heartbeat, capped at what the follower is known to match. */
   readonly commit: Index;
   readonly entries: readonly Entry[];
-  /** In a Heartbeat: the entry at `commit` is from the leader's term. */
+  /** Heartbeat: the entry at `commit` is from the leader's term. Append: it reaches the end of the leader's log. */
   readonly reject: boolean;
   /**
+   * - Append: the first index of the leader's term.
    * - Rejecting AppendResponse: the last index at which the logs may match.
    * - Vote, PreVote and their rejections: the term of the entry at `commit`.
    * - Heartbeat and its response: the runtime's echo token.
    */
   readonly hint: Index;
-  /** Heartbeats: the ReadIndex round. ReadIndex: the request id. Vote: 1 if caused by a leadership transfer. */
+  /**
+   * - Heartbeats: the ReadIndex round. ReadIndex: the request id. Vote: 1 if caused by a leadership transfer.
+   * - Append: the checksum of the entry at `index`, or 0.
+   */
   readonly context: number;
   readonly snapshot: SnapshotMeta | null;
 }

@@ -2,7 +2,16 @@
  * Hosts all replicas of a node: creates and removes them, dispatches incoming frames, and runs their ticks and turns.
  */
 
-import { type ConfState, type GroupId, index, type Member, type NodeId, type ReplicaId, term } from '../core/index.js';
+import {
+  type ConfState,
+  DivergedError,
+  type GroupId,
+  index,
+  type Member,
+  type NodeId,
+  type ReplicaId,
+  term,
+} from '../core/index.js';
 import {
   Channel,
   type Clock,
@@ -18,7 +27,7 @@ import {
 } from '../ports.js';
 import { decodeMessages } from '../transport/index.js';
 import { RowCache } from './apply/row-cache.js';
-import { asError, isCorruption, UnsupportedFormatError } from './context/corruption.js';
+import { asError, isCorruption, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
 import {
   type EventSink,
   type RaftSettings,
@@ -35,6 +44,7 @@ import { ReadBudget } from './read/read-budget.js';
 import { Replica, type SharedResources } from './replica.js';
 import { LogReserve } from './snapshot/log-reserve.js';
 import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
+import { readStopNote } from './stop-note.js';
 import { TurnLoop } from './turn-loop.js';
 
 interface ReplicaHostOptions {
@@ -63,6 +73,8 @@ interface FailedReplica {
   readonly reason: string;
   /** The replica is not corrupted: it needs a newer build, and must not be rebuilt. */
   readonly unsupported: boolean;
+  /** The replica disagrees with its group about committed entries. It is never rebuilt or removed. */
+  readonly diverged: boolean;
 }
 
 const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -156,22 +168,23 @@ export class ReplicaHost {
     const { voters, outgoing, learners } = recovered.snapshot.conf;
     const members = [...voters, ...outgoing, ...learners];
     const id = members.find((member) => member.node === this.#options.transport.self)?.id;
-    if (recovered.corruption !== null) {
-      this.#markFailed(recovered.group, null, recovered.corruption);
+    // A group whose records are all lost names no engine.
+    const { engine: engineName } = recovered.snapshot;
+    const stopped = engineName === '' ? null : await readStopNote(this.#options.engines, engineName);
+    if (stopped !== null) {
+      this.#markFailed(recovered.group, id ?? null, stopped);
+    } else if (recovered.corruption !== null) {
+      this.#markFailed(recovered.group, null, new ReplicaCorruptError(recovered.corruption));
     } else if (id === undefined) {
-      this.#markFailed(
-        recovered.group,
-        null,
-        `the group's stored configuration does not include ${this.#options.transport.self}`,
-      );
+      const reason = `the group's stored configuration does not include ${this.#options.transport.self}`;
+      this.#markFailed(recovered.group, null, new ReplicaCorruptError(reason));
     } else {
       try {
         const replica = await this.#openReplica(id, recovered, engine);
         this.#replicas.set(recovered.group, replica);
       } catch (error) {
-        const unsupported = error instanceof UnsupportedFormatError;
-        if (!unsupported && !isCorruption(error)) throw error;
-        this.#markFailed(recovered.group, id, error.message, unsupported);
+        if (!(error instanceof UnsupportedFormatError) && !isCorruption(error)) throw error;
+        this.#markFailed(recovered.group, id, error);
       }
     }
   }
@@ -181,12 +194,13 @@ export class ReplicaHost {
     return Replica.open({ id, recovered, engine, environment: this.#environment, shared: this.#shared, schedule });
   }
 
-  #markFailed(group: GroupId, id: ReplicaId | null, reason: string, unsupported = false): void {
+  #markFailed(group: GroupId, id: ReplicaId | null, error: Error): void {
+    const unsupported = error instanceof UnsupportedFormatError;
+    const diverged = error instanceof DivergedError;
     this.#replicas.delete(group);
-    this.#failed.set(group, { group, id, reason, unsupported });
-    this.#options.event('error', `replica ${unsupported ? '' : 'is damaged and '}was not started: ${reason}`, {
-      group,
-    });
+    this.#failed.set(group, { group, id, reason: error.message, unsupported, diverged });
+    const cause = unsupported ? '' : `${diverged ? 'has diverged' : 'is damaged'} and `;
+    this.#options.event('error', `replica ${cause}was not started: ${error.message}`, { group });
   }
 
   // ---- Replicas
@@ -197,16 +211,22 @@ export class ReplicaHost {
 
   failed(group: GroupId): FailedReplica | undefined {
     const replica = this.#replicas.get(group);
-    if (replica !== undefined && replica.failure !== null)
-      return { group, id: replica.id, reason: replica.failure, unsupported: replica.unsupported };
-    return this.#failed.get(group);
+    if (replica === undefined || replica.failure === null) return this.#failed.get(group);
+    const { id, failure: reason, unsupported, diverged } = replica;
+    return { group, id, reason, unsupported, diverged };
   }
 
   /** The failed replicas whose files are corrupt. */
   corrupt(): readonly FailedReplica[] {
     const running = [...this.#replicas.values()].filter((replica) => replica.corrupt);
-    const unopened = [...this.#failed.values()].filter(({ unsupported }) => !unsupported);
+    const unopened = [...this.#failed.values()].filter(({ unsupported, diverged }) => !unsupported && !diverged);
     return [...unopened, ...running.map(({ group }) => this.failed(group)!)];
+  }
+
+  /** The failed replicas that have diverged, including those that no longer belong to their group. */
+  diverged(): readonly FailedReplica[] {
+    const groups = [...this.#failed.keys(), ...this.#replicas.keys()];
+    return groups.flatMap((group) => this.failed(group) ?? []).filter(({ diverged }) => diverged);
   }
 
   /** Groups that were found failed at startup. `groups` does not list them. */
@@ -310,10 +330,10 @@ export class ReplicaHost {
     else this.#options.changed(log.group);
   }
 
-  /** Stops a replica, failed or not, and deletes its log and data. */
+  /** Stops a replica, failed or not, and deletes its log and data. Does nothing if it has diverged. */
   remove(group: GroupId): Promise<void> {
     const known = this.#replicas.has(group) || this.#failed.has(group);
-    if (!known || this.#busy.has(group) || this.#closed) return Promise.resolve();
+    if (!known || this.failed(group)?.diverged || this.#busy.has(group) || this.#closed) return Promise.resolve();
     return this.#runExclusive(group, () => this.#remove(group));
   }
 

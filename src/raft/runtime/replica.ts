@@ -48,6 +48,7 @@ import type { LogReserve } from './snapshot/log-reserve.js';
 import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
 import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
+import { StopNoteWriter } from './stop-note.js';
 
 /** Budgets and clocks that exist once per node. */
 export interface SharedResources {
@@ -75,6 +76,7 @@ export class Replica {
   readonly #schedule: () => void;
   readonly #core: RaftCore;
   readonly #lifecycle: ReplicaLifecycle;
+  readonly #stopNote: StopNoteWriter;
   readonly #leaderContact: LeaderContact;
   readonly #peers: GroupPeers;
   readonly #inbox: ProposalInbox;
@@ -102,7 +104,9 @@ export class Replica {
     this.#proposals = new PendingProposals(environment.stats);
     this.#reads = new PendingReads(shared.readBudget, this.#schedule);
     this.#core = recoverCore(options.id, recovered, state.rows.written, environment);
+    this.#stopNote = new StopNoteWriter(environment, (level, text, fields) => this.#event(level, text, fields));
     this.#lifecycle = new ReplicaLifecycle({
+      failed: (error) => this.#stopNote.record(this.engineName, error),
       freeze: () => this.#applier.state.rows.freeze(),
       abandon: () => this.#abandon(),
       changed: () => environment.changed(this.group),
@@ -249,6 +253,11 @@ export class Replica {
   /** See `ReplicaLifecycle.corrupt`. */
   get corrupt(): boolean {
     return this.#lifecycle.corrupt;
+  }
+
+  /** See `ReplicaLifecycle.diverged`. */
+  get diverged(): boolean {
+    return this.#lifecycle.diverged;
   }
 
   get snapshotIncoming(): boolean {
@@ -509,6 +518,7 @@ export class Replica {
     await this.#installer.settled();
     await this.#installer.close();
     await this.#applier.state.rows.close();
+    await this.#stopNote.close();
   }
 
   #event(level: EventLevel, text: string, fields: Readonly<Record<string, unknown>> = {}): void {

@@ -20,6 +20,9 @@ export function recoverMeta(engine: StateEngine, recovered: RecoveredGroup): App
       `the state is at index ${meta.index}, but the log holds ${recovered.compacted.index + 1} to ${last}`,
     );
   }
+  const logTerm = (recovered.entries[meta.index - recovered.compacted.index - 1] ?? recovered.compacted).term;
+  if (logTerm !== meta.term)
+    throw new ReplicaCorruptError(`entry ${meta.index} has term ${meta.term} in the state, but ${logTerm} in the log`);
   return meta;
 }
 

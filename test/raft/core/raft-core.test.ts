@@ -334,10 +334,9 @@ describe('invalid messages', () => {
     expect([core.lastIndex, core.commit]).toEqual([0, 0]);
   });
 
-  it('drops an acknowledgement past the end of the log', () => {
+  it('drops an acknowledgement from a non-member', () => {
     const core = leader();
-    core.step(message(MessageType.AppendResponse, 2, 1, { index: index(99) }));
-    core.step(message(MessageType.AppendResponse, 9, 1, { index: index(1) }));
+    core.step(message(MessageType.AppendResponse, 9, 1, { index: index(99) }));
     expect([core.commit, core.status().progress.map((p) => p.match)]).toEqual([1, [1, 1, 1]]);
   });
 
@@ -369,16 +368,6 @@ describe('invalid messages', () => {
     expect(core.commit).toBe(1);
     core.step(message(MessageType.Append, 2, 2, { index: index(2), logTerm: term(1), commit: index(2) }));
     expect(core.commit).toBe(2);
-  });
-
-  it('rejects an Append that conflicts with a committed entry', () => {
-    const core = new RaftCore(options());
-    core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1), entry(2, 1)], commit: index(2) }));
-    core.ready();
-    core.step(message(MessageType.Append, 3, 4, { index: index(2), logTerm: term(3), entries: [entry(3, 4)] }));
-    expect(core.ready().messages.map((m) => [m.type, m.reject])).toEqual([[MessageType.AppendResponse, true]]);
-    core.step(message(MessageType.Append, 3, 4, { index: index(0), entries: [entry(1, 4), entry(2, 4)] }));
-    expect([core.termAt(index(2)), core.commit]).toEqual([1, 2]);
   });
 
   it('throws on two leaders in a term', () => {

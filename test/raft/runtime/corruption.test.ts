@@ -34,7 +34,13 @@ async function withCorrupt(seed: string): Promise<{ world: World; n2: WorldNode 
 describe('a replica whose state machine detects corruption', () => {
   it('stops while the group continues', async () => {
     const { world, n2 } = await withCorrupt('others');
-    expect(n2.host.failed(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is corrupt', unsupported: false });
+    expect(n2.host.failed(GROUP)).toEqual({
+      group: GROUP,
+      id: 2,
+      reason: 'a record is corrupt',
+      unsupported: false,
+      diverged: false,
+    });
     await world.put(['b=1', 'c=1']);
     expect(n2.propose('d=1').outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
     expect(n2.read(() => 0).rejected).toBe(true);
@@ -215,13 +221,12 @@ describe('opening a replica', () => {
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
     await world.converged();
-    const early = n2.disk.list().map((name) => ({ name, bytes: n2.disk.contents(name) }));
+    const early = n2.disk.copy();
     await world.put(['b=1', 'c=1', 'd=1']);
     await world.converged();
     await world.run(n2.replica.settled());
     n2.crash('kill');
-    for (const name of n2.disk.list()) n2.disk.remove(name);
-    for (const { name, bytes } of early) n2.disk.put(name, bytes);
+    n2.disk.restore(early);
     await world.run(n2.start());
     expect(n2.host.failed(GROUP)?.reason).toMatch(/the state is at index \d+, but the log holds/);
     expect(n2.host.get(GROUP)).toBeUndefined();

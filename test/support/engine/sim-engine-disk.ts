@@ -32,6 +32,7 @@ export class SimEngineDisk {
   readonly rows: OrderedRows;
   /** If set, opening the engine fails with this reason. */
   corruption: string | null = null;
+  stopNote: string | null = null;
   #corruptBlock: Block | null = null;
   /** Number of batches applied, ever. */
   #applied = 0;

@@ -51,6 +51,8 @@ export class SimEngines implements StateEngines {
     return {
       open: (name) => unlessDead(() => this.open(name)),
       checkpoint: (source, name) => unlessDead(() => this.checkpoint(source, name)),
+      writeStopNote: (name, note) => unlessDead(() => this.writeStopNote(name, note)),
+      readStopNote: (name) => unlessDead(() => this.readStopNote(name)),
       remove: (name) => unlessDead(() => this.remove(name)),
       list: () => unlessDead(() => this.list()),
     };
@@ -95,6 +97,14 @@ export class SimEngines implements StateEngines {
     );
     this.#handles.set(name, handle);
     return handle;
+  }
+
+  async writeStopNote(name: string, note: string): Promise<void> {
+    this.#existing(name).stopNote = note;
+  }
+
+  async readStopNote(name: string): Promise<string | null> {
+    return this.#disks.get(name)?.stopNote ?? null;
   }
 
   async remove(name: string): Promise<void> {

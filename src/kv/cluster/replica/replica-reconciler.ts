@@ -7,7 +7,7 @@
  *
  * A group that still has its initial members is bootstrapped identically by each of them. In any other group a new
  * replica starts empty and waits for a snapshot. So do all replicas of a shard that is split off, until a fork fills
- * them. A decommissioned node keeps its data for the operator to inspect.
+ * them. A decommissioned node keeps its data for the operator to inspect, and so does a diverged replica.
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../../raft/index.js';
 import {
@@ -28,7 +28,7 @@ export interface ReplicaReconcilerOptions {
   readonly self: NodeId;
   readonly incarnation: string;
   readonly clock: Clock;
-  readonly host: Pick<ReplicaHost, 'has' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
+  readonly host: Pick<ReplicaHost, 'has' | 'failed' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
   readonly maps: ShardMapCache;
   /** False while another replica would exhaust the node's descriptors and keep it from restarting. */
   readonly canCreate: () => boolean;
@@ -88,7 +88,7 @@ export class ReplicaReconciler {
   #removeRetired(): void {
     const { host, maps, keepsRetired, canCreate } = this.#options;
     for (const group of maps.retired) {
-      if (group === CONTROLLER_GROUP || !host.has(group)) continue;
+      if (group === CONTROLLER_GROUP || !host.has(group) || host.failed(group)?.diverged) continue;
       // A replica that the map assigns takes precedence over old history.
       if (keepsRetired(group) && (canCreate() || !this.#needsChanges())) this.#scheduleRetry();
       else this.#remove(group);
@@ -125,6 +125,7 @@ export class ReplicaReconciler {
         group === CONTROLLER_GROUP ? joining.some((member) => member.node === self) : local !== undefined;
       return shouldCreate ? 'create' : null;
     }
+    if (host.failed(group)?.diverged) return null;
     return local === undefined || !host.matchesReplica(group, local.replica) ? 'remove' : null;
   }
 

@@ -5,7 +5,7 @@
  * A database is renamed before it is deleted, so a crash cannot leave a partial one. The trash directory is created in
  * advance, because a full disk may have no block for another directory entry.
  */
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join, sep } from 'node:path';
 import { freeBuffer, isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
 import { compressionRatio } from './compression-ratio.js';
@@ -29,6 +29,8 @@ const CONCURRENT_FLUSHES = 8;
 /** Half of a node's thread pool, so that reads and writes always find a thread. */
 const FLUSH_THREADS = 16;
 const TRASH = '.trash';
+/** A text file in the database's directory, which LevelDB ignores. */
+const STOP_NOTE = 'STOPPED';
 const CACHE_BYTES = 256 * 1024;
 
 export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
@@ -109,6 +111,23 @@ class LevelEngines implements StateEngines {
     } catch (error) {
       // Otherwise the lock and file handles would leak.
       await engine.close();
+      throw error;
+    }
+  }
+
+  async writeStopNote(name: string, note: string): Promise<void> {
+    const file = join(this.#path(name), STOP_NOTE);
+    await writeFile(`${file}.new`, `${note}\n`);
+    await syncPath(`${file}.new`);
+    await rename(`${file}.new`, file);
+    await syncPath(this.#path(name));
+  }
+
+  async readStopNote(name: string): Promise<string | null> {
+    try {
+      return (await readFile(join(this.#path(name), STOP_NOTE), 'utf8')).trimEnd();
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null;
       throw error;
     }
   }

@@ -7,11 +7,12 @@
  * A view request seals the open batch. The engine snapshot is taken after that batch is written and before the next.
  */
 import { crc32c } from '@node-rs/crc32';
-import type { ConfState, Index, SnapshotMeta, Term } from '../../core/index.js';
+import type { ConfState, Index, Term } from '../../core/index.js';
 import type { EngineOp, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import type { RowCache } from './row-cache.js';
 import { nameOf, RowReader } from './row-reader.js';
+import type { TermHistory } from './term-history.js';
 
 /** Key of the row that holds `AppliedMeta`. The prefix 0x00 is reserved for the runtime. */
 export const META_KEY: Buffer = Buffer.from([0x00, 0x6d]);
@@ -23,6 +24,8 @@ export interface AppliedMeta {
   readonly index: Index;
   readonly term: Term;
   readonly conf: ConfState;
+  /** Absent until an entry is applied. */
+  readonly terms?: TermHistory | undefined;
 }
 
 interface Op extends EngineOp {
@@ -47,22 +50,25 @@ interface SettledWaiter {
 
 const newBatch = (): Batch => ({ ops: [], byName: new Map(), views: [], bytes: 0, meta: null });
 
-/** Caches the JSON of configurations, which are written with every batch but rarely change. */
-const confTexts = new WeakMap<ConfState, string>();
+/** Configurations and term histories are written with every batch but rarely change. */
+const jsonTexts = new WeakMap<object, string>();
 
-function confText(conf: ConfState): string {
-  let text = confTexts.get(conf);
+function cachedJson(value: ConfState | TermHistory): string {
+  let text = jsonTexts.get(value);
   if (text === undefined) {
-    text = JSON.stringify(conf);
-    confTexts.set(conf, text);
+    text = JSON.stringify(value);
+    jsonTexts.set(value, text);
   }
   return text;
 }
 
 /** Encodes the meta row as `crc32c:u32le json`. */
-export function encodeMeta(meta: SnapshotMeta): Buffer {
-  const { index, term, conf } = meta;
-  const body = Buffer.from(`{"v":${META_VERSION},"index":${index},"term":${term},"conf":${confText(conf)}}`);
+export function encodeMeta(meta: AppliedMeta): Buffer {
+  const { index, term, conf, terms } = meta;
+  const history = terms === undefined ? '' : `,"terms":${cachedJson(terms)}`;
+  const body = Buffer.from(
+    `{"v":${META_VERSION},"index":${index},"term":${term},"conf":${cachedJson(conf)}${history}}`,
+  );
   const row = Buffer.allocUnsafe(4 + body.length);
   row.writeUInt32LE(crc32c(body), 0);
   body.copy(row, 4);
@@ -74,10 +80,10 @@ export function decodeMeta(row: Buffer): AppliedMeta {
   const body = row.subarray(4);
   if (row.length < 5 || row.readUInt32LE(0) !== crc32c(body))
     throw new ReplicaCorruptError('the applied index row is corrupt');
-  const parsed = JSON.parse(body.toString()) as { v: number; index: Index; term: Term; conf: ConfState };
-  if (parsed.v !== META_VERSION)
-    throw new Error(`the applied state has format ${parsed.v}; this build supports ${META_VERSION}`);
-  return { index: parsed.index, term: parsed.term, conf: parsed.conf };
+  const { v: version, ...meta } = JSON.parse(body.toString()) as AppliedMeta & { v: number };
+  if (version !== META_VERSION)
+    throw new Error(`the applied state has format ${version}; this build supports ${META_VERSION}`);
+  return meta;
 }
 
 /** True for rows that belong to the runtime rather than the state machine. */

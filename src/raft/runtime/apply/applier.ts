@@ -9,6 +9,7 @@ import type { ReplicaContext } from '../context/replica-context.js';
 import { ApplyQueue } from './apply-queue.js';
 import type { OpenState } from './open-state.js';
 import type { PendingProposals } from './pending-proposals.js';
+import { type TermHistory, withEntry } from './term-history.js';
 
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
@@ -22,11 +23,18 @@ export class Applier {
   /** The state whose machine is preparing for the next entry. A snapshot may replace it meanwhile. */
   #preparing: OpenState | null = null;
   #prefetchedIndex = 0;
+  /** As of the last applied entry. */
+  #terms: TermHistory;
 
   constructor(context: ReplicaContext, proposals: PendingProposals, state: OpenState) {
     this.#context = context;
     this.#proposals = proposals;
     this.#state = state;
+    this.#terms = state.rows.written.terms ?? [];
+  }
+
+  get terms(): TermHistory {
+    return this.#terms;
   }
 
   get state(): OpenState {
@@ -75,6 +83,7 @@ export class Applier {
   switchTo(state: OpenState): OpenState {
     const old = this.#state;
     this.#state = state;
+    this.#terms = state.rows.written.terms ?? [];
     return old;
   }
 
@@ -154,10 +163,13 @@ export class Applier {
     // Results can be far larger than their entries, so a replica that is catching up must not collect them.
     const isAwaited = this.#proposals.size > 0;
     let to = from;
+    let previousTerm: number = core.termAt(core.appliedIndex) ?? 0;
     while (to < entries.length && !rows.viewRequested && !rows.saturated) {
       const entry = entries[to]!;
       if (entry.kind === EntryKind.Command && !this.#prepare(entry)) break;
       to++;
+      this.#terms = withEntry(this.#terms, previousTerm, entry);
+      previousTerm = entry.term;
       const result = entry.kind === EntryKind.Command ? machine.apply(entry) : undefined;
       if (isAwaited) results.push(result);
       for (const fork of machine.forks?.() ?? NO_FORKS) if (fork.index === entry.index) this.#offerOnceWritten(fork);
@@ -166,7 +178,7 @@ export class Applier {
     const last = entries[to - 1]!;
     machine.endRound();
     core.applied(last.index);
-    rows.endRound({ index: last.index, term: last.term, conf: core.conf });
+    rows.endRound({ index: last.index, term: last.term, conf: core.conf, terms: this.#terms });
     environment.stats.applies.record(environment.clock.monotonicMs() - startMs);
     for (let i = from; i < to; i++) {
       const entry = entries[i]!;

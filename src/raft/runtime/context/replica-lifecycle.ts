@@ -2,6 +2,7 @@
  * Tracks whether a replica is active. It becomes inactive on shutdown, on corruption (which affects only this replica)
  * or on an I/O error (which stops the node). It then sends and writes nothing, and all waiters are completed.
  */
+import { DivergedError } from '../../core/index.js';
 import { EngineReadError, isCorruption, UnsupportedFormatError } from './corruption.js';
 import type { EventSink } from './environment.js';
 
@@ -10,6 +11,8 @@ interface LifecycleHooks {
   readonly freeze: () => void;
   /** Completes all pending proposals and reads. */
   readonly abandon: () => void;
+  /** Called once if the replica fails. */
+  readonly failed: (error: Error) => void;
   readonly changed: () => void;
   /** Stops the node. */
   readonly fatal: (error: Error) => void;
@@ -21,6 +24,7 @@ export class ReplicaLifecycle {
   #failure: string | null = null;
   #unsupported = false;
   #corrupt = false;
+  #diverged = false;
   #stopped = false;
   #isFatal = false;
 
@@ -52,14 +56,23 @@ export class ReplicaLifecycle {
     return this.#corrupt;
   }
 
+  /** True if the replica stopped with a `DivergedError`. */
+  get diverged(): boolean {
+    return this.#diverged;
+  }
+
   /** Stops this replica after corruption, an invariant failure or an unsupported entry. */
   markFailed(error: Error): void {
     if (!this.active) return;
     this.#failure = error.message;
     this.#corrupt = isCorruption(error);
+    this.#diverged = error instanceof DivergedError;
     this.#options.freeze();
+    this.#options.failed(error);
     this.#unsupported = error instanceof UnsupportedFormatError;
-    const what = this.#unsupported ? 'has stopped' : 'is damaged and has stopped';
+    const what = this.#unsupported
+      ? 'has stopped'
+      : `${this.#diverged ? 'has diverged' : 'is damaged'} and has stopped`;
     this.#options.event('error', `replica ${what}: ${error.message}`, { stack: error.stack });
     this.#options.abandon();
     this.#options.changed();

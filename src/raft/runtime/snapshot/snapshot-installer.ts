@@ -7,10 +7,12 @@
  */
 import { type Message, MessageType, message, type NodeId, type Ready, type Term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
+import { AppliedState } from '../apply/applied-state.js';
 import type { Applier } from '../apply/applier.js';
 import { createState, type OpenState } from '../apply/open-state.js';
 import type { PendingProposals } from '../apply/pending-proposals.js';
 import type { RowCache } from '../apply/row-cache.js';
+import { checkContinues } from '../apply/term-history.js';
 import { asError, UnsupportedFormatError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
@@ -91,7 +93,8 @@ export class SnapshotInstaller {
   #stage(staged: StagedSnapshot): Promise<void> {
     const { environment, group, lifecycle } = this.#context;
     if (this.#incoming !== null || !lifecycle.active) return this.#inBackground(this.#drop(staged));
-    const state = createState(staged, environment, this.#parts.rowCache, group, (error) =>
+    const meta = AppliedState.readMeta(staged.engine) ?? staged.meta;
+    const state = createState({ ...staged, meta }, environment, this.#parts.rowCache, group, (error) =>
       this.#parts.applier.engineFailed(staged.engine, error),
     );
     const incoming = { staged, state, offered: false };
@@ -112,7 +115,16 @@ export class SnapshotInstaller {
   }
 
   #offer(incoming: Incoming): void {
-    if (!this.#context.lifecycle.active) return;
+    const { core, lifecycle } = this.#context;
+    if (!lifecycle.active) return;
+    const { index, terms = [] } = incoming.state.rows.written;
+    try {
+      const committed = { index: core.commit, term: core.termAt(core.commit)! };
+      if (index > committed.index) checkContinues(terms, this.#parts.applier.terms, committed);
+    } catch (error) {
+      lifecycle.markFailed(asError(error));
+      return;
+    }
     incoming.offered = true;
     this.#stepInstall(incoming.staged);
   }

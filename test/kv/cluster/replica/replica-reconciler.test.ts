@@ -40,6 +40,7 @@ function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
     maps,
     host: {
       has: (group) => hosted.has(group) || busy.has(group),
+      failed: () => undefined,
       matchesReplica: (group, replica) => (hosted.get(group) ?? replica) === replica,
       join: async (group, replica) => {
         busy.add(group);
