@@ -95,6 +95,12 @@ groups:
         annotations:
           summary: "The replica of {{ $labels.group }} on {{ $labels.node }} has stopped."
           runbook_url: docs/runbooks/alerts.md#quoratereplicastopped
+      - alert: QuorateReplicaDiverged
+        expr: quorate_raft_diverged > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The replica of {{ $labels.group }} on {{ $labels.node }} may hold writes that its group has lost."
+          runbook_url: docs/runbooks/alerts.md#quoratereplicadiverged
       - alert: QuoratePlanStalled
         expr: quorate_plan_state{state="running"} == 1 and ignoring (state) changes(quorate_map_epoch[15m]) == 0
         for: 15m

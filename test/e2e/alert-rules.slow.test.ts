@@ -54,6 +54,7 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_raft_damaged', 0, 1],
     ['quorate_raft_unsupported', 0],
   ],
+  QuorateReplicaDiverged: [['quorate_raft_diverged', 0, 1]],
   QuoratePlanStalled: [
     ['quorate_plan_state{state="running"}', 1],
     ['quorate_map_epoch', '5+1', 5],

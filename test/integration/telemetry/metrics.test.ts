@@ -75,7 +75,7 @@ it('shows an isolated leader, its successor and its failed proposal', async () =
 
 it('follows a plan, and drops the series of the shard that it retires', { tags: 'slow' }, async () => {
   const { cluster, leader, scrape } = await start(0);
-  const groupMetrics = ['raft_leader_changes_total', 'raft_damaged', 'state_bytes', 'shard_keys'];
+  const groupMetrics = ['raft_leader_changes_total', 'raft_damaged', 'raft_diverged', 'state_bytes', 'shard_keys'];
   for (const metric of groupMetrics) expect(await scrape(metric), metric).toHaveProperty('s2');
   await cluster.put(leader, keyOn(cluster, 2, 'a'), 'v');
   unwrap(await cluster.settle(cluster.node(leader).admin.reshard({ shards: 1, dry_run: false }, 8_000)));

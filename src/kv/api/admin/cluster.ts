@@ -68,6 +68,10 @@ const cluster = component('Cluster', {
   rebuilds: z
     .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))
     .describe('Lost or corrupt replicas that are being rebuilt on their own node'),
+  diverged_replicas: z
+    .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))
+    .optional()
+    .describe('Replicas that have stopped because they disagree with their group about committed writes, if any'),
 });
 
 const map = component('Map', {

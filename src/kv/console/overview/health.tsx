@@ -10,7 +10,8 @@ const ALL_CLEAR = /^[^;]* healthy nodes$/;
 
 export function Health() {
   const { cluster } = useCluster();
-  const tone = conditionOf(cluster) === 'unavailable' ? 'error' : ALL_CLEAR.test(cluster.health) ? 'good' : 'warning';
+  const isFailing = conditionOf(cluster) === 'unavailable' || cluster.diverged_replicas !== undefined;
+  const tone = isFailing ? 'error' : ALL_CLEAR.test(cluster.health) ? 'good' : 'warning';
   const [headline = '', ...details] = cluster.health.split('; ');
   const missing = new Set(cluster.missing_replicas.map(({ node, reason }) => `Replicas on ${node}: ${reason}`));
   const down = cluster.nodes.filter(({ state }) => state === 'down').map(({ id }) => id);

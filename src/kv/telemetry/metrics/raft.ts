@@ -32,6 +32,12 @@ export function raftMetrics(node: MetricSources): Metric[] {
     histogram('quorate_raft_apply_duration_seconds', 'Time to apply a batch of committed entries', () => applies),
     counter('quorate_raft_snapshots_total', 'Snapshot transfers', () => byLabel('outcome', snapshots)),
     gauge('quorate_raft_damaged', '1 if the replica is corrupt and has stopped', () => stopped(node, false)),
+    gauge('quorate_raft_diverged', '1 if the replica disagrees with its group about committed entries', () =>
+      [...node.host.unopenedGroups(), ...node.host.groups()].map((group) => [
+        { group: groupLabel(group) },
+        Number(node.host.failed(group)?.diverged === true),
+      ]),
+    ),
     gauge('quorate_raft_unsupported', '1 if the replica needs a newer build and has stopped', () =>
       stopped(node, true),
     ),

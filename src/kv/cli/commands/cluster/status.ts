@@ -90,8 +90,12 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
   ].join('\n');
 }
 
-/** Returns an error if some keys cannot be served. A cluster that is only degraded still serves all of them. */
-function outage({ shards, full_shards: full, restore }: ClusterView): CliError | null {
+/** Returns an error if some keys cannot be served or may be lost. A cluster that is only degraded serves all of them. */
+function outage({ shards, full_shards: full, restore, diverged_replicas: diverged }: ClusterView): CliError | null {
+  if (diverged !== undefined) {
+    const names = diverged.map(({ group, node }) => `${group} on ${node}`).join(', ');
+    return new CliError(`${names} diverged: acknowledged writes may be missing; see docs/runbooks/diverged-replica.md`);
+  }
   const ids = shards.filter(({ state }) => state === 'no_leader').map(({ id }) => id);
   if (ids.length > 0)
     return new CliError(`${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`);

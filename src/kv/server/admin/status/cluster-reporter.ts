@@ -44,6 +44,8 @@ const replicaSchema = z.object({
   state: z.enum(['ok', 'damaged', 'snapshot']),
   /** Qualifies `damaged`: the replica is intact, but needs a newer build. */
   unsupported: z.boolean().optional(),
+  /** Qualifies `damaged`: the evidence that the replica has diverged. */
+  diverged: z.string().optional(),
   keys: z.number().nullable(),
   bytes: z.number().nullable(),
   /** Requests per second served by this replica. */
@@ -94,6 +96,7 @@ export class ClusterReporter {
       ...report,
       ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
       unsupported: host.failed(report.group)?.unsupported === true,
+      ...(host.failed(report.group)?.diverged && { diverged: host.failed(report.group)!.reason }),
     }));
   }
 
@@ -158,13 +161,15 @@ export class ClusterReporter {
     const upgrade = upgradeView(this.#context, map, plan !== null);
     const expiring = certificateWarnings(nodes, clock.wallMs());
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
+    const diverged = divergedReplicas(reports);
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader),
+      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader, diverged),
       nodes,
       shards,
       ...(expiring.length > 0 && { certificate_warnings: expiring }),
+      ...(diverged.length > 0 && { diverged_replicas: diverged }),
       ...(full.length > 0 && { full_shards: full }),
       controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
       balance: leading?.balance ?? null,
@@ -219,6 +224,13 @@ export class ClusterReporter {
   }
 }
 
+type DivergedReplicas = NonNullable<ClusterView['diverged_replicas']>;
+
+const divergedReplicas = (reports: ReadonlyMap<NodeId, NodeReport>): DivergedReplicas =>
+  [...reports].flatMap(([node, replicas]) =>
+    replicas.flatMap(({ group, diverged: cause }) => (cause ? { group: groupLabel(group), node, cause } : [])),
+  );
+
 /** Returns the report of the controller leader with the highest term. */
 function controllerLeader(reports: ReadonlyMap<NodeId, NodeReport>): (ReplicaReport & { node: NodeId }) | undefined {
   return [...reports]
@@ -232,7 +244,8 @@ function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_
   const totals = group !== CONTROLLER_GROUP && replica.isReadyLeader ? kvMachineOf(replica).servedTotals() : null;
   return {
     group,
-    role: status.role === 'pre_candidate' ? 'candidate' : status.role,
+    // A failed replica's core keeps its last role, but it leads nothing.
+    role: replica.failure !== null ? UNKNOWN : status.role === 'pre_candidate' ? 'candidate' : status.role,
     term: status.term,
     applied: status.applied,
     last: status.lastIndex,
@@ -290,6 +303,7 @@ function healthOf(
   fullShards: readonly string[],
   nodes: ReadonlyMap<NodeId, string>,
   controllerLeader: NodeId | null,
+  diverged: DivergedReplicas,
 ): string {
   const inState = (state: string): string[] => shards.filter((shard) => shard.state === state).map(({ id }) => id);
   const leaderless = inState('no_leader');
@@ -299,6 +313,8 @@ function healthOf(
   const add = (ids: readonly string[], singular: string, plural: string): void => {
     if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
   };
+  for (const { group, node, cause } of diverged)
+    parts.push(`${group} on ${node} has diverged and may hold the only copy of acknowledged writes (${cause})`);
   if (isRestoring(map)) parts.push(`a restore is in progress (${map.restore!.phase}): keys are not served`);
   if (isRecovering(map)) parts.push("'quorate recover' has not finished: run it again if it was interrupted");
   add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');

@@ -34,6 +34,7 @@ function replicaChecks({ self, host, maps }: AdminContext): ReadinessView['check
   for (const { group, node, cause } of maps.map === null ? [] : rebuildsOf(maps.map)) {
     if (node === self) fail(group, `rebuilding: ${cause}`);
   }
+  for (const { group, reason } of host.diverged()) fail(group, `diverged: ${reason}; its files are kept`);
   return [...checks]
     .filter(([group]) => maps.isActive(group))
     .map(([group, check]) => ({ name: groupLabel(group), ...check }));
