@@ -364,6 +364,19 @@ export class SimNode extends SimMachine {
     return null;
   }
 
+  /** Cuts off, zeroes or deletes the end of the log, and says which. The node must be down. */
+  loseLogEnd(random: SimRandom): string {
+    this.#diskFault = 'corrupt';
+    const names = this.disk.list().sort();
+    const name = names.at(-1)!;
+    const bytes = this.disk.contents(name);
+    const at = Math.max(0, bytes.findLastIndex((byte) => byte !== 0) - random.int(0, 4096));
+    const how = random.pick(['cut', 'zeroed', ...(names.length > 1 ? ['deleted'] : [])]);
+    if (how === 'deleted') this.disk.remove(name);
+    else this.disk.put(name, how === 'cut' ? bytes.subarray(0, at) : bytes.fill(0, at));
+    return how === 'deleted' ? `${name} is deleted` : `${name} is ${how} from byte ${at}`;
+  }
+
   /** Replaces the disk with an empty one, which gives the node a new incarnation. The node must be down. */
   wipe(): void {
     if (this.up) throw new Error('cannot wipe the disk of a running node');
@@ -499,7 +512,7 @@ export class SimNode extends SimMachine {
         return /damage|corrupt/.test(text);
       case 'rolled_back':
         // This is how a rollback is detected.
-        return /^replica is damaged and has stopped: .*the log lost entries$/.test(text);
+        return /^replica is damaged and (has stopped|was not started): .*the log lost entries$/.test(text);
       case 'wiped':
         return true;
       case 'none':

@@ -7,7 +7,7 @@ import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { newestMap } from '../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';
 import type { ImmutableMaps } from '../invariants/controller/immutable-maps.js';
-import { checkCorruptionDetected } from '../invariants/durability/corruption-detected.js';
+import { checkCorruptionDetected, checkLostEndDetected } from '../invariants/durability/corruption-detected.js';
 import { overdueKey } from '../invariants/expiry/expired-keys.js';
 import type { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.js';
 import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.js';
@@ -178,7 +178,9 @@ async function checkReplicaRows(run: AuditContext, view: ReplicaView): Promise<v
 /** Log corruption is detected. Polls, because an unsynced tail may legitimately be treated as torn. */
 async function checkLogCorruption({ cluster, random, until, fail }: RunContext): Promise<void> {
   const node = random.fork('node that rots').pick(cluster.nodes.filter((one) => cluster.mustServe(one)));
-  const fault = (): string | null => checkCorruptionDetected(node.logFiles(), random.fork('rot'));
+  const fault = (): string | null =>
+    checkCorruptionDetected(node.logFiles(), random.fork('rot')) ??
+    checkLostEndDetected(node.disk.syncedCopy(), random.fork('lost end'));
   if (fault() !== null && !(await until(() => fault() === null, QUIET_MS))) fail(`${node.id}: ${fault()}`);
 }
 

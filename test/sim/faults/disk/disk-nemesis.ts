@@ -42,6 +42,7 @@ export class DiskNemesis {
   readonly #rollback: DiskRollback;
   #victim: SimNode | null = null;
   #newestMap: ShardMap | null = null;
+  #attempts = 0;
   #corruptions = 0;
   #syncFailures = 0;
   #finished = false;
@@ -153,6 +154,10 @@ export class DiskNemesis {
 
   #corrupt(node: SimNode): void {
     if (!this.#mayLose(node)) return;
+    const lostEnd = this.#random.fork(`lost end ${++this.#attempts}`);
+    // After a power cut the end mark may be outdated, and the loss would be a rollback. Only a running node is sure to
+    // have a current one.
+    if (node.node !== null && lostEnd.chance(0.3)) return this.#loseLogEnd(node, lostEnd);
     let where: CorruptionTarget = this.#random.chance(0.4) ? 'log' : 'row';
     // A running process has its log in memory, so log corruption only shows after a restart.
     if (where === 'log' || this.#random.chance(0.5)) {
@@ -171,6 +176,14 @@ export class DiskNemesis {
       'nemesis',
       `${where === 'block' ? 'corrupt block' : 'bit flip'} on the disk of ${node.id}: ${what}`,
     );
+  }
+
+  #loseLogEnd(node: SimNode, random: SimRandom): void {
+    const { restartWithin, trace } = this.#options;
+    node.crash('kill');
+    this.#victim = node;
+    trace.add('nemesis', `the log of ${node.id} loses its end: ${node.loseLogEnd(random)}`);
+    restartWithin(node, 3_000);
   }
 
   #wipe(node: SimNode): void {

@@ -1,10 +1,10 @@
 /**
- * Checks that a bit flip in a synced log is harmless or detected. It is tried on copies because the `corruption` fault
- * rarely hits the last batch, where corruption is easiest to mistake for a torn tail.
+ * Checks that damage to a synced log is harmless or detected. It is tried on copies because the `corruption` fault
+ * rarely hits the last batch, where damage is easiest to mistake for a torn tail.
  */
 import type { GroupId, RecoveredGroup } from '../../../../src/raft/index.js';
 import { LogCorruptError } from '../../../../src/raft/log/index.js';
-import { BATCH_HEADER_BYTES } from '../../../../src/raft/log/segments/record-codec.js';
+import { BATCH_HEADER_BYTES, segmentOfName } from '../../../../src/raft/log/segments/record-codec.js';
 import type { DiskCopy } from '../../../support/disk.js';
 import type { SimRandom } from '../../../support/random.js';
 import { recoverFrom } from '../../../support/sim-log.js';
@@ -30,6 +30,29 @@ export function checkCorruptionDetected(copy: DiskCopy, random: SimRandom): stri
     bytes[byte]! ^= 1 << random.int(0, 7);
     const changed = changedUnnoticed(intact, recoverUnlessCorrupt(new Map(copy).set(name, bytes), random));
     if (changed !== null) return `bit flip in ${name} at ${byte} silently changed the log of ${groupName(changed)}`;
+  }
+  return null;
+}
+
+/** Cuts off, zeroes and deletes the end of a log that has its end mark. Returns the violation, or null. */
+export function checkLostEndDetected(synced: DiskCopy, random: SimRandom): string | null {
+  const last = [...synced.keys()]
+    .filter((name) => segmentOfName(name) !== null)
+    .sort()
+    .at(-1)!;
+  const bytes = synced.get(last)!;
+  const at = Math.floor(random.next() * bytes.findLastIndex((byte) => byte !== 0));
+  const others = new Map([...synced].filter(([name]) => name !== last));
+  const damaged = new Map([
+    [`cutting ${last} at ${at}`, new Map(synced).set(last, bytes.subarray(0, at))],
+    [`zeroing ${last} from ${at}`, new Map(synced).set(last, Buffer.from(bytes).fill(0, at))],
+  ]);
+  // Without any segment, the node does not open its log.
+  if ([...others.keys()].some((name) => segmentOfName(name) !== null)) damaged.set(`deleting ${last}`, others);
+  const intact = recoverFrom(synced, random);
+  for (const [what, copy] of damaged) {
+    const changed = changedUnnoticed(intact, recoverUnlessCorrupt(copy, random));
+    if (changed !== null) return `${what} silently changed the log of ${groupName(changed)}`;
   }
   return null;
 }
