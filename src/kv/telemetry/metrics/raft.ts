@@ -33,10 +33,7 @@ export function raftMetrics(node: MetricSources): Metric[] {
     counter('quorate_raft_snapshots_total', 'Snapshot transfers', () => byLabel('outcome', snapshots)),
     gauge('quorate_raft_damaged', '1 if the replica is corrupt and has stopped', () => stopped(node, false)),
     gauge('quorate_raft_diverged', '1 if the replica disagrees with its group about committed entries', () =>
-      [...node.host.unopenedGroups(), ...node.host.groups()].map((group) => [
-        { group: groupLabel(group) },
-        Number(node.host.failed(group)?.diverged === true),
-      ]),
+      diverged(node),
     ),
     gauge('quorate_raft_unsupported', '1 if the replica needs a newer build and has stopped', () =>
       stopped(node, true),
@@ -56,4 +53,12 @@ function stopped({ host, maps }: MetricSources, unsupported: boolean): Series[] 
   return [...host.unopenedGroups(), ...host.groups()]
     .filter((group) => !maps.retired.includes(group))
     .map((group) => [{ group: groupLabel(group) }, Number(host.failed(group)?.unsupported === unsupported)]);
+}
+
+/** Includes retired shards only if they have diverged, since their files then stay. */
+function diverged({ host, maps }: MetricSources): Series[] {
+  return [...host.unopenedGroups(), ...host.groups()].flatMap((group): Series[] => {
+    const value = Number(host.failed(group)?.diverged === true);
+    return value === 0 && maps.retired.includes(group) ? [] : [[{ group: groupLabel(group) }, value]];
+  });
 }
