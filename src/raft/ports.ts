@@ -271,6 +271,8 @@ export interface StateEngines {
   /** Deletes the engine from disk, if it exists. */
   remove(name: string): Promise<void>;
   list(): Promise<string[]>;
+  /** A number that changes as background work, such as a compaction, advances. Never rejects. */
+  activity?(): Promise<number>;
 }
 
 // ---- State machine

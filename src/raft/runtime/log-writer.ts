@@ -31,6 +31,7 @@ export class LogWriter implements SwitchWriter {
     const { environment, group, lifecycle } = this.#context;
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot: null, entries });
+    environment.disk.track('log', durable);
     // Wait for a pending install: acknowledging a later write would make the core treat the snapshot as applied.
     const acknowledged = this.#switching === null ? durable : durable.then(() => this.#switching);
     acknowledged.then(
@@ -47,6 +48,7 @@ export class LogWriter implements SwitchWriter {
     const { environment, group, lifecycle } = this.#context;
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot, entries });
+    environment.disk.track('log', durable);
     this.#switching = durable.then(() => {
       this.#inFlight--;
       this.#switching = null;

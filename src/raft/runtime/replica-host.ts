@@ -35,6 +35,7 @@ import {
   TICKS_PER_HEARTBEAT,
 } from './context/environment.js';
 import { RaftStats } from './context/raft-stats.js';
+import { DiskMonitor } from './disk-monitor.js';
 import { forcedLog, forcedReplicaId } from './forced-log.js';
 import { Forker } from './forker.js';
 import { GroupEngines } from './group-engines.js';
@@ -84,6 +85,7 @@ const FULL_POLL_MS = 100;
 
 export class ReplicaHost {
   readonly stats = new RaftStats();
+  readonly disk: DiskMonitor;
   readonly #options: ReplicaHostOptions;
   readonly #environment: ReplicaEnvironment;
   readonly #engines: GroupEngines;
@@ -101,6 +103,7 @@ export class ReplicaHost {
 
   private constructor(options: ReplicaHostOptions) {
     this.#options = options;
+    this.disk = new DiskMonitor(options.log, options.engines);
     this.#engines = new GroupEngines(options.engines);
     this.#shared = {
       rowCache: new RowCache(options.settings.rowCacheBytes),
@@ -120,6 +123,7 @@ export class ReplicaHost {
       random: options.random,
       log: options.log,
       engines: options.engines,
+      disk: this.disk,
       throttle: options.throttle,
       settings: options.settings,
       newMachine: options.newMachine,
@@ -287,7 +291,7 @@ export class ReplicaHost {
     const base = { index: index(0), term: term(0) };
     const snapshot = { ...base, conf, engine: this.#engines.newName(group) };
     const hardState = { term: term(0), vote: 0, commit: index(0) };
-    await this.#options.log.append({ group, hardState, snapshot, entries: [] });
+    await this.disk.track('log', this.#options.log.append({ group, hardState, snapshot, entries: [] }));
     if (this.#closed) return;
     // Delete leftovers of failed attempts, which would otherwise accumulate as the caller retries.
     await this.#engines.removeAll(group);

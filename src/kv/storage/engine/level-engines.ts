@@ -98,6 +98,16 @@ class LevelEngines implements StateEngines {
     }
   }
 
+  /** Sums the numbers of the table files. A flush or a compaction creates one for every few megabytes. */
+  async activity(): Promise<number> {
+    let sum = 0;
+    for (const name of [...this.#open.keys()]) {
+      const files = await readdir(this.#path(name)).catch(() => []);
+      for (const file of files) if (file.endsWith('.ldb')) sum += Number.parseInt(file, 10);
+    }
+    return sum;
+  }
+
   /** Samples the tables of all open engines. */
   compressionRatio(): Promise<number> {
     return compressionRatio([...this.#open.values()].flatMap((engine) => engine?.tables() ?? []));

@@ -103,12 +103,14 @@ export class AppliedState implements ViewableRows {
   #closed = false;
   readonly #pace: (write: () => void) => void;
   readonly #beforeSeal: () => void;
+  readonly #track: <T>(operation: Promise<T>) => Promise<T>;
   #pacing = false;
 
   /**
    * @param initial The engine's meta row, or index 0 for a new group.
    * @param pace Delays the next write. Bypassed for large batches and those with waiters.
    * @param beforeSeal Called between rounds, as the last chance to add rows to the open batch.
+   * @param track Observes each read and write of the engine, and returns it.
    */
   constructor(
     engine: StateEngine,
@@ -117,9 +119,15 @@ export class AppliedState implements ViewableRows {
     cache: RowCache,
     pace: (write: () => void) => void = (write) => write(),
     beforeSeal: () => void = () => {},
+    track = <T>(operation: Promise<T>): Promise<T> => operation,
   ) {
+    this.#track = track;
     this.#beforeSeal = beforeSeal;
-    this.loader = new RowReader(engine, cache, (name) => this.#buffered(name));
+    this.loader = new RowReader(
+      { get: (key) => engine.get(key), getMany: (keys) => track(engine.getMany(keys)) },
+      cache,
+      (name) => this.#buffered(name),
+    );
     this.#pace = pace;
     this.engine = engine;
     this.#written = initial;
@@ -249,7 +257,7 @@ export class AppliedState implements ViewableRows {
     const meta = batch.meta!;
     this.#inFlight = batch;
     batch.ops.push({ key: META_KEY, value: encodeMeta(meta) });
-    this.engine.write(batch.ops).then(
+    this.#track(this.engine.write(batch.ops)).then(
       () => {
         this.#inFlight = null;
         this.#written = meta;

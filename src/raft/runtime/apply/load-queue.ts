@@ -13,13 +13,13 @@ interface LoadListener<Row> {
 }
 
 export class LoadQueue<Row extends { readonly key: Uint8Array }> {
-  readonly #engine: StateEngine;
+  readonly #engine: Pick<StateEngine, 'getMany'>;
   readonly #listener: LoadListener<Row>;
   readonly #queued: Row[] = [];
   #inFlight = 0;
   #window = ROWS_PER_CALL;
 
-  constructor(engine: StateEngine, listener: LoadListener<Row>) {
+  constructor(engine: Pick<StateEngine, 'getMany'>, listener: LoadListener<Row>) {
     this.#engine = engine;
     this.#listener = listener;
   }

@@ -32,11 +32,12 @@ export function createState(
   group: GroupId,
   failed: (error: Error) => void,
 ): OpenState {
-  const { clock } = environment;
+  const { clock, disk } = environment;
   const pace = (write: () => void): void => {
     clock.after(WRITE_DELAY_MS, write);
   };
   const machine = environment.newMachine(group);
-  const rows = new AppliedState(base.engine, base.meta, failed, rowCache, pace, () => machine.endBatch?.());
+  const track = <T>(operation: Promise<T>): Promise<T> => disk.track('state', operation);
+  const rows = new AppliedState(base.engine, base.meta, failed, rowCache, pace, () => machine.endBatch?.(), track);
   return { engineName: base.engineName, rows, machine };
 }

@@ -31,7 +31,7 @@ interface HeldRow {
 }
 
 export class RowReader implements RowLoader {
-  readonly #engine: StateEngine;
+  readonly #engine: Pick<StateEngine, 'get'>;
   readonly #cache: RowCache;
   readonly #scope: number;
   readonly #buffered: (name: string) => EngineOp | undefined;
@@ -42,7 +42,11 @@ export class RowReader implements RowLoader {
   #missing: Uint8Array[] | null = null;
 
   /** @param buffered Returns the latest write to a row that the engine has not completed. */
-  constructor(engine: StateEngine, cache: RowCache, buffered: (name: string) => EngineOp | undefined) {
+  constructor(
+    engine: Pick<StateEngine, 'get' | 'getMany'>,
+    cache: RowCache,
+    buffered: (name: string) => EngineOp | undefined,
+  ) {
     this.#engine = engine;
     this.#cache = cache;
     this.#scope = cache.newScope();

@@ -2,6 +2,7 @@
 
 import type { GroupId, Message, NodeId } from '../../core/index.js';
 import type { Clock, Fork, LogStorage, Random, SnapshotThrottle, StateEngines, StateMachine } from '../../ports.js';
+import type { DiskMonitor } from '../disk-monitor.js';
 import type { RaftStats } from './raft-stats.js';
 
 export interface RaftSettings {
@@ -30,6 +31,7 @@ export interface ReplicaEnvironment {
   readonly random: Random;
   readonly log: LogStorage;
   readonly engines: StateEngines;
+  readonly disk: DiskMonitor;
   readonly throttle: SnapshotThrottle | undefined;
   readonly settings: RaftSettings;
   readonly newMachine: (group: GroupId) => StateMachine;

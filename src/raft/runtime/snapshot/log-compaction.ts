@@ -45,7 +45,7 @@ export class LogCompaction {
       await rows.settled(target);
       // A state that is being replaced settles without writing.
       if (!isCurrent() || rows.written.index < target) return;
-      await rows.engine.flush();
+      await environment.disk.track('state', rows.engine.flush());
     } catch (error) {
       return this.#applier.engineFailed(rows.engine, asError(error));
     } finally {
