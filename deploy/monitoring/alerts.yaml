@@ -44,6 +44,15 @@ groups:
         annotations:
           summary: "{{ $labels.node }} is running but not ready."
           runbook_url: docs/runbooks/alerts.md#quoratenodenotready
+      - alert: QuorateNodeDegraded
+        # A node exits soon after its disk stalls, so one sample must be enough.
+        expr: |-
+          max_over_time(quorate_degraded{cause="disk_stalled"}[5m]) == 1
+            or avg_over_time(quorate_degraded{cause!="replica_failed"}[2m]) > 0.5
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} does not keep up: {{ $labels.cause }}."
+          runbook_url: docs/runbooks/alerts.md#quoratenodedegraded
       - alert: QuorateRequestErrors
         expr: |-
           sum by (job, namespace) (rate(quorate_http_requests_total{operation!~"admin|probe", status=~"429|5.."}[5m]))

@@ -38,6 +38,7 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_raft_has_leader{group="s2",node="n2"}', 1],
   ],
   QuorateNodeNotReady: [['quorate_ready', 1, 0]],
+  QuorateNodeDegraded: [['quorate_degraded{cause="lagging"}', 0, 1]],
   QuorateRequestErrors: [
     ['quorate_http_requests_total{operation="get",status="404"}', '0+100'],
     ['quorate_http_requests_total{operation="probe",status="503"}', '0+100'],

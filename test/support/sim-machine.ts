@@ -38,6 +38,7 @@ export class SimMachine {
   supportedLevel = NEWEST_LEVEL;
   auth: NodeSetup['auth'];
   budget: NodeSetup['budget'];
+  stallTimeoutMs = 0;
   tracer: NodePorts['tracer'];
   /** The event loop utilization that the node reports. */
   busyShare = 0;
@@ -90,6 +91,7 @@ export class SimMachine {
         knownPeers: this.knownPeers,
         auth: this.auth,
         budget: this.budget,
+        stallTimeoutMs: this.stallTimeoutMs,
         maxOperations: 10_000,
         maxWatchers: 1_000,
         throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },

@@ -96,6 +96,13 @@ export const configSchema = z.strictObject({
       snapshot_log_bytes: size('64KiB', '1TiB').default(67_108_864),
     })
     .prefault({}),
+  disk: z
+    .strictObject({
+      stall_timeout_ms: integer(0, 86_400_000)
+        .refine((ms) => ms === 0 || ms >= 1_000, { error: 'must be 0 or at least 1000' })
+        .default(20_000),
+    })
+    .prefault({}),
   limits: z
     .strictObject({
       value_bytes: size('1B', '16MiB').default(1_048_576),

@@ -49,6 +49,11 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'Heartbeat interval' },
   { path: 'raft.election_timeout_ms', kind: 'integer', describe: 'Election timeout' },
   { path: 'raft.snapshot_log_bytes', kind: 'text', describe: 'Log retained for a lagging replica' },
+  {
+    path: 'disk.stall_timeout_ms',
+    kind: 'integer',
+    describe: 'Exit after the disk has stalled this long; 0 for never',
+  },
   { path: 'limits.value_bytes', kind: 'text', describe: 'Maximum value size' },
   { path: 'limits.inflight_bytes', kind: 'text', describe: 'Maximum bytes in flight before requests get 429' },
   { path: 'limits.watchers', kind: 'integer', describe: 'Maximum open watches before new ones get 429' },

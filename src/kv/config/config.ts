@@ -60,6 +60,8 @@ export interface NodeConfig {
     readonly electionTimeoutMs: number;
     readonly snapshotLogBytes: number;
   };
+  /** A timeout of 0 lets a node with a stalled disk run on. */
+  readonly disk: { readonly stallTimeoutMs: number };
   readonly limits: { readonly valueBytes: number; readonly inflightBytes: number; readonly watchers: number };
   readonly http: { readonly allowedHosts: readonly string[] };
   /** Null if requests need no token. */
@@ -184,6 +186,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
       electionTimeoutMs: raft.election_timeout_ms,
       snapshotLogBytes: raft.snapshot_log_bytes,
     },
+    disk: { stallTimeoutMs: checked.disk.stall_timeout_ms },
     limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes, watchers: limits.watchers },
     http: { allowedHosts: checked.http.allowed_hosts },
     auth: authOf(checked),

@@ -10,10 +10,11 @@ import type { Authenticator } from '../auth/authenticator.js';
 import { serveController } from '../cluster/map/controller-service.js';
 import { MapWatcher } from '../cluster/map/map-watcher.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
+import type { NodeHealth } from '../cluster/peers/node-health.js';
 import { PeerManager } from '../cluster/peers/peer-manager.js';
 import { installRpcRelay } from '../cluster/peers/rpc-relay.js';
 import { ReplicaReconciler } from '../cluster/replica/replica-reconciler.js';
-import { transferLeaderships } from '../cluster/replica/transfer-leaderships.js';
+import { transferLeaderships, transferWhileDegraded } from '../cluster/replica/transfer-leaderships.js';
 import { delay } from '../cluster/rpc/waiting.js';
 import type { RateController } from '../cluster/throttle/rate-controller.js';
 import type { Throttle } from '../cluster/throttle/throttle.js';
@@ -88,12 +89,14 @@ export class ClusterNode {
     this.#setup = setup;
     const { self, clock, random, transport, event, failed, rpc, host, maps, leaders, controller } = context;
     const { clusterClock, addressBook, liveness, capacity, diskGuard, shardClient, isDown, controllerNodes } = context;
+    const { health } = context;
     const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
     // The log takes precedence, because the configuration may have changed since the replica was created.
     const initialVoters = () =>
       (host.get(CONTROLLER_GROUP)?.conf.voters ?? bootstrapVoters(setup)).map(({ node }) => node);
 
     installRpcRelay({ host, rpc, liveness });
+    transferWhileDegraded(context);
     serveController({ clock, host, rpc, proposalClock, capacity });
     this.auth = createAuthenticator(context, setup, hooks, () => this.#peers.decommission.reason !== null);
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
@@ -149,6 +152,7 @@ export class ClusterNode {
       controller,
       addressBook,
       liveness,
+      health,
       requests: router,
       levels: context.levels,
       store: hooks,
@@ -181,6 +185,7 @@ export class ClusterNode {
       shards,
       loads,
       liveness,
+      health,
       capacity,
       duplicates,
       losses,
@@ -224,6 +229,7 @@ export class ClusterNode {
       nowMs: () => clusterClock.nowMs(),
       controller,
       liveness,
+      health,
       losses,
       levels: context.levels,
       secretBytes: ports.secretBytes,
@@ -252,6 +258,10 @@ export class ClusterNode {
 
   get host(): ReplicaHost {
     return this.#context.host;
+  }
+
+  get health(): NodeHealth {
+    return this.#context.health;
   }
 
   get maps(): ShardMapCache {
@@ -296,6 +306,7 @@ export class ClusterNode {
     this.#context.rateController.start();
     this.#mapWatcher.start();
     this.#peers.start();
+    this.#context.health.start();
     this.auth.start();
     this.#controllerTasks.start();
     this.#shards.start();
@@ -327,8 +338,7 @@ export class ClusterNode {
 
   /** Moves leaderships to other nodes while this one still serves requests. The first step of a graceful shutdown. */
   transferLeaderships(): Promise<void> {
-    const { host, clock, self, liveness } = this.#context;
-    return transferLeaderships(host, clock, self, (node) => liveness.isHealthy(node), TRANSFER_TIMEOUT_MS);
+    return transferLeaderships(this.#context, TRANSFER_TIMEOUT_MS);
   }
 
   /** Shuts down gracefully. The caller closes the ports afterwards. */
@@ -365,6 +375,7 @@ export class ClusterNode {
     this.#reconciler.close();
     this.auth.close();
     this.#peers.close();
+    this.#context.health.close();
     this.#context.rateController.close();
     this.#keys.close();
   }

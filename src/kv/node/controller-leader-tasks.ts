@@ -37,6 +37,7 @@ import { controllerMachineOf, proposeToController } from '../cluster/map/control
 import type { ProposalClock } from '../cluster/map/proposal-clock.js';
 import type { DuplicateNodeDetector } from '../cluster/peers/duplicate-node-detector.js';
 import type { LossReports } from '../cluster/peers/loss-reports.js';
+import type { NodeHealth } from '../cluster/peers/node-health.js';
 import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import { readBarrier } from '../cluster/rpc/waiting.js';
 import type { ClusterCapacity } from '../config/resources/cluster-capacity.js';
@@ -61,6 +62,7 @@ interface ControllerLeaderTasksOptions {
   readonly loads: LoadPort;
   readonly prepareSplit: (spec: ReshardSpec) => Promise<ReshardSpec | string>;
   readonly liveness: NodeLiveness;
+  readonly health: NodeHealth;
   readonly capacity: ClusterCapacity;
   readonly bootstrap: BootstrapSpec | null;
   readonly supportedLevel: number;
@@ -279,9 +281,11 @@ export class ControllerLeaderTasks {
   }
 
   #isStable(node: NodeId): boolean {
-    const { liveness, self } = this.#options;
+    const { liveness, health, self } = this.#options;
     if (node !== self.id && liveness.state(node) !== 'healthy') return false;
-    return liveness.healthyForMs(node) >= STABLE_AFTER_MS;
+    // As a leader, it would leave the member at the other end of the link without one.
+    if (liveness.hasBrokenLink(node)) return false;
+    return Math.min(liveness.healthyForMs(node), health.soundForMs(node)) >= STABLE_AFTER_MS;
   }
 
   #stopDrivers(): void {

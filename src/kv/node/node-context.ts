@@ -27,6 +27,7 @@ import { ProposalClock } from '../cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import { AddressBook } from '../cluster/peers/address-book.js';
 import { findControllerNodes } from '../cluster/peers/controller-nodes.js';
+import { NodeHealth } from '../cluster/peers/node-health.js';
 import { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import { LockQueues } from '../cluster/replica/lock-queue.js';
 import { ShardClient } from '../cluster/replica/shard-client.js';
@@ -54,6 +55,7 @@ export interface NodeContext {
   readonly clusterClock: ClusterClock;
   readonly addressBook: AddressBook;
   readonly liveness: NodeLiveness;
+  readonly health: NodeHealth;
   readonly leaders: LeaderCache;
   readonly capacity: ClusterCapacity;
   readonly diskGuard: DiskSpaceGuard;
@@ -117,12 +119,25 @@ export async function openNodeContext(
 
   const addressBook = createAddressBook(setup, maps);
   const liveness = new NodeLiveness({ clock, clusterClock, rpc, rateController, failed, certificateExpiresMs });
+  const health = new NodeHealth({
+    self,
+    clock,
+    log,
+    host,
+    maps,
+    liveness,
+    electionTimeoutMs: setup.raft.electionTimeoutMs,
+    stallTimeoutMs: setup.stallTimeoutMs ?? 0,
+    event,
+    fatal,
+  });
   const controllerNodes = () => findControllerNodes(host, maps, addressBook);
   const leaders = new LeaderCache({
     self,
     clock,
     host,
     isUnreachable: (node) => !liveness.isReachable(node),
+    isDegraded: (node, group) => health.problemOf(node, group) !== undefined,
     needsRelay: (node) => liveness.relaysTo(node).length > 0,
   });
   const diskGuard = new DiskSpaceGuard({
@@ -162,6 +177,7 @@ export async function openNodeContext(
     clusterClock,
     addressBook,
     liveness,
+    health,
     leaders,
     capacity,
     diskGuard,

@@ -70,6 +70,8 @@ export interface NodeSetup {
   /** The peers last passed to `NodeHooks.savePeers`. */
   readonly knownPeers?: ReadonlyMap<NodeId, PeerAddress>;
   readonly raft: RaftSettings;
+  /** How long the disk may stall before the node fails. Default: forever, as with 0. */
+  readonly stallTimeoutMs?: number;
   /** Default: requests need no token. */
   readonly auth?: AuthSettings | undefined;
   /** Limits the number of replicas. Default: no limit. */

@@ -24,6 +24,7 @@ import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
+import { DiskProbe } from './disk-probe.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
@@ -123,6 +124,8 @@ async function openNode(
   });
   lifecycle.onStop(() => transport.close());
 
+  const disk = new DiskProbe(config.dataDir, logDirectory, clock);
+  lifecycle.onStop(() => disk.close());
   const raft = raftSettingsOf(config, memory);
   const node = await ClusterNode.start(
     { ...setupOf(config, identity, raft, budget), auth },
@@ -134,10 +137,10 @@ async function openNode(
       transport,
       engines,
       busyMs: systemBusyMs,
-      diskSpace: () => diskSpace(logDirectory),
-      nearlyFull: () => isNearlyFull(logDirectory),
+      diskSpace: () => disk.space,
+      nearlyFull: () => isNearlyFull(disk.space),
       certificateExpiresMs: () => tls?.expiresMs,
-      shortOfSpace: () => isShortOfSpace(logDirectory),
+      shortOfSpace: () => isShortOfSpace(disk.space),
       tracer: tracing?.tracer,
     },
     {
@@ -162,6 +165,7 @@ async function openNode(
     },
   );
   admitter = node;
+  disk.start(node.host, wal, fatal);
   lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
   telemetry.register(nodeMetrics(config.id, node, wal));
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
@@ -233,6 +237,7 @@ function setupOf(config: NodeConfig, identity: Identity, raft: RaftSettings, bud
     join: config.join,
     knownPeers: identity.peers,
     raft,
+    stallTimeoutMs: config.disk.stallTimeoutMs,
     budget,
     maxOperations: MAX_OPERATIONS,
     inflightBytes: config.limits.inflightBytes,

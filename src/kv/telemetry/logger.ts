@@ -46,5 +46,6 @@ export function createStdoutLogger(node: string, level: string): NodeLogger {
     retryEAGAIN: () => false,
   });
   destination.on('error', () => undefined);
-  return pino({ level, base: { node }, ...ERROR_FIELDS }, destination);
+  // Given the destination itself, pino would fsync it after a fatal line, which never returns if the disk has stalled.
+  return pino({ level, base: { node }, ...ERROR_FIELDS }, { write: (line) => void destination.write(line) });
 }

@@ -11,6 +11,7 @@ import {
   openSync,
   readdirSync,
   readSync,
+  type StatsFs,
   statfsSync,
   unlinkSync,
   writeSync,
@@ -33,23 +34,21 @@ export interface DiskSpace {
   readonly freeBytes: number;
 }
 
-/** Returns the size and the available space of the file system that holds `directory`. */
-export function diskSpace(directory: string): DiskSpace {
-  const { bavail, blocks, bsize } = statfsSync(directory);
+export function spaceOf({ bavail, blocks, bsize }: StatsFs): DiskSpace {
   return { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
 }
 
+/** Returns the size and the available space of the file system that holds `directory`. Blocks on the disk. */
+export const diskSpace = (directory: string): DiskSpace => spaceOf(statfsSync(directory));
+
 /** Free space as a multiple of the reserved space. Log writes block below 1. */
-function freeSpaceRatio(directory: string): number {
-  const { totalBytes, freeBytes } = diskSpace(directory);
-  return freeBytes / reservedBytes(totalBytes);
-}
+const freeSpaceRatio = ({ totalBytes, freeBytes }: DiskSpace): number => freeBytes / reservedBytes(totalBytes);
 
 /** True if client writes should be rejected, leaving the remaining log space for elections and deletions. */
-export const isNearlyFull = (directory: string): boolean => freeSpaceRatio(directory) < 2;
+export const isNearlyFull = (space: DiskSpace): boolean => freeSpaceRatio(space) < 2;
 
 /** True if space should be reclaimed urgently, so that the disk does not become nearly full. */
-export const isShortOfSpace = (directory: string): boolean => freeSpaceRatio(directory) < 4;
+export const isShortOfSpace = (space: DiskSpace): boolean => freeSpaceRatio(space) < 4;
 
 class NodeLogFile implements LogFile {
   readonly #fd: number;
@@ -227,7 +226,7 @@ export class NodeLogFiles implements LogFiles {
   }
 
   isLowOnSpace(reserveShare: number): boolean {
-    return freeSpaceRatio(this.directory) < reserveShare;
+    return freeSpaceRatio(diskSpace(this.directory)) < reserveShare;
   }
 
   #path(name: string): string {

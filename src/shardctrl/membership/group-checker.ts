@@ -85,8 +85,8 @@ export class GroupChecker {
   }
 
   /**
-   * Backs off exponentially even after a successful transfer: a node with a slow disk looks healthy, but steps down
-   * again on the next writes.
+   * Backs off exponentially even after a successful transfer: a node may look healthy while it is idle, and give up its
+   * leadership again under load.
    */
   async #transferLeadership(shard: GroupId, to: ShardMember, membership: Membership): Promise<boolean> {
     const { settings, clock } = this.#scope;

@@ -1,5 +1,5 @@
 /** The link between two nodes stays broken while the other nodes reach both. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { keyIn } from '../migration/isolated-move.js';
@@ -19,6 +19,8 @@ describe.each(links)('a node whose link to a leader is broken %s', { timeout: 60
     await cluster.scheduler.runFor(15_000);
     const leader = cluster.leaderOf(group)!;
     const entry = [...cluster.machines.keys()].find((id) => id !== leader)!;
+    // Degraded nodes would pass their leaderships to the third one, and nothing would need the relay.
+    for (const { health } of cluster.nodes) vi.spyOn(health, 'problemsOf').mockReturnValue([]);
     breakLink(cluster, entry, leader);
     // Time to detect the broken link.
     await cluster.scheduler.runFor(15_000);

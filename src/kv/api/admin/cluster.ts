@@ -10,9 +10,25 @@ import { upgrade } from './upgrade.js';
 
 const nodeFields = { id: z.string(), http: z.string(), peer: z.string(), labels: z.record(z.string(), z.string()) };
 
+export const problemCause = z.enum([
+  'disk_stalled',
+  'disk_slow',
+  'disk_full',
+  'replica_failed',
+  'no_leader',
+  'lagging',
+]);
+
+const problem = z.object({
+  cause: problemCause,
+  groups: strings.optional().describe('The affected shards or "controller"; absent if the whole node is affected'),
+  detail: z.string(),
+});
+
 export const node = component('Node', {
   ...nodeFields,
-  state: z.enum(['healthy', 'suspect', 'down', 'draining', 'replacing']),
+  state: z.enum(['healthy', 'degraded', 'suspect', 'down', 'draining', 'replacing']),
+  problems: z.array(problem).optional().describe('Why the node is degraded, if it is'),
   since: timestamp,
   certificate_expires: timestamp.optional().describe("With TLS, when the first of the node's certificates expires"),
 });
@@ -22,7 +38,9 @@ const member = z.object({
   role: z.string().describe('leader, follower, candidate, learner or unknown'),
   applied: z.int().nullable(),
   lag: z.int().nullable().describe("Entries behind the end of the leader's log"),
-  state: z.string().describe('ok, down, damaged, unsupported (needs a newer build) or snapshot'),
+  state: z
+    .string()
+    .describe("ok, down, damaged, unsupported (needs a newer build), snapshot, or the cause of its node's problem"),
 });
 
 const shard = z.object({
@@ -149,6 +167,7 @@ export const clusterRoutes = {
   },
 } as const satisfies Routes;
 
+export type ProblemCause = z.infer<typeof problemCause>;
 export type NodeView = Infer<typeof node>;
 export type MissingReplicaView = Infer<typeof missingReplica>;
 export type ClusterView = Infer<typeof cluster>;

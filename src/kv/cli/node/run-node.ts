@@ -1,5 +1,6 @@
 /** Runs a node until a signal arrives, its dev supervisor exits or a fatal error occurs. */
 
+import { DiskStalledError } from '../../cluster/peers/node-health.js';
 import type { NodeConfig } from '../../config/config.js';
 import { DATA_DIR_MODE } from '../../node/identity.js';
 import { startNode } from '../../node/index.js';
@@ -8,9 +9,12 @@ import { makeDirectory } from '../common/make-directory.js';
 import { info } from '../common/output.js';
 import { waitForSignal } from '../common/stop-signals.js';
 import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
+import { killProcess, startWatchdog } from './watchdog.js';
 
 /** Shutdown deadline when no supervisor is left to send SIGKILL. */
 const ORPHAN_GRACE_MS = 4_000;
+/** A graceful shutdown takes up to this long apart from its disk operations. */
+const SHUTDOWN_MS = 8_000;
 /** Shell convention: 128 + signal number. */
 const SIGNAL_EXIT = { SIGINT: 130, SIGTERM: 143 } as const;
 
@@ -40,7 +44,7 @@ async function start(config: NodeConfig): ReturnType<typeof startNode> {
   return startNode(config);
 }
 
-/** Exits with 0 after a graceful shutdown, or 1 after a startup failure or fatal error. */
+/** Exits with 0 after a graceful shutdown, or 1 after a startup failure or fatal error. A stalled disk kills it. */
 export async function runNode(config: NodeConfig): Promise<never> {
   // Service managers and certificate tools send this to request a reload, which happens without it.
   process.on('SIGHUP', () => {});
@@ -49,6 +53,8 @@ export async function runNode(config: NodeConfig): Promise<never> {
   const started = await Promise.race([start(config).catch(exitOnStartupError), stopRequested.then(() => null)]);
   if (started === null) process.exit(0);
   info(`node ${config.id} listening on ${started.http}`);
+  const { stallTimeoutMs } = config.disk;
+  if (stallTimeoutMs > 0) startWatchdog(config.id, stallTimeoutMs);
   const end = await Promise.race([
     stopRequested,
     started.closed.then(
@@ -59,7 +65,14 @@ export async function runNode(config: NodeConfig): Promise<never> {
   if (end.kind === 'failed') {
     // After a failed write or fsync the disk state is unknown. Skip the graceful shutdown, which would write more.
     info(`quorate: node ${config.id} failed: ${describeError(end.error).line}`);
+    if (end.error instanceof DiskStalledError) killProcess();
     process.exit(1);
+  }
+  if (stallTimeoutMs > 0) {
+    setTimeout(() => {
+      info(`quorate: node ${config.id} failed: the shutdown does not finish, probably because the disk has stalled`);
+      killProcess();
+    }, SHUTDOWN_MS + stallTimeoutMs);
   }
   if (end.kind === 'orphaned') setTimeout(() => process.exit(1), ORPHAN_GRACE_MS).unref();
   await started.close();

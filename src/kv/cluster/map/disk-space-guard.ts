@@ -11,21 +11,17 @@ export interface DiskSpaceGuardOptions {
   readonly clock: Clock;
   readonly maps: ShardMapCache;
   readonly event: EventSink;
-  /** Checks this node's disk. */
+  /** The state of this node's disk. Called for every write. */
   readonly nearlyFull: () => boolean;
   /** The state from the peer's last heartbeat; false if there was none. */
   readonly peerNearlyFull: (node: NodeId) => boolean;
 }
 
-/** Querying the file system is too expensive to do for every write. */
-const POLL_MS = 50;
 /** Free space often hovers around the limit, so changes are logged at most this often. */
 const LOG_INTERVAL_MS = 10_000;
 
 export class DiskSpaceGuard {
   readonly #options: DiskSpaceGuardOptions;
-  #nearlyFull = false;
-  #polledMs = Number.NEGATIVE_INFINITY;
   #logged = { nearlyFull: false, atMs: Number.NEGATIVE_INFINITY };
 
   constructor(options: DiskSpaceGuardOptions) {
@@ -38,20 +34,15 @@ export class DiskSpaceGuard {
   }
 
   #isLocalNearlyFull(): boolean {
-    const { clock, nearlyFull } = this.#options;
-    const nowMs = clock.monotonicMs();
-    if (nowMs - this.#polledMs >= POLL_MS) {
-      this.#polledMs = nowMs;
-      this.#nearlyFull = nearlyFull();
-      this.#logChange(nowMs);
-    }
-    return this.#nearlyFull;
+    const nearlyFull = this.#options.nearlyFull();
+    if (nearlyFull !== this.#logged.nearlyFull) this.#logChange(nearlyFull);
+    return nearlyFull;
   }
 
-  #logChange(nowMs: number): void {
-    const { event } = this.#options;
-    const nearlyFull = this.#nearlyFull;
-    if (nearlyFull === this.#logged.nearlyFull || nowMs - this.#logged.atMs < LOG_INTERVAL_MS) return;
+  #logChange(nearlyFull: boolean): void {
+    const { clock, event } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (nowMs - this.#logged.atMs < LOG_INTERVAL_MS) return;
     this.#logged = { nearlyFull, atMs: nowMs };
     if (nearlyFull) event('warn', 'disk space is low; shards reject new data unless most members have space', {});
     else event('info', 'disk space is no longer low', {});

@@ -14,6 +14,8 @@ export interface LeaderCacheOptions {
   readonly isUnreachable: (node: NodeId) => boolean;
   /** True if the node can be reached only through the relay. */
   readonly needsRelay: (node: NodeId) => boolean;
+  /** True if the node's replica of the group has a problem; see node-health.ts. */
+  readonly isDegraded: (node: NodeId, group: GroupId) => boolean;
 }
 
 interface Hint {
@@ -75,6 +77,14 @@ export class LeaderCache {
   canConfirmRead(replica: Replica): boolean {
     const { leaderNode } = replica;
     return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.needsRelay(leaderNode);
+  }
+
+  /** True if a read should go to the leader first, because the local replica is degraded and the leader's is not. */
+  prefersLeader(group: GroupId): boolean {
+    const { self, isDegraded, isUnreachable } = this.#options;
+    if (!isDegraded(self, group)) return false;
+    const leader = this.leaderOf(group);
+    return leader !== null && !isDegraded(leader, group) && !isUnreachable(leader);
   }
 
   /** Filters out unreachable nodes, unless that leaves none. */

@@ -4,8 +4,9 @@
  */
 
 import * as z from 'zod';
-import type { Clock, NodeId, Timer } from '../../../raft/index.js';
+import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
 import type { NodeEntry } from '../../../shardctrl/index.js';
+import { type ProblemCause, problemCause } from '../../api/admin/cluster.js';
 import { type CapacityReport, capacityReportSchema } from '../../config/resources/cluster-capacity.js';
 import type { ClusterClock } from '../map/cluster-clock.js';
 import type { Rpc } from '../rpc/rpc.js';
@@ -19,6 +20,13 @@ const SUSPECT_AFTER_MS = 3_000;
 const DOWN_AFTER_MS = 10_000;
 /** A longer gap between ticks means that this process was paused. That time must not count against a peer. */
 const MAX_DOWNTIME_PER_TICK_MS = 2 * HEARTBEAT_INTERVAL_MS;
+
+/** A reason why a node is degraded; see node-health.ts. */
+export interface Problem {
+  readonly cause: ProblemCause;
+  /** Null if all of the node's replicas are affected. */
+  readonly groups: readonly GroupId[] | null;
+}
 
 /** Sent as both request and response. The property names are part of the peer protocol. */
 export interface Heartbeat {
@@ -42,6 +50,8 @@ export interface Heartbeat {
   readonly reaches: readonly NodeId[];
   /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
   readonly nearlyFull: boolean;
+  /** Omitted if there are none. */
+  readonly problems?: readonly Problem[] | undefined;
   readonly capacity?: CapacityReport | undefined;
   /** Omitted if there is nothing to report. */
   readonly losses?: LossReport | undefined;
@@ -73,6 +83,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   reaches: z.array(z.string()),
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean(),
+  problems: z.array(z.object({ cause: problemCause, groups: z.array(z.int()).nullable() })).optional(),
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
   certificateExpiresMs: z.number().optional(),
@@ -236,6 +247,23 @@ export class NodeLiveness {
   #reaches(node: NodeId): boolean {
     const responseMs = this.#lastResponseMs.get(node) ?? Number.NEGATIVE_INFINITY;
     return this.#options.clock.monotonicMs() - responseMs < SUSPECT_AFTER_MS;
+  }
+
+  /** True for this node, and for a peer that responds directly or through a relay. All do just after the start. */
+  responds(node: NodeId): boolean {
+    const { rpc, clock } = this.#options;
+    if (node === rpc.self || this.#reaches(node) || this.relaysTo(node).length > 0) return true;
+    return clock.monotonicMs() - this.#startedMs < SUSPECT_AFTER_MS;
+  }
+
+  /** True if the node has no direct link to some node that others reach. */
+  hasBrokenLink(node: NodeId): boolean {
+    const peers = [...this.#records.keys()];
+    if (node === this.#options.rpc.self) return peers.some((peer) => this.relaysTo(peer).length > 0);
+    const reached = this.lastHeartbeat(node)?.reaches ?? NO_NODES;
+    return (
+      !this.#reaches(node) || peers.some((peer) => peer !== node && this.#reaches(peer) && !reached.includes(peer))
+    );
   }
 
   /** Peers that can relay requests to `node`. Empty if it is reachable directly, or not at all. */

@@ -27,6 +27,7 @@ import { Decommission } from './decommission.js';
 import { DuplicateNodeDetector } from './duplicate-node-detector.js';
 import { JoinRegistrar } from './join-registrar.js';
 import { LossReports } from './loss-reports.js';
+import type { NodeHealth } from './node-health.js';
 import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
 import { Readmission, replaceHint } from './readmission.js';
 import { SeedDiscovery } from './seed-discovery.js';
@@ -60,6 +61,7 @@ interface PeerManagerOptions {
   readonly controller: ControllerClient;
   readonly addressBook: AddressBook;
   readonly liveness: NodeLiveness;
+  readonly health: NodeHealth;
   /** Client requests in flight, which are drained and then closed if this node is removed. */
   readonly requests: { readonly active: number; close(): void };
   readonly levels: NodeLevels;
@@ -187,6 +189,7 @@ export class PeerManager {
   #localStatus(): LocalStatus {
     const { self, clock, maps, leaders, diskGuard, initialVoters } = this.#options;
     const losses = this.losses.refresh();
+    const problems = this.#options.health.problemsOf(self.id);
     return {
       node: self,
       wallMs: clock.wallMs(),
@@ -201,6 +204,7 @@ export class PeerManager {
       minLevel: this.#options.levels.min,
       capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
+      ...(problems.length > 0 && { problems }),
       ...(losses === undefined ? {} : { losses }),
     };
   }

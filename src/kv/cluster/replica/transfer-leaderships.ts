@@ -1,20 +1,29 @@
 /**
- * Transfers this node's leaderships before a planned shutdown, so that no write waits for an election or ends with an
- * unknown outcome.
+ * Transfers this node's leaderships: before a planned shutdown, so that no write waits for an election or ends with an
+ * unknown outcome, and while the node is degraded.
  */
 import { type Clock, NO_REPLICA, type NodeId, type Replica, type ReplicaHost } from '../../../raft/index.js';
+import type { NodeHealth } from '../peers/node-health.js';
+import type { NodeLiveness } from '../peers/node-liveness.js';
 import { delay } from '../rpc/waiting.js';
 
 const POLL_MS = 10;
+/** A problem that all members share, such as slow storage, reaches this node in their heartbeats within this time. */
+const SETTLE_MS = 1_000;
+/** A transfer that fails blocks writes for an election timeout. */
+const RETRY_MS = 5_000;
+
+interface TransferOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly liveness: NodeLiveness;
+  readonly health: NodeHealth;
+}
 
 /** Resolves when other nodes lead all local groups and no proposal is pending, or after `limitMs`. */
-export async function transferLeaderships(
-  host: ReplicaHost,
-  clock: Clock,
-  self: NodeId,
-  healthy: (node: NodeId) => boolean,
-  limitMs: number,
-): Promise<void> {
+export async function transferLeaderships(options: TransferOptions, limitMs: number): Promise<void> {
+  const { host, clock } = options;
   const deadlineMs = clock.monotonicMs() + limitMs;
   for (;;) {
     const leading = host.groups().filter((group) => host.get(group)?.isLeader === true);
@@ -22,11 +31,33 @@ export async function transferLeaderships(
     if ((leading.length === 0 && !pending) || clock.monotonicMs() >= deadlineMs) return;
     for (const group of leading) {
       const replica = host.get(group)!;
-      const transferee = pickTransferee(replica, (node) => node !== self && healthy(node));
+      const transferee = pickTransferee(options, replica, () => true);
       if (transferee !== null) replica.transferLeader(transferee);
     }
     await delay(clock, POLL_MS);
   }
+}
+
+/**
+ * While this node is degraded, moves each of its leaderships to a healthier member that is up to date. A group whose
+ * members are all as degraded keeps its leader.
+ */
+export function transferWhileDegraded(options: TransferOptions): void {
+  const { self, clock, host, health } = options;
+  const triedMs = new WeakMap<Replica, number>();
+  let degradedMs: number | null = null;
+  health.onPoll(() => {
+    const nowMs = clock.monotonicMs();
+    degradedMs = health.problemsOf(self).length === 0 ? null : (degradedMs ?? nowMs);
+    if (degradedMs === null || nowMs - degradedMs < SETTLE_MS) return;
+    for (const group of host.groups()) {
+      const replica = host.get(group)!;
+      if (!replica.isLeader || nowMs - (triedMs.get(replica) ?? Number.NEGATIVE_INFINITY) < RETRY_MS) continue;
+      const own = health.severity(self, group);
+      const to = pickTransferee(options, replica, (node, isCurrent) => isCurrent && health.severity(node, group) < own);
+      if (to !== null && replica.transferLeader(to).ok) triedMs.set(replica, nowMs);
+    }
+  });
 }
 
 /** Until a successor is elected, peers keep forwarding to this node, and only it can reject their writes safely. */
@@ -36,14 +67,21 @@ function hasPendingWork(replica: Replica | undefined): boolean {
 }
 
 /**
- * Returns the most up-to-date voter, since writes are blocked until the transferee has the whole log. Returns null if
- * no voter is eligible or a transfer is already in progress.
+ * Returns the healthiest voter and, among equals, the most up-to-date one, since writes are blocked until the
+ * transferee has the whole log. Returns null if no voter is eligible or a transfer is already in progress.
+ * @param eligible `isCurrent` is true if the voter responds to the leader and has all committed entries
  */
-function pickTransferee(replica: Replica, eligible: (node: NodeId) => boolean): NodeId | null {
-  const { conf, progress, transferTo } = replica.status();
+function pickTransferee(
+  { self, liveness, health }: TransferOptions,
+  replica: Replica,
+  eligible: (node: NodeId, isCurrent: boolean) => boolean,
+): NodeId | null {
+  const { conf, commit, progress, transferTo } = replica.status();
   if (transferTo !== NO_REPLICA) return null;
-  const matchOf = new Map(progress.map(({ id, match }) => [id, match]));
-  const candidates = conf.voters.filter(({ node }) => eligible(node));
-  candidates.sort((a, b) => matchOf.get(b.id)! - matchOf.get(a.id)!);
-  return candidates[0]?.node ?? null;
+  const candidates = conf.voters.flatMap(({ id, node }) => {
+    const { match, recentActive } = progress.find((member) => member.id === id)!;
+    if (node === self || !liveness.isHealthy(node) || !eligible(node, recentActive && match >= commit)) return [];
+    return { node, match, severity: health.severity(node, replica.group) };
+  });
+  return candidates.sort((a, b) => a.severity - b.severity || b.match - a.match)[0]?.node ?? null;
 }

@@ -49,6 +49,7 @@ function NodeDetail({ node }: { node: NodeView }) {
   const hosted = shardsOn(node.id, shards);
   const membership = controller.members.includes(node.id) ? 'member' : 'not a member';
   const facts = {
+    Problems: node.problems?.map(({ detail }) => detail).join(', '),
     'Last change of state': <Time at={node.since} />,
     'Peer address': <code>{node.peer}</code>,
     'Certificate expires': node.certificate_expires && <Time at={node.certificate_expires} />,

@@ -12,7 +12,11 @@ const LAG_NORMAL_MAX = 1_000;
 
 function appearanceOf({ state, role, lag }: Member) {
   if (state !== 'ok')
-    return { tone: toneOf(state), text: state, icon: state === 'snapshot' ? 'events' : 'error' } as const;
+    return {
+      tone: toneOf(state),
+      text: state.replace('_', ' '),
+      icon: state === 'snapshot' ? 'events' : 'error',
+    } as const;
   if (role === 'leader') return { tone: 'leader', text: role, icon: 'leader' } as const;
   if (lag === null) return { tone: 'warning', text: role, icon: 'warning' } as const;
   const tone = lag > LAG_NORMAL_MAX || role !== 'follower' ? 'warning' : 'neutral';

@@ -8,6 +8,6 @@ export function conditionOf(cluster: ClusterView): 'healthy' | 'degraded' | 'una
   const degraded =
     controller.leader === null ||
     shards.some(({ state }) => state === 'degraded') ||
-    nodes.some(({ state }) => state !== 'healthy' && state !== 'draining');
+    nodes.some(({ state, problems }) => problems || (state !== 'healthy' && state !== 'draining'));
   return degraded ? 'degraded' : 'healthy';
 }

@@ -63,7 +63,7 @@ const Tile = ({ label, note, children }: { label: string; note: string; children
 
 function Totals({ latest }: { latest: Sample | undefined }) {
   const { nodes, shards, controller, last_backup: backup } = useCluster().cluster;
-  const up = nodes.filter(({ state }) => state === 'healthy' || state === 'draining');
+  const up = nodes.filter(({ state }) => ['healthy', 'degraded', 'draining'].includes(state));
   const owners = shards.filter(({ slot_count }) => slot_count > 0);
   const bytes = sum(owners.map((shard) => shard.bytes));
   return (

@@ -9,8 +9,18 @@ export type Tone = 'good' | 'info' | 'warning' | 'error';
 const STATES: Readonly<Record<Tone, readonly string[]>> = {
   good: ['healthy', 'ok', 'done', 'match'],
   info: ['running', 'moving', 'purging', 'changing', 'creating', 'retiring', 'draining', 'replacing'],
-  warning: ['suspect', 'degraded', 'paused', 'undoing', 'snapshot'],
-  error: ['down', 'unavailable', 'no_leader', 'failed', 'damaged', 'unsupported', 'mismatch'],
+  warning: ['suspect', 'degraded', 'paused', 'undoing', 'snapshot', 'lagging', 'disk_slow'],
+  error: [
+    'down',
+    'unavailable',
+    'no_leader',
+    'failed',
+    'damaged',
+    'unsupported',
+    'mismatch',
+    'disk_stalled',
+    'disk_full',
+  ],
 };
 
 export const toneOf = (state: string): string =>

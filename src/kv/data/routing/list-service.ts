@@ -213,6 +213,7 @@ export class ListService {
     const replica = host.get(shard);
     const canReadLocally =
       replica !== undefined &&
+      !(retry.attempt === 1 && leaders.prefersLeader(shard)) &&
       (request.maxStalenessMs !== null ||
         hasReached(replica, request.sessionIndex ?? null) ||
         leaders.canConfirmRead(replica));
@@ -246,7 +247,8 @@ export class ListService {
         const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
         if (tooOld) return null;
         // The page ends before a key that stays locked.
-        const page = await machine.listPage({ ...list.request, end: locked ?? list.request.end });
+        const reading = machine.listPage({ ...list.request, end: locked ?? list.request.end });
+        const page = await this.#options.host.disk.track('state', reading);
         const position = positionOf(replica, this.#options.maps);
         return { ...page, next: page.next ?? locked, position };
       });

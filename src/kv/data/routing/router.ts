@@ -157,7 +157,7 @@ export class Router {
   }
 
   #shouldReadLocally(
-    { attempt, context }: Operation,
+    { attempt, context, shard }: Operation,
     replica: Replica,
     maxStalenessMs: number | null,
     sessionIndex: number | null,
@@ -165,7 +165,7 @@ export class Router {
     if (maxStalenessMs === null && replica.isLeader) return true;
     if (context.noForward) return maxStalenessMs !== null || hasReached(replica, sessionIndex);
     // Every second attempt goes to a peer, in case this replica is partitioned or lagging.
-    if (attempt % 2 === 0) return false;
+    if (attempt % 2 === 0 || (attempt === 1 && this.#options.leaders.prefersLeader(shard))) return false;
     if (maxStalenessMs !== null) return replica.isLeader || replica.stalenessMs() <= maxStalenessMs;
     if (hasReached(replica, sessionIndex)) return true;
     return replica.leaderNode !== null && this.#options.leaders.canConfirmRead(replica);

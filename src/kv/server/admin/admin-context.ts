@@ -19,6 +19,7 @@ import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { AddressBook } from '../../cluster/peers/address-book.js';
 import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
 import type { LossReports } from '../../cluster/peers/loss-reports.js';
+import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
 import type { Readmission } from '../../cluster/peers/readmission.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
@@ -45,6 +46,7 @@ export interface AdminContext {
   readonly leaders: LeaderCache;
   readonly controller: ControllerClient;
   readonly liveness: NodeLiveness;
+  readonly health: NodeHealth;
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
   readonly capacity: ClusterCapacity;

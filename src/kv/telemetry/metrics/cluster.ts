@@ -8,6 +8,7 @@ import {
   type PlanState,
   rebuildsOf,
 } from '../../../shardctrl/index.js';
+import { problemCause } from '../../api/admin/cluster.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import { lastBackupOf } from '../../maintenance/backup/last-backup.js';
 import { progressOf } from '../monitor/plan-observer.js';
@@ -16,8 +17,12 @@ import type { MetricSources } from './sources.js';
 
 const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done', 'failed', 'cancelled'];
 
-export const clusterMetrics = (self: NodeId, { admin, host, maps, monitor }: MetricSources): Metric[] => [
+export const clusterMetrics = (self: NodeId, { admin, health, host, maps, monitor }: MetricSources): Metric[] => [
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
+  gauge('quorate_degraded', '1 if the node is degraded for this cause', () => {
+    const causes = health.problemsOf(self).map(({ cause }) => cause);
+    return problemCause.options.map((cause): Series => [{ cause }, Number(causes.includes(cause))]);
+  }),
   gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
     monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
   ),

@@ -4,6 +4,7 @@ import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.js';
 import type { AdminService } from '../../api/index.js';
 import type { Authenticator } from '../../auth/authenticator.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { RateController } from '../../cluster/throttle/rate-controller.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
@@ -19,6 +20,7 @@ export interface MetricSources {
   readonly admin: AdminService;
   readonly auth: Authenticator;
   readonly cacheReads: Readonly<Record<string, number>>;
+  readonly health: NodeHealth;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly monitor: Monitor;

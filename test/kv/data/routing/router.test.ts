@@ -130,6 +130,7 @@ class Fixture {
       clock: this.clock,
       host,
       isUnreachable: () => false,
+      isDegraded: () => false,
       needsRelay: () => false,
     });
     const proposalClock = new ProposalClock(this.clusterClock, () => this.voters);

@@ -29,7 +29,7 @@ async function waitUntilHealthy(client: QuorateClient, { id, http }: NodeView): 
   try {
     const view = await poll({
       fetch: () => client.cluster(),
-      isDone: (now) => state(now) === 'healthy' || state(now) === 'draining',
+      isDone: (now) => ['healthy', 'degraded', 'draining'].includes(state(now) ?? ''),
       onUpdate: (now) => line.show(`${id} is ${state(now)}`),
       progressKey: state,
       onStall(now) {

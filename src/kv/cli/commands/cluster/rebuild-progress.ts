@@ -16,7 +16,7 @@ function remainingWork(view: ClusterView, id: string): string | null {
       ? 'removing its old replicas'
       : 'waiting for it to start with an empty data_dir';
   }
-  if (state !== 'healthy') return 'waiting for it to connect';
+  if (state !== 'healthy' && state !== 'degraded') return 'waiting for it to connect';
   const count = view.rebuilds.filter(({ node }) => node === id).length;
   return count === 0 ? null : `${plural(count, 'replica')} left to rebuild`;
 }

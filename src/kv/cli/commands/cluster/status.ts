@@ -90,7 +90,7 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
   ].join('\n');
 }
 
-/** Returns an error if some keys cannot be served or may be lost. A cluster that is only degraded serves all of them. */
+/** Returns an error if some keys cannot be served or may be lost. */
 function outage({ shards, full_shards: full, restore, diverged_replicas: diverged }: ClusterView): CliError | null {
   if (diverged !== undefined) {
     const names = diverged.map(({ group, node }) => `${group} on ${node}`).join(', ');
@@ -105,6 +105,14 @@ function outage({ shards, full_shards: full, restore, diverged_replicas: diverge
     return new CliError(`the cluster is closed for the restore of backup ${restore.backup}${hint}`);
   }
   return full ? new CliError(`${full.join(', ')} cannot store more data; delete keys or add disk space`) : null;
+}
+
+/** Returns an error if a node runs but does not keep up. It looks alive, so a script might go on to stop another. */
+function degradation({ nodes }: ClusterView): CliError | null {
+  const lines = nodes.flatMap(({ id, problems }) =>
+    problems ? `${id} is degraded: ${problems.map(({ detail }) => detail).join(', ')}` : [],
+  );
+  return lines.length === 0 ? null : new CliError(lines.join('; '));
 }
 
 export const statusCommand = (yargs: Argv<GlobalOptions>) =>
@@ -124,6 +132,8 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
       }
       if (args.limit !== undefined) throw new UsageError('--limit: requires --hot');
       const view = await withClient(args, (client) => client.cluster());
-      return printAndFail(outage(view), () => print(args.output, view, (colors) => render(colors, view)));
+      return printAndFail(outage(view) ?? degradation(view), () =>
+        print(args.output, view, (colors) => render(colors, view)),
+      );
     },
   );

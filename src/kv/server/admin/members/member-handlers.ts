@@ -132,9 +132,9 @@ const nodesOf = (members: ShardEntry['members']): NodeId[] => members.map((membe
 const notVoter = (node: NodeId, shard: string): Failure =>
   fail('invalid_argument', `to: ${node} is not a voting member of ${shard}`);
 
-function findNode({ liveness, self }: AdminContext, map: ShardMap | null, id: NodeId): NodeView | null {
+function findNode(context: AdminContext, map: ShardMap | null, id: NodeId): NodeView | null {
   const node = map?.nodes.find((entry) => entry.id === id);
-  return map === null || node === undefined ? null : nodeView(node, map, liveness, self);
+  return map === null || node === undefined ? null : nodeView(node, map, context);
 }
 
 async function waitForJoin(

@@ -17,7 +17,7 @@ export async function replaceNode(
   id: NodeId,
   timeoutMs: number,
 ): Promise<Result<ReplacementView>> {
-  const { self, clock, maps, controller, liveness } = context;
+  const { clock, maps, controller } = context;
   if (maps.map === null) return noMap(context);
   const deadline = new Deadline(clock, timeoutMs);
   const latest = await controller.members(deadline.remainingMs);
@@ -25,7 +25,7 @@ export async function replaceNode(
   const { map } = latest;
   const node = map.nodes.find((entry) => entry.id === id);
   if (node === undefined) return rejectedCommand(context, { kind: 'unknown_node', node: id });
-  const started = (epoch: number) => ok({ ...nodeView(node, map, liveness, self), state: 'replacing' as const, epoch });
+  const started = (epoch: number) => ok({ ...nodeView(node, map, context), state: 'replacing' as const, epoch });
   if (isReplacing(map, id)) return started(map.epoch);
   const rejection = await checkPreconditions(context, map, id, deadline);
   if (rejection !== null) return rejection;

@@ -151,8 +151,8 @@ export class ClusterReporter {
     const plan = await pendingPlan;
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
     const nodes = map.nodes.map((node): NodeView => {
-      const view = nodeView(node, map, liveness, self);
-      if (reports.has(node.id) || (view.state !== 'healthy' && view.state !== 'draining')) return view;
+      const view = nodeView(node, map, this.#context);
+      if (reports.has(node.id) || !['healthy', 'degraded', 'draining'].includes(view.state)) return view;
       // Heartbeats take seconds to reveal what this poll has just seen.
       return { ...view, state: 'suspect', since: new Date(clock.wallMs()).toISOString() };
     });
@@ -184,11 +184,12 @@ export class ClusterReporter {
   #nodeStates(map: ShardMap, nodes: readonly NodeView[]): ReadonlyMap<NodeId, string> {
     const { self, liveness, diskSpace, losses } = this.#context;
     return new Map(
-      nodes.map(({ id, state }) => {
+      nodes.map(({ id, state, problems }) => {
         if (state === 'replacing') return [id, 'being replaced'];
         if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
           return [id, `running without its data: run 'quorate nodes replace ${id}'`];
         }
+        if (problems) return [id, `degraded: ${problems.map(({ detail }) => detail).join(', ')}`];
         if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
         return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
       }),
@@ -204,7 +205,11 @@ export class ClusterReporter {
       .filter(({ report }) => report?.role === 'leader')
       .sort((a, b) => b.report!.term - a.report!.term)[0];
     const last = leading?.report?.last ?? null;
-    const members = replicas.map(({ node, report }) => memberView(node, report, last));
+    const members = replicas.map(({ node, report }) => {
+      const member = memberView(node, report, last);
+      const problem = member.state === 'ok' ? this.#context.health.problemOf(node, shard.id) : undefined;
+      return problem === undefined ? member : { ...member, state: problem.cause };
+    });
     const up = members.slice(0, shard.members.length).filter((member) => member.state === 'ok').length;
     return {
       id: shardName(shard.id),

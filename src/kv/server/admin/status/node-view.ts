@@ -1,22 +1,27 @@
 /** Converts a node of the shard map to its API form, with its health as seen from this node. */
-import type { NodeId } from '../../../../raft/index.js';
-import { isReplacing, type NodeEntry, type ShardMap } from '../../../../shardctrl/index.js';
+import { groupLabel, isReplacing, type NodeEntry, type ShardMap } from '../../../../shardctrl/index.js';
 import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/certificate-days.js';
 import type { NodeView } from '../../../api/index.js';
-import type { NodeLiveness } from '../../../cluster/peers/node-liveness.js';
+import { describeProblem } from '../../../cluster/peers/node-health.js';
+import type { AdminContext } from '../admin-context.js';
 
-export function nodeView(node: NodeEntry, map: ShardMap, liveness: NodeLiveness, self: NodeId): NodeView {
+export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
   const { id, http, peer, labels } = node;
-  const health = isReplacing(map, id) ? 'replacing' : id === self ? 'healthy' : liveness.state(id);
-  // `suspect` and `down` take precedence over `draining`.
-  const state = health === 'healthy' && map.draining.includes(id) ? 'draining' : health;
+  const contact = isReplacing(map, id) ? 'replacing' : id === self ? 'healthy' : liveness.state(id);
+  const problems = health.problemsOf(id).map((problem) => ({
+    cause: problem.cause,
+    ...(problem.groups !== null && { groups: problem.groups.map(groupLabel) }),
+    detail: describeProblem(problem),
+  }));
+  const ownState = map.draining.includes(id) ? 'draining' : problems.length > 0 ? 'degraded' : 'healthy';
   const expiresMs = (id === self ? liveness : liveness.lastHeartbeat(id))?.certificateExpiresMs;
   return {
     id,
     http,
     peer,
     labels,
-    state,
+    state: contact === 'healthy' ? ownState : contact,
+    ...(problems.length > 0 && { problems }),
     since: new Date(liveness.stateSinceMs(id)).toISOString(),
     ...(expiresMs !== undefined && { certificate_expires: new Date(expiresMs).toISOString() }),
   };

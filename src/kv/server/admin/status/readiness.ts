@@ -1,11 +1,12 @@
 /**
- * Computes `/readyz`: a node is ready if it has the shard map, each of its replicas runs and knows its leader, and none
- * is being rebuilt. The last condition makes a rolling restart wait until full redundancy is restored.
+ * Computes `/readyz`: a node is ready if it has the shard map, it is not degraded, and each of its replicas knows its
+ * leader and has caught up. A rolling restart thus waits until full redundancy is restored.
  */
 
-import type { GroupId } from '../../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../../raft/index.js';
 import { groupLabel, rebuildsOf } from '../../../../shardctrl/index.js';
 import type { ReadinessView } from '../../../api/index.js';
+import { describeProblem } from '../../../cluster/peers/node-health.js';
 import type { AdminContext } from '../admin-context.js';
 
 export function readiness(context: AdminContext): ReadinessView {
@@ -13,17 +14,34 @@ export function readiness(context: AdminContext): ReadinessView {
   const { reason } = readmission;
   if (reason !== null) return { ready: false, checks: [{ name: 'cluster', ok: false, detail: reason }] };
   const detail = maps.map === null ? 'no shard map yet' : `epoch ${maps.epoch}`;
-  const checks = [{ name: 'map', ok: maps.map !== null, detail }, ...replicaChecks(context)];
+  const checks = [{ name: 'map', ok: maps.map !== null, detail }, ...diskCheck(context), ...replicaChecks(context)];
   return { ready: checks.every((check) => check.ok), checks };
 }
 
-function replicaChecks({ self, host, maps }: AdminContext): ReadinessView['checks'] {
+/**
+ * This check also takes the node out of load balancers. It applies only while most nodes have working disks, because
+ * storage that is slow or full everywhere must not leave clients without any node. The replicas' checks fail anyway.
+ */
+function diskCheck({ self, maps, liveness, health }: AdminContext): ReadinessView['checks'] {
+  const diskProblem = (node: NodeId) => health.problemsOf(node).find(({ groups }) => groups === null);
+  const problem = diskProblem(self);
+  if (problem === undefined) return [];
+  const nodes = maps.map?.nodes ?? [];
+  const working = nodes.filter(({ id }) => liveness.isHealthy(id) && diskProblem(id) === undefined);
+  return 2 * working.length > nodes.length ? [{ name: 'disk', ok: false, detail: describeProblem(problem) }] : [];
+}
+
+function replicaChecks({ self, host, maps, health }: AdminContext): ReadinessView['checks'] {
   const checks = new Map<GroupId, { ok: boolean; detail: string }>();
   // A later, more specific cause replaces an earlier one.
   const fail = (group: GroupId, detail: string) => checks.set(group, { ok: false, detail });
   for (const group of [...host.groups(), ...host.unopenedGroups()]) {
-    const leader = host.get(group)?.leaderNode ?? null;
-    if (leader === null) fail(group, host.failed(group)?.reason ?? 'no leader known');
+    const replica = host.get(group);
+    const leader = replica?.leaderNode ?? null;
+    const problem = health.problemOf(self, group);
+    const cause = host.failed(group)?.reason ?? (problem && describeProblem({ ...problem, groups: null }));
+    if (cause !== undefined || leader === null) fail(group, cause ?? 'no leader known');
+    else if (maps.membersOf(group).includes(self) && health.isResuming(replica!)) fail(group, 'catching up');
     else checks.set(group, { ok: true, detail: `led by ${leader}` });
   }
   for (const { id } of maps.map?.shards ?? []) {

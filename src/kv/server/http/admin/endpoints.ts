@@ -112,7 +112,7 @@ function serialize(value: object): Buffer {
 }
 
 /** The checks that concern no replica. A node that passes them can forward requests to every available shard. */
-const NODE_CHECKS = ['cluster', 'map'];
+const NODE_CHECKS = ['cluster', 'map', 'disk'];
 
 function readinessResponse(admin: AdminService, query: Query, caller: Caller, epoch: number): HttpResponse {
   const verbose = flagParameter(query, 'verbose');

@@ -1,0 +1,35 @@
+/**
+ * Ends a node whose disk hangs. It uses SIGKILL, because `process.exit` waits for all threads, including one that is
+ * stuck in a system call.
+ */
+import { Worker } from 'node:worker_threads';
+
+const BEAT_MS = 250;
+
+export const killProcess = (): void => void process.kill(process.pid, 'SIGKILL');
+
+/**
+ * Counts its own waits instead of reading a clock, so that a pause of the whole process does not count. It kills the
+ * process first if the message cannot be written, as when stderr is on the same disk.
+ */
+const WATCHDOG = `
+const { beats, limit, beatMs, message } = require('node:worker_threads').workerData;
+const sleep = (ms) => Atomics.wait(beats, 1, 0, ms);
+for (let missed = 0; missed < limit; sleep(beatMs)) missed = Atomics.exchange(beats, 0, 0) === 0 ? missed + 1 : 0;
+require('node:fs').write(2, message, () => {});
+sleep(beatMs);
+process.kill(process.pid, 'SIGKILL');
+`;
+
+/**
+ * Kills the process if its event loop is blocked for `timeoutMs`. A few rare disk operations, such as saving
+ * `node.json`, run on the event loop, and the node cannot notice by itself that one of them hangs.
+ */
+export function startWatchdog(node: string, timeoutMs: number): void {
+  const beats = new Int32Array(new SharedArrayBuffer(8));
+  const message = `quorate: node ${node} failed: blocked for ${timeoutMs} ms, probably by a stalled disk\n`;
+  const workerData = { beats, limit: timeoutMs / BEAT_MS, beatMs: BEAT_MS, message };
+  setInterval(() => Atomics.store(beats, 0, 1), BEAT_MS).unref();
+  // Without the watchdog, for lack of threads or descriptors, the node still works.
+  new Worker(WATCHDOG, { eval: true, workerData, execArgv: [] }).on('error', () => undefined).unref();
+}

@@ -1,0 +1,244 @@
+/**
+ * Decides whether this node is degraded, and why. Heartbeats spread the result, so that every node can look up the
+ * problems of every other. See docs/design/node.md, "Health".
+ *
+ * Durations are counted in polls, not read from a clock: a process pause or a clock jump must not look like a problem.
+ */
+import type {
+  Clock,
+  EventSink,
+  GroupId,
+  LogStorage,
+  NodeId,
+  Replica,
+  ReplicaHost,
+  Timer,
+} from '../../../raft/index.js';
+import { groupLabel } from '../../../shardctrl/index.js';
+import type { ProblemCause } from '../../api/admin/cluster.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { NodeLiveness, Problem } from './node-liveness.js';
+
+const POLL_MS = 250;
+/** The limits below are multiples of the election timeout, or of this if the timeout is shorter. */
+const MIN_UNIT_MS = 1_000;
+const STALLED_LOG = 3;
+const STALLED_STATE = 5;
+/** A disk is slow if two syncs take longer than one unit each, and are at most this far apart. */
+const SLOW_WINDOW = 5;
+/** A replica is behind once its state has been more than `STALE` old for `BEHIND`. An election takes less. */
+const STALE = 2;
+const BEHIND = 2;
+/** Peers need this long to respond after this process was paused. */
+const CUT_OFF_MS = 3 * POLL_MS;
+const NAMED_GROUPS_MAX = 5;
+
+const NO_PROBLEMS: readonly Problem[] = [];
+
+const DESCRIPTIONS: Readonly<Record<ProblemCause, string>> = {
+  disk_stalled: 'disk stalled (reads or writes do not complete)',
+  disk_slow: 'disk slow (log syncs take a second or more)',
+  disk_full: 'disk full (log writes wait for space)',
+  replica_failed: 'replica stopped',
+  no_leader: 'replica has no contact with a leader',
+  lagging: 'replica lags behind its leader',
+};
+
+/** Returns text such as `replica lags behind its leader (s1, s2)`. */
+export function describeProblem({ cause, groups }: Problem): string {
+  if (groups === null) return DESCRIPTIONS[cause];
+  const more = groups.length > NAMED_GROUPS_MAX ? ` and ${groups.length - NAMED_GROUPS_MAX} more` : '';
+  return `${DESCRIPTIONS[cause]} (${groups.slice(0, NAMED_GROUPS_MAX).map(groupLabel).join(', ')}${more})`;
+}
+
+interface NodeHealthOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly log: Pick<LogStorage, 'full'>;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly liveness: NodeLiveness;
+  readonly electionTimeoutMs: number;
+  /** How long the disk may stall before `fatal` is called. 0 means forever. */
+  readonly stallTimeoutMs: number;
+  readonly event: EventSink;
+  readonly fatal: (error: Error) => void;
+}
+
+export class DiskStalledError extends Error {
+  override readonly name = 'DiskStalledError';
+}
+
+export class NodeHealth {
+  readonly #options: NodeHealthOptions;
+  readonly #unitMs: number;
+  readonly #listeners: (() => void)[] = [];
+  /** The replicas that were on disk at the start and have not caught up since. */
+  readonly #resuming = new WeakSet<Replica>();
+  readonly #staleSinceMs = new WeakMap<Replica, number>();
+  /** By node, the last time at which it had a problem. */
+  readonly #degradedAtMs = new Map<NodeId, number>();
+  /** The groups of which this node reaches no majority, and since when. */
+  #minoritySinceMs = new Map<GroupId, number>();
+  #slowSync = { startedMs: -1, seenMs: Number.NEGATIVE_INFINITY, isRepeated: false };
+  #problems = NO_PROBLEMS;
+  #nowMs = 0;
+  #timer: Timer | null = null;
+
+  constructor(options: NodeHealthOptions) {
+    this.#options = options;
+    this.#unitMs = Math.max(MIN_UNIT_MS, options.electionTimeoutMs);
+    for (const group of options.host.groups()) this.#resuming.add(options.host.get(group)!);
+  }
+
+  start(): void {
+    this.#timer = this.#options.clock.after(POLL_MS, () => {
+      this.start();
+      this.#poll();
+    });
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Calls the listener after each poll. */
+  onPoll(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /** The node's problems. Empty if it has none, or if its heartbeats do not arrive. */
+  problemsOf(node: NodeId): readonly Problem[] {
+    const { self, liveness } = this.#options;
+    if (node === self) return this.#problems;
+    const problems = liveness.lastHeartbeat(node)?.problems ?? NO_PROBLEMS;
+    return problems.length === 0 || liveness.isHealthy(node) ? problems : NO_PROBLEMS;
+  }
+
+  /** The problem that affects the node's replica of the group, if any. */
+  problemOf(node: NodeId, group: GroupId): Problem | undefined {
+    return this.problemsOf(node).find(({ groups }) => groups === null || groups.includes(group));
+  }
+
+  /** 0 if the node has no problem, 1 if only its other replicas have one, and 2 if its replica of the group has. */
+  severity(node: NodeId, group: GroupId): number {
+    if (this.problemsOf(node).length === 0) return 0;
+    return this.problemOf(node, group) === undefined ? 1 : 2;
+  }
+
+  /** How long the node has had no problem. Infinity if it never had one. */
+  soundForMs(node: NodeId): number {
+    return this.#nowMs - (this.#degradedAtMs.get(node) ?? Number.NEGATIVE_INFINITY);
+  }
+
+  /** True from the node's start until the replica has applied what it missed meanwhile. */
+  isResuming(replica: Replica): boolean {
+    if (this.#resuming.has(replica) && !this.#isStale(replica)) this.#resuming.delete(replica);
+    return this.#resuming.has(replica);
+  }
+
+  /** True if this node reaches no majority of the group, and has no current replica of it. */
+  isCutOff(group: GroupId): boolean {
+    return this.#nowMs - (this.#minoritySinceMs.get(group) ?? this.#nowMs) >= CUT_OFF_MS;
+  }
+
+  #poll(): void {
+    const { host, maps, stallTimeoutMs, fatal } = this.#options;
+    this.#nowMs += POLL_MS;
+    host.disk.advance(POLL_MS);
+    this.#findMinorities();
+    this.#publish(this.#findProblems());
+    for (const { id } of maps.map?.nodes ?? []) {
+      if (this.problemsOf(id).length > 0) this.#degradedAtMs.set(id, this.#nowMs);
+    }
+    for (const listener of this.#listeners) listener();
+    const waitMs = Math.max(host.disk.waitMs('log'), host.disk.waitMs('state'));
+    if (stallTimeoutMs === 0 || waitMs < stallTimeoutMs) return;
+    this.close();
+    fatal(new DiskStalledError(`disk stalled: no progress for ${stallTimeoutMs} ms (disk.stall_timeout_ms)`));
+  }
+
+  #findMinorities(): void {
+    const { host, maps } = this.#options;
+    const before = this.#minoritySinceMs;
+    this.#minoritySinceMs = new Map();
+    if (maps.map === null || maps.map.nodes.every(({ id }) => this.#options.liveness.responds(id))) return;
+    for (const { id } of maps.map.shards) {
+      const replica = host.get(id);
+      if (this.#reachesMajority(id) || (replica !== undefined && !this.#isStale(replica))) continue;
+      this.#minoritySinceMs.set(id, before.get(id) ?? this.#nowMs);
+    }
+  }
+
+  #reachesMajority(group: GroupId): boolean {
+    const members = this.#options.maps.membersOf(group);
+    return 2 * members.filter((node) => this.#options.liveness.responds(node)).length > members.length;
+  }
+
+  #isStale(replica: Replica): boolean {
+    return replica.stalenessMs() > STALE * this.#unitMs;
+  }
+
+  #findProblems(): Problem[] {
+    const { host, maps } = this.#options;
+    const disk = this.#diskCause();
+    const byCause = new Map<ProblemCause, GroupId[]>();
+    for (const group of [...host.groups(), ...host.unopenedGroups()]) {
+      const cause = maps.isActive(group) ? this.#replicaCause(group) : null;
+      // A disk problem already explains why the replicas are behind.
+      if (cause === null || (disk !== null && cause !== 'replica_failed')) continue;
+      if (!byCause.has(cause)) byCause.set(cause, []);
+      byCause.get(cause)!.push(group);
+    }
+    const ofReplicas = [...byCause].map(([cause, groups]) => ({ cause, groups }));
+    return disk === null ? ofReplicas : [{ cause: disk, groups: null }, ...ofReplicas];
+  }
+
+  #diskCause(): ProblemCause | null {
+    const { host, log } = this.#options;
+    const unitMs = this.#unitMs;
+    const logMs = host.disk.waitMs('log');
+    const isRecent = this.#nowMs - this.#slowSync.seenMs <= SLOW_WINDOW * unitMs;
+    if (logMs >= unitMs) {
+      const startedMs = this.#nowMs - logMs;
+      const isRepeated = startedMs === this.#slowSync.startedMs ? this.#slowSync.isRepeated : isRecent;
+      this.#slowSync = { startedMs, seenMs: this.#nowMs, isRepeated };
+    }
+    if (logMs >= STALLED_LOG * unitMs || host.disk.waitMs('state') >= STALLED_STATE * unitMs) return 'disk_stalled';
+    if (log.full) return 'disk_full';
+    return isRecent && this.#slowSync.isRepeated ? 'disk_slow' : null;
+  }
+
+  #replicaCause(group: GroupId): ProblemCause | null {
+    const { self, host, maps } = this.#options;
+    const replica = host.get(group);
+    if (replica?.failure !== null) return 'replica_failed';
+    // A learner is expected to be behind. A group without a majority is an outage, but no fault of this node.
+    const mustKeepUp = maps.membersOf(group).includes(self) && !replica.sealed;
+    if (!this.#isStale(replica)) this.#resuming.delete(replica);
+    else if (mustKeepUp && this.#reachesMajority(group)) {
+      const sinceMs = this.#staleSinceMs.get(replica) ?? this.#nowMs;
+      this.#staleSinceMs.set(replica, sinceMs);
+      if (this.#nowMs - sinceMs < BEHIND * this.#unitMs) return null;
+      return replica.leaderAgeMs() > STALE * this.#unitMs ? 'no_leader' : 'lagging';
+    }
+    this.#staleSinceMs.delete(replica);
+    return null;
+  }
+
+  #publish(problems: readonly Problem[]): void {
+    const { self, maps, liveness, event } = this.#options;
+    const causesOf = (list: readonly Problem[]): string => list.map(({ cause }) => cause).join(', ');
+    const cause = causesOf(problems);
+    const hasChanged = cause !== causesOf(this.#problems);
+    this.#problems = problems;
+    if (!hasChanged) return;
+    if (problems.length === 0) event('info', `node ${self} is no longer degraded`, { event: 'node_recovered' });
+    else {
+      const message = `node ${self} is degraded: ${problems.map(describeProblem).join(', ')}`;
+      event('warn', message, { event: 'node_degraded', cause });
+    }
+    // A script that has seen this node's readiness change may ask another node for the status at once.
+    for (const { id } of maps.map?.nodes ?? []) if (id !== self) liveness.sendHeartbeat(id);
+  }
+}

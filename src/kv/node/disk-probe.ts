@@ -1,0 +1,69 @@
+/**
+ * Keeps the free space of the data directory up to date, and tests the disk while the log is idle. Both run off the
+ * event loop, which must be able to report a file system that hangs.
+ */
+import { constants } from 'node:fs';
+import { open, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type Clock, type DiskSpace, diskSpace, type LogStorage, type ReplicaHost, spaceOf } from '../../raft/index.js';
+
+const SPACE_INTERVAL_MS = 100;
+const SYNC_INTERVAL_MS = 2_000;
+const PROBE_FILE = 'disk-probe';
+
+export class DiskProbe {
+  /** Of the file system that holds the log. */
+  space: DiskSpace;
+  readonly #dataDir: string;
+  readonly #logDirectory: string;
+  readonly #clock: Clock;
+  readonly #running = new Set<Promise<void>>();
+  #closed = false;
+
+  constructor(dataDir: string, logDirectory: string, clock: Clock) {
+    this.#dataDir = dataDir;
+    this.#logDirectory = logDirectory;
+    this.#clock = clock;
+    this.space = diskSpace(logDirectory);
+  }
+
+  /** @param fatal called if the disk reports an I/O error */
+  start({ disk }: ReplicaHost, log: LogStorage, fatal: (error: Error) => void): void {
+    this.#repeat(SPACE_INTERVAL_MS, fatal, async () => {
+      this.space = spaceOf(await disk.track('state', statfs(this.#logDirectory)));
+    });
+    let syncs = -1;
+    this.#repeat(SYNC_INTERVAL_MS, fatal, async () => {
+      if (log.stats().syncs === syncs) await disk.track('log', this.#writeAndSync());
+      syncs = log.stats().syncs;
+    });
+  }
+
+  /** Resolves once the data directory is no longer in use. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    await Promise.all(this.#running);
+  }
+
+  #repeat(intervalMs: number, fatal: (error: Error) => void, work: () => Promise<void>): void {
+    this.#clock.after(intervalMs, async () => {
+      if (this.#closed) return;
+      // A lack of space or descriptors is handled where the node needs them.
+      const done = work().catch((error: NodeJS.ErrnoException) => (error.code === 'EIO' ? fatal(error) : undefined));
+      this.#running.add(done);
+      await done;
+      this.#running.delete(done);
+      this.#repeat(intervalMs, fatal, work);
+    });
+  }
+
+  async #writeAndSync(): Promise<void> {
+    const file = await open(join(this.#dataDir, PROBE_FILE), constants.O_WRONLY | constants.O_CREAT);
+    try {
+      await file.write('\n', 0);
+      await file.datasync();
+    } finally {
+      await file.close();
+    }
+  }
+}
