@@ -17,7 +17,7 @@ export class WatchServices {
   readonly service: WatchService;
 
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
-    const { self, clock, random, host, rpc, maps, clusterClock, diskGuard, failed } = context;
+    const { self, clock, random, host, rpc, maps, clusterClock, diskGuard, health, failed } = context;
     const nowMs = (): number => clusterClock.nowMs();
     this.retention = new Retention({
       clock,
@@ -28,9 +28,11 @@ export class WatchServices {
     });
     this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.pinRecords() });
     serveHistory({ clock, random, host, rpc, maps, views: this.views, maxStalenessMs: 2 * raft.electionTimeoutMs });
-    const client = new HistoryClient({ clock, rpc, maps, retention: this.retention });
+    const client = new HistoryClient({ clock, rpc, maps, health, retention: this.retention });
     const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
-    this.service = new WatchService({ clock, maps, client, nowMs, maxWatchers, maxStreams, failed });
+    const progressLagMs = raft.electionTimeoutMs;
+    this.service = new WatchService({ clock, maps, client, nowMs, progressLagMs, maxWatchers, maxStreams, failed });
+    health.onPoll(() => this.service.endCutOff());
   }
 
   close(): void {

@@ -58,6 +58,11 @@ export class ChangeMerger {
     return { newestShard: this.#newestShard, positions };
   }
 
+  /** See `ShardFeed.isCurrent`. */
+  isCurrent(lagMs: number): boolean {
+    return [...this.#sources.values()].every(({ feed }) => feed.isCurrent(lagMs));
+  }
+
   /** Call when a shard was created or retired. */
   shardsChanged(): void {
     const { maps, filter } = this.#options;

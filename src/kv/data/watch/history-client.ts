@@ -1,10 +1,11 @@
-/** Sends a watch's requests to a replica that can serve them, preferably the local one. */
+/** Sends a watch's requests to a replica that can serve them, preferably the local one unless it is degraded. */
 
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { isFormed, shardName } from '../../../shardctrl/index.js';
 import type { KeyRange } from '../../api/index.js';
 import { type Failure, ok, type Result } from '../../api/result.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryOptions, type RetryPolicy } from '../../cluster/rpc/retry.js';
 import { delay } from '../../cluster/rpc/waiting.js';
@@ -15,11 +16,12 @@ import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './wa
 const RETRY: RetryPolicy = { delayMs: 50, attemptMs: (timeouts) => Math.min(1_000 * (timeouts + 1), 4_000) };
 const VIEW_TIMEOUT_MS = 10_000;
 
-const NO_HISTORY: HistoryPage = { events: Buffer.alloc(0), through: 0, more: false };
+const NO_HISTORY: HistoryPage = { events: Buffer.alloc(0), through: 0, more: false, stalenessMs: 0 };
 const BEFORE_SPLIT: Sample = { index: 0, served: [], handoffs: [], view: null };
 
 interface HistoryClientOptions extends RetryOptions {
   readonly maps: ShardMapCache;
+  readonly health: NodeHealth;
   readonly retention: Pick<Retention, 'keepsRetired'>;
 }
 
@@ -46,7 +48,12 @@ export class HistoryClient {
     return new Retry(this.#options, deadline, RETRY);
   }
 
-  /** Fails with `cursor_expired`, or with `unavailable` at the deadline. */
+  /** Returns an error if this node is cut off from the shard. Waiting would only keep the client from moving on. */
+  cutOffFrom(shard: GroupId): Failure | null {
+    return this.#options.health.isCutOff(shard) ? unavailable(shard) : null;
+  }
+
+  /** Fails with `cursor_expired`, or with `unavailable` at the deadline or once this node is cut off. */
   async read(shard: GroupId, range: HistoryRange, deadline: Deadline): Promise<Result<HistoryPage>> {
     const { clock, maps, retention } = this.#options;
     const request = { kind: 'read', shard, ...range } as const;
@@ -55,6 +62,7 @@ export class HistoryClient {
       const isRetired = maps.retiredHistory(shard) !== undefined;
       let mayExist = false;
       for (const node of this.#replicasOf(shard)) {
+        if (this.cutOffFrom(shard)) return unavailable(shard);
         const result = await retry.request(node, watchMethods.read, () => request, range.waitMs);
         if (result.kind !== 'reply' || result.value === null) mayExist = true;
         else if (result.value !== 'expired') return ok(result.value);
@@ -75,6 +83,7 @@ export class HistoryClient {
   async sample(shard: GroupId, keys: { range: KeyRange; pin: boolean }, retry: Retry): Promise<Result<ShardSample>> {
     const request = (timeoutMs: number) => ({ kind: 'sample', shard, ...keys, timeoutMs }) as const;
     for (const node of this.#replicasOf(shard)) {
+      if (this.cutOffFrom(shard)) break;
       const result = await retry.request(node, watchMethods.sample, request);
       if (result.kind === 'reply' && result.value !== null) return ok({ ...result.value, shard, node });
     }
@@ -101,11 +110,12 @@ export class HistoryClient {
   }
 
   #replicasOf(shard: GroupId): NodeId[] {
-    const { rpc, maps } = this.#options;
+    const { rpc, maps, health } = this.#options;
     const former = maps.retiredHistory(shard)?.members.map(({ node }) => node);
     const nodes = former?.filter((node) => !maps.map?.gone.includes(node)) ?? maps.replicasOf(shard);
     const peers = rpc.suspectsLast(nodes.filter((node) => node !== rpc.self));
-    return nodes.includes(rpc.self) ? [rpc.self, ...peers] : peers;
+    const isDegraded = (node: NodeId): number => Number(health.problemOf(node, shard) !== undefined);
+    return (nodes.includes(rpc.self) ? [rpc.self, ...peers] : peers).sort((a, b) => isDegraded(a) - isDegraded(b));
   }
 }
 

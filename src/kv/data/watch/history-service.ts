@@ -67,7 +67,8 @@ async function read(
       const { history } = machine;
       if (after < history.floor) return 'expired';
       const { events, through } = history.read(after, maxBytes);
-      return { events, through: through ?? replica.applied, more: through !== null };
+      const stalenessMs = isRetired ? 0 : Math.min(replica.stalenessMs(), Number.MAX_SAFE_INTEGER);
+      return { events, through: through ?? replica.applied, more: through !== null, stalenessMs };
     }),
   );
 }

@@ -7,7 +7,7 @@
  */
 import type { Clock, GroupId } from '../../../raft/index.js';
 import type { WatchFilter } from '../../api/index.js';
-import { fail, ok, type Result } from '../../api/result.js';
+import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { endOfEntry, type Position } from '../../api/watch-cursor.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { decodeEvents, type HistoryEvent } from '../../storage/store/index.js';
@@ -62,6 +62,8 @@ export class ShardFeed {
   /** The log index that the long poll has reached, or null if it is not running. */
   #head: number | null = null;
   #catchingUp = false;
+  /** The monotonic time as of which the replica that served the last page had every change. */
+  #confirmedMs = Number.NEGATIVE_INFINITY;
 
   constructor(shard: GroupId, options: ShardFeedOptions) {
     this.#shard = shard;
@@ -70,6 +72,17 @@ export class ShardFeed {
 
   get isIdle(): boolean {
     return this.#readers.isEmpty;
+  }
+
+  /** False if the feed is reading, but its last page was overdue or came from a replica more than `lagMs` behind. */
+  isCurrent(lagMs: number): boolean {
+    const isReading = this.#head !== null || this.#catchingUp;
+    return !isReading || this.#options.clock.monotonicMs() - this.#confirmedMs <= POLL_MS + lagMs;
+  }
+
+  /** Completes all pending calls of `next` with the failure. */
+  failReaders(failure: Failure): void {
+    for (const reader of [...this.#parked.keys(), ...this.#behind.keys()]) this.#resume(reader, failure);
   }
 
   add(reader: Reader): void {
@@ -192,7 +205,8 @@ export class ShardFeed {
       const deadline = new Deadline(clock, OUTAGE_MS, () => this.isIdle);
       const page = await client.read(this.#shard, { after, maxBytes, waitMs }, deadline);
       if (!page.ok) return page;
-      const { events, through, more } = page.value;
+      const { events, through, more, stalenessMs } = page.value;
+      this.#confirmedMs = clock.monotonicMs() - stalenessMs;
       // Catching up would never end, because a page serves only the readers within its range.
       if (through < after) throw new Error('invariant: a history page ends before its start');
       return ok({ changes: withPositions(decodeEvents(events)), through, more, pageBytes: events.length });
@@ -229,6 +243,14 @@ export class ShardFeeds {
     this.#feeds.set(shard, feed);
     feed.add(reader);
     return feed;
+  }
+
+  /** Fails the readers of each shard for which `check` returns a failure, without waiting for requests in flight. */
+  failWhere(check: (shard: GroupId) => Failure | null): void {
+    for (const [shard, feed] of this.#feeds) {
+      const failure = check(shard);
+      if (failure !== null) feed.failReaders(failure);
+    }
   }
 
   unsubscribe(shard: GroupId, reader: Reader): void {

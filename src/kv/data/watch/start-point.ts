@@ -78,7 +78,7 @@ export async function startNow(
     if (maps.restoreError !== null) return { ok: false, error: maps.restoreError };
     // The shard responded but does not serve the key, so an ownership hint that led there is outdated.
     if (!failure && slot !== null) maps.dropHint(slot, shards[0]!);
-    if (!(await retry.again())) {
+    if ((failure && shards.some((shard) => client.cutOffFrom(shard))) || !(await retry.again())) {
       return failure ?? fail('slot_moving', 'the watched slots were still migrating when the request timed out');
     }
   }

@@ -14,6 +14,8 @@ const historyPage = z.object({
   through: count,
   /** True if the replica has further events. */
   more: z.boolean(),
+  /** How far the replica may be behind its leader. */
+  stalenessMs: z.number(),
 });
 export type HistoryPage = z.infer<typeof historyPage>;
 

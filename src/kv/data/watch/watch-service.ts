@@ -64,6 +64,12 @@ export class WatchService {
     return { ok: false, error };
   }
 
+  /** Ends the watches of shards from which this node is cut off, so that their clients resume on another node. */
+  endCutOff(): void {
+    const { feeds, client } = this.#options;
+    feeds.failWhere((shard) => client.cutOffFrom(shard));
+  }
+
   #onMapChange(): void {
     const { map, retired } = this.#options.maps;
     const counts = `${map?.shards.length} ${retired.length}`;

@@ -11,10 +11,13 @@ import type { ShardFeeds } from './shard-feed.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
 
 const PROGRESS_MS = 5_000;
+const PROGRESS_RETRY_MS = 500;
 
 export interface WatcherOptions extends StartOptions {
   readonly clock: Clock;
   readonly feeds: ShardFeeds;
+  /** How far a replica may be behind for its pages to justify `progress`. */
+  readonly progressLagMs: number;
   /** The cluster's Unix time. */
   readonly nowMs: () => number;
   readonly onClose: (watcher: Watcher) => void;
@@ -123,8 +126,11 @@ export class Watcher implements WatchStream {
     return unread.size === 0;
   }
 
-  #scheduleProgress(): void {
-    this.#progressTimer = this.#options.clock.after(PROGRESS_MS, () => {
+  #scheduleProgress(delayMs = PROGRESS_MS): void {
+    const { clock, progressLagMs } = this.#options;
+    this.#progressTimer = clock.after(delayMs, () => {
+      // A client takes `progress` to mean that it has missed nothing, which only a current replica can confirm.
+      if (this.#merger?.isCurrent(progressLagMs) === false) return this.#scheduleProgress(PROGRESS_RETRY_MS);
       if (!this.#queue.isFull) this.#send('progress');
       this.#scheduleProgress();
     });

@@ -27,7 +27,7 @@ function setup(logs: (NewEvent | null)[][], slow = false) {
     const log = logs[shard - 1]!;
     const writer = new ByteWriter();
     for (const [i, event] of log.entries()) if (event !== null && i >= after) writeEvent(writer, i + 1, event);
-    return ok({ events: writer.done(), through: log.length, more: false });
+    return ok({ events: writer.done(), through: log.length, more: false, stalenessMs: 0 });
   };
   const queue = new EventQueue(() => ' '.repeat(slow ? 100_000 : 1));
   const merger = new ChangeMerger(
