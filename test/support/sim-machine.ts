@@ -48,6 +48,8 @@ export class SimMachine {
   incarnation: string;
   clusterId: string | null = null;
   knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
+  /** As in the files next to it. */
+  fences: NodeSetup['fences'] = new Map();
 
   // The process. All are null while it is down, and `node` also while it starts.
   clock: SimClock | null = null;
@@ -89,6 +91,7 @@ export class SimMachine {
         supportedLevel: this.supportedLevel,
         minLevel: this.minLevel,
         knownPeers: this.knownPeers,
+        fences: this.fences,
         auth: this.auth,
         budget: this.budget,
         stallTimeoutMs: this.stallTimeoutMs,
@@ -115,7 +118,11 @@ export class SimMachine {
         ...hooks,
         saveClusterId: (clusterId) => update({ clusterId }),
         saveMinLevel: (minLevel) => update({ minLevel }),
-        savePeers: (knownPeers) => update({ knownPeers }),
+        savePeers: (knownPeers) => {
+          update({ knownPeers });
+          return true;
+        },
+        saveFence: (fenced, kind) => update({ fences: new Map(this.fences).set(fenced, kind) }),
       },
     );
     update({ node });
@@ -157,5 +164,6 @@ export class SimMachine {
     this.clusterId = null;
     this.minLevel = FIRST_LEVEL;
     this.knownPeers = new Map();
+    this.fences = new Map();
   }
 }

@@ -138,7 +138,9 @@ export class ClusterNode {
     this.#peers = new PeerManager({
       self: setup.self,
       clusterId: setup.clusterId,
-      bootstrapAddresses: [...(setup.bootstrap?.nodes.values() ?? [])],
+      savedPeers: setup.knownPeers ?? new Map(),
+      savedFences: setup.fences,
+      bootstrapAddresses: setup.bootstrap?.nodes ?? new Map(),
       joinAddresses: setup.join ?? [],
       initialVoters,
       clock,
@@ -153,7 +155,13 @@ export class ClusterNode {
       addressBook,
       liveness,
       health,
-      requests: router,
+      requests: {
+        active: () => router.active,
+        close: (detail) => {
+          router.close();
+          this.#watches.service.close({ code: 'unavailable', detail });
+        },
+      },
       levels: context.levels,
       store: hooks,
       event,
@@ -175,7 +183,7 @@ export class ClusterNode {
       self: setup.self,
       bootstrap: setup.bootstrap,
       supportedLevel: context.levels.supported,
-      initialVoters,
+      initialMembers: this.#peers.initialMembers,
       prepareSplit: (spec) => prepareAutoSplit(adminContext, spec),
       startRestoreDriver: serveRestores(context),
       clock,

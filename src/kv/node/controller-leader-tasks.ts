@@ -21,7 +21,6 @@ import {
   type ControllerProposalOutcome,
   type ControllerResult,
   type ControllerStateMachine,
-  controllerMembers,
   type DriverOptions,
   isRecovering,
   type LoadPort,
@@ -36,6 +35,7 @@ import type { Tracer } from '../api/tracing.js';
 import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.js';
 import type { ProposalClock } from '../cluster/map/proposal-clock.js';
 import type { DuplicateNodeDetector } from '../cluster/peers/duplicate-node-detector.js';
+import type { InitialMembers } from '../cluster/peers/initial-members.js';
 import type { LossReports } from '../cluster/peers/loss-reports.js';
 import type { NodeHealth } from '../cluster/peers/node-health.js';
 import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
@@ -48,9 +48,6 @@ const TICK_MS = 100;
 const READ_BARRIER_TIMEOUT_MS = 2_000;
 /** How long a node must have been healthy before leaderships are moved back to it. */
 const STABLE_AFTER_MS = 10_000;
-
-const BOOTSTRAP_MISMATCH_HINT =
-  'Use the same value on all nodes, then empty the data_dir of those that differed and restart them';
 
 interface ControllerLeaderTasksOptions {
   readonly self: NodeEntry;
@@ -66,8 +63,7 @@ interface ControllerLeaderTasksOptions {
   readonly capacity: ClusterCapacity;
   readonly bootstrap: BootstrapSpec | null;
   readonly supportedLevel: number;
-  /** The voters that the local controller replica was created with. */
-  readonly initialVoters: () => readonly NodeId[];
+  readonly initialMembers: Pick<InitialMembers, 'incarnations'>;
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly losses: LossReports;
   /** Returns a function that stops the driver. */
@@ -87,7 +83,6 @@ export class ControllerLeaderTasks {
   #driverTerm = 0;
   /** The bootstrap parameters that the controller last rejected, so that they are not proposed again. */
   #rejectedBootstrap: string | null = null;
-  #loggedMismatch: string | null = null;
   #busy = false;
   #closed = false;
   #timer: Timer | null = null;
@@ -160,9 +155,9 @@ export class ControllerLeaderTasks {
     return liveness.state(node) === 'healthy' ? liveness.lastHeartbeat(node)?.node : undefined;
   }
 
-  /** Proposes the first map once every initial member has sent a heartbeat, because the map pins their incarnations. */
+  /** Proposes the first map once every initial member has sent a heartbeat, because the map needs their labels. */
   async #bootstrap(replica: Replica): Promise<void> {
-    const { bootstrap, self, liveness, random } = this.#options;
+    const { bootstrap, self, liveness, random, initialMembers } = this.#options;
     if (bootstrap === null) return;
     const nodes: NodeEntry[] = [];
     for (const id of [...bootstrap.nodes.keys()].sort()) {
@@ -170,9 +165,9 @@ export class ControllerLeaderTasks {
       const node = id === self.id ? self : heartbeat?.node;
       // A node that already belongs to a cluster cannot be part of a new one.
       if (node === undefined || (id !== self.id && heartbeat?.clusterId !== null)) return;
-      nodes.push(node);
+      // The heartbeat may come from a wiped node, which must not inherit the replicas of its predecessor.
+      nodes.push({ ...node, incarnation: initialMembers.incarnations?.[id] ?? node.incarnation });
     }
-    if (this.#hasVoterMismatch(nodes)) return;
     const { shards, replicas } = bootstrap;
     const attempt = JSON.stringify({ nodes, shards, replicas });
     if (attempt === this.#rejectedBootstrap) return;
@@ -200,33 +195,6 @@ export class ControllerLeaderTasks {
       shards,
       replicas,
     });
-  }
-
-  /**
-   * Nodes with different voter sets count different majorities and could elect two leaders. Correcting a node's
-   * configuration is not enough, because its log keeps the voters that it started with.
-   */
-  #hasVoterMismatch(nodes: readonly NodeEntry[]): boolean {
-    const { self, liveness, initialVoters, event } = this.#options;
-    const voters = controllerMembers(nodes.map(({ id }) => id)).map(({ node }) => node);
-    const expected = voters.join(', ');
-    const others = nodes.flatMap(({ id }) => {
-      const actual = id === self.id ? initialVoters() : (liveness.lastHeartbeat(id)?.initialVoters ?? voters);
-      // A non-voter may use `join` instead, but a voter that did so would never create its replica.
-      const agrees = actual.join(', ') === expected || (actual.length === 0 && !voters.includes(id));
-      return agrees ? [] : [`${id} has ${actual.length === 0 ? 'none' : actual.join(', ')}`];
-    });
-    const mismatch = others.length === 0 ? null : others.join('; ');
-    if (mismatch !== null && mismatch !== this.#loggedMismatch) {
-      const reason = `expected controller members ${expected}, but ${mismatch}`;
-      event(
-        'error',
-        `cannot create the cluster: nodes were started with different bootstrap.nodes. ${BOOTSTRAP_MISMATCH_HINT}`,
-        { reason },
-      );
-    }
-    this.#loggedMismatch = mismatch;
-    return mismatch !== null;
   }
 
   #propose(replica: Replica, command: ControllerCommand): Promise<ControllerProposalOutcome> {

@@ -26,8 +26,9 @@ export async function openDataDir(
   const { dataDir } = config;
   const directory = join(dataDir, 'log');
   const identity = openIdentity(dataDir, config.id);
-  const isMember = identity.clusterId !== null;
-  if (!isMember && identity.peers.size === 0 && config.bootstrap === null && config.join.length === 0) {
+  // An initial member votes as soon as it has saved its peers, which is before it learns the cluster id.
+  const isMember = identity.clusterId !== null || identity.peers.size > 0;
+  if (!isMember && config.bootstrap === null && config.join.length === 0) {
     throw new Error(`${dataDir} holds no cluster: set bootstrap to create one, or join to join one`);
   }
   let reason = 'the log is lost';
@@ -49,8 +50,8 @@ async function reincarnate(dataDir: string, old: Identity): Promise<Identity> {
   saveIdentity(quarantine, old);
   if (existsSync(join(dataDir, 'state'))) renameSync(join(dataDir, 'state'), join(quarantine, 'state'));
   if (hasLog(directory)) renameSync(directory, join(quarantine, 'log'));
-  // Keeping the cluster id prevents a second bootstrap.
-  const identity = { ...old, incarnation: newIncarnation() };
+  // Keeping the cluster id prevents a second bootstrap. Without one, dropping the peers keeps the node from voting.
+  const identity = { ...old, incarnation: newIncarnation(), peers: old.clusterId === null ? new Map() : old.peers };
   saveIdentity(dataDir, identity);
   // A member never starts on a log that was created by the same open.
   await (await openLog(dataDir)).close();

@@ -5,7 +5,8 @@
  *     "peers": { "n1": "host:port", … }, "incarnations": { "n1": "<32 hex digits>", … } }
  *
  * A restarted node has no shard map at first. `peers` lets it find the cluster even if its join addresses are gone, and
- * `incarnations` lets it reject a peer that has lost its disk meanwhile. Both are omitted when empty.
+ * `incarnations` lets it reject a peer that has lost its disk meanwhile. Both are omitted when empty. Without
+ * a `cluster_id`, they show that this initial member may have voted; see initial-members.ts.
  *
  * `format` versions the data directory as a whole, and a build opens only its own. Formats 1 and 2 are those of the
  * versions 0.1.0 and 0.2.0. `min_level` is the feature level that a build must support to start on the directory.
@@ -152,7 +153,11 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
     closeSync(fd);
   }
   renameSync(`${file}.new`, file);
-  const dir = openSync(dataDir, 'r');
+  syncDirectory(dataDir);
+}
+
+export function syncDirectory(directory: string): void {
+  const dir = openSync(directory, 'r');
   try {
     fsyncSync(dir);
   } finally {

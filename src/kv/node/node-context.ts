@@ -202,7 +202,8 @@ const hasFrozenSlots = (host: ReplicaHost): boolean =>
 function createAddressBook(setup: NodeSetup, maps: ShardMapCache): AddressBook {
   const known = new Map<NodeId, PeerAddress>();
   for (const [node, address] of setup.bootstrap?.nodes ?? []) known.set(node, { address, incarnation: null });
-  for (const [node, peer] of setup.knownPeers ?? []) known.set(node, peer);
+  // Until the cluster exists, a wiped initial member must be able to connect: the first map needs its heartbeat.
+  if (setup.clusterId !== null) for (const [node, peer] of setup.knownPeers ?? []) known.set(node, peer);
   const initialControllers = bootstrapVoters(setup).map(({ node }) => node);
   return new AddressBook({ self: setup.self.id, maps, known, initialControllers });
 }

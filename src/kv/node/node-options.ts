@@ -17,6 +17,7 @@ import type { EventView } from '../api/index.js';
 import type { Tracer } from '../api/tracing.js';
 import type { AuditSink } from '../auth/audit-log.js';
 import type { AuthSettings } from '../auth/authenticator.js';
+import type { FenceKind } from '../cluster/peers/fences.js';
 import type { MembershipStore } from '../cluster/peers/peer-manager.js';
 import type { ThrottleSettings } from '../cluster/throttle/rate-controller.js';
 import type { Budget } from '../config/resources/budget.js';
@@ -69,6 +70,8 @@ export interface NodeSetup {
   readonly join?: readonly string[];
   /** The peers last passed to `NodeHooks.savePeers`. */
   readonly knownPeers?: ReadonlyMap<NodeId, PeerAddress>;
+  /** All that was passed to `NodeHooks.saveFence`, oldest first. */
+  readonly fences: ReadonlyMap<string, FenceKind>;
   readonly raft: RaftSettings;
   /** How long the disk may stall before the node fails. Default: forever, as with 0. */
   readonly stallTimeoutMs?: number;

@@ -25,6 +25,7 @@ import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { DiskProbe } from './disk-probe.js';
+import { loadFences, saveFence } from './fence-files.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenHttp, listenPeers } from './listeners.js';
@@ -158,10 +159,14 @@ async function openNode(
         identity = { ...identity, minLevel };
       },
       savePeers: (peers) => {
-        identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) =>
-          log.warn({ err: error }, 'disk full: peer addresses not saved'),
-        );
+        let isSaved = true;
+        identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) => {
+          isSaved = false;
+          log.warn({ err: error }, 'disk full: peer addresses not saved');
+        });
+        return isSaved;
       },
+      saveFence: (incarnation, kind) => saveFence(config.dataDir, incarnation, kind),
     },
   );
   admitter = node;
@@ -236,6 +241,7 @@ function setupOf(config: NodeConfig, identity: Identity, raft: RaftSettings, bud
     bootstrap: config.bootstrap && { ...config.bootstrap, nodes: new Map(Object.entries(config.bootstrap.nodes)) },
     join: config.join,
     knownPeers: identity.peers,
+    fences: loadFences(config.dataDir, identity.incarnation),
     raft,
     stallTimeoutMs: config.disk.stallTimeoutMs,
     budget,

@@ -97,6 +97,7 @@ export class ReplicaHost {
   readonly #busy = new Map<GroupId, Promise<void>>();
   readonly #outbox: PeerOutbox;
   readonly #turns: TurnLoop;
+  #ignoresMessages = (): boolean => false;
   #tick: Timer | null = null;
   #closed = false;
   #closing: Promise<void> | null = null;
@@ -385,8 +386,13 @@ export class ReplicaHost {
 
   // ---- Frames and ticks
 
+  /** Drops all incoming frames while `condition` holds, so that no replica votes, acknowledges or wins an election. */
+  ignoreMessagesWhile(condition: () => boolean): void {
+    this.#ignoresMessages = condition;
+  }
+
   #onRaftFrame(from: NodeId, frame: Buffer): void {
-    if (this.#closed) return;
+    if (this.#closed || this.#ignoresMessages()) return;
     const { held } = this.#forker;
     decodeMessages(frame, (group, message) => {
       if (held.holds(group)) held.add(group, () => this.get(group)?.step(from, message));
@@ -395,7 +401,7 @@ export class ReplicaHost {
   }
 
   #onSnapshotFrame(from: NodeId, bytes: Buffer): void {
-    if (this.#closed) return;
+    if (this.#closed || this.#ignoresMessages()) return;
     const { held } = this.#forker;
     const frame = decodeSnapshotFrame(bytes);
     if (frame === null) this.#options.event('warn', 'dropped a malformed snapshot frame', { from });

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { ControllerStateMachine } from '../../../src/shardctrl/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const CONTROLLER = 0;
 
@@ -73,9 +73,8 @@ describe('nodes with different bootstrap.nodes', () => {
     await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2', 'n3']);
     await cluster.scheduler.runFor(10_000);
     expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0]);
-    expect(cluster.errors).toEqual([
-      expect.stringContaining('expected controller members n1, n2, n3, but n1 has n1, n2, n33; n2 has n1, n2, n33'),
-    ]);
+    const reason = 'expected controller members n1, n2, n3, but n1 has n1, n2, n33; n2 has n1, n2, n33';
+    expect(cluster.errors.sort()).toEqual(['n1', 'n2', 'n3'].map((id) => expect.stringMatching(`^${id}: .*${reason}`)));
 
     for (const id of ['n1', 'n2']) {
       cluster.kill(id);
@@ -92,5 +91,82 @@ describe('nodes with different bootstrap.nodes', () => {
     await cluster.scheduler.runFor(10_000);
     expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0]);
     expect(cluster.errors.join('\n')).toContain('expected controller members n1, n2, n3, but n3 has none');
+  });
+});
+
+describe('an initial member that has never received a map', () => {
+  /** n3 meets n1 and stops before n2 starts. The other two create the cluster. */
+  async function withoutN3(): Promise<SimCluster> {
+    const cluster = new SimCluster({ nodes: 3, shards: 1 });
+    for (const id of ['n1', 'n3']) await cluster.start(id);
+    await cluster.scheduler.runFor(3_000);
+    cluster.kill('n3');
+    await cluster.start('n2');
+    await cluster.untilHealthy();
+    await cluster.put('n1', 'key', 'v');
+    return cluster;
+  }
+
+  it.each([
+    ['n1', 'n2'],
+    ['n2', 'n1'],
+  ])('gets no vote from a wiped %s, and later forms a majority with %s', async (wiped, intact) => {
+    const cluster = await withoutN3();
+    const { clusterId } = cluster.machine(intact);
+    for (const id of [wiped, intact]) cluster.kill(id);
+    cluster.wipe(wiped, 'everything');
+    for (let starts = 0; starts < 2; starts++) {
+      for (const id of [wiped, 'n3']) cluster.kill(id);
+      for (const id of [wiped, 'n3']) await cluster.start(id);
+      await cluster.scheduler.runFor(5_000);
+      expect([cluster.leaderOf(CONTROLLER), cluster.replica(wiped, CONTROLLER).lastIndex]).toEqual([null, 0]);
+    }
+    await cluster.start(intact);
+    await cluster.until(() => cluster.node('n3').admin.readiness().ready, 'n3 to be ready');
+    expect([cluster.machine('n3').clusterId, await cluster.value('n3', 'key')]).toEqual([clusterId, 'v']);
+    expect(errorOf(await cluster.put(wiped, 'key', 'other')).code).toBe('unavailable');
+  });
+
+  it('does not create a second cluster with a wiped peer', async () => {
+    const cluster = new SimCluster({ nodes: 3, shards: 1 });
+    for (const id of ['n1', 'n3']) await cluster.start(id);
+    await cluster.scheduler.runFor(3_000);
+    cluster.isolate('n3');
+    await cluster.start('n2');
+    await cluster.until(() => cluster.machine('n2').clusterId !== null, 'the cluster');
+    for (const id of ['n1', 'n2']) cluster.kill(id);
+    cluster.wipe('n2', 'everything');
+    cluster.heal();
+    await cluster.start('n2');
+    await cluster.scheduler.runFor(10_000);
+    expect(cluster.nodes.map(({ maps }) => maps.epoch)).toEqual([0, 0]);
+  });
+});
+
+describe('a bootstrap that is interrupted once the incarnations are fixed', { tags: 'slow' }, () => {
+  async function interrupted(): Promise<SimCluster> {
+    const cluster = await started({ nodes: 3, shards: 1 });
+    await cluster.until(() => cluster.machine('n2').knownPeers.size > 0, 'n2 to save its peers');
+    for (const id of cluster.machines.keys()) cluster.kill(id, 'power-cut');
+    expect([...cluster.machines.values()].map(({ clusterId }) => clusterId)).toEqual([null, null, null]);
+    return cluster;
+  }
+
+  it('continues after a restart', async () => {
+    const cluster = await interrupted();
+    for (const id of ['n3', 'n2', 'n1']) await cluster.start(id);
+    await cluster.untilHealthy();
+    expect(cluster.errors).toEqual([]);
+  });
+
+  it.each(['n1', 'n3'])('continues without a wiped %s, which can then be replaced', async (id) => {
+    const cluster = await interrupted();
+    cluster.wipe(id, 'everything');
+    for (const each of cluster.machines.keys()) await cluster.start(each);
+    await cluster.until(() => cluster.node('n2').admin.readiness().ready, 'n2 to be ready');
+    await cluster.scheduler.runFor(15_000);
+    expect(cluster.node(id).host.groups()).toEqual([]);
+    unwrap(await cluster.settle(cluster.node('n2').admin.replaceNode({ id }, 8_000)));
+    await cluster.untilHealthy();
   });
 });

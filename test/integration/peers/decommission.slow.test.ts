@@ -39,10 +39,11 @@ describe('a node removed while unreachable', () => {
       expect(groups.filter((group) => cluster.replica(gone, group).isReadyLeader)).toEqual([]);
       expect(await cluster.value('n4', 'key-1')).toBe('value of key-1');
       expect(cluster.errors).toEqual([]);
-      // A restart changes nothing.
+      // A restart changes nothing, even if no member is there to reject the node.
       cluster.kill(gone);
+      cluster.isolate(gone);
       await cluster.start(gone);
-      await untilDecommissioned(cluster, gone);
+      await expectNothingServed(cluster, gone);
       expect(removalWarnings(cluster, gone)).toHaveLength(2);
       expect(cluster.node(gone).host.groups().length).toBe(groups.length);
     });

@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { ReplicaCorruptError } from '../../../src/raft/index.js';
 import { isRecovering, rebuildsOf } from '../../../src/shardctrl/index.js';
-import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { expectRestored, mapOf } from '../replacement/helpers.js';
+import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { causesOf, expectRestored, mapOf } from '../replacement/helpers.js';
 import { keyOn, onApply, run, send, startMove, transfer } from '../txn/helpers.js';
 import { keyOf, populatedCluster, slotOf } from '../verify/verify-helpers.js';
 
@@ -208,5 +208,61 @@ describe('recover', { timeout: 60_000 }, () => {
     );
     await cluster.until(() => mapOf(cluster).shards.every(({ members }) => members.length === 3), 'three replicas');
     await expectRestored(cluster, 'n4', 'n5');
+  });
+});
+
+describe('a lost node that returns', { timeout: 60_000, tags: 'slow' }, () => {
+  async function expectFenced(cluster: SimCluster, ids: readonly string[]): Promise<void> {
+    await cluster.scheduler.runFor(5_000);
+    for (const id of ids) {
+      const detail = expect.stringContaining(`${id} was replaced`);
+      expect(causesOf(cluster, id)).toEqual(detail);
+      const stale = { ...get('key-1'), consistency: 'stale' } as const;
+      for (const each of [stale, put('key-1', 'lost')])
+        expect(errorOf(await cluster.execute(id, each)).detail).toEqual(detail);
+      expect(errorOf(await watch(cluster, null, id)).detail).toEqual(detail);
+    }
+  }
+
+  it('remembers its rejection, and passes it on to one that has met no survivor', async () => {
+    const cluster = await populatedCluster();
+    await recover(cluster);
+    await cluster.start('n2');
+    await expectFenced(cluster, ['n2']);
+    for (const id of ['n1', 'n2']) cluster.kill(id, 'power-cut');
+    for (const id of LOST) await cluster.start(id);
+    await expectFenced(cluster, LOST);
+    cluster.kill('n2');
+    await restart(cluster, 'n3');
+    await expectFenced(cluster, ['n3']);
+
+    await cluster.start('n1');
+    cluster.kill('n3');
+    for (const id of LOST) cluster.wipe(id, 'everything');
+    for (const id of LOST) await cluster.start(id);
+    await expectRestored(cluster, ...LOST);
+  });
+
+  it('is stopped by a survivor that has restarted without a map', async () => {
+    const cluster = await populatedCluster({ nodes: 4, replicas: 4 });
+    await recover(cluster, LOST);
+    expect(cluster.node('n4').host.has(0)).toBe(false);
+    cluster.kill('n1');
+    await restart(cluster, 'n4');
+    for (const id of LOST) await cluster.start(id);
+    await expectFenced(cluster, LOST);
+  });
+
+  it('ends its watches and stops the others as soon as one of them reaches a survivor', async () => {
+    const cluster = await populatedCluster();
+    await recover(cluster);
+    cluster.isolate('n1');
+    for (const id of LOST) await cluster.start(id);
+    await cluster.until(() => LOST.every((id) => causesOf(cluster, id) === ''), 'the old cluster to serve');
+    unwrap(await watch(cluster, null, 'n3'));
+    cluster.heal();
+    cluster.isolate('n1', ['n3']);
+    await expectFenced(cluster, LOST);
+    expect(cluster.node('n3').watches.watcherCount).toBe(0);
   });
 });

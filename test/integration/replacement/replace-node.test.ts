@@ -21,10 +21,10 @@ async function restartWiped(cluster: SimCluster, ...ids: string[]): Promise<void
 
 /** Returns a function that restarts the node on the disk that it has now. */
 function keepDisk(cluster: SimCluster, id: string) {
-  const { disk, engines, incarnation, clusterId, knownPeers } = cluster.machine(id);
+  const { disk, engines, incarnation, clusterId, knownPeers, fences } = cluster.machine(id);
   return () => {
     cluster.kill(id);
-    Object.assign(cluster.machine(id), { disk, engines, incarnation, clusterId, knownPeers });
+    Object.assign(cluster.machine(id), { disk, engines, incarnation, clusterId, knownPeers, fences });
     return cluster.start(id);
   };
 }
@@ -202,13 +202,14 @@ describe('automatic replacement', { tags: 'slow' }, () => {
     await expectRestored(cluster, 'n3');
   });
 
-  it('lets two wiped nodes that elect a controller leader neither form a cluster nor harm the third', async () => {
+  it('lets two wiped nodes neither elect a controller leader nor harm the third', async () => {
     const cluster = await populatedCluster();
     await enableAutoReplace(cluster);
     const restartOnOldDisk = keepDisk(cluster, 'n2');
     cluster.isolate('n1');
     await restartWiped(cluster, 'n2', 'n3');
-    await cluster.until(() => ['n2', 'n3'].some((id) => cluster.replica(id, 0).isReadyLeader), 'their election');
+    await cluster.scheduler.runFor(10_000);
+    for (const id of ['n2', 'n3']) expect(cluster.replica(id, 0).term).toBe(0);
     cluster.heal();
     await cluster.scheduler.runFor(30_000);
     for (const id of ['n2', 'n3'])

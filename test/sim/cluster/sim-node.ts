@@ -247,7 +247,7 @@ export class SimNode extends SimMachine {
         fatal,
       },
       onPeer: (peer, event) => {
-        const violation = checkPeerIncarnation(this.knownPeers, peer, event);
+        const violation = this.clusterId === null ? null : checkPeerIncarnation(this.knownPeers, peer, event);
         if (violation !== null) this.#options.failed(`peer incarnation: ${id} ${violation}`);
       },
     }).catch((error: Error) => alive() && this.#onStartError(error));

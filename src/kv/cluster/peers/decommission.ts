@@ -8,6 +8,7 @@
 import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
+import type { FenceKind } from './fences.js';
 
 const GRACE_PERIOD_MS = 2_000;
 const DRAIN_POLL_MS = 20;
@@ -19,7 +20,7 @@ interface DecommissionOptions {
   readonly clock: Clock;
   readonly activeRequests: () => number;
   /** Called once after this node's removal, when its requests have completed or the grace period has ended. */
-  readonly onDisconnect: () => void;
+  readonly onDisconnect: (reason: string) => void;
   /** Called when a removed peer's grace period ends. */
   readonly onGraceEnded: () => void;
   readonly failed: (error: unknown) => void;
@@ -45,8 +46,8 @@ export class Decommission {
     return this.#disconnected;
   }
 
-  /** Idempotent and irreversible. */
-  markSelfRemoved(how: 'removed from' | 'replaced in' = 'removed from'): void {
+  /** Idempotent and irreversible. The caller saves the fence first. */
+  markSelfRemoved(kind: FenceKind): void {
     if (this.#reason !== null) return;
     const { self, host, event, failed } = this.#options;
     const held = host.groups().map((group) => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group)));
@@ -54,19 +55,21 @@ export class Decommission {
       held.length === 0
         ? 'It holds no replica and can be stopped'
         : `Its replicas of ${held.join(', ')} stay on disk until its data_dir is deleted`;
+    const [how, id] = kind === 'removed' ? ['removed from', 'a new id and '] : ['replaced in', ''];
     this.#reason =
       `${self} was ${how} this cluster and no longer serves requests. ${files}; ` +
-      'to reuse this machine, start a node with a new id and an empty data_dir';
+      `to reuse this machine, start a node with ${id}an empty data_dir`;
     event('warn', this.#reason, {});
-    this.#drainAndDisconnect().catch(failed);
+    // A replaced node may still form a majority with other lost nodes, so its requests must not complete.
+    this.#disconnect(this.#reason, kind === 'removed' ? GRACE_PERIOD_MS : 0).catch(failed);
   }
 
-  async #drainAndDisconnect(): Promise<void> {
+  async #disconnect(reason: string, graceMs: number): Promise<void> {
     const { clock, activeRequests, onDisconnect } = this.#options;
-    const deadlineMs = clock.monotonicMs() + GRACE_PERIOD_MS;
+    const deadlineMs = clock.monotonicMs() + graceMs;
     while (activeRequests() > 0 && clock.monotonicMs() < deadlineMs) await delay(clock, DRAIN_POLL_MS);
     this.#disconnected = true;
-    onDisconnect();
+    onDisconnect(reason);
   }
 
   /** Starts the grace period of each peer removed since the previous map. */

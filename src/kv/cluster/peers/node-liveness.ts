@@ -41,6 +41,8 @@ export interface Heartbeat {
   readonly joins: boolean;
   /** The sender's initial controller voters. Empty if it does not bootstrap. */
   readonly initialVoters: readonly NodeId[];
+  /** The members' incarnations, as far as the sender has fixed them. Sent only while a node lacks the cluster id. */
+  readonly incarnations?: Readonly<Record<NodeId, string>> | undefined;
   /** The sender's process start time on its own clock. */
   readonly startedMs: number;
   /** The highest feature level of the sender's build, and the minimum level of its data directory. */
@@ -77,6 +79,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   controllers: z.array(z.object({ id: z.string(), peer: z.string() })).max(100),
   joins: z.boolean(),
   initialVoters: z.array(z.string()).max(100),
+  incarnations: z.record(z.string(), z.string()).optional(),
   startedMs: z.number(),
   supportedLevel: z.int().min(1),
   minLevel: z.int().min(1),

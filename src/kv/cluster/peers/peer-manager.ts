@@ -25,6 +25,8 @@ import type { AddressBook, NodeAddress } from './address-book.js';
 import { findControllerNodes } from './controller-nodes.js';
 import { Decommission } from './decommission.js';
 import { DuplicateNodeDetector } from './duplicate-node-detector.js';
+import { type FenceKind, Fences } from './fences.js';
+import { InitialMembers } from './initial-members.js';
 import { JoinRegistrar } from './join-registrar.js';
 import { LossReports } from './loss-reports.js';
 import type { NodeHealth } from './node-health.js';
@@ -32,21 +34,22 @@ import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
 import { Readmission, replaceHint } from './readmission.js';
 import { SeedDiscovery } from './seed-discovery.js';
 
-/** Part of the peer protocol: the rejected node recognizes it. */
-const REPLACED = 'this data_dir was replaced by a new incarnation of the node';
-
 /** Persists what a node must know about its cluster after a restart. Each write must be durable on return. */
 export interface MembershipStore {
   readonly saveClusterId: (clusterId: string) => void;
-  /** Called for every new map, usually with unchanged peers. */
-  readonly savePeers?: (peers: ReadonlyMap<NodeId, PeerAddress>) => void;
+  /** Called for every new map, usually with unchanged peers. Returns false if the disk is full. */
+  readonly savePeers: (peers: ReadonlyMap<NodeId, PeerAddress>) => boolean;
+  readonly saveFence: (incarnation: string, kind: FenceKind) => void;
 }
 
 interface PeerManagerOptions {
   readonly self: NodeEntry;
   /** Null until this node has received its first map. */
   readonly clusterId: string | null;
-  readonly bootstrapAddresses: readonly string[];
+  /** What earlier processes have passed to the `store`. */
+  readonly savedPeers: ReadonlyMap<NodeId, PeerAddress>;
+  readonly savedFences: ReadonlyMap<string, FenceKind>;
+  readonly bootstrapAddresses: ReadonlyMap<NodeId, string>;
   readonly joinAddresses: readonly string[];
   /** The voters that the controller was, or would be, created with on this node. */
   readonly initialVoters: () => readonly NodeId[];
@@ -63,7 +66,7 @@ interface PeerManagerOptions {
   readonly liveness: NodeLiveness;
   readonly health: NodeHealth;
   /** Client requests in flight, which are drained and then closed if this node is removed. */
-  readonly requests: { readonly active: number; close(): void };
+  readonly requests: { readonly active: () => number; readonly close: (reason: string) => void };
   readonly levels: NodeLevels;
   readonly store: MembershipStore;
   readonly event: EventSink;
@@ -77,7 +80,9 @@ export class PeerManager {
   readonly registrar: JoinRegistrar;
   readonly losses: LossReports;
   readonly readmission: Readmission;
+  readonly initialMembers: InitialMembers;
   readonly #options: PeerManagerOptions;
+  readonly #fences: Fences;
   readonly #discovery: SeedDiscovery;
   /** Members whose build lacks the cluster's feature level. Nothing is sent to them. */
   readonly #outdated = new Set<NodeId>();
@@ -86,10 +91,22 @@ export class PeerManager {
 
   constructor(options: PeerManagerOptions) {
     const { self, clock, transport, host, maps, leaders, controller, addressBook, liveness, event, failed } = options;
-    const { bootstrapAddresses, joinAddresses, requests } = options;
+    const { bootstrapAddresses, joinAddresses, requests, store } = options;
     this.#options = options;
     this.#startedMs = clock.wallMs();
     this.#clusterId = options.clusterId;
+    this.#fences = new Fences(options.savedFences, (id, kind) => this.#persist(() => store.saveFence(id, kind)));
+    this.initialMembers = new InitialMembers({
+      self,
+      addresses: bootstrapAddresses,
+      savedPeers: options.savedPeers,
+      initialVoters: options.initialVoters,
+      hasClusterId: () => this.#clusterId !== null,
+      savePeers: (peers) => this.#persist(() => store.savePeers(peers)) === true,
+      host,
+      liveness,
+      event,
+    });
     this.duplicates = new DuplicateNodeDetector(clock, event);
     this.registrar = new JoinRegistrar({ controller, event, failed });
     const reportFrom = (peer: NodeId) => (liveness.isHealthy(peer) ? liveness.lastHeartbeat(peer)?.losses : undefined);
@@ -109,14 +126,14 @@ export class PeerManager {
       host,
       event,
       failed,
-      activeRequests: () => requests.active,
-      onDisconnect: () => this.#disconnect(),
+      activeRequests: requests.active,
+      onDisconnect: (reason) => this.#disconnect(reason),
       onGraceEnded: () => this.#updateTransport(),
     });
     this.#discovery = new SeedDiscovery({
       self: self.id,
       joinAddresses,
-      seedAddresses: [...bootstrapAddresses, ...joinAddresses].filter((address) => address !== self.peer),
+      seedAddresses: [...bootstrapAddresses.values(), ...joinAddresses].filter((address) => address !== self.peer),
       clock,
       transport,
       maps,
@@ -133,6 +150,7 @@ export class PeerManager {
     addressBook.onChange(() => this.#updateTransport());
     maps.onChange(() => this.#onMap(maps.map!));
     transport.onPeer((peer, event) => this.#onPeerEvent(peer, event));
+    this.#stopIfFenced();
     this.#discovery.start();
     liveness.start({
       localStatus: () => this.#localStatus(),
@@ -146,7 +164,8 @@ export class PeerManager {
   /** Returns the reason to reject an incoming connection from the node, or null. */
   admit(peer: Identity): string | null {
     const { node, incarnation } = peer;
-    if (this.#options.maps.map?.replaced?.includes(incarnation) === true) return REPLACED;
+    const rejection = this.#fences.rejectionOf(incarnation);
+    if (rejection !== null) return rejection;
     this.losses.observeHandshake(peer);
     return this.decommission.isInGracePeriod(node) ? null : this.#options.addressBook.admit(node);
   }
@@ -180,9 +199,22 @@ export class PeerManager {
     this.#updateTransport();
   }
 
-  #disconnect(): void {
+  /** Returns true if this node is fenced. */
+  #stopIfFenced(): boolean {
+    const kind = this.#fences.kindOf(this.#options.self.incarnation);
+    if (kind !== undefined) this.decommission.markSelfRemoved(kind);
+    return kind !== undefined;
+  }
+
+  #onRemoved(): void {
+    // A node without a cluster id has no data, and may have reached the wrong cluster by a mistake in its settings.
+    if (this.#clusterId !== null) this.#fences.add(this.#options.self.incarnation, 'removed');
+    this.decommission.markSelfRemoved('removed');
+  }
+
+  #disconnect(reason: string): void {
     this.#discovery.close();
-    this.#options.requests.close();
+    this.#options.requests.close(reason);
     this.#updateTransport();
   }
 
@@ -190,6 +222,7 @@ export class PeerManager {
     const { self, clock, maps, leaders, diskGuard, initialVoters } = this.#options;
     const losses = this.losses.refresh();
     const problems = this.#options.health.problemsOf(self.id);
+    const incarnations = this.#incarnationsToReport();
     return {
       node: self,
       wallMs: clock.wallMs(),
@@ -199,6 +232,7 @@ export class PeerManager {
       controllers: controllerAddresses(maps.map),
       joins: this.#discovery.isJoining,
       initialVoters: initialVoters(),
+      ...(incarnations === undefined ? {} : { incarnations }),
       startedMs: this.#startedMs,
       supportedLevel: this.#options.levels.supported,
       minLevel: this.#options.levels.min,
@@ -207,6 +241,15 @@ export class PeerManager {
       ...(problems.length > 0 && { problems }),
       ...(losses === undefined ? {} : { losses }),
     };
+  }
+
+  /** An initial member that has missed the creation of the cluster may be needed for the controller's majority. */
+  #incarnationsToReport(): Heartbeat['incarnations'] {
+    const { maps, liveness } = this.#options;
+    const isNew = (peer: NodeId): boolean => liveness.lastHeartbeat(peer)?.clusterId === null;
+    if (this.#clusterId !== null && ![...this.#peers().keys()].some(isNew)) return undefined;
+    if (maps.map === null) return this.initialMembers.incarnations;
+    return Object.fromEntries(maps.map.nodes.map(({ id, incarnation }) => [id, incarnation]));
   }
 
   #onUnknownNode(heartbeat: Heartbeat): void {
@@ -227,6 +270,7 @@ export class PeerManager {
 
   #onHeartbeat(heartbeat: Heartbeat): void {
     this.#checkLevel(heartbeat);
+    this.initialMembers.onHeartbeat(heartbeat);
     const { node, controllers, controllerLeader, epoch, joins, startedMs } = heartbeat;
     const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;
     addressBook.learnControllers(controllers, epoch);
@@ -243,8 +287,11 @@ export class PeerManager {
     if (event.kind === 'up') this.#options.liveness.sendHeartbeat(peer);
     if (event.kind !== 'rejected') return;
     // Removal is committed and permanent, so one peer's rejection is enough.
-    if (event.reason.startsWith('not_admitted'))
-      return this.decommission.markSelfRemoved(event.reason.endsWith(REPLACED) ? 'replaced in' : 'removed from');
+    if (event.reason.startsWith('not_admitted')) {
+      if (this.#fences.learnFromRejection(event.reason)) this.#stopIfFenced();
+      else this.#onRemoved();
+      return;
+    }
     if (event.idTakenIn !== undefined) this.readmission.start(event.idTakenIn);
     const wiped = /^wrong_incarnation: (\S+)/.exec(event.reason)?.[1];
     const hint = wiped === undefined ? '' : `; ${replaceHint(wiped)}`;
@@ -254,14 +301,16 @@ export class PeerManager {
   #onMap(map: ShardMap): void {
     const { self, host, maps, addressBook, liveness, store } = this.#options;
     this.#persist(() => this.#options.levels.raiseMin(targetLevel(map)));
-    if (map.replaced?.includes(self.incarnation) === true) return this.decommission.markSelfRemoved('replaced in');
+    this.#fences.learnFromMap(map);
+    if (this.#stopIfFenced()) return;
     if (isIdTaken(map, self)) this.readmission.start(map.clusterId);
     else if (this.#clusterId === null) this.#saveClusterId(map.clusterId);
-    if (map.gone.includes(self.id)) return this.decommission.markSelfRemoved();
+    if (map.gone.includes(self.id)) return this.#onRemoved();
     this.decommission.trackRemovedPeers(map);
     const others = map.nodes.filter(({ id }) => id !== self.id);
     const peers = new Map(others.map(({ id, peer, incarnation }) => [id, { address: peer, incarnation }]));
-    this.#persist(() => store.savePeers?.(peers));
+    // Saved peers without a cluster id would let a wiped node use the controller replica that it is about to delete.
+    if (this.#clusterId !== null) this.#persist(() => store.savePeers(peers));
     this.#updateTransport();
     // Nodes without a controller replica would otherwise learn the new epoch only from the next regular heartbeat.
     if (host.get(CONTROLLER_GROUP)?.isLeader !== true) return;
@@ -275,11 +324,12 @@ export class PeerManager {
   }
 
   /** A failed write is fatal: the node must not act on membership that it would forget after a restart. */
-  #persist(write: () => void): void {
+  #persist<T>(write: () => T): T | undefined {
     try {
-      write();
+      return write();
     } catch (error) {
       this.#options.fatal(error instanceof Error ? error : new Error(String(error)));
+      return undefined;
     }
   }
 }

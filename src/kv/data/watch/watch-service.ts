@@ -77,8 +77,8 @@ export class WatchService {
     this.#shardCounts = counts;
   }
 
-  close(): void {
+  close(error = SHUTTING_DOWN): void {
     this.#closed = true;
-    for (const watcher of this.#watchers) watcher.end(SHUTTING_DOWN);
+    for (const watcher of this.#watchers) watcher.end(error);
   }
 }
