@@ -4,7 +4,7 @@ import { readFileSync, rmSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
-import { LocalCluster, until } from './support/local-cluster.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
 
 const RUNBOOK = readFileSync(new URL('../../docs/runbooks/lost-majority.md', import.meta.url), 'utf8');
@@ -63,4 +63,34 @@ it('ends with three healthy nodes and all that the survivor had applied', { time
   expect(await valuesAt(replacement)).toEqual(KEYS);
   await replacement.put('after', 'recovery');
   await until('another controller leader', 15_000, async () => (await cluster.leaderOf('controller')).id !== 'n1');
+});
+
+it('keeps lost nodes stopped when they restart before the survivor', { timeout: 120_000 }, async () => {
+  const cluster = await LocalCluster.start();
+  onTestFinished(() => cluster.close());
+  const [survivor, ...lost] = cluster.nodes as [LocalNode, ...LocalNode[]];
+  const expectFenced = async (node: LocalNode): Promise<void> => {
+    const readiness = async () => (await fetch(`${node.http}/readyz?verbose`)).text();
+    await until(`${node.id} to be fenced`, 15_000, async () => (await readiness()).includes('was replaced'));
+    for (const init of [{}, { method: 'PUT', body: 'lost' }]) {
+      expect((await fetch(`${node.http}/v1/kv/key`, init)).status).toBe(503);
+    }
+  };
+  await shell(cluster, 'quorate put key old');
+  await Promise.all(lost.map((node) => cluster.kill(node)));
+  const code = /Confirmation code: (\w+)/.exec(await shell(cluster, COMMANDS[0]!))![1];
+  await shell(cluster, `${COMMANDS[1]} && quorate put key new`, code);
+
+  // Only n2 meets the survivor. n3 must learn from n2, and then remember it alone.
+  cluster.startNode(lost[0]!);
+  await expectFenced(lost[0]!);
+  await Promise.all([survivor, lost[0]!].map((node) => cluster.kill(node)));
+  for (const node of lost) cluster.startNode(node);
+  for (const node of lost) await expectFenced(node);
+  await Promise.all(lost.map((node) => cluster.kill(node)));
+  cluster.startNode(lost[1]!);
+  await expectFenced(lost[1]!);
+
+  cluster.startNode(survivor);
+  await until('the new value', 30_000, async () => (await shell(cluster, 'quorate get key')).startsWith('new'));
 });

@@ -1,5 +1,6 @@
 /** Wires the services that keep, serve and stream the change history. */
 
+import { hasMajority, nodesOf } from '../../shardctrl/index.js';
 import { PinnedViews } from '../cluster/replica/pinned-views.js';
 import { HistoryClient } from '../data/watch/history-client.js';
 import { serveHistory } from '../data/watch/history-service.js';
@@ -17,7 +18,7 @@ export class WatchServices {
   readonly service: WatchService;
 
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
-    const { self, clock, random, host, rpc, maps, clusterClock, diskGuard, health, failed } = context;
+    const { self, clock, random, host, rpc, maps, clusterClock, diskGuard, health, isDown, failed } = context;
     const nowMs = (): number => clusterClock.nowMs();
     this.retention = new Retention({
       clock,
@@ -25,6 +26,8 @@ export class WatchServices {
       maps,
       nowMs,
       isLowOnSpace: (shard) => [self, ...maps.membersOf(shard)].some((node) => diskGuard.isNearlyFull(node)),
+      isMajorityDown: () =>
+        maps.map?.shards.some((shard) => !hasMajority(nodesOf(shard), (id) => !isDown(id))) === true,
     });
     this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.pinRecords() });
     serveHistory({ clock, random, host, rpc, maps, views: this.views, maxStalenessMs: 2 * raft.electionTimeoutMs });

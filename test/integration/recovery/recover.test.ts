@@ -179,6 +179,66 @@ describe('recover', { timeout: 60_000 }, () => {
     },
   );
 
+  it.each([1, 2])('names a finished transaction that s%i has never seen', { tags: 'slow' }, async (lagging) => {
+    const cluster = await populatedCluster();
+    const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
+    await run(cluster, transfer(keyOn(cluster, 1, 'whole'), keyOn(cluster, 2, 'whole')));
+    await cutOff(cluster, lagging);
+    expect((await run(cluster, transfer(...keys), { node: 'n2' })).status).toBe(200);
+    await cluster.scheduler.runFor(2_000);
+    for (const id of LOST) cluster.kill(id);
+    await restart(cluster, 'n1');
+    const detail = `its writes on s${lagging} are lost`;
+    const transactions = [{ outcome: 'committed', detail, keys: keys.map((key) => ({ key })) }];
+    expect(unwrap(await request(cluster, { lost: LOST }))).toMatchObject({ transactions });
+    expect(await recover(cluster)).toMatchObject({ transactions, transactions_complete: true });
+  });
+
+  it.each([1, 2])('completes a finished transaction that s%i has only prepared', { tags: 'slow' }, async (lagging) => {
+    const cluster = await populatedCluster();
+    const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
+    const replica = cluster.replica('n1', lagging);
+    if (replica.isLeader) replica.transferLeader('n2');
+    await cluster.scheduler.runFor(300);
+    const [step, { lastIndex }] = [replica.step.bind(replica), replica];
+    replica.step = (from, message) => void (replica.lastIndex === lastIndex && step(from, message));
+    expect((await run(cluster, transfer(...keys), { node: 'n2' })).status).toBe(200);
+    await cluster.scheduler.runFor(500);
+    expect([replica.lastIndex, cluster.shard(1).txns.bytes]).toEqual([lastIndex + 1, 0]);
+    const { transactions } = await recover(cluster);
+    expect(transactions.map(({ detail }) => detail)).toEqual(
+      lagging === 1 ? [expect.stringContaining('is whole')] : [],
+    );
+    expect([await cluster.value('n1', keys[0]), await cluster.value('n1', keys[1])]).toEqual(['-1', '1']);
+  });
+
+  it('keeps the evidence on an intact shard beyond the retention of its history', { tags: 'slow' }, async () => {
+    const cluster = await populatedCluster({ nodes: 5 });
+    cluster.watch.retentionMs = 15_000;
+    const [broken, intact] = [1, 2].map((shard) => cluster.node('n1').maps.membersOf(shard));
+    const [survivor, ...lost] = broken!.toSorted((a, b) => Number(intact!.includes(b)) - Number(intact!.includes(a)));
+    const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
+    await cutOff(cluster, 1, survivor);
+    expect((await run(cluster, transfer(...keys), { node: lost[0]! })).status).toBe(200);
+    await cluster.scheduler.runFor(1_000);
+    for (const id of lost) cluster.kill(id);
+    await cluster.scheduler.runFor(30_000);
+    const { groups, transactions } = await recover(cluster, lost, survivor);
+    expect(groups.slice(1).map(({ state }) => state)).toEqual(['forced', 'intact']);
+    expect(transactions).toMatchObject([{ keys: keys.map((key) => ({ key })) }]);
+  });
+
+  it('says so if a survivor lags by more than the history reaches back', { tags: 'slow' }, async () => {
+    const cluster = await populatedCluster();
+    cluster.watch.retentionMs = 5_000;
+    await cutOff(cluster, 1);
+    await run(cluster, transfer(keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')), { node: 'n2' });
+    await cluster.scheduler.runFor(70_000);
+    await cluster.put('n2', keyOf(cluster, 2), 'new');
+    await cluster.scheduler.runFor(300);
+    expect(await recover(cluster)).toMatchObject({ transactions: [], transactions_complete: false });
+  });
+
   it('suspends the controller after an interruption, and finishes on the next run', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     for (const id of LOST) cluster.kill(id);

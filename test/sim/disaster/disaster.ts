@@ -81,10 +81,10 @@ class Disaster {
       checkCounters();
       await cluster.settle(clients);
       await this.#checkSettled();
-      await cluster.settle(ledger.audit(this.#reports, !lags));
+      await cluster.settle(ledger.audit(this.#reports));
       await this.#checkFenced();
       await this.#checkRegrowth();
-      await cluster.settle(ledger.audit(this.#reports, !lags));
+      await cluster.settle(ledger.audit(this.#reports));
     }
     ledger.client.close();
     const errors = cluster.errors.filter((line) => !EXPECTED_ERRORS.test(line));
@@ -209,7 +209,14 @@ class Disaster {
     for (const id of this.#lost) await cluster.start(id);
     const isRejected = (id: string) => cluster.node(id).admin.readiness().checks[0]!.detail?.includes('was replaced');
     await cluster.until(() => this.#lost.every(isRejected), 'the lost nodes to be rejected', 5_000);
+    for (const id of this.#lost) {
+      cluster.kill(id, 'power-cut');
+      cluster.isolate(id, this.#survivors);
+    }
+    for (const id of this.#lost) await cluster.start(id);
+    check(this.#lost.every(isRejected), 'a lost node has forgotten its rejection');
     for (const id of this.#lost) cluster.kill(id);
+    cluster.heal();
   }
 
   async #checkRegrowth(): Promise<void> {

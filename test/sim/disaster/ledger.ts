@@ -60,8 +60,8 @@ export class Ledger {
     }
   }
 
-  /** @param wereCurrent the survivors lacked only entries in flight, so every broken transfer has left evidence */
-  async audit(reports: readonly RecoveryView[], wereCurrent: boolean): Promise<void> {
+  /** Checks that nothing applied is lost, and that each transfer is whole, absent or reported with both keys. */
+  async audit(reports: readonly RecoveryView[]): Promise<void> {
     const present = new Set<string>();
     for await (const { key } of this.client.list({ prefix: '' })) present.add(String(key));
     const incomplete = reports.flatMap(({ slots }) => slots.filter(({ data }) => data !== 'complete'));
@@ -71,12 +71,10 @@ export class Ledger {
       !ranges.some((parsed) => parsed.ok && containsSlot(parsed.slots, slotOfKey(Buffer.from(key))));
     const lost = [...this.#applied].filter(isLost);
     check(lost.length === 0, `keys that a survivor had applied are lost: ${lost}`);
-    if (!wereCurrent) return;
     const halves = this.#transfers.filter((keys) => keys.some(isLost) && keys.some((key) => present.has(key)));
     const reported = reports.flatMap(({ transactions }) => transactions);
     const named = new Set(reported.flatMap(({ keys }) => keys.map(({ key }) => key)));
-    const unnamed = halves.filter((keys) => !keys.some((key) => named.has(key)));
-    const anonymous = new Set(reported.filter(({ keys }) => keys.length === 0).map(({ id }) => id));
-    check(unnamed.length <= anonymous.size, `half-applied transfers were not reported: ${unnamed.join('; ')}`);
+    const unnamed = halves.filter((keys) => !keys.every((key) => named.has(key)));
+    check(unnamed.length === 0, `half-applied transfers were not reported: ${unnamed.join('; ')}`);
   }
 }

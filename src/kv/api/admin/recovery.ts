@@ -22,7 +22,9 @@ const transaction = z.object({
   id: z.string().describe('The home shard and the log index at which the transaction began'),
   outcome: z.enum(['committed', 'aborted']).describe('The outcome that the remaining parts get'),
   detail: z.string(),
-  keys: z.array(z.object({ key: z.string(), key_encoding: keyEncoding })).describe('Some of its keys, if known'),
+  keys: z
+    .array(z.object({ key: z.string(), key_encoding: keyEncoding }))
+    .describe('All keys that it writes if committed; else those still locked'),
 });
 
 const recovery = component('Recovery', {
@@ -33,6 +35,7 @@ const recovery = component('Recovery', {
   groups: z.array(group),
   slots: z.array(slots).describe('Slots that were migrating or have no complete copy'),
   transactions: z.array(transaction).describe('Transactions that may be applied on only some of their shards'),
+  transactions_complete: z.boolean().describe('False if a survivor lagged too far to list all of them'),
 });
 
 export const recoveryRoutes = {

@@ -10,6 +10,9 @@ const COPIES = {
   none: 'no copy survives; all keys are lost',
 };
 
+const UNLISTED =
+  'a surviving log is too far behind to list every transaction: any after the earliest time above may be applied in part';
+
 function lossOf({ group, state, last_change }: RecoveryView['groups'][number]): string {
   if (state === 'intact') return 'nothing';
   if (state === 'forced' && last_change !== null) return `changes after ${last_change}`;
@@ -41,6 +44,7 @@ export async function renderRecovery(colors: Colors, view: RecoveryView): Promis
       const names = keys.length === 0 ? '' : ` on ${keys.map(({ key }) => JSON.stringify(key)).join(', ')}`;
       return `transaction ${id}${names} is ${outcome}: ${detail}`;
     }),
+    ...(view.transactions_complete ? [] : [UNLISTED]),
   ];
   const table = await renderTable(colors, columns, rows);
   const sections = [table, findings.map(colors.yellow).join('\n'), nextSteps(view).join('\n')];

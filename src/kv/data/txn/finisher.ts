@@ -19,11 +19,8 @@ type Delivery = 'sending' | 'confirmed';
 export function finishCommand(id: TxnId, decision: Decision | null, shard: GroupId): Command<'txn_finish'> {
   const prepareIndex = decision?.participants.find(([participant]) => participant === shard)?.[1];
   if (decision === null || prepareIndex === undefined) return { kind: 'txn_finish', id, commit: null };
-  return {
-    kind: 'txn_finish',
-    id,
-    commit: { prepareIndex, succeeded: decision.succeeded, revision: decision.revision },
-  };
+  const { participants: _, ...outcome } = decision;
+  return { kind: 'txn_finish', id, commit: { prepareIndex, ...outcome } };
 }
 
 export class Finisher {

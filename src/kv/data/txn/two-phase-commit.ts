@@ -10,9 +10,11 @@ import {
   type Blocked,
   commitRevision,
   conclude,
+  lockName,
   type TxnId,
   type TxnPart,
   type Vote,
+  type WrittenPart,
 } from '../../storage/store/index.js';
 import type { Finisher } from './finisher.js';
 import type { Participant, Proposed } from './participant.js';
@@ -126,7 +128,9 @@ export class TwoPhaseCommit {
     const result = conclude(txn, voted, latest([...participants, ...others.flatMap(({ vote }) => vote.handoff)]));
     if (result.kind !== 'committed') return (await this.#abort(id)) ? result : LEADERSHIP_LOST;
 
-    const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants };
+    const written = voted.flatMap((part) => writtenPart(part, result.succeeded));
+    const manifest = written.length > 1 ? { startedMs: txn.startedMs, parts: written } : undefined;
+    const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants, manifest };
     const recorded = txn.idempotency === null ? null : result;
     const command = { kind: 'txn_decide', id, decision, result: recorded } as const;
     const outcome = await this.#phase('decide', home.group, (span) => participant.release(home, command, span));
@@ -158,6 +162,14 @@ export class TwoPhaseCommit {
   #phase(name: string, shard: GroupId, run: (span: Span | undefined) => Promise<Proposed>): Promise<Proposed> {
     return inSpan(this.#transaction.span?.child(`txn ${name}`, { 'quorate.shard': shardName(shard) }), run);
   }
+}
+
+/** Returns nothing for a part that only compares or reads. */
+function writtenPart({ shard, part, vote }: ShardPart & { readonly vote: Vote }, succeeded: boolean): WrittenPart[] {
+  const keys = (succeeded ? part.success : part.failure).flatMap(({ kind, key }) =>
+    kind === 'get' ? [] : lockName(key),
+  );
+  return keys.length === 0 ? [] : [{ shard, index: vote.index, keys }];
 }
 
 /** Keeps the highest position of each shard. */

@@ -23,6 +23,8 @@ interface RetentionOptions {
   readonly nowMs: () => number;
   /** True if this node or a member of the shard is short of disk space. */
   readonly isLowOnSpace: (shard: GroupId) => boolean;
+  /** True while any shard has no running majority. */
+  readonly isMajorityDown: () => boolean;
 }
 
 export class Retention {
@@ -31,7 +33,10 @@ export class Retention {
   readonly #retiredSinceMs = new Map<GroupId, number>();
 
   readonly trimTask: MaintenanceTask = {
-    isDue: (shard) => shard.machine.history.bytes > 0 && shard.machine.history.exceeds(this.#limits(shard, SLACK)),
+    isDue: (shard) =>
+      shard.machine.history.bytes > 0 &&
+      shard.machine.history.exceeds(this.#limits(shard, SLACK)) &&
+      !this.#isHeld(shard),
     run: async (shard) => {
       const { history } = shard.machine;
       // The search starts over whenever it has to load a row. If it measured from the current end of the history, each
@@ -58,6 +63,15 @@ export class Retention {
     this.#retiredSinceMs.set(shard, sinceMs);
     const ageMs = Math.max(nowMs() - tombstone.retiredMs, clock.monotonicMs() - sinceMs);
     return ageMs < this.#setting(shard, 'retentionMs');
+  }
+
+  /**
+   * The recovery from a lost majority finds broken transactions in the histories of the other shards, and may begin
+   * hours after the loss. Until then, only the limits on space apply.
+   */
+  #isHeld({ id, machine }: LedShard): boolean {
+    const { settings, isLowOnSpace, isMajorityDown } = this.#options;
+    return machine.history.bytes <= settings.historyBytes && !isLowOnSpace(id) && isMajorityDown();
   }
 
   #limits({ id, nowMs }: LedShard, slack: number): HistoryLimits {

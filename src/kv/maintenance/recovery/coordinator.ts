@@ -15,8 +15,10 @@ import type { RecoveryView } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { encodeCommand } from '../../storage/store/index.js';
+import { readCommitEvidence } from './commit-evidence.js';
+import { planTransactions } from './doubtful-transactions.js';
 import { Obstacle } from './obstacle.js';
-import { assignSlots } from './ownership.js';
+import { assignSlots, type Shard } from './ownership.js';
 import { closingMap, openingMap, vanishedShards } from './recovered-map.js';
 import { type Assessment, confirmationCode, recoveryView } from './recovery-view.js';
 import { awaitsSplit, checkNoneStarting } from './starting-shards.js';
@@ -84,7 +86,7 @@ class Recovery {
       const confirmed = { ...survey, controller };
       checkConfirmed(confirmed, confirm);
       await this.#stopMoves(survey);
-      return this.#assess(confirmed);
+      return this.#assess(confirmed, preview.shards);
     });
     const report = recoveryView('recovered', final);
     // Logged first: the next step destroys the evidence, and the response may never arrive.
@@ -101,10 +103,12 @@ class Recovery {
     return report;
   }
 
-  async #assess(survey: Survey): Promise<Assessment> {
+  async #assess(survey: Survey, unsealed?: readonly Shard[]): Promise<Assessment> {
     const shards = await Promise.all(survey.shards.map((shard) => this.#client.contents(shard)));
     checkNoneStarting(shards, survey);
-    return { survey, shards, ownership: assignSlots(shards, survey.map) };
+    const ownership = assignSlots(shards, survey.map);
+    const evidence = await readCommitEvidence(this.#client, shards, unsealed ?? shards, survey.retired);
+    return { survey, shards, ownership, transactions: planTransactions(shards, ownership, evidence) };
   }
 
   /** Fences the lost nodes and suspends the controller, after reviving it if necessary. */
@@ -133,18 +137,26 @@ class Recovery {
   }
 
   /** A forced log begins with the assignment, so its shard never serves a slot that it had given away. */
-  async #reassign(survey: Survey, { shards, ownership }: Assessment): Promise<void> {
+  async #reassign(survey: Survey, { shards, ownership, transactions }: Assessment): Promise<void> {
     const { map, move } = this.#fenced(survey);
     const latestMs = Math.max(this.#nowMs(), ...shards.map(({ clockMs }) => clockMs));
     const revision = Math.max(latestMs * REVISIONS_PER_MS, ...shards.map((shard) => shard.revision));
     const setLevel = encodeCommand({ kind: 'set_level', level: activeLevel(map) }, 0);
+    const leaderOf = (shard: Shard) => survey.shards.find(({ group }) => group === shard.group) ?? shard;
+    const finishesOf = ({ group }: Shard): Uint8Array[] =>
+      transactions.finishes.flatMap(({ shard, command }) => (shard === group ? [encodeCommand(command, 0)] : []));
+    // A forced home that has lost a decision answers "aborted", so no part may be left to ask it.
+    const intact = shards.filter(({ state }) => state === 'intact');
+    await Promise.all(
+      intact.flatMap((shard) => finishesOf(shard).map((each) => this.#client.propose(leaderOf(shard), each))),
+    );
     await Promise.all(
       shards.map((shard) => {
         const forced = shard.state !== 'intact';
         const slots = ownership.slots.get(shard.group)!;
         const command = encodeCommand({ kind: 'reassign', move, revision, forced, slots }, 0);
-        if (forced) return this.#client.force(shard, this.#generation, [setLevel, command]);
-        return this.#client.propose(survey.shards.find(({ group }) => group === shard.group) ?? shard, command);
+        if (forced) return this.#client.force(shard, this.#generation, [setLevel, ...finishesOf(shard), command]);
+        return this.#client.propose(leaderOf(shard), command);
       }),
     );
   }

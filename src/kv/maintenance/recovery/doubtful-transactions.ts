@@ -1,58 +1,88 @@
 /**
- * Finds the transactions whose atomicity may depend on lost log entries. Ordinary transaction recovery ends them like
- * all others: it commits if the decision has survived, and otherwise aborts.
+ * Decides what happens to the transactions whose atomicity depends on lost log entries. One that any surviving log has
+ * committed is completed wherever its part is still prepared, and reported if a part is gone. Ordinary transaction
+ * recovery aborts the others.
  */
 import type { GroupId } from '../../../raft/index.js';
 import { includesSlots, shardName } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
 import { encodedKey } from '../../api/key-json.js';
-import type { Decision, TxnId } from '../../storage/store/index.js';
+import type { CommittedTxn, KvCommand, WrittenPart } from '../../storage/store/index.js';
+import type { CommitEvidence } from './commit-evidence.js';
 import type { Ownership, Shard } from './ownership.js';
+import { nameOf } from './unapplied-transactions.js';
 
-interface Remains {
-  readonly id: TxnId;
-  /** Null if the record is pending, absent if there is none. */
-  decision?: Decision | null;
-  readonly parts: (Shard['prepared'][number] & { readonly shard: GroupId })[];
+type Finding = RecoveryView['transactions'][number];
+
+export interface TransactionPlan {
+  readonly findings: readonly Finding[];
+  /** False if transactions that are applied in part may be missing from `findings`. */
+  readonly isComplete: boolean;
+  /** The commands that write the remaining parts of committed transactions. */
+  readonly finishes: readonly { readonly shard: GroupId; readonly command: KvCommand }[];
 }
 
-export function doubtfulTransactions(shards: readonly Shard[], { slots }: Ownership): RecoveryView['transactions'] {
-  const byId = new Map(shards.map((shard) => [shard.group, shard]));
-  const isIntact = (shard: GroupId): boolean => byId.get(shard)?.state === 'intact';
-  const lacks = (shard: GroupId, index: number): boolean =>
-    !isIntact(shard) && index > (byId.get(shard)?.lastIndex ?? 0);
+const keysOf = (parts: readonly Pick<WrittenPart, 'keys'>[]): Finding['keys'] =>
+  parts.flatMap(({ keys }) => keys.map((key) => encodedKey(Buffer.from(key, 'latin1'))));
 
-  function doubtAbout({ id, decision, parts }: Remains): string | null {
-    if (decision) {
-      const missing = [
-        ...decision.participants.filter(([shard, index]) => lacks(shard, index)).map(([shard]) => shard),
-        ...parts.filter((part) => !includesSlots(slots.get(part.shard)!, part.slots)).map(({ shard }) => shard),
-      ];
-      return missing.length === 0 ? null : `its writes on ${missing.map(shardName).join(', ')} are lost`;
+export function planTransactions(
+  shards: readonly Shard[],
+  { slots }: Ownership,
+  { scans, settled, retired }: CommitEvidence,
+): TransactionPlan {
+  const byGroup = new Map(shards.map((shard) => [shard.group, shard]));
+  const prepared = shards.flatMap(({ group, prepared }) => prepared.map((part) => ({ ...part, shard: group })));
+  const preparedAt = new Map(prepared.map((part) => [`${part.shard}@${part.index}`, part]));
+  const applied = new Set(
+    [...scans].flatMap(([shard, { commits }]) => commits.map(({ id }) => `${shard} ${nameOf(id)}`)),
+  );
+  const decided = shards.flatMap(({ records }) =>
+    records.flatMap(({ id, decision }) => (decision === null ? [] : { ...decision, id })),
+  );
+  const committed = new Map<string, CommittedTxn>(
+    [...decided, ...[...scans.values()].flatMap(({ commits }) => commits)].map((txn) => [nameOf(txn.id), txn]),
+  );
+
+  function stateOf({ id, manifest }: CommittedTxn, { shard, index, keys }: WrittenPart) {
+    if (applied.has(`${shard} ${nameOf(id)}`)) return 'applied';
+    const part = preparedAt.get(`${shard}@${index}`);
+    // A surviving log can end in entries that its group had overwritten, so the position alone identifies no part.
+    const isSame = part !== undefined && nameOf(part.id) === nameOf(id) && part.startedMs === manifest?.startedMs;
+    if (isSame && keys.every((key) => part.keys.includes(key))) {
+      return includesSlots(slots.get(shard)!, part.slots) ? 'prepared' : 'lost';
     }
-    // The home deletes a decision once all participants have applied it, which a forced one may have forgotten.
-    const mayHaveCommitted =
-      decision === null ? !isIntact(id.home) : lacks(id.home, id.index) || parts.every(({ shard }) => !isIntact(shard));
-    return mayHaveCommitted ? 'no decision has survived, but other shards may have applied it' : null;
+    const isOld = retired.includes(shard) || index <= (scans.get(shard)?.after ?? 0);
+    // The scans omit a commit that all of its shards have settled, although its home may still have the record.
+    const isOmitted = manifest?.parts.every((each) => each.index <= (settled.get(each.shard) ?? 0)) === true;
+    return isOld || isOmitted ? 'applied' : 'lost';
   }
 
-  return [...remainsIn(shards)].flatMap(([id, remains]) => {
-    const detail = doubtAbout(remains);
-    const keys = remains.parts.flatMap((part) => part.keys.map((key) => encodedKey(Buffer.from(key))));
-    return detail === null ? [] : { id, outcome: remains.decision ? 'committed' : 'aborted', detail, keys };
-  });
-}
-
-function remainsIn(shards: readonly Shard[]): Map<string, Remains> {
-  const all = new Map<string, Remains>();
-  const remainsOf = (id: TxnId): Remains => {
-    const name = `${shardName(id.home)}/${id.index}`;
-    if (!all.has(name)) all.set(name, { id, parts: [] });
-    return all.get(name)!;
-  };
-  for (const { group, records, prepared } of shards) {
-    for (const { id, decision } of records) remainsOf(id).decision = decision;
-    for (const part of prepared) remainsOf(part.id).parts.push({ ...part, shard: group });
+  const findings: Finding[] = [];
+  const finishes: TransactionPlan['finishes'][number][] = [];
+  const isIntact = (shard: GroupId): boolean => byGroup.get(shard)?.state === 'intact';
+  for (const [name, txn] of committed) {
+    const { id, succeeded, revision, manifest } = txn;
+    const parts = manifest?.parts ?? [];
+    const remaining = parts.filter((part) => stateOf(txn, part) === 'prepared');
+    for (const { shard, index } of remaining) {
+      const commit = { prepareIndex: index, succeeded, revision, manifest };
+      finishes.push({ shard, command: { kind: 'txn_finish', id, commit } });
+    }
+    const lost = parts.filter((part) => stateOf(txn, part) === 'lost').map(({ shard }) => shardName(shard));
+    const report = (detail: string) => findings.push({ id: name, outcome: 'committed', detail, keys: keysOf(parts) });
+    if (lost.length > 0) report(`its writes on ${lost.join(', ')} are lost`);
+    else if (remaining.some(({ shard }) => shard === id.home)) report('it is whole, but a retry would apply it again');
   }
-  return all;
+
+  // The commit may have left no evidence: on a shard without a survivor, or in a history that has been trimmed since.
+  const undecided = new Map<string, typeof prepared>();
+  for (const part of prepared.filter(({ id }) => !committed.has(nameOf(id)))) {
+    undecided.set(nameOf(part.id), [...(undecided.get(nameOf(part.id)) ?? []), part]);
+  }
+  for (const [name, parts] of undecided) {
+    if (isIntact(parts[0]!.id.home) && parts.some(({ shard }) => isIntact(shard))) continue;
+    const detail = 'no decision has survived, although it may have been acknowledged';
+    findings.push({ id: name, outcome: 'aborted', detail, keys: keysOf(parts) });
+  }
+  return { findings, finishes, isComplete: [...scans.values()].every(({ isComplete }) => isComplete) };
 }

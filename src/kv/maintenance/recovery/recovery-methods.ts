@@ -3,7 +3,7 @@ import * as z from 'zod';
 import type { ConfState, GroupId, NodeId } from '../../../raft/index.js';
 import type { NodeEntry, ShardMap, SlotRanges } from '../../../shardctrl/index.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import type { Decision, SlotCopy, TxnId } from '../../storage/store/index.js';
+import type { CommittedTxn, Decision, SlotCopy, TxnId } from '../../storage/store/index.js';
 
 export interface ReplicaReport {
   readonly node: NodeId;
@@ -32,6 +32,7 @@ export interface NodeReport {
 }
 
 export interface ShardContents {
+  readonly applied: number;
   readonly revision: number;
   readonly clockMs: number;
   readonly copies: readonly SlotCopy[];
@@ -41,10 +42,23 @@ export interface ShardContents {
   readonly children: readonly GroupId[];
   readonly prepared: readonly {
     readonly id: TxnId;
+    readonly index: number;
+    readonly clockMs: number;
+    readonly startedMs: number;
     readonly slots: SlotRanges;
-    readonly keys: readonly Uint8Array[];
+    /** In the form of `LockKey.name`. */
+    readonly keys: readonly string[];
   }[];
   readonly records: readonly { readonly id: TxnId; readonly decision: Decision | null }[];
+}
+
+export interface CommitPage {
+  /** See `History.locateTime`. */
+  readonly after: number;
+  readonly keptSinceMs: number;
+  readonly commits: readonly CommittedTxn[];
+  /** The `after` of the next request, or null at the end of the history. */
+  readonly through: number | null;
 }
 
 const count = z.int().min(0);
@@ -59,6 +73,17 @@ const method = <Op extends string, Shape extends z.ZodRawShape, T>(op: Op, reque
 export const recoveryMethods = {
   report: method('report', {}, z.custom<NodeReport>()),
   contents: method('contents', { group: count }, z.custom<ShardContents>()),
+  /** Omits the commits whose parts all lie at or below their shard's `settled` index. */
+  commits: method(
+    'commits',
+    {
+      group: count,
+      sinceMs: z.number(),
+      after: count.nullable(),
+      settled: z.array(z.tuple([count, count]).readonly()),
+    },
+    z.custom<CommitPage>(),
+  ),
   seal: method('seal', logEnd, z.literal(true)),
   force: method('force', { ...logEnd, generation: count, commands: z.array(bytes) }, z.literal(true)),
   propose: method('propose', { group: count, command: bytes }, z.literal(true)),

@@ -2,7 +2,7 @@
 import { crc32c } from '@node-rs/crc32';
 import { groupLabel, intersectSlots } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
-import { doubtfulTransactions } from './doubtful-transactions.js';
+import type { TransactionPlan } from './doubtful-transactions.js';
 import type { Ownership, Shard } from './ownership.js';
 import type { Survey, SurveyedGroup } from './survey.js';
 
@@ -10,6 +10,7 @@ export interface Assessment {
   readonly survey: Survey;
   readonly shards: readonly Shard[];
   readonly ownership: Ownership;
+  readonly transactions: TransactionPlan;
 }
 
 /** Covers what the operator agrees to: the cluster, the lost nodes, and the log from which each group continues. */
@@ -21,7 +22,10 @@ export function confirmationCode({ reports, lost, controller, shards }: Survey):
     .padStart(8, '0');
 }
 
-export function recoveryView(state: RecoveryView['state'], { survey, shards, ownership }: Assessment): RecoveryView {
+export function recoveryView(
+  state: RecoveryView['state'],
+  { survey, shards, ownership, transactions }: Assessment,
+): RecoveryView {
   const keysOf = ({ group, copies }: Shard): number =>
     copies
       .filter(({ slots }) => intersectSlots(slots, ownership.slots.get(group)!).length > 0)
@@ -33,7 +37,8 @@ export function recoveryView(state: RecoveryView['state'], { survey, shards, own
     survivors: survey.reports.map(({ node }) => node.id),
     groups: [groupView(survey.controller, null), ...shards.map((shard) => groupView(shard, keysOf(shard)))],
     slots: state === 'not_needed' ? [] : ownership.findings,
-    transactions: state === 'not_needed' ? [] : doubtfulTransactions(shards, ownership),
+    transactions: state === 'not_needed' ? [] : transactions.findings,
+    transactions_complete: state === 'not_needed' || transactions.isComplete,
   };
 }
 

@@ -3,10 +3,10 @@ import type { Clock, NodeId } from '../../../raft/index.js';
 import { groupName } from '../../../shardctrl/index.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
-import type { RpcMethod } from '../../cluster/rpc/typed-rpc.js';
+import type { RequestOf, RpcMethod } from '../../cluster/rpc/typed-rpc.js';
 import { Obstacle } from './obstacle.js';
 import type { Shard } from './ownership.js';
-import { recoveryMethods, type ShardContents } from './recovery-methods.js';
+import { type CommitPage, recoveryMethods, type ShardContents } from './recovery-methods.js';
 import { type Survey, type SurveyedGroup, takeSurvey } from './survey.js';
 
 const CALL_TIMEOUT_MS = 3_000;
@@ -15,6 +15,7 @@ const RETRY_MS = 100;
 const SETTLE_MS = 8_000;
 
 const EMPTY: ShardContents = {
+  applied: 0,
   revision: 0,
   clockMs: 0,
   copies: [],
@@ -47,6 +48,13 @@ export class SurvivorClient {
   async contents(shard: SurveyedGroup): Promise<Shard> {
     if (shard.state === 'empty') return { ...shard, ...EMPTY };
     return { ...shard, ...(await this.#call(shard, recoveryMethods.contents, { op: 'contents', group: shard.group })) };
+  }
+
+  commits(
+    shard: SurveyedGroup,
+    range: Omit<RequestOf<typeof recoveryMethods.commits>, 'op' | 'group'>,
+  ): Promise<CommitPage> {
+    return this.#call(shard, recoveryMethods.commits, { op: 'commits', group: shard.group, ...range });
   }
 
   /** Not retried, because the leader may have changed since the survey. */

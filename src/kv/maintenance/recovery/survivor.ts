@@ -10,12 +10,20 @@ import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { propose, readBarrier } from '../../cluster/rpc/waiting.js';
-import type { KvStateMachine } from '../../storage/store/index.js';
-import { type NodeReport, type ReplicaReport, recoveryMethods, type ShardContents } from './recovery-methods.js';
+import { type CommittedTxn, decodeCommits, decodePart, keysOf } from '../../storage/store/index.js';
+import {
+  type CommitPage,
+  type NodeReport,
+  type ReplicaReport,
+  recoveryMethods,
+  type ShardContents,
+} from './recovery-methods.js';
+import { unappliedTransactions } from './unapplied-transactions.js';
 
 const READ_BARRIER_TIMEOUT_MS = 1_000;
-/** Enough to identify a transaction. */
-const KEYS_PER_PART = 4;
+/** Bound the work for one page of commits. */
+const READS_PER_PAGE = 16;
+const READ_BYTES = 256 * 1024;
 
 interface SurvivorOptions {
   readonly self: NodeEntry;
@@ -35,7 +43,11 @@ export function serveRecovery(options: SurvivorOptions): void {
   rpc.serve(recoveryMethods.report, () => reportNode(options));
   rpc.serve(recoveryMethods.contents, ({ group }) => {
     const replica = running(host, group);
-    return replica && contentsOf(kvMachineOf(replica));
+    return replica && contentsOf(replica);
+  });
+  rpc.serve(recoveryMethods.commits, (request) => {
+    const replica = running(host, request.group);
+    return replica && readCommits(replica, request);
   });
   rpc.serve(recoveryMethods.seal, ({ group, lastIndex }) => seal(host, group, lastIndex) || null);
   rpc.serve(recoveryMethods.force, async (request) => (await force(host, request)) || null);
@@ -105,16 +117,42 @@ async function roleOf(clock: Clock, replica: Replica): Promise<ReplicaReport['ro
   return confirmed && replica.confSettled && replica.conf.outgoing.length === 0 ? 'leader' : 'unconfirmed';
 }
 
-const contentsOf = (machine: KvStateMachine): ShardContents => ({
-  revision: machine.revision,
-  clockMs: machine.clockMs,
-  copies: machine.slotCopies(),
-  sources: [...machine.handoffs.keys()],
-  children: machine.pendingSplits().map(({ to }) => to),
-  prepared: machine.txns.allPrepared().map(({ id, keys }) => ({
-    id,
-    slots: slotsOf(keys.map(({ slot }) => slot)),
-    keys: keys.slice(0, KEYS_PER_PART).map(({ key }) => key),
-  })),
-  records: machine.txns.allRecords(),
-});
+async function readCommits(replica: Replica, request: RequestOf<typeof recoveryMethods.commits>): Promise<CommitPage> {
+  const machine = kvMachineOf(replica);
+  const settled = new Map(request.settled);
+  const isDoubtful = ({ manifest }: CommittedTxn): boolean =>
+    manifest?.parts.some(({ shard, index }) => index > (settled.get(shard) ?? 0)) === true;
+  const start = await machine.query(() => machine.history.locateTime(request.sinceMs));
+  let commits: CommittedTxn[] = [];
+  let through: number | null = request.after ?? start.after;
+  for (let reads = 0; reads < READS_PER_PAGE && through !== null; reads++) {
+    const after: number = through;
+    const read = await machine.query(() => machine.history.read(after, READ_BYTES));
+    commits = commits.concat(decodeCommits(read.events).filter(isDoubtful));
+    through = read.through;
+  }
+  if (through === null) commits = commits.concat(unappliedTransactions(replica).commits.filter(isDoubtful));
+  return { after: start.after, keptSinceMs: Math.min(start.keptSinceMs, machine.clockMs), commits, through };
+}
+
+function contentsOf(replica: Replica): ShardContents {
+  const machine = kvMachineOf(replica);
+  const prepared = [
+    ...machine.txns.allPrepared().map((each) => ({ ...each, part: decodePart(each.part) })),
+    ...unappliedTransactions(replica).prepared.map((each) => ({ ...each, clockMs: machine.clockMs })),
+  ];
+  return {
+    applied: replica.applied,
+    revision: machine.revision,
+    clockMs: machine.clockMs,
+    copies: machine.slotCopies(),
+    sources: [...machine.handoffs.keys()],
+    children: machine.pendingSplits().map(({ to }) => to),
+    prepared: prepared.map(({ id, index, clockMs, part }) => {
+      const keys = keysOf(part);
+      const slots = slotsOf(keys.map(({ slot }) => slot));
+      return { id, index, clockMs, startedMs: part.startedMs, slots, keys: keys.map(({ name }) => name) };
+    }),
+    records: machine.txns.allRecords(),
+  };
+}

@@ -6,16 +6,19 @@
  *   delete, expire := key revision:f64
  *   arrived        := freeze:position
  *   departed       := slots install:position
+ *   committed      := length:u32 id succeeded:u8 revision:f64 manifest    -- see txn-codec.ts; not for watchers
  */
 
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
-import type { ByteWriter } from '../../../api/format/byte-writer.js';
+import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.js';
 import type { KvRecord } from '../../../api/keys.js';
 import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.js';
+import { readId, readManifest, writeId, writeManifest } from './txn-codec.js';
+import type { CommittedTxn } from './txn-types.js';
 
-const Kind = { put: 1, largePut: 2, delete: 3, expire: 4, arrived: 5, departed: 6 } as const;
+const Kind = { put: 1, largePut: 2, delete: 3, expire: 4, arrived: 5, departed: 6, committed: 7 } as const;
 const VALUE_BYTES_MAX = 4_096;
 const NO_VALUE = Buffer.alloc(0);
 
@@ -35,6 +38,7 @@ interface Removal<Key> {
 /** An event as a command reports it. `row` is the encoded record. */
 export type NewEvent =
   | { readonly kind: 'put'; readonly key: Uint8Array; readonly row: Buffer }
+  | { readonly kind: 'committed'; readonly txn: CommittedTxn }
   | Removal<Uint8Array>
   | Marker;
 
@@ -59,9 +63,18 @@ export function writeEvent(writer: ByteWriter, index: number, event: NewEvent): 
       writeSlots(writer, event.slots);
       writePosition(writer, event.install);
       break;
+    case 'committed':
+      writer.bytes32(encodeCommit(event.txn));
+      break;
     default:
       writer.bytes16(event.key).f64(event.revision);
   }
+}
+
+function encodeCommit({ id, succeeded, revision, manifest }: CommittedTxn): Buffer {
+  const writer = writeId(new ByteWriter(), id).u8(Number(succeeded)).f64(revision);
+  writeManifest(writer, manifest);
+  return writer.done();
 }
 
 /** Returns null if the value is small enough to keep. */
@@ -76,11 +89,32 @@ function withoutLargeValue(key: Uint8Array, row: Buffer): Buffer | null {
 export function decodeEvents(bytes: Uint8Array): HistoryEvent[] {
   const reader = new ByteReader(bytes);
   const events: HistoryEvent[] = [];
-  while (reader.remaining > 0) events.push(readEvent(reader));
+  while (reader.remaining > 0) {
+    const event = readEvent(reader);
+    if (event.kind !== 'committed') events.push(event);
+  }
   return events;
 }
 
-function readEvent(reader: ByteReader): HistoryEvent {
+/** Returns the commits of cross-shard transactions, which `decodeEvents` skips. Throws `DecodeError`. */
+export function decodeCommits(bytes: Uint8Array): CommittedTxn[] {
+  const commits: CommittedTxn[] = [];
+  for (const events = new ByteReader(bytes); events.remaining > 0; ) {
+    const event = readEvent(events);
+    if (event.kind !== 'committed') continue;
+    const reader = new ByteReader(event.body);
+    const id = readId(reader);
+    commits.push({
+      id,
+      succeeded: reader.u8('branch') === 1,
+      revision: reader.count('revision'),
+      ...readManifest(reader),
+    });
+  }
+  return commits;
+}
+
+function readEvent(reader: ByteReader): HistoryEvent | { readonly kind: 'committed'; readonly body: Buffer } {
   const code = reader.u8('kind');
   const index = reader.count('index');
   switch (code) {
@@ -98,6 +132,8 @@ function readEvent(reader: ByteReader): HistoryEvent {
       return { kind: 'arrived', index, freeze: readPosition(reader) };
     case Kind.departed:
       return { kind: 'departed', index, slots: readSlots(reader), install: readPosition(reader) };
+    case Kind.committed:
+      return { kind: 'committed', body: reader.bytes32('commit') };
     default:
       throw new DecodeError(`has unknown kind ${code}`);
   }

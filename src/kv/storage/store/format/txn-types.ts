@@ -16,6 +16,26 @@ export interface TxnId {
   readonly index: number;
 }
 
+/** What a committed transaction writes on one shard. */
+export interface WrittenPart {
+  readonly shard: GroupId;
+  /** The log index of the entry that took the locks. */
+  readonly index: number;
+  /** In the form of `LockKey.name`. */
+  readonly keys: readonly string[];
+}
+
+/** Lets the recovery from a lost majority find all parts of a committed transaction from any one of them. */
+export interface Manifest {
+  readonly startedMs: number;
+  readonly parts: readonly WrittenPart[];
+}
+
+/** A commit, as the history of each of its shards records it. */
+export interface CommittedTxn extends Omit<Decision, 'participants'> {
+  readonly id: TxnId;
+}
+
 /** The decision to commit. An abort is never stored. */
 export interface Decision {
   /** Selects the branch. */
@@ -24,6 +44,8 @@ export interface Decision {
   readonly revision: number;
   /** The shards other than the home, each with the index of the prepare whose vote counted. */
   readonly participants: readonly LogPosition[];
+  /** Absent if at most one shard writes, since the transaction cannot be applied in part then. */
+  readonly manifest?: Manifest | undefined;
 }
 
 interface Read extends Omit<KvRecord, 'value' | 'expiresMs'> {

@@ -146,6 +146,17 @@ export class History {
     return { events: Buffer.concat(parts), through: number < this.#nextRow ? through : null };
   }
 
+  /**
+   * Returns the log index from which `read` yields the events since `sinceMs`, and the time before which events may
+   * have been trimmed, or 0. Rows below the floor count, so that an interrupted recovery finds them again.
+   */
+  locateTime(sinceMs: number): { readonly after: number; readonly keptSinceMs: number } {
+    this.writeRow(this.#roundClockMs);
+    const first = firstWhere(this.#firstRow, this.#nextRow, (number) => this.#row(number).clockMs >= sinceMs);
+    const after = first < this.#nextRow ? this.#row(first).after : (this.#newest?.last ?? this.#floor);
+    return { after, keptSinceMs: this.#floor === 0 ? 0 : (this.#oldest?.clockMs ?? Number.MAX_SAFE_INTEGER) };
+  }
+
   /** True if a trim is due. Cheap enough to poll, because the oldest row is in memory. */
   exceeds(limits: HistoryLimits): boolean {
     return this.#oldest !== null && !this.#isWithin(this.#oldest, limits);

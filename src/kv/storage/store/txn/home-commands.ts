@@ -16,9 +16,9 @@ import { readDecision, readId, writeDecision, writeId } from '../format/txn-code
 import { isEmpty } from '../format/txn-keys.js';
 import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
-import { type NotAdmitted, remember, rowsOfPart, write } from './execute.js';
+import { type NotAdmitted, remember, rowsOfPart } from './execute.js';
 import { decodePart, readPart, writePart } from './part-codec.js';
-import { prepare } from './participant-commands.js';
+import { commitPart, prepare } from './participant-commands.js';
 
 interface BeginCommand {
   readonly kind: 'txn_begin';
@@ -90,7 +90,7 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
     if (txns.record(id)?.decision !== null || prepared === undefined) return resolve(state, id);
     const part = decodePart(prepared.part);
     const anchor = prepared.keys[0]!;
-    write(state, part, prepared.clockMs, decision);
+    commitPart(state, prepared, part, decision);
     if (result !== null) remember(state, part, anchor, result);
     txns.unlock(rows, prepared);
     const record = txns.putRecord(rows, { id, decision, anchorSlot: anchor.slot });

@@ -2,14 +2,15 @@
  * The commands of two-phase commit that take and release locks. See docs/design/transactions.md.
  *
  *   txn_prepare := part id
- *   txn_finish  := id [prepare_index:f64 succeeded:u8 revision:f64]
+ *   txn_finish  := id [prepare_index:f64 succeeded:u8 revision:f64 manifest]
  */
 import { defineCommand } from '../commands/definition.js';
 import { recordKey } from '../format/key-layout.js';
-import { readId, writeId } from '../format/txn-codec.js';
+import { readId, readManifest, writeId, writeManifest } from '../format/txn-codec.js';
 import { keysOf } from '../format/txn-keys.js';
-import type { TxnId, TxnPart, Vote } from '../format/txn-types.js';
+import type { Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
+import type { Prepared } from '../state/txn-table.js';
 import { admit, evaluate, type NotAdmitted, rowsOfPart, write } from './execute.js';
 import { decodePart, encodePart, readNonEmptyPart, writePart } from './part-codec.js';
 
@@ -20,10 +21,8 @@ interface PrepareCommand {
 }
 
 /** A decision as it concerns one participant. */
-export interface Commit {
+export interface Commit extends Omit<Decision, 'participants'> {
   readonly prepareIndex: number;
-  readonly succeeded: boolean;
-  readonly revision: number;
 }
 
 interface FinishCommand {
@@ -45,6 +44,17 @@ export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex:
   return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, keys, clockMs) };
 }
 
+/** Writes a prepared part, and records the commit in the history for the recovery from a lost majority. */
+export function commitPart(
+  state: StoreState,
+  { id, clockMs }: Prepared,
+  part: TxnPart,
+  outcome: Omit<Decision, 'participants'>,
+): void {
+  write(state, part, clockMs, outcome);
+  if (outcome.manifest !== undefined) state.history.append({ kind: 'committed', txn: { ...outcome, id } });
+}
+
 export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({
   kind: 'txn_prepare',
   tag: 27,
@@ -63,13 +73,16 @@ export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
   results: ['ok'],
   write(writer, { id, commit }) {
     writeId(writer, id);
-    if (commit !== null) writer.f64(commit.prepareIndex).u8(Number(commit.succeeded)).f64(commit.revision);
+    if (commit === null) return;
+    writer.f64(commit.prepareIndex).u8(Number(commit.succeeded)).f64(commit.revision);
+    writeManifest(writer, commit.manifest);
   },
   read(reader) {
     const id = readId(reader);
     if (reader.remaining === 0) return { id, commit: null };
     const prepareIndex = reader.count('index');
-    return { id, commit: { prepareIndex, succeeded: reader.u8('branch') === 1, revision: reader.count('revision') } };
+    const succeeded = reader.u8('branch') === 1;
+    return { id, commit: { prepareIndex, succeeded, revision: reader.count('revision'), ...readManifest(reader) } };
   },
   reads: ({ txns }, { id }) => txns.prepared(id)?.keys.map(({ key }) => recordKey(key)) ?? [],
   apply(state, { id, commit }) {
@@ -77,7 +90,7 @@ export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
     if (prepared === undefined) return { kind: 'ok' };
     // A delayed duplicate of a prepare can lock the keys again after the transaction has finished here. The decision
     // names the prepare whose vote counted, so any other is only unlocked. Writing it would apply the part twice.
-    if (commit?.prepareIndex === prepared.index) write(state, decodePart(prepared.part), prepared.clockMs, commit);
+    if (commit?.prepareIndex === prepared.index) commitPart(state, prepared, decodePart(prepared.part), commit);
     state.txns.unlock(state.rows, prepared);
     return { kind: 'ok' };
   },
