@@ -59,6 +59,8 @@ describe('balancing', () => {
   it('moves slots and their load on request', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const tags = tagsOf(cluster, 1, 6);
+    // The load writes only two of the keys, and the bytes would be uneven if both ended up on one shard.
+    for (const tag of tags) await cluster.put('n1', tag, 'value');
     await sendLoad(cluster, tags, 70, 20);
     const report = await balance(cluster, 'n4');
     expect(report).toMatchObject({ auto: false, state: 'watching', limit_percent: 30, silent_shards: [] });
