@@ -10,7 +10,8 @@ import type { PinnedRecords } from '../storage/store/index.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 
-const VIEW_LIMITS = { maxViews: 4_096, lifetimeMs: 600_000 };
+/** A view lives as long as its watcher renews it, however slowly the client reads. */
+const VIEW_LIMITS = { maxViews: 4_096, lifetimeMs: Number.POSITIVE_INFINITY };
 
 export class WatchServices {
   readonly retention: Retention;
@@ -30,7 +31,16 @@ export class WatchServices {
         maps.map?.shards.some((shard) => !hasMajority(nodesOf(shard), (id) => !isDown(id))) === true,
     });
     this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.pinRecords() });
-    serveHistory({ clock, random, host, rpc, maps, views: this.views, maxStalenessMs: 2 * raft.electionTimeoutMs });
+    serveHistory({
+      clock,
+      random,
+      host,
+      rpc,
+      maps,
+      views: this.views,
+      retention: this.retention,
+      maxStalenessMs: 2 * raft.electionTimeoutMs,
+    });
     const client = new HistoryClient({ clock, rpc, maps, health, retention: this.retention });
     const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
     const progressLagMs = raft.electionTimeoutMs;

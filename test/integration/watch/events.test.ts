@@ -1,6 +1,7 @@
 /** The events, errors and limits of `GET /v1/watch` on a simulated cluster without faults. */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { HistoryClient } from '../../../src/kv/data/watch/history-client.js';
 import { ShardFeed } from '../../../src/kv/data/watch/shard-feed.js';
 import { History } from '../../../src/kv/storage/store/state/history.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
@@ -81,9 +82,22 @@ describe('initial state', { tags: 'slow' }, () => {
     expect(await resumed(1)).toEqual(['synced']);
   });
 
-  it('starts over if the watcher stalls until its views are released', async () => {
+  it('sends a stalled watcher its whole initial state, and then the changes since', { tags: 'slow' }, async () => {
+    cluster.watch.retentionMs = 1_000;
     const keys = await fill();
     const watch = await TestWatch.connect(cluster, 'n2', 'initial=true');
+    await cluster.put('n1', 'later', '1');
+    await cluster.scheduler.runFor(610_000);
+    await watch.next('synced');
+    expect((await watch.read(201)).at(-1)).toBe('later=1');
+    expect(keysOf(watch)).toEqual([...keys, 'later']);
+    await cluster.until(() => historyOf('later').bytes === 0, 'the history to be trimmed');
+  });
+
+  it('starts over if a view is lost', async () => {
+    const keys = await fill();
+    const watch = await TestWatch.connect(cluster, 'n2', 'initial=true');
+    vi.spyOn(HistoryClient.prototype, 'renew').mockImplementation(() => {});
     await cluster.scheduler.runFor(31_000);
     await watch.next('synced');
     const reset = watch.events.findIndex(({ event }) => event === 'reset');

@@ -15,6 +15,8 @@ import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './wa
 /** An attempt asks each replica in turn. */
 const RETRY: RetryPolicy = { delayMs: 50, attemptMs: (timeouts) => Math.min(1_000 * (timeouts + 1), 4_000) };
 const VIEW_TIMEOUT_MS = 10_000;
+/** One request holds a shard's history for all watchers of this node. */
+const HOLD_GAP_MS = 1_000;
 
 const NO_HISTORY: HistoryPage = { events: Buffer.alloc(0), through: 0, more: false, stalenessMs: 0 };
 const BEFORE_SPLIT: Sample = { index: 0, served: [], handoffs: [], view: null };
@@ -39,6 +41,7 @@ export interface ShardSample extends Sample {
 
 export class HistoryClient {
   readonly #options: HistoryClientOptions;
+  readonly #held = new Set<GroupId>();
 
   constructor(options: HistoryClientOptions) {
     this.#options = options;
@@ -99,6 +102,25 @@ export class HistoryClient {
     const request = { kind: 'page', view: view!, range } as const;
     const result = await this.#options.rpc.request(node, watchMethods.page, request, VIEW_TIMEOUT_MS);
     return result.kind === 'reply' ? result.value : null;
+  }
+
+  /** Extends the leases of the samples' views. */
+  renew(samples: Iterable<ShardSample>): void {
+    const { rpc } = this.#options;
+    for (const { node, view } of samples) {
+      void rpc.request(node, watchMethods.renew, { kind: 'renew', view: view! }, VIEW_TIMEOUT_MS);
+    }
+  }
+
+  /** Asks every replica to keep the shard's history for a while, because any of them can become the leader and trim it. */
+  hold(shard: GroupId): void {
+    const { clock, rpc } = this.#options;
+    if (this.#held.has(shard)) return;
+    this.#held.add(shard);
+    clock.after(HOLD_GAP_MS, () => this.#held.delete(shard));
+    for (const node of this.#replicasOf(shard)) {
+      void rpc.request(node, watchMethods.hold, { kind: 'hold', shard }, VIEW_TIMEOUT_MS);
+    }
   }
 
   /** Releases the samples' views. A lost request is not retried, because an unread view times out. */

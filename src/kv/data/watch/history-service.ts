@@ -10,6 +10,7 @@ import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { readBarrier } from '../../cluster/rpc/waiting.js';
 import type { PinnedRecords } from '../../storage/store/index.js';
+import type { Retention } from './retention.js';
 import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js';
 
 const PAGE = { limit: 256, maxBytes: 64 * 1024, keysOnly: false } as const;
@@ -20,19 +21,28 @@ interface HistoryServiceOptions {
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
+  readonly retention: Pick<Retention, 'hold'>;
   readonly views: PinnedViews<PinnedRecords>;
   /** A replica that lags by more than this declines reads, so that watchers move to another one. */
   readonly maxStalenessMs: number;
 }
 
 export function serveHistory(options: HistoryServiceOptions): void {
-  const { rpc, views } = options;
+  const { rpc, views, retention } = options;
   rpc.serve(watchMethods.read, (request) => read(options, request));
   rpc.serve(watchMethods.sample, (request) => sample(options, request));
   rpc.serve(watchMethods.page, async ({ view, range }) => {
     const page = await views.read(view, (records) => records.page({ ...range, ...PAGE }));
     if (page?.next === null) views.release(view);
     return page;
+  });
+  rpc.serve(watchMethods.renew, ({ view }) => {
+    views.renew(view);
+    return null;
+  });
+  rpc.serve(watchMethods.hold, ({ shard }) => {
+    retention.hold(shard);
+    return null;
   });
   rpc.serve(watchMethods.release, ({ view }) => {
     views.release(view);

@@ -14,6 +14,8 @@ export interface RetentionSettings {
 const LOW_ON_SPACE: RetentionSettings = { retentionMs: 10_000, historyBytes: 8 * 1024 * 1024 };
 /** Trimming starts at this multiple of a limit, so that it runs in batches. */
 const SLACK = 1.02;
+/** Outlasts several renewals. */
+const HOLD_MS = 30_000;
 
 interface RetentionOptions {
   readonly clock: Clock;
@@ -31,6 +33,8 @@ export class Retention {
   readonly #options: RetentionOptions;
   /** Monotonic time at which each retired shard was first seen. Limits its life if the wall clock is set back. */
   readonly #retiredSinceMs = new Map<GroupId, number>();
+  /** Monotonic time until which each shard's history is held. */
+  readonly #heldUntilMs = new Map<GroupId, number>();
 
   readonly trimTask: MaintenanceTask = {
     isDue: (shard) =>
@@ -52,6 +56,13 @@ export class Retention {
 
   constructor(options: RetentionOptions) {
     this.#options = options;
+  }
+
+  /** Suspends the age limit of a shard for a while. The limits on size and for low disk space still apply. */
+  hold(shard: GroupId): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    for (const [each, untilMs] of this.#heldUntilMs) if (untilMs <= nowMs) this.#heldUntilMs.delete(each);
+    this.#heldUntilMs.set(shard, nowMs + HOLD_MS);
   }
 
   /** True if the shard has retired and its history has not expired yet. */
@@ -82,7 +93,9 @@ export class Retention {
   }
 
   #setting(shard: GroupId, name: keyof RetentionSettings): number {
-    const { settings, isLowOnSpace } = this.#options;
-    return isLowOnSpace(shard) ? Math.min(settings[name], LOW_ON_SPACE[name]) : settings[name];
+    const { clock, settings, isLowOnSpace } = this.#options;
+    if (isLowOnSpace(shard)) return Math.min(settings[name], LOW_ON_SPACE[name]);
+    const isHeld = name === 'retentionMs' && clock.monotonicMs() < (this.#heldUntilMs.get(shard) ?? 0);
+    return isHeld ? Number.POSITIVE_INFINITY : settings[name];
   }
 }

@@ -8,7 +8,9 @@ import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { EventQueue } from './event-queue.js';
 import type { ShardSample } from './history-client.js';
 import type { ShardFeeds } from './shard-feed.js';
+import { StartLease } from './start-lease.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
+import type { ViewPage } from './watch-methods.js';
 
 const PROGRESS_MS = 5_000;
 const PROGRESS_RETRY_MS = 500;
@@ -33,6 +35,7 @@ export class Watcher implements WatchStream {
   /** Null until the initial state is complete. */
   #merger: ChangeMerger | null = null;
   #progressTimer: Timer | null = null;
+  #lease: StartLease | null = null;
 
   /** @param context its timeout limits each search for a start point */
   constructor(options: WatcherOptions, request: WatchRequest, codec: CursorCodec, context: RequestContext) {
@@ -77,6 +80,7 @@ export class Watcher implements WatchStream {
   close(): void {
     this.#queue.end();
     this.#progressTimer?.cancel();
+    this.#lease?.close();
     this.#merger?.close();
     this.#options.onClose(this);
   }
@@ -106,24 +110,30 @@ export class Watcher implements WatchStream {
     this.#send('synced');
   }
 
-  /**
-   * Sends the pinned records. Returns false if a view was lost. A view that is not read for a while is released, so the
-   * views take turns, one page each: setting a map entry again moves it to the end of the iteration.
-   */
+  /** Sends the pinned records. Returns false if a view was lost. */
   async #sendInitialState(pinned: readonly ShardSample[]): Promise<boolean> {
-    const { client } = this.#options;
+    if (pinned.length === 0) return true;
+    const { clock, client } = this.#options;
     const range = rangeOf(this.#request.filter);
-    const unread = new Map(pinned.map((sample) => [sample, range.start]));
-    for (const [sample, start] of unread) {
-      await this.#queue.waitForSpace();
-      const page = this.#queue.isEnded ? null : await client.page(sample, { ...range, start });
-      if (page === null) break;
-      for (const item of page.items) this.#sendPut(item, false);
-      unread.delete(sample);
-      if (page.next !== null) unread.set(sample, page.next);
+    const lagging = () => (this.#queue.isFull ? (this.#merger?.cursor.positions ?? []).map(([shard]) => shard) : []);
+    const lease = new StartLease(clock, client, pinned, lagging);
+    this.#lease?.close();
+    this.#lease = lease;
+    for (const sample of pinned) {
+      for (let start: Buffer | null = range.start; start !== null; ) {
+        await this.#queue.waitForSpace();
+        const page: ViewPage | null = this.#queue.isEnded ? null : await client.page(sample, { ...range, start });
+        if (page === null) {
+          lease.close();
+          client.release(lease.unread);
+          return false;
+        }
+        for (const item of page.items) this.#sendPut(item, false);
+        start = page.next;
+      }
+      lease.unread.delete(sample);
     }
-    client.release(unread.keys());
-    return unread.size === 0;
+    return true;
   }
 
   #scheduleProgress(delayMs = PROGRESS_MS): void {

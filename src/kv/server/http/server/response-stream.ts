@@ -13,6 +13,9 @@ export async function writeStream(res: ServerResponse, stream: ResponseStream): 
     stream.close();
     resume();
   });
+  // A slow reader can take minutes to drain the socket's buffers, which looks like inactivity. TCP still detects a
+  // peer that is gone, because there is always unacknowledged data or a periodic event.
+  res.setTimeout(0);
   res.flushHeaders();
   try {
     while (!res.destroyed) {

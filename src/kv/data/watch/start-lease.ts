@@ -1,0 +1,30 @@
+/**
+ * Keeps what a slow watcher of an initial state needs: the views that it has not read yet, and the history that follows
+ * them. Without the history, it would start over after each initial state that takes longer than the retention.
+ */
+import type { Clock, GroupId, Timer } from '../../../raft/index.js';
+import type { HistoryClient, ShardSample } from './history-client.js';
+
+/** The first renewal precedes the shortest `watch.retention_ms`. */
+const RENEW_MS = { first: 500, later: 5_000 } as const;
+
+export class StartLease {
+  /** The views that have not been read to their end. */
+  readonly unread: Set<ShardSample>;
+  #timer: Timer;
+
+  /** @param lagging returns the shards whose history the watcher is behind in */
+  constructor(clock: Clock, client: HistoryClient, pinned: readonly ShardSample[], lagging: () => readonly GroupId[]) {
+    this.unread = new Set(pinned);
+    const renew = (): void => {
+      client.renew(this.unread);
+      for (const shard of this.unread.size > 0 ? pinned.map(({ shard }) => shard) : lagging()) client.hold(shard);
+      this.#timer = clock.after(RENEW_MS.later, renew);
+    };
+    this.#timer = clock.after(RENEW_MS.first, renew);
+  }
+
+  close(): void {
+    this.#timer.cancel();
+  }
+}
