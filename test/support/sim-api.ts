@@ -11,11 +11,27 @@ import {
 } from '../../src/kv/server/http/data/exchange.js';
 import { parseJson } from '../../src/kv/server/http/server/json-input.js';
 import { parseQuery, pathEnd } from '../../src/kv/server/http/server/query.js';
-import { type HttpResponse, noSuchPath, rejectionResponse } from '../../src/kv/server/http/server/response.js';
+import { checkCluster } from '../../src/kv/server/http/server/request-headers.js';
+import {
+  type HttpResponse,
+  noSuchPath,
+  problemResponse,
+  rejectionResponse,
+} from '../../src/kv/server/http/server/response.js';
 import { ROOT_TOKEN } from './sim-auth.js';
 
 /** A request without an `Authorization` header has the root token, so that any client runs on a secure cluster. */
 export async function serveRequest(node: ClusterNode, request: Exchange): Promise<ExchangeResponse> {
+  const misdirected = checkCluster(request.headers['X-Quorate-Cluster'], node.kv.clusterId());
+  const response = misdirected
+    ? exchangeResponse(request.method, problemResponse(misdirected, node.kv.epoch()))
+    : await serveRoute(node, request);
+  const clusterId = node.kv.clusterId();
+  if (clusterId !== null) response.headers['x-quorate-cluster'] = clusterId;
+  return response;
+}
+
+async function serveRoute(node: ClusterNode, request: Exchange): Promise<ExchangeResponse> {
   const { method, url, headers } = request;
   const authorization = headers['Authorization'] ?? `Bearer ${ROOT_TOKEN}`;
   const found = node.auth.authenticate(authorization, { address: 'client', method, target: url });

@@ -23,6 +23,7 @@ export const ERRORS = {
   value_too_large: { status: 413, title: 'Value too large', retryable: false },
   key_too_large: { status: 414, title: 'Key too large', retryable: false },
   wrong_shard: { status: 421, title: 'Wrong shard', retryable: true },
+  wrong_cluster: { status: 421, title: 'Wrong cluster', retryable: false },
   plan_impossible: { status: 422, title: 'Plan impossible', retryable: false },
   conflict: { status: 409, title: 'Conflict', retryable: false },
   upgrade_required: { status: 409, title: 'Upgrade required', retryable: false },

@@ -18,6 +18,8 @@ import type { WatchRequest, WatchStream } from './watch.js';
 export interface KvService {
   /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
   epoch(): number;
+  /** Returns the id that every response carries as `X-Quorate-Cluster`, or null until the node has joined a cluster. */
+  clusterId(): string | null;
   /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
   shardOf(key: Buffer): number | null;
   /** Begins a request with its `X-Quorate-Session` header, if any. */

@@ -25,7 +25,8 @@ export class KeyServices {
   readonly transactions: Transactions;
   readonly kv: KvService;
 
-  constructor(context: NodeContext, { raft, maxOperations, inflightBytes }: NodeSetup, watches: WatchService) {
+  constructor(context: NodeContext, setup: NodeSetup, watches: WatchService) {
+    const { raft, maxOperations, inflightBytes } = setup;
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
       context;
     const recordLatency = (latencyMs: number): void => context.rateController.recordRequest(latencyMs);
@@ -59,6 +60,7 @@ export class KeyServices {
     const lists = new ListService({ self, clock, clusterClock, host, rpc, maps, leaders });
     this.kv = {
       epoch: () => maps.epoch,
+      clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       shardOf: (key) => ((maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null),
       openSession: (token) => openSession(maps, token),
       execute: (request, context, done) => this.router.execute(request, context, done),

@@ -30,7 +30,12 @@ async function call(line: string, body?: unknown, headers = {}) {
 async function expectDenied(line: string, body?: unknown, headers = {}): Promise<void> {
   const response = await call(line, body, headers);
   expect(response.status, `${line} ${JSON.stringify(body)}`).toBe(403);
-  expect(Object.keys(response.headers)).toEqual(['content-type', 'content-length', 'x-quorate-epoch']);
+  expect(Object.keys(response.headers)).toEqual([
+    'content-type',
+    'content-length',
+    'x-quorate-epoch',
+    'x-quorate-cluster',
+  ]);
 }
 
 beforeAll(async () => {

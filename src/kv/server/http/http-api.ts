@@ -18,7 +18,7 @@ import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
 import { type ApiCertificate, createHttpsServer } from './server/https-server.js';
 import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
-import { requestIdOf } from './server/request-headers.js';
+import { checkCluster, headerText, requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
 import { type Call, Responder } from './server/responder.js';
 import { problemResponse } from './server/response.js';
@@ -109,10 +109,14 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const cors = config.cors && new CorsPolicy(config.cors.origins);
   const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
   const unread = new UnreadResponses(config.responseBytes);
-  const responder = new Responder(options.log, options.metrics, cors, unread);
+  const responder = new Responder(options.log, options.metrics, cors, unread, () => kv.clusterId());
   const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
-  const rawProblem = (error: ApiError): string => rawResponse(problemResponse(error, kv.epoch()));
+  const rawProblem = (error: ApiError): string => {
+    const response = problemResponse(error, kv.epoch());
+    responder.nameCluster(response.headers);
+    return rawResponse(response);
+  };
   const https = certificate && createHttpsServer({ ...SERVER_OPTIONS, ...certificate }, () => rawProblem(TLS_REQUIRED));
   const server = https ?? createServer(SERVER_OPTIONS);
   // Limit headers by size only. Node.js silently drops those beyond its default count.
@@ -153,6 +157,14 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       return;
     }
     if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
+    // This precedes authentication: a token of another cluster is unknown here, and 401 would not be retried.
+    const misdirected = checkCluster(headerText(req.headers, 'x-quorate-cluster'), kv.clusterId());
+    if (misdirected !== null) {
+      // Behind a TCP load balancer, only a new connection can reach another node.
+      res.shouldKeepAlive = false;
+      rejectUnread(req, res, misdirected);
+      return;
+    }
     const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
     const caller = options.auth.authenticate(req.headers.authorization, origin);
     if (caller instanceof Promise) void caller.then((found) => req.destroyed || serve(req, res, target, found));

@@ -48,6 +48,12 @@ export class FakeKv implements KvService {
   sharded = false;
   #revision = 0;
 
+  cluster: string | null = 'c1';
+
+  clusterId(): string | null {
+    return this.cluster;
+  }
+
   epoch(): number {
     return this.mapEpoch;
   }

@@ -25,6 +25,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
   return {
     kv: {
       epoch: () => kv.epoch(),
+      clusterId: () => kv.clusterId(),
       shardOf: (key) => kv.shardOf(key),
       openSession: (token) => kv.openSession(token),
       execute: (request, context, done) =>

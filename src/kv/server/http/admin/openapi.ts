@@ -28,7 +28,8 @@ export function openApiDocument(): object {
     info: {
       title: 'Quorate',
       version: '1',
-      description: 'Every response carries X-Quorate-Epoch; reads and writes also return X-Quorate-Session.',
+      description:
+        'Every response carries X-Quorate-Epoch and X-Quorate-Cluster; reads and writes also return X-Quorate-Session.',
     },
     paths: pathsOf([...dataOperations(), ...Object.entries(ADMIN_ROUTES).map(adminOperation), ...probeOperations()]),
     // The empty alternative stands for a node without authentication.
@@ -43,6 +44,8 @@ function componentSchemas(): object {
   return Object.fromEntries(Object.entries(schemas).map(([id, schema]) => [id, embedded(schema)]));
 }
 
+const cluster = z.string().optional().describe('The id of the cluster that is meant. Another cluster responds 421');
+
 function pathsOf(operations: readonly Operation[]): object {
   const paths: Record<string, object> = {};
   for (const { method, path, ...operation } of operations) {
@@ -52,7 +55,11 @@ function pathsOf(operations: readonly Operation[]): object {
     ]);
     paths[path] = {
       ...paths[path],
-      [method.toLowerCase()]: { ...operation, responses: Object.fromEntries(responses) },
+      [method.toLowerCase()]: {
+        ...operation,
+        parameters: [...operation.parameters, ...parameters('header', { 'X-Quorate-Cluster': cluster })],
+        responses: Object.fromEntries(responses),
+      },
     };
   }
   return paths;
@@ -102,6 +109,7 @@ function probeOperations(): Operation[] {
       400: problem('`invalid_argument`'),
       401: problem('`unauthenticated`'),
       403: problem('`permission_denied`'),
+      421: problem('`wrong_cluster`'),
     },
   });
   const live = { 200: json('The process is running', z.object({ status: z.string() })) };

@@ -73,6 +73,7 @@ const COMMON_ERRORS: readonly ErrorCode[] = [
   'invalid_argument',
   'unauthenticated',
   'permission_denied',
+  'wrong_cluster',
   'overloaded',
   'internal',
   'no_leader',

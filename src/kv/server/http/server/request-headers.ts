@@ -1,8 +1,8 @@
-/** Parses request headers: conditions, idempotency key, content type and request id. */
+/** Parses request headers: conditions, idempotency key, content type, cluster and request id. */
 
 import { CONTENT_TYPE, IDEMPOTENCY_KEY } from '../../../api/cluster-limits.js';
 import type { Condition } from '../../../api/keys.js';
-import { fail } from '../../../api/result.js';
+import { type ApiError, fail } from '../../../api/result.js';
 import type { Parsed } from './query.js';
 import type { Rejection } from './response.js';
 
@@ -77,6 +77,17 @@ export function checkBodyHeaders(headers: RequestHeaders): Rejection | null {
     problem: { status: 415, title: 'Unsupported content encoding' },
     headers: ['Accept-Encoding', 'identity'],
   };
+}
+
+/**
+ * Rejects a request that names another cluster than `clusterId`. A node that has not joined a cluster yet rejects every
+ * name, because it could join another cluster while the request waits.
+ */
+export function checkCluster(named: string | undefined, clusterId: string | null): ApiError | null {
+  if (!named || named === clusterId) return null;
+  return clusterId === null
+    ? { code: 'unavailable', detail: 'this node has not joined a cluster yet' }
+    : { code: 'wrong_cluster', detail: `this node belongs to cluster ${clusterId}, not to ${named.slice(0, 64)}` };
 }
 
 export function parseNoForward(headers: RequestHeaders): Parsed<boolean> {

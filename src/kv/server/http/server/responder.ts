@@ -40,15 +40,29 @@ export class Responder {
   readonly #metrics: ApiMetrics;
   readonly #cors: CorsPolicy | null;
   readonly #unread: UnreadResponses;
+  readonly #clusterId: () => string | null;
   readonly #streams = new Set<ResponseStream>();
   #closing = false;
   #slowLoggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null, unread: UnreadResponses) {
+  constructor(
+    log: RequestLog,
+    metrics: ApiMetrics,
+    cors: CorsPolicy | null,
+    unread: UnreadResponses,
+    clusterId: () => string | null,
+  ) {
     this.#log = log;
     this.#metrics = metrics;
     this.#cors = cors;
     this.#unread = unread;
+    this.#clusterId = clusterId;
+  }
+
+  /** Appends `X-Quorate-Cluster`, unless the node has not joined a cluster yet. */
+  nameCluster(headers: string[]): void {
+    const clusterId = this.#clusterId();
+    if (clusterId !== null) headers.push('X-Quorate-Cluster', clusterId);
   }
 
   /** Ends all streams and makes every further response close its connection. */
@@ -128,6 +142,7 @@ export class Responder {
   /** Sets the connection headers and accounting for a response that another handler writes. */
   prepare(call: Call): void {
     const headers: string[] = [];
+    this.nameCluster(headers);
     this.#cors?.decorate(call.req, headers);
     if (this.#closing) headers.push('Connection', 'close');
     for (let i = 0; i < headers.length; i += 2) call.res.setHeader(headers[i]!, headers[i + 1]!);
@@ -157,6 +172,7 @@ export class Responder {
 
   #writeHead(call: Call, response: HttpResponse, close: boolean): void {
     const { headers } = response;
+    this.nameCluster(headers);
     // Without this, a caching proxy may reuse a 200 or 404 for minutes (RFC 9111 section 4.2.2).
     headers.push('Cache-Control', 'no-cache');
     // Stops foreign pages from embedding a value or probing for a key where the browser sends no `Sec-Fetch-Site`.

@@ -32,7 +32,7 @@ it.each([
 ])('lists the statuses of %s %s', (method, path, statuses) => {
   expect(Object.keys(paths[path][method].responses)).toEqual([
     ...statuses,
-    ...'400 401 403 404 409 422 429 500 503 504'.split(' '),
+    ...'400 401 403 404 409 421 422 429 500 503 504'.split(' '),
   ]);
 });
 
@@ -51,6 +51,7 @@ it('describes a key in a query as a string, with enc', () => {
     { name: 'key', required: true, schema: { type: 'string' } },
     { name: 'enc', required: false },
     { name: 'timeout', required: false },
+    { name: 'X-Quorate-Cluster', in: 'header', required: false },
   ]);
 });
 

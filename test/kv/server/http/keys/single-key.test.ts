@@ -339,6 +339,7 @@ describe('service errors', () => {
       value_too_large: 413,
       key_too_large: 414,
       wrong_shard: 421,
+      wrong_cluster: 421,
       not_a_number: 409,
       plan_impossible: 422,
       upgrade_required: 409,
