@@ -19,7 +19,9 @@ const server = createServer((req, res) => {
   const { pathname, searchParams } = new URL(req.url ?? '', 'http://x');
   if (req.method === 'DELETE') removed.push(`${searchParams.get('prefix')}`);
   const body = pathname === '/v1/cluster' ? VIEW : { deleted: 1, more: false };
-  res.writeHead(200, { 'Content-Type': 'application/json', ETag: '"1"' }).end(JSON.stringify(body));
+  res
+    .writeHead(200, { 'Content-Type': 'application/json', ETag: '"1"', 'X-Quorate-Epoch': '1' })
+    .end(JSON.stringify(body));
 });
 beforeAll(() => new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve)));
 afterAll(() => {

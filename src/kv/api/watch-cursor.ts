@@ -2,9 +2,10 @@
  * Encodes how far a watcher has read each shard. Numbers are in base 36. The checksum also covers the cluster id and
  * the filter, so a cursor is valid only for the watch that issued it.
  *
- *   cursor := checksum "." newest_shard ("." shard "-" index ["-" skip])*
+ *   cursor := cluster "-" checksum "." newest_shard ("." shard "-" index ["-" skip])*
  */
 import { crc32c } from '@node-rs/crc32';
+import { cursorPrefixOf } from './cursor-cluster.js';
 import type { WatchFilter } from './index.js';
 
 const FORMAT = 1;
@@ -54,8 +55,10 @@ export function hasReached(cursor: string, target: string): boolean {
 
 export class CursorCodec {
   readonly #seed: number;
+  readonly #prefix: string;
 
   constructor(clusterId: string, { kind, bytes }: WatchFilter) {
+    this.#prefix = cursorPrefixOf(clusterId);
     this.#seed = crc32c(`${FORMAT} ${clusterId} ${kind} ${bytes.toString('hex')} `);
   }
 
@@ -74,6 +77,6 @@ export class CursorCodec {
   }
 
   #withChecksum(body: string): string {
-    return `${crc32c(body, this.#seed).toString(RADIX)}.${body}`;
+    return `${this.#prefix}${crc32c(body, this.#seed).toString(RADIX)}.${body}`;
   }
 }

@@ -1,17 +1,21 @@
 /** Checks the client's options and wires the parts that all its methods share. */
+import { abortable, onAbort } from './abort.js';
 import { BOOLEAN, BYTES, checkOptions, checkType, FUNCTION, NUMBER, type OptionTypes, STRING } from './arguments.js';
+import { ClusterIdentity } from './calls/cluster-identity.js';
 import { Coalescer } from './calls/coalescer.js';
 import { Dispatcher } from './calls/dispatcher.js';
 import { LeaderDirectory } from './calls/leader-directory.js';
 import { checkTimeout, RetryingCaller } from './calls/retrying-caller.js';
 import { Session } from './calls/session.js';
 import { type ClientClock, type ClientRandom, idGenerator, systemClock, systemRandom } from './system-ports.js';
-import { type AxiosSend, createAxiosSend } from './transport/axios-send.js';
+import { createAxiosSend } from './transport/axios-send.js';
+import { type HttpSend, NotSent } from './transport/http-send.js';
 import type { QuorateClientOptions } from './types.js';
 
 export interface ClientContext {
   readonly caller: RetryingCaller;
   readonly directory: LeaderDirectory;
+  readonly identity: ClusterIdentity;
   readonly session: Session;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
@@ -29,6 +33,8 @@ const CLIENT_OPTIONS: OptionTypes<QuorateClientOptions> = {
   endpoints: ['Array'],
   ca: BYTES,
   token: STRING,
+  clusterId: STRING,
+  followRestore: BOOLEAN,
   timeoutMs: NUMBER,
   direct: BOOLEAN,
   coalesce: BOOLEAN,
@@ -45,16 +51,21 @@ function checkEndpoint(endpoint: string): string {
   return endpoint.replace(/\/+$/, '');
 }
 
-function createTransport({ send, ca, token }: QuorateClientOptions): AxiosSend {
+/** Returns a transport that sends nothing once `closed` has aborted, and then ends the requests in flight. */
+function createTransport({ send, ca }: QuorateClientOptions, closed: AbortSignal): HttpSend {
   if (send !== undefined && ca !== undefined) throw new TypeError('ca: cannot be combined with send');
-  const transport = send === undefined ? createAxiosSend(ca) : { send, close() {} };
-  if (token === undefined) return transport;
-  if (!/^[!-~]+$/.test(token.trim())) throw new RangeError('token: must be one word of visible ASCII characters');
-  const authorization = `Bearer ${token.trim()}`;
-  return {
-    send: (request) => transport.send({ ...request, headers: { Authorization: authorization, ...request.headers } }),
-    close: transport.close,
+  const builtIn = send === undefined ? createAxiosSend(ca) : null;
+  onAbort(closed, () => builtIn?.close());
+  return (request) => {
+    if (closed.aborted) return Promise.reject(new NotSent('the client was closed'));
+    // Only the built-in transport can tell whether a request that it ends has been sent.
+    return builtIn?.send(request) ?? abortable(send!(request), closed);
   };
+}
+
+function checkWord(name: string, text: string | undefined): string | undefined {
+  if (text === undefined || /^[!-~]+$/.test(text.trim())) return text?.trim();
+  throw new RangeError(`${name}: must be one word of visible ASCII characters`);
 }
 
 export function createContext(options: QuorateClientOptions): ClientContext {
@@ -63,29 +74,37 @@ export function createContext(options: QuorateClientOptions): ClientContext {
   if (options.endpoints.length === 0) throw new RangeError('endpoints: must not be empty');
   const { clock = systemClock, random = systemRandom, direct = true, coalesce = true, failFast = false } = options;
   const timeoutMs = checkTimeout(options.timeoutMs ?? TIMEOUT_MS_DEFAULT);
+  const endpoints = [...new Set(options.endpoints.map(checkEndpoint))];
+  const token = checkWord('token', options.token);
+  const clusterId = checkWord('clusterId', options.clusterId);
+  const { followRestore: follow = clusterId === undefined } = options;
   const directory = new LeaderDirectory({
-    endpoints: [...new Set(options.endpoints.map(checkEndpoint))],
+    endpoints,
     nowMs: () => clock.monotonicMs(),
     random: () => random.next(),
     direct,
   });
-  const transport = createTransport(options);
-  const session = new Session();
-  const dispatcher = new Dispatcher(transport.send, directory, session, options.token !== undefined);
-  const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;
   const closing = new AbortController();
+  const closed = closing.signal;
+  const send = createTransport(options, closed);
+  const session = new Session();
+  const onMove = (): void => {
+    directory.reset();
+    session.token = null;
+  };
+  const identity = new ClusterIdentity({ send, clock, directory, endpoints, closed, clusterId, follow, onMove });
+  const dispatcher = new Dispatcher({ send, clock, directory, identity, session, token });
+  const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;
   return {
-    caller: new RetryingCaller({ sender, clock, random, directory, failFast, timeoutMs }),
+    caller: new RetryingCaller({ sender, clock, random, directory, identity, closed, failFast, timeoutMs }),
     directory,
+    identity,
     session,
     clock,
     random,
     timeoutMs,
-    closed: closing.signal,
+    closed,
     newId: idGenerator(options.random),
-    close() {
-      closing.abort(new DOMException('the client was closed', 'AbortError'));
-      transport.close();
-    },
+    close: () => closing.abort(new DOMException('the client was closed', 'AbortError')),
   };
 }

@@ -40,7 +40,7 @@ export class QuorateError extends Error {
 /** The write may have been applied, or may still be. Read the key, or retry with the same idempotency key. */
 export class OutcomeUnknown extends QuorateError {
   override readonly name = 'OutcomeUnknown';
-  /** Makes a retry safe for ten minutes. Null if the call had no key, or it may have expired during a suspend. */
+  /** Makes a retry safe for ten minutes. Null if the call had no key, or after a long suspend or a change of cluster. */
   readonly idempotencyKey: string | null;
 
   constructor(detail: string, idempotencyKey: string | null) {
@@ -68,7 +68,17 @@ export const hasCode = (error: unknown, code: ErrorCode): boolean =>
 
 /** True if the cluster or the way to it failed, as opposed to the request being wrong. */
 export const isTransient = (error: unknown): boolean =>
-  error instanceof QuorateError && (ERRORS[error.code].retryable || (error.status >= 500 && error.status !== 501));
+  error instanceof QuorateError &&
+  (error.retryable || ERRORS[error.code].retryable || ERRORS[error.code].status >= 500);
+
+/** For an operation that cannot continue in the cluster that the client has moved to. */
+export const clusterReplaced = (): QuorateError =>
+  new QuorateError({
+    code: 'wrong_cluster',
+    status: 421,
+    detail: 'another cluster has replaced the one in which this operation began; start it again',
+    retryable: true,
+  });
 
 const isCode = (code: unknown): code is ErrorCode => typeof code === 'string' && Object.hasOwn(ERRORS, code);
 const isFields = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null;
@@ -101,9 +111,3 @@ export function readProblem(response: HttpResponse): Problem | null {
     ...(code === 'precondition_failed' ? { revision: revisionOf(response) } : {}),
   };
 }
-
-export const unexpectedResponse = (base: string, response: HttpResponse): Problem => ({
-  code: 'internal',
-  status: response.status,
-  detail: `unexpected status ${response.status} from ${base}: is it a Quorate node?`,
-});

@@ -154,6 +154,11 @@ export class QuorateClient extends KeyClient {
     return new Election(this.#context, this, name);
   }
 
+  /** The id of the cluster that this client uses. Null before the first response, unless the option is set. */
+  get clusterId(): string | null {
+    return this.#context.identity.id;
+  }
+
   /** Covers everything that this client has written or read. Null before the first response. */
   get sessionToken(): string | null {
     return this.#context.session.token;
@@ -171,7 +176,9 @@ export class QuorateClient extends KeyClient {
   }
 
   /**
-   * Ends watches, stops renewing locks and closes connections. Await pending calls and release locks first.
+   * Ends pending calls and watches, stops renewing locks and closes connections. Nothing is sent afterwards, so await
+   * pending calls and release locks first. A pending write that may have been applied rejects with `OutcomeUnknown`, and
+   * every other or later call with an `AbortError`.
    * @example client.close();
    */
   close(): void {

@@ -11,6 +11,10 @@ export interface QuorateClientOptions {
   readonly ca?: string | Uint8Array | undefined;
   /** The bearer token to send with every request. Surrounding white space is ignored. */
   readonly token?: string | undefined;
+  /** Use only the cluster with this id. Default: the one that most endpoints belong to. */
+  readonly clusterId?: string | undefined;
+  /** Move to another cluster that has replaced this one at the endpoints. Default: true, unless `clusterId` is set. */
+  readonly followRestore?: boolean;
   /** Deadline per call, including retries. Default 10 s. At most 300 s, since idempotency records last 10 minutes. */
   readonly timeoutMs?: number;
   /** Fail early after two rounds of failed connections to all known nodes. For interactive tools. Default false. */

@@ -78,6 +78,7 @@ export const flagName = (path: string): string => path.replaceAll(/[._]/g, '-');
 const OTHER_VARIABLES = new Set([
   'QUORATE_ENDPOINTS',
   'QUORATE_CA',
+  'QUORATE_CLUSTER_ID',
   'QUORATE_TOKEN',
   'QUORATE_TOKEN_FILE',
   'QUORATE_TO_CA',

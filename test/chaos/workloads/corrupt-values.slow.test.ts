@@ -12,6 +12,7 @@ let writes = 0;
 /** Stub server that returns a corrupt value for every read. */
 const server = createServer((req, res) => {
   req.resume();
+  res.setHeader('X-Quorate-Epoch', '1');
   if (req.method === 'PUT') writes++;
   const revision = `${writes + 1}`;
   const headers = { ETag: `"${revision}"`, 'X-Quorate-Version': '1', 'X-Quorate-Shard': 's1' };

@@ -46,8 +46,8 @@ test('coalesces a burst while the shard map has not arrived', { tags: 'slow' }, 
   simulate(async ({ cluster }) => {
     let requests = 0;
     const send: HttpSend = async (request) => {
-      if (request.method === 'GET') return never();
-      requests++;
+      if (request.url.endsWith('/v1/cluster')) return never();
+      if (request.method !== 'GET') requests++;
       return cluster.http.send(request);
     };
     await putAll(new TappedClient(cluster, { send }).client);

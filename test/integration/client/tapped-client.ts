@@ -25,7 +25,7 @@ export class TappedClient {
       random: cluster.random.fork(`tapped ${cluster.random.next()}`),
       send: (request) => {
         const forward = () => cluster.http.send(request);
-        if (request.url.includes('/v1/cluster')) return forward();
+        if (/\/v1\/cluster|\/livez/.test(request.url)) return forward();
         this.sent.push(request);
         return this.intercept?.(request, forward) ?? forward();
       },

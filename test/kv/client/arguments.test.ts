@@ -89,7 +89,10 @@ test('does not retry after an abort during the backoff', async () => {
 test('cancels many requests in flight through one listener', async () => {
   const controller = new AbortController();
   const sent: HttpRequest[] = [];
-  const { client } = fixture(() => stored(), { send: (request) => new Promise(() => sent.push(request)) });
+  const { client } = fixture(() => stored(), {
+    clusterId: 'c',
+    send: (request) => new Promise(() => sent.push(request)),
+  });
   const calls = Array.from({ length: 20 }, () => client.cluster({ signal: controller.signal }).catch(String));
   expect(getEventListeners(controller.signal, 'abort')).toHaveLength(1);
   controller.abort('why');

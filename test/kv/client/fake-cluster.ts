@@ -66,7 +66,7 @@ export const raw = (value: string) => ({
 export interface Fixture {
   readonly client: QuorateClient;
   readonly clock: JumpingClock;
-  /** Every request, in order. */
+  /** Every request except probes, in order. */
   readonly sent: HttpRequest[];
   /** Key requests only. */
   readonly calls: () => HttpRequest[];
@@ -80,6 +80,8 @@ export function fixture(
   const clock = new JumpingClock();
   const sent: HttpRequest[] = [];
   const send: HttpSend = async (request) => {
+    // Probes are not scripted: every address is a node of the same cluster.
+    if (request.url.endsWith('/livez')) return json(200, {}, { 'x-quorate-cluster': 'c' });
     sent.push(request);
     const reply = respond(request, sent.length - 1);
     if (reply instanceof Error) throw reply;

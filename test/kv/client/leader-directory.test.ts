@@ -5,11 +5,7 @@ import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.js';
 
 /** Two shards with half of the slots each, led by n2 and n3. */
-function view(
-  epoch: number,
-  leaders: { s1: string | null; s2: string | null } = { s1: 'n2', s2: 'n3' },
-  cluster = 'c',
-) {
+function view(epoch: number, leaders: { s1: string | null; s2: string | null } = { s1: 'n2', s2: 'n3' }) {
   const member = (node: string) => ({ node, role: 'follower', applied: 1, lag: 0, state: 'ok' });
   const shard = (id: 's1' | 's2', slots: string) => ({
     id,
@@ -24,7 +20,7 @@ function view(
   });
   const node = (id: string, http: string) => ({ id, http, peer: 'p:1', labels: {}, state: 'healthy', since: '' });
   return json(200, {
-    cluster_id: cluster,
+    cluster_id: 'c',
     epoch,
     health: 'fine',
     nodes: [node('n1', 'a:1'), node('n2', 'b:2'), node('n3', 'c:3'), node('n4', 'd:4')],
@@ -79,25 +75,6 @@ test('refreshes the map on a newer epoch', async () => {
   expect(lookUps()).toHaveLength(2);
   await client.put(LOW, '1');
   expect(host(calls().at(-1)?.url)).toBe('http://d:4');
-});
-
-test('accepts a lower epoch from a different cluster', async () => {
-  let reply = view(9);
-  const { client, calls, lookUps, clock } = direct(
-    () => ({ ...stored(), headers: { etag: '"1"', 'x-quorate-epoch': '1' } }),
-    () => reply,
-  );
-  await client.put(LOW, '1');
-  reply = view(1, { s1: 'n4', s2: 'n4' }, 'd');
-  clock.nowMs += 60_000;
-  await client.put(LOW, '1');
-  const fetched = lookUps().length;
-  for (let i = 0; i < 4; i++) {
-    clock.nowMs += 1_000;
-    await client.put(LOW, '1');
-    expect(host(calls().at(-1)?.url)).toBe('http://d:4');
-  }
-  expect(lookUps()).toHaveLength(fetched);
 });
 
 test('falls back to any node when the leader is unreachable', async () => {

@@ -64,7 +64,12 @@ test('sends valid header values unchanged', async () => {
   const idempotencyKey = `${'!~'.repeat(63)}-7`;
   await client.put('k', 'v', { contentType, idempotencyKey, ifMatch: '9007199254740993' });
   expect(sent.map(({ headers }) => headers)).toEqual([
-    { 'Content-Type': contentType, 'Idempotency-Key': idempotencyKey, 'If-Match': '"9007199254740993"' },
+    {
+      'Content-Type': contentType,
+      'Idempotency-Key': idempotencyKey,
+      'If-Match': '"9007199254740993"',
+      'X-Quorate-Cluster': 'c',
+    },
   ]);
 });
 
@@ -219,8 +224,8 @@ test.each([
   ['not JSON', Buffer.from('x')],
   ['a field missing', Buffer.from('{"revision":"1"}')],
 ])('throws on a malformed response: %s', async (_, body) => {
-  const { client } = fixture(() => ({ status: 200, headers: {}, body }));
-  await expect(client.put('k', 'v')).rejects.toThrow(/malformed response/);
+  const { client } = fixture(() => ({ ...stored(), body }));
+  await expect(client.put('k', 'v')).rejects.toThrow(/outcome unknown: malformed response/);
 });
 
 test('rejects a timeout that could outlast idempotency records', async () => {

@@ -166,7 +166,7 @@ describe('retries', () => {
       expect({ method, target: url.slice('http://a:1'.length), headers, body }).toEqual({
         method: 'PUT',
         target: calls()[0]?.url.slice('http://a:1'.length),
-        headers: { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': key },
+        headers: { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': key, 'X-Quorate-Cluster': 'c' },
         body: Buffer.from('value'),
       });
     }

@@ -9,6 +9,7 @@ export interface GlobalOptions {
   endpoints: string;
   ca: string | undefined;
   'token-file': string | undefined;
+  'cluster-id': string | undefined;
   output: OutputFormat;
   timeout: string;
   session: string | undefined;
@@ -36,6 +37,7 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
     })
     .option('ca', valueOption('CA certificate file of a cluster with TLS (env: QUORATE_CA)'))
     .option('token-file', valueOption('File with an access token (env: QUORATE_TOKEN_FILE, or QUORATE_TOKEN)'))
+    .option('cluster-id', valueOption('Fail unless the cluster has this id (env: QUORATE_CLUSTER_ID)'))
     .option('output', {
       alias: 'o',
       choices: FORMATS,
@@ -50,7 +52,10 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
       default: '10s',
     })
     .option('session', valueOption('File that carries a session token between commands'))
-    .group(['endpoints', 'ca', 'token-file', 'output', 'timeout', 'session', 'help', 'version'], 'Global options:');
+    .group(
+      ['endpoints', 'ca', 'token-file', 'cluster-id', 'output', 'timeout', 'session', 'help', 'version'],
+      'Global options:',
+    );
 }
 
 /** Hides options from subcommands. Otherwise `reshard cancel --dry-run` would be accepted and really cancel. */

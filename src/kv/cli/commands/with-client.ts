@@ -24,16 +24,19 @@ async function inSession<T>(
   }
 }
 
+/** @param followRestore whether the command continues in a cluster that replaces the one in which it began */
 export async function withClient<T>(
   globals: GlobalOptions,
   use: (client: QuorateClient) => Promise<T>,
-  env = process.env,
+  { env = process.env, followRestore = false } = {},
 ): Promise<T> {
   const connection = connectionOptions(globals, env);
   const timeoutMs = Math.min(TIMEOUT_MS_MAX, parseDuration('--timeout', globals.timeout));
   const { QuorateClient } = await import('../../client/index.js');
+  const clusterId = globals['cluster-id'] ?? (env['QUORATE_CLUSTER_ID'] || undefined);
+  const identity = { clusterId, followRestore: followRestore && clusterId === undefined };
   // Fetching the shard map does not pay off for a few requests: any node forwards them.
-  const client = new QuorateClient({ ...connection, timeoutMs, failFast: true, direct: false });
+  const client = new QuorateClient({ ...connection, ...identity, timeoutMs, failFast: true, direct: false });
   try {
     return await (globals.session === undefined ? use(client) : inSession(client, globals.session, use));
   } finally {

@@ -31,6 +31,8 @@ function hintOf(error: QuorateError): string {
         : "retry, or see 'quorate status'";
     case 'unauthenticated':
       return 'pass a valid token with --token-file or QUORATE_TOKEN';
+    case 'wrong_cluster':
+      return 'check --endpoints, or choose a cluster with --cluster-id';
     case 'no_leader':
     case 'slot_moving':
       return "nothing was changed; retry, or see 'quorate status'";

@@ -454,10 +454,11 @@ export class AdminClient {
   ): Promise<AdminResponse<Op>> {
     checkOptions(options, CALL_OPTIONS);
     const call = { ...encodeAdminRequest(operation, input), ...overrides };
-    const response = await this.#context.caller.call(call, options);
-    const isBinary = requiredField === undefined && response.headers['content-type'] === BINARY_TYPE;
-    return isBinary
-      ? (response.body as unknown as AdminResponse<Op>)
-      : readView<AdminResponse<Op>>(response, requiredField);
+    return this.#context.caller.call(call, options, (response) => {
+      const isBinary = requiredField === undefined && response.headers['content-type'] === BINARY_TYPE;
+      return isBinary
+        ? (response.body as unknown as AdminResponse<Op>)
+        : readView<AdminResponse<Op>>(response, requiredField);
+    });
   }
 }

@@ -1,66 +1,128 @@
-/** Classifies one attempt by whether the request may have been applied, which decides whether a retry is safe. */
-import { type Problem, readProblem, unexpectedResponse } from '../errors.js';
+/** Classifies the way in which an attempt has ended. docs/client.md has the same table. */
+import { type Problem, readProblem } from '../errors.js';
 import { type HttpResponse, NotSent, TlsFailure } from '../transport/http-send.js';
 import type { Attempt } from './call.js';
 
-export type AttemptOutcome =
-  | { readonly kind: 'done'; readonly response: HttpResponse }
-  /** Permanent failure; a retry would not help. */
-  | { readonly kind: 'rejected'; readonly problem: Problem }
-  /** Temporary failure, definitely not applied (no connection, 421, 429, 503). Always safe to retry. */
-  | { readonly kind: 'definite'; readonly problem: Problem; readonly retryAfterMs: number | null }
-  /** Possibly applied (500, 504, lost connection, timeout). Safe to retry only if the call is idempotent. */
-  | { readonly kind: 'uncertain'; readonly problem: Problem; readonly internalError: boolean };
-
-function retryAfterMs(response: HttpResponse): number | null {
-  const text = response.headers['retry-after'];
-  return text !== undefined && /^\d{1,6}$/.test(text) ? Number(text) * 1000 : null;
+interface Consequences {
+  /** If true, only an idempotent call is retried. */
+  readonly maybeApplied: boolean;
+  /**
+   * How long to retry. Every retry goes to another node, if there is one.
+   *   - `deadline`: until the call's deadline.
+   *   - `each address`: until every address has failed in such a way. One bad address must not fail a call.
+   *   - `few`: a few times, because the cause is probably a bug.
+   */
+  readonly retry: 'deadline' | 'each address' | 'few' | 'never';
 }
 
-function classifyProblem(problem: Problem, response: HttpResponse): AttemptOutcome {
+const ENDINGS = {
+  /** The name did not resolve, or no connection was established. */
+  notSent: { maybeApplied: false, retry: 'deadline' },
+  untrusted: { maybeApplied: false, retry: 'each address' },
+  /** A timeout, a reset or an incomplete response, after the request may have been sent. */
+  interrupted: { maybeApplied: true, retry: 'deadline' },
+  /** A node cannot serve the request now, or a proxy limits the rate. */
+  declined: { maybeApplied: false, retry: 'deadline' },
+  /** A node, or a proxy in front of it, gave up waiting. */
+  undecided: { maybeApplied: true, retry: 'deadline' },
+  /** A node reported an internal error, or its response cannot be decoded. */
+  broken: { maybeApplied: true, retry: 'few' },
+  rejected: { maybeApplied: false, retry: 'never' },
+  wrongCluster: { maybeApplied: false, retry: 'deadline' },
+  /** A redirect or a 4xx status from something other than a node. */
+  foreignRejection: { maybeApplied: false, retry: 'each address' },
+  /** A 2xx status from something other than a node, which may have replaced the response of one. */
+  foreignSuccess: { maybeApplied: true, retry: 'each address' },
+} satisfies Record<string, Consequences>;
+
+export interface FailedAttempt extends Consequences {
+  readonly problem: Problem;
+  /** The least delay before a retry. */
+  readonly retryAfterMs: number;
+}
+
+const ended = (ending: keyof typeof ENDINGS, problem: Problem, retryAfterMs = 0): FailedAttempt => ({
+  ...ENDINGS[ending],
+  problem,
+  retryAfterMs,
+});
+
+/** For a successful response that cannot be decoded. */
+export const undecodable = (problem: Problem): FailedAttempt => ended('broken', problem);
+
+/** False for a response that a proxy or an unrelated server has produced. */
+export function isFromNode({ headers }: HttpResponse): boolean {
+  const isEventStream = headers['content-type']?.startsWith('text/event-stream') === true;
+  return isEventStream || (headers['x-quorate-epoch'] ?? headers['x-quorate-shard']) !== undefined;
+}
+
+function retryAfterMs(response: HttpResponse): number {
+  const text = response.headers['retry-after'];
+  return text !== undefined && /^\d{1,6}$/.test(text) ? Number(text) * 1000 : 0;
+}
+
+function classifyProblem(problem: Problem, response: HttpResponse): FailedAttempt {
   switch (problem.code) {
     case 'no_leader':
     case 'slot_moving':
     case 'unavailable':
     case 'wrong_shard':
       // Ignore Retry-After: the server has already waited, and another node may succeed.
-      return { kind: 'definite', problem, retryAfterMs: null };
+      return ended('declined', problem);
     case 'overloaded':
-      return { kind: 'definite', problem, retryAfterMs: retryAfterMs(response) };
+      return ended('declined', problem, retryAfterMs(response));
+    case 'wrong_cluster':
+      return ended('wrongCluster', { ...problem, retryable: true });
     case 'outcome_unknown':
-      return { kind: 'uncertain', problem, internalError: false };
+      return ended('undecided', problem);
     case 'internal':
-      return { kind: 'uncertain', problem, internalError: true };
+      return ended('broken', problem);
     default:
-      return { kind: 'rejected', problem };
+      // With 408, the request did not arrive in time.
+      return ended(response.status === 408 ? 'declined' : 'rejected', problem);
   }
 }
 
-export function classifyAttempt(attempt: Attempt): AttemptOutcome {
+function classifyForeign(base: string, response: HttpResponse): FailedAttempt {
+  const { status } = response;
+  const detail = `unexpected status ${status} from ${base}: is it a Quorate node?`;
+  const problem = (code: Problem['code']): Problem => ({ code, status, detail, retryable: true });
+  if (status === 429) return ended('declined', problem('overloaded'), retryAfterMs(response));
+  if (status === 413) {
+    return ended('rejected', { code: 'value_too_large', status, detail: `a proxy at ${base} limits the request size` });
+  }
+  if (status === 501) {
+    const detail = `${base} runs an older version that does not support this request`;
+    return ended('rejected', { code: 'upgrade_required', status, detail });
+  }
+  // A proxy may have forwarded the request before any of these, even before 503 or 408.
+  if (status >= 500 || status === 408) return ended('undecided', problem('unavailable'));
+  if (status < 300) return ended('foreignSuccess', problem('internal'));
+  const code = status === 401 ? 'unauthenticated' : status === 403 ? 'permission_denied' : 'internal';
+  return ended('foreignRejection', problem(code));
+}
+
+/** Returns null if the attempt has succeeded. */
+export function classifyAttempt(attempt: Attempt): FailedAttempt | null {
   const { base } = attempt;
   if (attempt.kind === 'failure') {
     const { error } = attempt;
     const cause = error instanceof Error ? error.message : String(error);
-    const problem: Problem = {
-      code: 'unavailable',
-      status: 0,
-      detail: `request to ${base} failed: ${cause}`,
-      retryable: !(error instanceof TlsFailure),
-    };
-    return error instanceof NotSent
-      ? { kind: 'definite', problem, retryAfterMs: null }
-      : { kind: 'uncertain', problem, internalError: false };
+    const detail = `request to ${base} failed: ${cause}`;
+    const problem: Problem = { code: 'unavailable', status: 0, detail, retryable: true };
+    if (error instanceof TlsFailure) return ended('untrusted', problem);
+    return ended(error instanceof NotSent ? 'notSent' : 'interrupted', problem);
+  }
+  if (attempt.kind === 'misdirected') {
+    const { status, cluster } = attempt;
+    const detail = `${base} belongs to another cluster, ${cluster}`;
+    // That cluster can have served the request if it named none, or if a proxy removed the header.
+    const ending = status === 421 || status === 401 || status === 403 ? 'wrongCluster' : 'undecided';
+    return ended(ending, { code: 'wrong_cluster', status: 421, detail, retryable: true });
   }
   const { response } = attempt;
-  if ((response.status >= 200 && response.status < 300) || response.status === 304) return { kind: 'done', response };
+  if (!isFromNode(response)) return classifyForeign(base, response);
+  if (response.status < 300) return null;
   const problem = readProblem(response);
-  if (problem !== null) return classifyProblem(problem, response);
-  if (response.status === 501) {
-    const detail = `${base} runs an older version that does not support this request`;
-    return { kind: 'rejected', problem: { code: 'upgrade_required', status: 501, detail } };
-  }
-  // Probably a proxy. After a 5xx the request may still have reached a node.
-  return response.status >= 500
-    ? { kind: 'uncertain', problem: unexpectedResponse(base, response), internalError: false }
-    : { kind: 'rejected', problem: unexpectedResponse(base, response) };
+  return problem === null ? classifyForeign(base, response) : classifyProblem(problem, response);
 }

@@ -1,6 +1,7 @@
 /** Joins calls into a `POST /v1/batch`, and splits its outcome into one attempt per call. */
 import type { OpResult } from '../../api/index.js';
 import { readResults } from '../responses.js';
+import { classifyAttempt } from './attempt-outcome.js';
 import { type Attempt, type Call, type CallResponse, jsonBody } from './call.js';
 
 const NO_BODY = Buffer.alloc(0);
@@ -11,21 +12,25 @@ export function batchCall(calls: readonly Call[]): Call {
   return { method: 'POST', path: '/v1/batch', ...jsonBody({ ops: calls.map((call) => call.toOp!()) }), slot, safety };
 }
 
-function responseOf(result: OpResult): CallResponse {
+function responseOf(result: OpResult, { headers }: CallResponse): CallResponse {
   const { status, error, revision } = result;
-  if (error === undefined) return { status, headers: {}, body: NO_BODY, result };
-  return { status, headers: { etag: revision && `"${revision}"` }, body: Buffer.from(JSON.stringify(error)) };
+  if (error === undefined) return { status, headers, body: NO_BODY, result };
+  return {
+    status,
+    headers: { ...headers, etag: revision && `"${revision}"` },
+    body: Buffer.from(JSON.stringify(error)),
+  };
 }
 
 /** Returns one attempt per call. If the batch failed as a whole, so did each call. */
 export function splitBatch(attempt: Attempt, count: number): Attempt[] {
   const { base } = attempt;
-  if (attempt.kind === 'failure' || attempt.response.status !== 200) return Array(count).fill(attempt);
+  if (attempt.kind !== 'response' || classifyAttempt(attempt) !== null) return Array(count).fill(attempt);
   try {
     return readResults(attempt.response, count).map((result) => ({
       kind: 'response',
       base,
-      response: responseOf(result),
+      response: responseOf(result, attempt.response),
     }));
   } catch (error) {
     return Array(count).fill({ kind: 'failure', base, error });

@@ -25,18 +25,24 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   readonly sendTimeout?: boolean;
   /** After a timeout or error response, give the next attempt all the remaining time. */
   readonly longRunning?: boolean;
+  /** The call contains a revision or a cursor, so it fails instead of following the client to another cluster. */
+  readonly bound?: boolean;
+  /** A node to skip in the first attempt. */
+  readonly avoid?: string | null;
   /** Returns the call as an operation of a batch, if it may be coalesced. Requires `slot`. */
   readonly toOp?: (() => BatchOp) | undefined;
 }
 
 export interface CallResponse extends HttpResponse {
-  /** Replaces headers and body if the call succeeded within a batch. */
+  /** Replaces the body if the call succeeded within a batch. */
   readonly result?: OpResult;
 }
 
 export interface AttemptPlan extends Pick<HttpRequest, 'timeoutMs' | 'signal'> {
   /** The node of the previous attempt, or null for the first. */
   readonly avoid: string | null;
+  /** The cluster that the attempt is meant for, or null if no node has responded yet. */
+  readonly cluster: string | null;
   readonly connectMs: number;
   /** Determines `?timeout=`, which must be identical for all attempts with one idempotency key. */
   readonly nominalMs: number;
@@ -46,6 +52,8 @@ export interface AttemptPlan extends Pick<HttpRequest, 'timeoutMs' | 'signal'> {
 
 export type Attempt =
   | { readonly kind: 'response'; readonly base: string; readonly response: CallResponse }
+  /** A node of another cluster responded. */
+  | { readonly kind: 'misdirected'; readonly base: string; readonly status: number; readonly cluster: string }
   | { readonly kind: 'failure'; readonly base: string; readonly error: unknown };
 
 export function jsonBody(value: unknown): { readonly headers: Record<string, string>; readonly body: Buffer } {

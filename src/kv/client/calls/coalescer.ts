@@ -5,7 +5,7 @@
  * algorithm, a call waits only while earlier requests are in flight. A batch returns with its slowest operation, so
  * each shard has its own queues.
  */
-import { sleep } from '../abort.js';
+import { ignore, onAbort, sleep } from '../abort.js';
 import type { ClientClock, ClientTimer } from '../system-ports.js';
 import { NotSent } from '../transport/http-send.js';
 import { classifyAttempt } from './attempt-outcome.js';
@@ -72,6 +72,20 @@ function requestsFor(batch: readonly Waiting[]): Request[] {
   return requests;
 }
 
+/** Returns a signal that aborts once every call is aborted, so that a batch ends as a single request would. */
+function whenAllAborted(calls: readonly Waiting[]): { readonly signal?: AbortSignal; unsubscribe(): void } {
+  if (calls.some(({ plan }) => plan.signal === undefined)) return { unsubscribe: ignore };
+  const controller = new AbortController();
+  let remaining = calls.length;
+  const subscriptions = calls.map(({ plan }) => onAbort(plan.signal, () => --remaining === 0 && controller.abort()));
+  return {
+    signal: controller.signal,
+    unsubscribe() {
+      for (const unsubscribe of subscriptions) unsubscribe();
+    },
+  };
+}
+
 export class Coalescer {
   readonly #dispatcher: Dispatcher;
   readonly #directory: LeaderDirectory;
@@ -106,10 +120,10 @@ export class Coalescer {
   }
 
   #enqueue(waiting: Waiting, shard = 'unknown'): void {
-    const { nominalMs, trace } = waiting.plan;
+    const { cluster, nominalMs, trace } = waiting.plan;
     // Reads do not wait for the disk. One request has one timeout, one sampling decision and one parent span.
     const parent = trace?.isSampled ? trace.headers.traceparent : trace?.isSampled;
-    const name = `${shard} ${waiting.call.safety} ${nominalMs} ${parent}`;
+    const name = `${cluster} ${shard} ${waiting.call.safety} ${nominalMs} ${parent}`;
     const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, roundTripMs: 0, timer: null };
     this.#queues.set(name, queue);
     const length = queue.waiting.push(waiting);
@@ -191,9 +205,12 @@ export class Coalescer {
     const all = operations.flat();
     if (all.length === 1) return this.#sendAlone(all[0]!);
     const timeoutMs = Math.min(...all.map((waiting) => this.#remainingMs(waiting)));
-    const plan = { avoid: null, timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs, trace: all[0]!.plan.trace };
+    const { cluster, trace } = all[0]!.plan;
+    const { signal, unsubscribe } = whenAllAborted(all);
+    const plan = { avoid: null, cluster, timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs, trace, signal };
     const attempt = await this.#dispatcher.attempt(batchCall(operations.map(([first]) => first!.call)), plan);
-    if (classifyAttempt(attempt).kind === 'rejected') {
+    unsubscribe();
+    if (classifyAttempt(attempt)?.retry === 'never') {
       // Nothing was applied, and the cause may lie with the node or with just one of the calls.
       this.#suspendedUntilMs = this.#clock.monotonicMs() + SUSPEND_MS;
       for (const waiting of all) void this.#sendAlone(waiting);

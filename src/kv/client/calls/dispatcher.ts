@@ -1,8 +1,11 @@
 /** Sends one attempt to the best node, and updates the leader directory and the session from its response. */
 import type { RoutingView } from '../../api/index.js';
-import type { HttpSend } from '../transport/http-send.js';
+import type { ClientClock } from '../system-ports.js';
+import { type HttpSend, TlsFailure } from '../transport/http-send.js';
+import { classifyAttempt, isFromNode } from './attempt-outcome.js';
 import type { Attempt, AttemptPlan, Call } from './call.js';
-import type { LeaderDirectory } from './leader-directory.js';
+import type { ClusterIdentity } from './cluster-identity.js';
+import { type LeaderDirectory, SILENCE_MS } from './leader-directory.js';
 import type { Session } from './session.js';
 
 /** The server times out this much earlier than the client, so that its more informative error arrives. */
@@ -16,47 +19,69 @@ function targetOf(call: Call, nominalMs: number): string {
   return `${call.path}?${[...(call.query ?? []), ...timeout].join('&')}`;
 }
 
+interface DispatcherOptions {
+  readonly send: HttpSend;
+  readonly clock: ClientClock;
+  readonly directory: LeaderDirectory;
+  readonly identity: ClusterIdentity;
+  readonly session: Session;
+  readonly token: string | undefined;
+}
+
 export class Dispatcher {
-  readonly #send: HttpSend;
-  readonly #directory: LeaderDirectory;
-  readonly #session: Session;
-  readonly #viewPath: string;
+  readonly #options: DispatcherOptions;
+  readonly #credentials: Readonly<Record<string, string>>;
   #refreshing: Promise<void> | null = null;
 
-  constructor(send: HttpSend, directory: LeaderDirectory, session: Session, hasToken: boolean) {
-    // Application tokens may not read the cluster status.
-    this.#viewPath = hasToken ? '/v1/routing' : '/v1/cluster';
-    this.#send = send;
-    this.#directory = directory;
-    this.#session = session;
+  constructor(options: DispatcherOptions) {
+    this.#options = options;
+    this.#credentials = options.token === undefined ? {} : { Authorization: `Bearer ${options.token}` };
   }
 
   /** Never rejects. */
-  async attempt(call: Call, { avoid, nominalMs, timeoutMs, connectMs, signal, trace }: AttemptPlan): Promise<Attempt> {
+  async attempt(call: Call, plan: AttemptPlan): Promise<Attempt> {
+    const attempt = await this.#exchange(call, targetOf(call, plan.nominalMs), plan);
+    void this.refresh();
+    this.#options.identity.checkSuspects();
+    return attempt;
+  }
+
+  async #exchange(call: Call, target: string, plan: Omit<AttemptPlan, 'nominalMs'>): Promise<Attempt> {
+    const { send, clock, directory, identity, session } = this.#options;
+    const { avoid, cluster, timeoutMs, connectMs, signal, trace } = plan;
     const { method, body, stream, slot = null } = call;
-    const headers: Record<string, string> = { ...call.headers, ...trace?.headers };
-    const directory = this.#directory;
+    const headers: Record<string, string> = { ...this.#credentials, ...call.headers, ...trace?.headers };
+    if (cluster !== null) headers['X-Quorate-Cluster'] = cluster;
     const base = directory.pick(slot, avoid);
-    const url = base + targetOf(call, nominalMs);
+    const sentMs = clock.monotonicMs();
     try {
-      const response = await this.#send({ method, url, headers, body, stream, timeoutMs, connectMs, signal });
-      const { 'x-quorate-epoch': epoch = '', 'x-quorate-shard': shard, 'x-quorate-session': token } = response.headers;
-      directory.recordResponse(base, /^\d{1,15}$/.test(epoch) ? Number(epoch) : null);
-      if (shard !== undefined && slot !== null) directory.setOwner(slot, shard);
-      if (response.status === 421 || response.status >= 503) directory.recordFailure(base, slot, false);
-      if (token !== undefined) this.#session.observe(token, headers['X-Quorate-Session']);
+      const response = await send({ method, url: base + target, headers, body, stream, timeoutMs, connectMs, signal });
+      const { status, headers: received } = response;
+      const { 'x-quorate-epoch': epoch = '', 'x-quorate-shard': shard, 'x-quorate-session': token } = received;
+      const responder = received['x-quorate-cluster'];
+      if (responder !== undefined && !identity.observe(responder)) {
+        directory.recordFailure(base, slot, 'suspect');
+        identity.survey();
+        return { kind: 'misdirected', base, status, cluster: responder };
+      }
+      if (isFromNode(response)) {
+        directory.recordResponse(base, /^\d{1,15}$/.test(epoch) ? Number(epoch) : null);
+        if (shard !== undefined && slot !== null) directory.setOwner(slot, shard);
+        if (status === 421 || status >= 503) directory.recordFailure(base, slot, 'declined');
+        if (token !== undefined) session.observe(token, headers['X-Quorate-Session']);
+      } else directory.recordFailure(base, slot, 'unreachable');
       return { kind: 'response', base, response };
     } catch (error) {
-      if (!signal?.aborted) directory.recordFailure(base, slot, true);
+      const wasSilent = clock.monotonicMs() - sentMs >= SILENCE_MS && !(error instanceof TlsFailure);
+      if (signal?.aborted) directory.recordAbort(base, slot, sentMs);
+      else directory.recordFailure(base, slot, wasSilent ? 'suspect' : 'unreachable');
       return { kind: 'failure', base, error };
-    } finally {
-      if (!signal?.aborted) void this.refresh();
     }
   }
 
   /** Fetches the cluster view if that is due. Returns the fetch in flight, if any, which never rejects. */
   refresh(): Promise<void> | null {
-    if (this.#refreshing === null && this.#directory.takeRefresh()) {
+    if (this.#refreshing === null && this.#options.directory.takeRefresh()) {
       this.#refreshing = this.#fetchView().finally(() => {
         this.#refreshing = null;
       });
@@ -64,15 +89,19 @@ export class Dispatcher {
     return this.#refreshing;
   }
 
+  /** A failure only costs extra hops, so it is not reported. */
   async #fetchView(): Promise<void> {
-    const base = this.#directory.pick(null, null);
+    const { directory, identity, token } = this.#options;
+    // Application tokens may not read the cluster status.
+    const path = token === undefined ? '/v1/cluster' : '/v1/routing';
+    const timeoutMs = REFRESH_TIMEOUT_MS;
+    const plan = { avoid: null, cluster: identity.id, timeoutMs, connectMs: timeoutMs, trace: undefined };
+    const attempt = await this.#exchange({ method: 'GET', path, safety: 'read' }, path, plan);
+    if (attempt.kind !== 'response' || classifyAttempt(attempt) !== null) return;
     try {
-      const url = base + this.#viewPath;
-      const response = await this.#send({ method: 'GET', url, headers: {}, timeoutMs: REFRESH_TIMEOUT_MS });
-      if (response.status === 200) this.#directory.update(JSON.parse(response.body.toString()) as RoutingView);
+      directory.update(JSON.parse(attempt.response.body.toString()) as RoutingView);
     } catch {
-      // A failure only costs extra hops, so it is not reported.
-      this.#directory.recordFailure(base, null, true);
+      directory.recordFailure(attempt.base, null, 'unreachable');
     }
   }
 }

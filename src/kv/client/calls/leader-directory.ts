@@ -10,9 +10,10 @@ const PENALTY_MS = { first: 250, max: 10_000 } as const;
 /** Leaders change without a new epoch, so the cache also expires by age. */
 const REFRESH_AFTER_MS = 15_000;
 const REFRESH_GAP_MS = 500;
+/** A node that has kept callers waiting this long without any response is a suspect, whoever ended the wait. */
+export const SILENCE_MS = 100;
 
 interface CachedMap {
-  readonly cluster: string;
   readonly epoch: number;
   /** Index into `shards` by slot, or `UNOWNED`. */
   readonly owners: Uint16Array;
@@ -25,7 +26,16 @@ interface CachedMap {
 interface Penalty {
   failures: number;
   untilMs: number;
+  isSuspect: boolean;
 }
+
+/**
+ * What a failed attempt says about its address.
+ *   - `declined`: a node responded, but could not serve the request.
+ *   - `unreachable`: it failed quickly. It is avoided for a while.
+ *   - `suspect`: it was silent, or is in another cluster. It is avoided until it responds to a probe.
+ */
+export type Blame = 'declined' | 'unreachable' | 'suspect';
 
 export interface DirectoryOptions {
   /** Base URLs without a trailing slash; at least one. */
@@ -39,11 +49,15 @@ export interface DirectoryOptions {
 
 const UNOWNED = 0xffff;
 
+const penaltyAfter = (failures: number): number => Math.min(PENALTY_MS.max, PENALTY_MS.first * 2 ** failures);
+
 export class LeaderDirectory {
   readonly #options: DirectoryOptions;
   /** Discovered nodes use HTTPS if any endpoint does, so that discovery never exposes a token. */
   readonly #scheme: string;
   readonly #penalties = new Map<string, Penalty>();
+  /** By address: how long aborted attempts have waited since its last response, and when the latest was aborted. */
+  readonly #silences = new Map<string, { readonly waitedMs: number; readonly untilMs: number }>();
   /** Leader node by shard. */
   readonly #leaders = new Map<string, string>();
   #map: CachedMap | null = null;
@@ -66,6 +80,19 @@ export class LeaderDirectory {
     return this.#candidates.length;
   }
 
+  /** The endpoints and the discovered nodes. */
+  get addresses(): readonly string[] {
+    return this.#candidates;
+  }
+
+  /** Forgets everything that was learned about a cluster. */
+  reset(): void {
+    for (const each of [this.#penalties, this.#silences, this.#leaders]) each.clear();
+    this.#map = null;
+    this.#candidates = this.#options.endpoints;
+    this.#newestEpoch = -1;
+  }
+
   shardOf(slot: number): string | undefined {
     return this.#map?.shards[this.#map.owners[slot] ?? UNOWNED];
   }
@@ -84,7 +111,7 @@ export class LeaderDirectory {
     for (let i = 0; i < this.#candidates.length; i++) {
       const base = this.#candidates[(this.#nextIndex + i) % this.#candidates.length];
       if (base === undefined || (base === avoid && this.#candidates.length > 1)) continue;
-      const penaltyMs = Math.max(0, this.#penaltyMs(base));
+      const penaltyMs = this.#penaltyMs(base);
       if (penaltyMs < bestPenaltyMs) {
         best = base;
         bestPenaltyMs = penaltyMs;
@@ -105,26 +132,57 @@ export class LeaderDirectory {
 
   #penaltyMs(base: string): number {
     const penalty = this.#penalties.get(base);
-    return penalty === undefined ? 0 : penalty.untilMs - this.#options.nowMs();
+    if (penalty === undefined) return 0;
+    return Math.max(0, penalty.untilMs - this.#options.nowMs()) + (penalty.isSuspect ? PENALTY_MS.max : 0);
   }
 
-  /** Records a response of any status. */
+  /** Records a response of any status from a node of the cluster. */
   recordResponse(base: string, epoch: number | null): void {
     this.#penalties.delete(base);
+    this.#silences.delete(base);
     if (epoch !== null && epoch > this.#newestEpoch) this.#newestEpoch = epoch;
   }
 
   /** Records a failed attempt. Forgets the slot's leader if it was `base`. */
-  recordFailure(base: string, slot: number | null, unreachable: boolean): void {
-    if (unreachable) {
-      const penalty = this.#penalties.get(base) ?? { failures: 0, untilMs: 0 };
-      const waitMs = Math.min(PENALTY_MS.max, PENALTY_MS.first * 2 ** penalty.failures);
-      this.#penalties.set(base, { failures: penalty.failures + 1, untilMs: this.#options.nowMs() + waitMs });
+  recordFailure(base: string, slot: number | null, blame: Blame): void {
+    if (blame !== 'declined') {
+      const failures = this.#penalties.get(base)?.failures ?? 0;
+      const untilMs = this.#options.nowMs() + penaltyAfter(failures);
+      this.#penalties.set(base, { failures: failures + 1, untilMs, isSuspect: blame === 'suspect' });
     }
     if (slot === null || this.#leaderOf(slot) !== base) return;
     const shard = this.shardOf(slot);
     if (shard !== undefined) this.#leaders.delete(shard);
     this.#leaderLost = true;
+  }
+
+  /**
+   * Records an attempt that its caller aborted. One early abort says nothing about a node, but a caller that always
+   * aborts early must still get away from a hung one. The waits therefore add up, counting overlapping ones once.
+   */
+  recordAbort(base: string, slot: number | null, sentMs: number): void {
+    const nowMs = this.#options.nowMs();
+    const earlier = this.#silences.get(base) ?? { waitedMs: 0, untilMs: sentMs };
+    const waitedMs = earlier.waitedMs + nowMs - Math.max(sentMs, earlier.untilMs);
+    this.#silences.set(base, { waitedMs: waitedMs < SILENCE_MS ? waitedMs : 0, untilMs: nowMs });
+    if (waitedMs >= SILENCE_MS) this.recordFailure(base, slot, 'suspect');
+  }
+
+  /** Returns the suspects that are due for a probe, and schedules their next one. */
+  takeSuspects(): string[] {
+    const due: string[] = [];
+    for (const [base, penalty] of this.#penalties) {
+      if (!penalty.isSuspect || penalty.untilMs > this.#options.nowMs()) continue;
+      penalty.untilMs = this.#options.nowMs() + penaltyAfter(penalty.failures++);
+      due.push(base);
+    }
+    return due;
+  }
+
+  /** Keeps the count of failures, because a node can respond to probes and still fail to serve requests. */
+  clearSuspicion(base: string): void {
+    const penalty = this.#penalties.get(base);
+    if (penalty?.isSuspect) this.#penalties.set(base, { ...penalty, untilMs: 0, isSuspect: false });
   }
 
   /** Applies an ownership hint. An unknown shard is ignored: it comes with a new epoch, which triggers a refresh. */
@@ -153,11 +211,10 @@ export class LeaderDirectory {
     return due;
   }
 
-  /** Caches a cluster view unless it is older than the current one. A different cluster ID resets the epoch. */
+  /** Caches a cluster view unless it is older than the current one. */
   update(view: RoutingView): void {
     if (!this.#options.direct && !this.#mapRequired) return;
-    if (this.#map !== null && view.cluster_id !== this.#map.cluster) this.#newestEpoch = view.epoch;
-    else if (this.#map !== null && view.epoch < this.#map.epoch) return;
+    if (this.#map !== null && view.epoch < this.#map.epoch) return;
     const owners = new Uint16Array(SLOT_COUNT).fill(UNOWNED);
     this.#leaders.clear();
     view.shards.forEach((shard, index) => {
@@ -167,7 +224,6 @@ export class LeaderDirectory {
     });
     const nodes = new Map(view.nodes.map((node) => [node.id, `${this.#scheme}${node.http}`] as const));
     this.#map = {
-      cluster: view.cluster_id,
       epoch: view.epoch,
       owners,
       shards: view.shards.map((shard) => shard.id),
@@ -176,8 +232,8 @@ export class LeaderDirectory {
     };
     this.#leaderLost = false;
     if (this.#options.direct) this.#candidates = [...new Set([...this.#options.endpoints, ...nodes.values()])];
-    for (const base of this.#penalties.keys()) {
-      if (!this.#candidates.includes(base)) this.#penalties.delete(base);
+    for (const byAddress of [this.#penalties, this.#silences]) {
+      for (const base of byAddress.keys()) if (!this.#candidates.includes(base)) byAddress.delete(base);
     }
   }
 }

@@ -5,15 +5,15 @@
  * all earlier attempts. Once one attempt may have been applied, a later failure is `OutcomeUnknown`.
  */
 import type { ErrorCode } from '../../api/index.js';
-import { abortable, sleep } from '../abort.js';
-import { OutcomeUnknown, type Problem, QuorateError } from '../errors.js';
+import { abortable, childController, sleep } from '../abort.js';
+import { clusterReplaced, OutcomeUnknown, type Problem, QuorateError } from '../errors.js';
 import type { ClientClock, ClientRandom } from '../system-ports.js';
-import { TlsFailure } from '../transport/http-send.js';
 import type { CallOptions } from '../types.js';
 import { activeTrace } from './active-trace.js';
-import { classifyAttempt } from './attempt-outcome.js';
+import { classifyAttempt, type FailedAttempt, undecodable } from './attempt-outcome.js';
 import { backoffMs } from './backoff.js';
 import type { Attempt, Call, CallResponse } from './call.js';
+import type { ClusterIdentity } from './cluster-identity.js';
 import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
 
@@ -22,6 +22,8 @@ export interface CallerPorts {
   readonly clock: ClientClock;
   readonly random: ClientRandom;
   readonly directory: LeaderDirectory;
+  readonly identity: ClusterIdentity;
+  readonly closed: AbortSignal;
   /** See `QuorateClientOptions.failFast`. */
   readonly failFast: boolean;
   /** The default timeout of a call. */
@@ -51,6 +53,8 @@ interface CallState {
   readonly wallOffsetMs: number;
   /** Base time limit of one attempt. */
   readonly attemptMs: number;
+  /** Aborts when the client leaves the cluster that the attempts so far were meant for. */
+  moved: AbortSignal;
   avoid: string | null;
   /** The first failure after which the call may have been applied. */
   uncertain: Problem | null;
@@ -62,8 +66,8 @@ interface CallState {
   timeouts: number;
   /** Consecutive failures to connect. */
   connectFailures: number;
-  /** Nodes with which TLS failed. One misconfigured node must not fail the call. */
-  untrusted: Set<string> | null;
+  /** Addresses at which a retry would fail in the same way. */
+  unusable: Set<string> | null;
   /** Longest time to a response. */
   slowestMs: number;
 }
@@ -76,6 +80,12 @@ const REPLAYED_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['key_not_fou
 
 /** Wall time minus monotonic time. Grows when the host is suspended. */
 const wallOffsetMs = (clock: ClientClock): number => clock.wallMs() - clock.monotonicMs();
+
+/** A session token of the former cluster is invalid in its successor. */
+function withoutSession(call: Call): Call {
+  const { 'X-Quorate-Session': _, ...headers } = call.headers ?? {};
+  return { ...call, headers };
+}
 
 export function checkTimeout(timeoutMs: number): number {
   if (timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX) return timeoutMs;
@@ -90,15 +100,23 @@ export class RetryingCaller {
   }
 
   /**
-   * Resolves with a 2xx or 304 response.
+   * Resolves with the decoded 2xx response.
+   * @param decode gets the response and its node. If it throws `QuorateError`, the attempt counts as failed.
    * @throws QuorateError if the call was not applied
    * @throws OutcomeUnknown if a write may have been applied
    * @throws the signal's reason, after which a write may still be applied
+   * @throws an `AbortError` if the client was closed and the call was not applied
    */
-  async call(call: Call, { timeoutMs = this.#ports.timeoutMs, signal }: CallOptions): Promise<CallResponse> {
-    const { clock, directory, sender } = this.#ports;
+  async call<T>(
+    original: Call,
+    { timeoutMs = this.#ports.timeoutMs, signal }: CallOptions,
+    decode: (response: CallResponse, base: string) => T,
+  ): Promise<T> {
+    const { clock, directory, identity, sender, closed } = this.#ports;
+    let call = original;
     checkTimeout(timeoutMs);
     signal?.throwIfAborted();
+    closed.throwIfAborted();
     const deadlineMs = clock.monotonicMs() + timeoutMs;
     const shareMs = Math.max(ATTEMPT_MS.min, Math.min(ATTEMPT_MS.max, timeoutMs / ATTEMPTS_PER_CALL));
     const attemptMs = call.safety === 'once' ? timeoutMs : shareMs;
@@ -106,7 +124,8 @@ export class RetryingCaller {
       deadlineMs,
       wallOffsetMs: wallOffsetMs(clock),
       attemptMs,
-      avoid: null,
+      moved: identity.moved,
+      avoid: call.avoid ?? null,
       uncertain: null,
       lastServerError: null,
       lastError: null,
@@ -114,11 +133,12 @@ export class RetryingCaller {
       attempts: 0,
       timeouts: 0,
       connectFailures: 0,
-      untrusted: null,
+      unusable: null,
       slowestMs: 0,
     };
     const trace = activeTrace();
     for (;;) {
+      if (identity.needsDiscovery) await this.#discover(call, state, signal);
       const remainingMs = state.deadlineMs - clock.monotonicMs();
       const scale = 2 ** Math.floor(state.timeouts / directory.size);
       // An attempt may get all the remaining time, but connecting stays limited so that other nodes can be tried.
@@ -126,6 +146,7 @@ export class RetryingCaller {
         call.safety === 'once' || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
       const plan = {
         avoid: state.avoid,
+        cluster: identity.id,
         signal,
         trace,
         nominalMs: useAllTime ? remainingMs : Math.min(attemptMs, timeoutMs),
@@ -134,22 +155,73 @@ export class RetryingCaller {
       };
       const attempt = await abortable(sender.attempt(call, plan), signal);
       const tookMs = clock.monotonicMs() - (state.deadlineMs - remainingMs);
-      if (attempt.kind === 'response') state.slowestMs = Math.max(state.slowestMs, tookMs);
+      if (attempt.kind !== 'failure') state.slowestMs = Math.max(state.slowestMs, tookMs);
       else if (tookMs >= TIMED_OUT_FRACTION * shareMs * scale) state.timeouts++;
-      const delayMs = this.#retryDelay(call, state, attempt);
-      if (delayMs === null) {
+      let failure = classifyAttempt(attempt);
+      if (failure === null) {
         if (attempt.kind !== 'response') throw new Error('invariant: a successful attempt has a response');
-        return attempt.response;
+        try {
+          return decode(attempt.response, attempt.base);
+        } catch (error) {
+          if (!(error instanceof QuorateError)) throw error;
+          failure = undecodable(error.problem);
+        }
       }
-      await sleep(clock, delayMs, signal);
+      const delayMs = this.#retryDelay(call, state, attempt, failure);
+      // An attempt can succeed as soon as the client has moved.
+      await this.#wait(delayMs, signal, state.moved);
       this.#checkDeadline(call, state);
+      if (state.moved.aborted) call = this.#carryOver(call, state);
     }
+  }
+
+  /** Resolves after the delay, or when the client is closed or `until` aborts. Rejects with the reason of `signal`. */
+  async #wait(delayMs: number, signal: AbortSignal | undefined, until: AbortSignal): Promise<void> {
+    const stop = childController(signal, this.#ports.closed, until);
+    await sleep(this.#ports.clock, delayMs, stop.signal).catch(() => signal?.throwIfAborted());
+    stop.abort(null);
+  }
+
+  /** Waits until the endpoints have been compared. Throws if they disagree, or if the call has ended meanwhile. */
+  async #discover(call: Call, state: CallState, signal: AbortSignal | undefined): Promise<void> {
+    const { clock, identity } = this.#ports;
+    const remainingMs = state.deadlineMs - clock.monotonicMs();
+    const done = new AbortController();
+    void identity.discover(remainingMs).then((disagreement) => done.abort(disagreement));
+    await this.#wait(remainingMs, signal, done.signal);
+    this.#checkOpen(call, state);
+    if (typeof done.signal.reason === 'string') {
+      const detail = `the endpoints belong to different clusters: ${done.signal.reason}`;
+      throw this.#finalError(call, state, { code: 'wrong_cluster', status: 421, detail });
+    }
+    if (done.signal.aborted && clock.monotonicMs() < state.deadlineMs) return;
+    const timeout: Problem = { code: 'unavailable', status: 0, detail: 'no endpoint responded', retryable: true };
+    throw this.#finalError(call, state, state.lastServerError ?? state.lastError ?? timeout);
+  }
+
+  /** Returns the call to send to the cluster that the client has moved to. Throws if it must not be sent there. */
+  #carryOver(call: Call, state: CallState): Call {
+    // The idempotency record, if there is one, stayed in the former cluster, but a backup may contain the write.
+    if (state.uncertain !== null || call.bound) throw this.#finalError(call, state, clusterReplaced().problem);
+    state.moved = this.#ports.identity.moved;
+    state.lastServerError = null;
+    state.unusable = null;
+    return withoutSession(call);
+  }
+
+  #checkOpen(call: Call, state: CallState): void {
+    const { closed } = this.#ports;
+    if (closed.aborted && state.uncertain !== null) {
+      throw this.#outcomeUnknown(call, state, { ...state.uncertain, detail: 'the client was closed' });
+    }
+    closed.throwIfAborted();
   }
 
   /** Throws if the backoff lasted too long, because the host was suspended or the process paused. */
   #checkDeadline(call: Call, state: CallState): void {
     const { lastError, uncertain } = state;
     if (lastError === null) throw new Error('invariant: a backoff follows a failure');
+    this.#checkOpen(call, state);
     if (this.#ports.clock.monotonicMs() >= state.deadlineMs)
       throw this.#finalError(call, state, state.lastServerError ?? lastError);
     if (call.safety === 'keyed' && uncertain !== null && this.#wasSuspended(state))
@@ -163,54 +235,45 @@ export class RetryingCaller {
     return Math.max(sleptMs, clock.monotonicMs() - deadlineMs) > SUSPEND_MS_MAX;
   }
 
-  /** Returns the delay in ms before the next attempt, or null on success. Throws if the call has failed. */
-  #retryDelay(call: Call, state: CallState, attempt: Attempt): number | null {
-    const outcome = classifyAttempt(attempt);
+  /** Returns the delay in ms before the next attempt. Throws if the call has failed. */
+  #retryDelay(call: Call, state: CallState, attempt: Attempt, failure: FailedAttempt): number {
+    const { directory, identity, failFast } = this.#ports;
+    const { problem, maybeApplied, retry } = failure;
     state.attempts++;
-    if (outcome.kind !== 'done') {
-      state.lastError = outcome.problem;
-      if (attempt.kind === 'response') state.lastServerError = outcome.problem;
+    state.avoid = attempt.base;
+    state.lastError = problem;
+    if (retry === 'never') {
+      const replayed = call.safety === 'keyed' && REPLAYED_ERRORS.has(problem.code);
+      throw replayed ? new QuorateError(problem) : this.#finalError(call, state, problem);
     }
-    switch (outcome.kind) {
-      case 'done':
-        return null;
-      case 'rejected': {
-        const replayed = call.safety === 'keyed' && REPLAYED_ERRORS.has(outcome.problem.code);
-        if (state.uncertain !== null && !replayed) throw this.#outcomeUnknown(call, state, outcome.problem);
-        throw new QuorateError(outcome.problem);
-      }
-      case 'definite': {
-        state.avoid = attempt.base;
-        const { shard, leader } = outcome.problem;
-        if (shard !== undefined && leader !== undefined) this.#ports.directory.setLeader(shard, leader);
-        if (shard !== undefined && call.slot !== undefined) this.#ports.directory.setOwner(call.slot, shard);
-        if (this.#allUnreachable(state, attempt)) throw this.#finalError(call, state, outcome.problem);
-        return this.#backoff(call, state, outcome.problem, outcome.retryAfterMs);
-      }
-      case 'uncertain':
-        state.avoid = attempt.base;
-        if (call.safety !== 'read') state.uncertain ??= outcome.problem;
-        if (call.safety === 'once') throw this.#outcomeUnknown(call, state, outcome.problem);
-        if (outcome.internalError && ++state.internalErrors >= INTERNAL_ERRORS_MAX)
-          throw this.#finalError(call, state, outcome.problem);
-        return this.#backoff(call, state, outcome.problem, null);
-    }
-  }
+    if (attempt.kind === 'response') state.lastServerError = problem;
+    else if (attempt.kind === 'misdirected') state.lastServerError ??= problem;
+    if (maybeApplied && call.safety !== 'read') state.uncertain ??= problem;
+    this.#checkOpen(call, state);
 
-  #allUnreachable(state: CallState, attempt: Attempt): boolean {
-    const { failFast, directory } = this.#ports;
-    state.connectFailures = attempt.kind === 'failure' ? state.connectFailures + 1 : 0;
-    if (attempt.kind === 'failure' && attempt.error instanceof TlsFailure) {
-      state.untrusted ??= new Set();
-      if (state.untrusted.add(attempt.base).size >= directory.size) return true;
+    const { shard, leader } = problem;
+    if (shard !== undefined && leader !== undefined) directory.setLeader(shard, leader);
+    if (shard !== undefined && call.slot !== undefined) directory.setOwner(call.slot, shard);
+
+    if (retry === 'each address') state.unusable = (state.unusable ?? new Set<string>()).add(attempt.base);
+    const isPermanent =
+      (state.unusable?.size ?? 0) >= directory.size || (attempt.kind === 'misdirected' && identity.isReplaced);
+    if (isPermanent) throw this.#finalError(call, state, { ...problem, retryable: false });
+    if (!maybeApplied) state.connectFailures = attempt.kind === 'failure' ? state.connectFailures + 1 : 0;
+    if (
+      (maybeApplied && call.safety === 'once') ||
+      (retry === 'few' && ++state.internalErrors >= INTERNAL_ERRORS_MAX) ||
+      (failFast && state.connectFailures >= 2 * directory.size)
+    ) {
+      throw this.#finalError(call, state, problem);
     }
-    return failFast && state.connectFailures >= 2 * directory.size;
+    return this.#backoff(call, state, problem, failure.retryAfterMs);
   }
 
   /** Exponential backoff with jitter, at least `retryAfterMs`. Throws if the deadline comes first. */
-  #backoff(call: Call, state: CallState, problem: Problem, retryAfterMs: number | null): number {
+  #backoff(call: Call, state: CallState, problem: Problem, retryAfterMs: number): number {
     const { clock, random } = this.#ports;
-    const delayMs = Math.max(retryAfterMs ?? 0, backoffMs(state.attempts, random));
+    const delayMs = Math.max(retryAfterMs, backoffMs(state.attempts, random));
     // Do not start a write that is likely to time out: a definite failure would become an unknown outcome.
     const neededMs = call.safety === 'read' ? 0 : Math.min(2 * state.slowestMs, state.attemptMs);
     if (clock.monotonicMs() + delayMs + neededMs >= state.deadlineMs) {
@@ -230,6 +293,7 @@ export class RetryingCaller {
     const first = state.uncertain ?? lastError;
     const suffix = first === lastError ? '' : `; last error: ${lastError.detail}`;
     const detail = `outcome unknown: ${first.detail}${suffix}`;
+    if (state.moved.aborted) return new OutcomeUnknown(detail, null);
     return this.#wasSuspended(state)
       ? new OutcomeUnknown(`${detail}; the client was suspended for too long to retry safely`, null)
       : new OutcomeUnknown(detail, call.headers?.['Idempotency-Key'] ?? null);

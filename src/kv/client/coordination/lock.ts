@@ -57,6 +57,8 @@ export class HeldLock implements Lock {
   readonly #context: ClientContext;
   readonly #client: KeyClient;
   readonly #ttlMs: number;
+  /** Aborts when the client leaves the cluster that granted the lock. */
+  readonly #moved: AbortSignal;
   readonly #ended = new AbortController();
   readonly signal: AbortSignal = this.#ended.signal;
   #revision: string;
@@ -73,6 +75,7 @@ export class HeldLock implements Lock {
     this.#context = context;
     this.#client = client;
     this.#ttlMs = ttlMs;
+    this.#moved = context.identity.moved;
     this.#revision = revision;
     this.#renewed = sent;
   }
@@ -81,8 +84,10 @@ export class HeldLock implements Lock {
   async start(): Promise<boolean> {
     if (this.#msUntil(RENEW_AFTER) <= 0) await this.#renew();
     const unsubscribe = onAbort(this.#context.closed, () => this.#lose('the client was closed'));
+    const unsubscribeFromMove = onAbort(this.#moved, () => this.#lose('another cluster has replaced its cluster'));
     onAbort(this.signal, () => {
       unsubscribe();
+      unsubscribeFromMove();
       this.#expiry?.cancel();
     });
     this.#watchExpiry();
@@ -176,6 +181,8 @@ export class HeldLock implements Lock {
   /** Runs a write that is conditional on the latest revision. Returns null if the key is no longer this lock's. */
   async #writeIfOwned<T>(write: (revision: string) => Promise<T>, options: CallOptions): Promise<T | null> {
     for (;;) {
+      // In another cluster, the revision can belong to another holder.
+      if (this.#moved.aborted) return null;
       try {
         return await write(this.#revision);
       } catch (error) {

@@ -63,8 +63,9 @@ export async function sendTxn(
   const { headers, body } = jsonBody(txn);
   if (idempotencyKey !== undefined) headers['Idempotency-Key'] = idempotencyKey;
   const safety = !writes ? 'read' : idempotencyKey === undefined ? 'once' : 'keyed';
-  const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot, safety };
-  return readView<TxnResultJson>(await context.caller.call(call, options), 'results');
+  const bound = [txn.compare ?? []].flat().some((test) => 'revision' in Object(test));
+  const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot, safety, bound };
+  return context.caller.call(call, options, (response) => readView<TxnResultJson>(response, 'results'));
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Follows a watch across connections, resuming each time after the last event that the consumer received. */
-import { abortable, childController, sleep } from '../abort.js';
+import { isFromOtherCluster } from '../../api/cursor-cluster.js';
+import { childController, onAbort, sleep } from '../abort.js';
 import {
   BOOLEAN,
   BYTES,
@@ -13,11 +14,12 @@ import {
 } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
-import { hasCode, isTransient } from '../errors.js';
+import { hasCode, isTransient, QuorateError } from '../errors.js';
 import { encodeBytes } from '../key-path.js';
 import type { KeyClient } from '../keys/key-client.js';
 import { malformed } from '../responses.js';
 import type { CallOptions } from '../types.js';
+import { ChunkReader } from './chunk-reader.js';
 import { createEventDecoder, type WatchEvent } from './watch-events.js';
 
 export interface WatchOptions extends CallOptions {
@@ -43,6 +45,19 @@ const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
 };
 /** A node sends progress several times within this period. */
 const SILENCE_MS_MAX = 15_000;
+/**
+ * An initial state cannot be resumed, and proxies close a connection that is not read for a while. The client therefore
+ * receives this much of it regardless of the consumer's pace.
+ */
+const READ_AHEAD_BYTES = 16 * 1024 * 1024;
+
+const noEvents = (base: string): QuorateError =>
+  new QuorateError({
+    code: 'unavailable',
+    status: 200,
+    detail: `${base} accepted the watch but sent no event: does a proxy buffer the stream?`,
+    retryable: true,
+  });
 
 function filterOf({ key, prefix }: WatchOptions): string {
   if (key !== undefined && prefix === undefined) return `key=${encodeBytes(checkedKey(key))}`;
@@ -55,9 +70,15 @@ export class Watch {
   readonly #client: KeyClient;
   readonly #options: WatchOptions;
   readonly #filter: string;
+  /** True if the client was closed before the watch was created. */
+  readonly #isLate: boolean;
   readonly #abandoned = new AbortController();
   /** Empty before the first event, and after the cursor has expired. */
   #cursor: string;
+  /** Whether the watch starts over with the current keys. A change of cluster turns this on. */
+  #sendsState: boolean;
+  /** The node of the last connection. It may have ended the stream because it is cut off, so the next one avoids it. */
+  #base: string | null = null;
   #everConnected = false;
   /** What the consumer has received since the start or the last reset. */
   #phase: 'nothing' | 'partial' | 'synced';
@@ -65,9 +86,11 @@ export class Watch {
   constructor(context: ClientContext, client: KeyClient, options: WatchOptions) {
     checkOptions(options, WATCH_OPTIONS);
     this.#context = context;
+    this.#isLate = context.closed.aborted;
     this.#client = client;
     this.#options = options;
     this.#filter = filterOf(options);
+    this.#sendsState = options.initial === true;
     this.#cursor = options.cursor ?? '';
     this.#phase = this.#cursor === '' ? 'nothing' : 'partial';
   }
@@ -94,10 +117,12 @@ export class Watch {
 
   async *#follow(): AsyncGenerator<WatchEvent, void, void> {
     const { clock, random, closed } = this.#context;
+    if (this.#isLate) throw closed.reason;
+    const firstDeadlineMs = clock.monotonicMs() + (this.#options.timeoutMs ?? this.#context.timeoutMs);
     const stop = childController(this.#options.signal, closed, this.#abandoned.signal);
     try {
       for (let failures = 0; ; failures++) {
-        for await (const event of this.#connection(stop.signal)) {
+        for await (const event of this.#connection(stop.signal, firstDeadlineMs)) {
           stop.signal.throwIfAborted();
           if (event.type !== 'synced' && event.type !== 'reset') failures = 0;
           if (this.#advance(event)) yield event;
@@ -126,17 +151,31 @@ export class Watch {
   }
 
   /** Yields the events of one connection. Returns if the watch should reconnect. */
-  async *#connection(signal: AbortSignal): AsyncGenerator<WatchEvent> {
+  async *#connection(signal: AbortSignal, firstDeadlineMs: number): AsyncGenerator<WatchEvent> {
+    const { clock, directory, identity } = this.#context;
     const connection = childController(signal);
     try {
-      const chunks = await this.#open(connection.signal);
+      const { chunks, base } = await this.#open(connection);
+      const { moved } = identity;
+      const unsubscribe = onAbort(moved, () => connection.abort());
+      onAbort(connection.signal, unsubscribe);
       if (this.#cursor === '') yield { type: 'reset', cursor: '' };
       const decode = createEventDecoder();
-      for (let chunk = await this.#read(chunks, connection); chunk; chunk = await this.#read(chunks, connection)) {
-        for (const event of decode(chunk)) yield await this.#withValue(event, signal);
+      for (let chunk = await chunks.next(); chunk; chunk = await chunks.next()) {
+        this.#everConnected = true;
+        for (const event of decode(chunk)) {
+          const complete = await this.#withValue(event, signal);
+          if (moved.aborted) return;
+          yield complete;
+        }
       }
+      if (chunks.wasSilent) directory.recordFailure(base, null, 'suspect');
+      if (!this.#everConnected && !signal.aborted && clock.monotonicMs() >= firstDeadlineMs) throw noEvents(base);
     } catch (error) {
-      if (this.#options.initial && hasCode(error, 'cursor_expired')) this.#cursor = '';
+      if (this.#mustStartOver(error)) {
+        this.#cursor = '';
+        this.#sendsState = true;
+      }
       // A wrong endpoint must not look like a watch without changes.
       else if (!this.#everConnected || !isTransient(error)) throw error;
     } finally {
@@ -144,24 +183,26 @@ export class Watch {
     }
   }
 
-  async #open(signal: AbortSignal): Promise<AsyncIterator<Uint8Array>> {
-    const { initial, timeoutMs } = this.#options;
-    const query = [this.#filter];
-    if (this.#cursor !== '') query.push(`cursor=${encodeURIComponent(this.#cursor)}`);
-    else if (initial) query.push('initial=true');
-    const call = { method: 'GET', path: '/v1/watch', query, safety: 'read', stream: true } as const;
-    const { stream, headers } = await this.#context.caller.call(call, { timeoutMs, signal });
-    if (!stream || !headers['content-type']?.startsWith('text/event-stream')) throw malformed('not an event stream');
-    this.#everConnected = true;
-    return stream[Symbol.asyncIterator]();
+  #mustStartOver(error: unknown): boolean {
+    const { id } = this.#context.identity;
+    if (hasCode(error, 'invalid_argument')) return id !== null && isFromOtherCluster(this.#cursor, id);
+    return this.#sendsState && hasCode(error, 'cursor_expired');
   }
 
-  /** Returns the next chunk, or undefined if the connection ends, fails or stays silent. */
-  async #read(chunks: AsyncIterator<Uint8Array>, connection: AbortController): Promise<Uint8Array | undefined> {
-    const silence = this.#context.clock.after(SILENCE_MS_MAX, () => connection.abort());
-    const read = await abortable(chunks.next(), connection.signal).catch(() => null);
-    silence.cancel();
-    return read?.value;
+  #open(connection: AbortController): Promise<{ readonly chunks: ChunkReader; readonly base: string }> {
+    const { caller, clock } = this.#context;
+    const { timeoutMs = this.#context.timeoutMs } = this.#options;
+    const query = [this.#filter];
+    if (this.#cursor !== '') query.push(`cursor=${encodeURIComponent(this.#cursor)}`);
+    else if (this.#sendsState) query.push('initial=true');
+    const aheadBytes = this.#sendsState && (this.#cursor === '' || this.#phase !== 'synced') ? READ_AHEAD_BYTES : 0;
+    const silenceMs = () => (this.#everConnected ? SILENCE_MS_MAX : Math.min(SILENCE_MS_MAX, timeoutMs / 2));
+    const call = { method: 'GET', path: '/v1/watch', query, safety: 'read', stream: true, avoid: this.#base } as const;
+    return caller.call(call, { timeoutMs, signal: connection.signal }, ({ stream, headers }, base) => {
+      if (!stream || !headers['content-type']?.startsWith('text/event-stream')) throw malformed('not an event stream');
+      this.#base = base;
+      return { chunks: new ChunkReader(stream, { clock, connection, silenceMs, aheadBytes }), base };
+    });
   }
 
   /** Fetches a value that was too large for its event. */

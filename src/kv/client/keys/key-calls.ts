@@ -74,7 +74,7 @@ export class KeyCalls {
   #sender<Op extends keyof OperationResults>(op: Op, call: Call, options: CallOptions) {
     return async (): Promise<OperationResults[Op]> => {
       try {
-        return readOperation(op, await this.#context.caller.call(call, options));
+        return await this.#context.caller.call(call, options, (response) => readOperation(op, response));
       } catch (error) {
         if (op === 'put' || op === 'incr' || !hasCode(error, 'key_not_found')) throw error;
         return null as OperationResults[Op];

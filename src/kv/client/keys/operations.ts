@@ -117,13 +117,13 @@ export function writeCall(context: ClientContext, operation: Operation, options:
   const idempotencyKey = idempotencyKeyOf(context, options);
   const path = pathOf(key, query);
   const slot = slotOfKey(key);
+  const bound = ifMatch !== undefined && ifMatch !== '*';
   if (idempotencyKey === undefined) {
     // Only a revision makes a retry safe: "exists" and "does not exist" can become true again.
-    const safety = ifMatch === undefined || ifMatch === '*' ? 'once' : 'guarded';
-    return { method, path, query, headers, body: value, slot, safety };
+    return { method, path, query, headers, body: value, slot, bound, safety: bound ? 'guarded' : 'once' };
   }
   headers['Idempotency-Key'] = idempotencyKey;
   const guards = { if_match: ifMatch, if_none_match: ifNoneMatch, idempotency_key: idempotencyKey };
   const toOp = () => Object.assign(operationJson(operation), guards);
-  return { method, path, query, headers, body: value, slot, safety: 'keyed', toOp };
+  return { method, path, query, headers, body: value, slot, bound, safety: 'keyed', toOp };
 }

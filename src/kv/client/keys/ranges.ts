@@ -12,6 +12,7 @@ import {
   STRING,
 } from '../arguments.js';
 import type { ClientContext } from '../context.js';
+import { clusterReplaced } from '../errors.js';
 import { encodeBytes } from '../key-path.js';
 import { readPage, readView } from '../responses.js';
 import type { CallOptions, ListedKey, ListedPage, ListOptions } from '../types.js';
@@ -37,8 +38,11 @@ export async function fetchPage(context: ClientContext, options: ListOptions): P
   if (limit !== undefined) query.push(`limit=${limit}`);
   if (keysOnly === true) query.push('keys_only=true');
   if (cursor !== undefined) query.push(`cursor=${encodeURIComponent(cursor)}`);
-  return readPage(
-    await context.caller.call({ method: 'GET', path: '/v1/kv', query, headers, safety: 'read' }, options),
+  const bound = cursor !== undefined;
+  return context.caller.call(
+    { method: 'GET', path: '/v1/kv', query, headers, safety: 'read', bound },
+    options,
+    readPage,
   );
 }
 
@@ -49,8 +53,11 @@ export async function* fetchPages(
   let { cursor } = options;
   do {
     const page = await fetchPage(context, { ...options, cursor });
+    const { moved } = context.identity;
     yield page.items;
     cursor = page.cursor ?? undefined;
+    // The rest of another cluster's keys would give a list that neither cluster ever had.
+    if (cursor !== undefined && moved.aborted) throw clusterReplaced();
   } while (cursor !== undefined);
 }
 
@@ -63,8 +70,9 @@ export async function deletePrefix(context: ClientContext, prefix: KeyInput, opt
   const query = [`prefix=${encodeBytes(checkedKey(prefix, 'prefix'))}`];
   const call = { method: 'DELETE', path: '/v1/kv', query, safety: 'repeatable' } as const;
   for (let total = 0; ; ) {
-    const response = await context.caller.call(call, options);
-    const { deleted, more } = readView<{ deleted: number; more: boolean }>(response, 'deleted');
+    const { deleted, more } = await context.caller.call(call, options, (response) =>
+      readView<{ deleted: number; more: boolean }>(response, 'deleted'),
+    );
     total += deleted;
     if (!more) return total;
   }

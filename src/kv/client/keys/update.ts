@@ -1,9 +1,9 @@
 /** Read-modify-write with optimistic concurrency. */
-import { abortable, sleep } from '../abort.js';
+import { abortable, childController, sleep } from '../abort.js';
 import { CALL_OPTIONS, type KeyInput, type OptionTypes, toBuffer, type ValueInput } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
-import { hasCode } from '../errors.js';
+import { clusterReplaced, hasCode } from '../errors.js';
 import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.js';
 import { VALUE_OPTIONS } from './key-calls.js';
 import type { KeyClient } from './key-client.js';
@@ -27,19 +27,23 @@ export async function update(
   updater: Updater<Buffer, ValueInput>,
   options: UpdateOptions,
 ): Promise<UpdateResult<Buffer>> {
-  const { clock, random } = context;
+  const { clock, random, closed } = context;
   const { timeoutMs = context.timeoutMs, signal } = options;
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   for (let conflicts = 0; ; conflicts++) {
     const current = await client.get(key, { timeoutMs, signal });
+    const { moved } = context.identity;
     const value = await abortable(Promise.resolve(updater(current?.value)), signal);
     try {
+      if (moved.aborted) throw clusterReplaced();
       // The write gets the full timeout: cutting it short would turn a conflict into an unknown outcome.
       return { ...(await client.put(key, value, replacing(current, options))), value: toBuffer(value) };
     } catch (error) {
       const delayMs = backoffMs(conflicts, random);
-      if (!hasCode(error, 'precondition_failed') || clock.monotonicMs() + delayMs >= deadlineMs) throw error;
-      await sleep(clock, delayMs, signal);
+      const isOutdated = hasCode(error, 'precondition_failed') || (moved.aborted && hasCode(error, 'wrong_cluster'));
+      if (!isOutdated || clock.monotonicMs() + delayMs >= deadlineMs) throw error;
+      const stop = childController(signal, closed);
+      await sleep(clock, delayMs, stop.signal).finally(() => stop.abort());
     }
   }
 }

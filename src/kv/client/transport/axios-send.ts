@@ -8,7 +8,7 @@ import { createPlatform } from './node.js';
 
 export interface AxiosSend {
   readonly send: HttpSend;
-  /** Closes all connections. */
+  /** Closes all connections, and ends the requests in flight. */
   close(): void;
 }
 
@@ -47,12 +47,16 @@ export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
     transformRequest: [(data: unknown) => data],
     transformResponse: [(data: unknown) => data],
   });
+  let closing = new AbortController();
   const send: HttpSend = async (request) => {
+    const closed = closing.signal;
     const { method, url, body, timeoutMs, connectMs = timeoutMs, signal, stream = false } = request;
     let connected = false;
     let streaming = false;
     const abort = new AbortController();
     const unsubscribe = onAbort(signal, () => abort.abort());
+    // Destroying the sockets is not enough: a request that waits for a free one would then open another.
+    const unsubscribeFromClose = onAbort(closed, () => abort.abort());
     // Unlike axios's timeout, these also cover the connection queue, DNS lookup and connect.
     const requestTimer = setTimeout(() => abort.abort(), timeoutMs);
     const connectTimer = setTimeout(() => connected || abort.abort(), connectMs);
@@ -78,12 +82,19 @@ export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
     } catch (error) {
       const tlsProblem = !connected && axios.isAxiosError(error) ? platform.explainTlsError(error) : null;
       if (tlsProblem !== null) throw new TlsFailure(tlsProblem);
+      if (closed.aborted) throw new (connected ? Error : NotSent)('the client was closed');
       throw toError(error, connected ? timeoutMs : connectMs, connected);
     } finally {
       clearTimeout(requestTimer);
       clearTimeout(connectTimer);
+      unsubscribeFromClose();
       if (!streaming) unsubscribe();
     }
   };
-  return { send, close: platform.close };
+  const close = (): void => {
+    closing.abort();
+    closing = new AbortController();
+    platform.close();
+  };
+  return { send, close };
 }

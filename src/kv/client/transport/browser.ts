@@ -8,7 +8,8 @@ export function createPlatform(ca: string | undefined): Platform {
       adapter: 'fetch',
       // axios would set a User-Agent, which the CORS preflight does not allow.
       headers: { Accept: '*/*', 'User-Agent': false },
-      fetchOptions: { cache: 'no-store' },
+      // A redirect could turn a write into a GET that succeeds, or lead to another cluster.
+      fetchOptions: { cache: 'no-store', redirect: 'error' },
     },
     configure(_stream, onConnect) {
       // fetch does not reveal whether a failed request was sent.

@@ -73,8 +73,7 @@ export class Mirror {
       await openCursor(this.#options, signal, cursor);
       return true;
     } catch (error) {
-      // A new, empty cluster at the address of a lost source must not erase the only remaining copy.
-      if (hasCode(error, 'invalid_argument')) throw new Error(`the destination mirrors another cluster; ${RESET_HINT}`);
+      if (hasCode(error, 'invalid_argument')) throw new Error(`the checkpoint's cursor is invalid; ${RESET_HINT}`);
       if (!hasCode(error, 'cursor_expired')) throw error;
       this.#options.warn('the source no longer has the changes since the checkpoint; comparing all keys');
       return false;

@@ -7,6 +7,7 @@ import { isTransient } from '../../client/errors.js';
 import type { ClientClock, QuorateClient, WatchEvent } from '../../client/index.js';
 import { type Change, ChangeSet } from './change-set.js';
 import { isCheckpointKey } from './checkpoint.js';
+import { RESET_HINT } from './destination.js';
 
 const PROBE_INTERVAL_MS = 1_000;
 const PROBES_MAX = 256;
@@ -31,9 +32,15 @@ export interface FeedBatch {
   readonly completeUntilMs: number | undefined;
 }
 
+/** A new, empty cluster at the address of a lost source must not erase the only remaining copy. */
+function checked(event: WatchEvent): WatchEvent {
+  if (event.type === 'reset') throw new Error(`the destination mirrors another cluster; ${RESET_HINT}`);
+  return event;
+}
+
 /** Establishes a watch at `cursor`, or else at the present, and returns its position. */
 export async function openCursor({ source, prefix }: SourceOptions, signal: AbortSignal, cursor?: string) {
-  for await (const event of source.watch({ prefix, cursor, signal })) return event.cursor;
+  for await (const event of source.watch({ prefix, cursor, signal })) return checked(event).cursor;
   throw new Error('the client of the source is closed');
 }
 
@@ -82,7 +89,7 @@ export class SourceFeed {
   async #follow(signal: AbortSignal): Promise<void> {
     const { source, prefix } = this.#options;
     for await (const event of source.watch({ prefix, cursor: this.#cursor, progress: true, signal })) {
-      const change = await this.#changeOf(event);
+      const change = await this.#changeOf(checked(event));
       if (change !== null) this.#changes.add(change);
       this.#cursor = event.cursor;
       this.#announce();

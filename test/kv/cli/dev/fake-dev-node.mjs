@@ -35,6 +35,7 @@ const view = {
 };
 const server = createServer((request, response) => {
   response.setHeader('Content-Type', 'application/json');
+  response.setHeader('X-Quorate-Epoch', '1');
   response.end(JSON.stringify(request.url?.startsWith('/v1/cluster') ? view : { ready: true }));
 });
 process.on('disconnect', () => process.exit(0));

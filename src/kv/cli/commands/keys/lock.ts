@@ -73,8 +73,10 @@ export const lockCommand = (yargs: Argv<GlobalOptions>) =>
         waitMs: args.wait ? maxWaitMs : 0,
         holder: `${hostname()}:${process.pid}`,
       };
-      const exitCode = await withClient(args, (client) =>
-        client.withLock(name, (lock) => runHolding(lock, program, programArgs), options),
+      const exitCode = await withClient(
+        args,
+        (client) => client.withLock(name, (lock) => runHolding(lock, program, programArgs), options),
+        { followRestore: true },
       );
       if (exitCode !== 0) throw new CliError(`${program} exited with ${exitCode}`, exitCode);
     },

@@ -41,11 +41,15 @@ export const watchCommand = (yargs: Argv<GlobalOptions>) =>
       const { key, prefix = '', enc, initial, cursor, limit } = args;
       const filter = key === undefined ? { prefix: parseKey(prefix, enc) } : { key: parseKey(key, enc) };
       let remaining = limit === undefined ? Number.POSITIVE_INFINITY : parseInteger('--limit', limit, 1, 1e9);
-      await withClient(args, async (client) => {
-        for await (const event of client.watch({ ...filter, initial, cursor })) {
-          await printEvent(args.output, event);
-          if ('key' in event && --remaining === 0) return;
-        }
-      });
+      await withClient(
+        args,
+        async (client) => {
+          for await (const event of client.watch({ ...filter, initial, cursor })) {
+            await printEvent(args.output, event);
+            if ('key' in event && --remaining === 0) return;
+          }
+        },
+        { followRestore: true },
+      );
     },
   );

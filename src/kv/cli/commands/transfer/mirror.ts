@@ -39,7 +39,7 @@ async function withDestination(args: MirrorArgs, use: (destination: QuorateClien
     isReachable = true;
     await use(destination, prefix);
   };
-  await withClient({ ...args, ...flags }, run, env).catch((error) => {
+  await withClient({ ...args, ...flags, 'cluster-id': undefined }, run, { env }).catch((error) => {
     throw isReachable ? error : reworded(error, aboutDestination);
   });
 }

@@ -1,0 +1,116 @@
+/** The client against paused nodes, slow consumers and other clusters at its addresses, on real processes. */
+
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { LocalCluster, type LocalNode } from './support/local-cluster.js';
+import { freePorts } from './support/ports.js';
+import { PROGRAM } from './support/program.js';
+
+const config = { raft: { heartbeat_ms: 50, election_timeout_ms: 500 }, watch: { retention_ms: 1_000 } };
+const clusters: LocalCluster[] = [];
+const clients: QuorateClient[] = [];
+let cluster: LocalCluster;
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start({ nodes: 3, shards: 1, config });
+  clusters.push(cluster);
+}, 60_000);
+afterEach(() => {
+  for (const client of clients.splice(0)) client.close();
+});
+afterAll(() => Promise.all(clusters.map((each) => each.close())));
+
+function connect(endpoints = cluster.endpoints): QuorateClient {
+  clients.push(new QuorateClient({ endpoints }));
+  return clients.at(-1)!;
+}
+
+const quorate = ({ environment }: LocalCluster, ...args: string[]) =>
+  promisify(execFile)(process.execPath, [PROGRAM, ...args], { env: environment });
+
+/** Kills the nodes, and starts a new cluster at their HTTP addresses. */
+async function takeOver(nodes: readonly LocalNode[]): Promise<LocalCluster> {
+  await Promise.all(nodes.map((node) => cluster.kill(node)));
+  const count = Math.max(2, nodes.length);
+  const free = (await freePorts(count + 1)).map((port) => `127.0.0.1:${port}`);
+  const hosts = [...nodes.map(({ http }) => new URL(http).host), free.pop()!];
+  const places = free.map((peer, i) => ({ http: hosts[i]!, peer }));
+  clusters.push(await LocalCluster.start({ nodes: count, shards: 1, config, addresses: async () => places }));
+  return clusters.at(-1)!;
+}
+
+it('fails over from a paused leader when calls end by their signal', { timeout: 60_000 }, async () => {
+  const client = connect();
+  await client.put('k', 'v');
+  await client.cluster();
+  const leader = await cluster.leaderOf('s1');
+  leader.process!.kill('SIGSTOP');
+  let successes = 0;
+  for (let i = 0; i < 8; i++)
+    await client.get('k', { signal: AbortSignal.timeout(2_000) }).then(
+      () => successes++,
+      () => {},
+    );
+  leader.process!.kill('SIGCONT');
+  await cluster.whenHealthy();
+  expect(successes).toBeGreaterThanOrEqual(5);
+});
+
+it('does not apply a retrying write after close()', { timeout: 60_000 }, async () => {
+  const [node] = cluster.nodes;
+  await cluster.kill(node!);
+  const client = connect([node!.http]);
+  const put = client.put('closed', 'v', { timeoutMs: 30_000 }).catch((error) => error.name);
+  await expect(client.get('k', { timeoutMs: 200 })).rejects.toMatchObject({ code: 'unavailable' });
+  client.close();
+  await cluster.whenReady(node!);
+  expect(await put).toBe('AbortError');
+  await expect(client.get('k')).rejects.toMatchObject({ name: 'AbortError' });
+  expect(await connect().get('closed')).toBeNull();
+});
+
+it('keeps writes in its cluster when another one takes the address of the leader', { timeout: 60_000 }, async () => {
+  const client = connect();
+  await client.cluster();
+  const leader = await cluster.leaderOf('s1');
+  const other = await takeOver([leader]);
+  for (let i = 0; i < 30; i++) await (i % 2 ? client : connect()).put(`mine/${i}`, 'v');
+  expect((await connect(other.endpoints).listPage()).items).toEqual([]);
+  await other.close();
+  await cluster.whenReady(leader);
+});
+
+it('gives a slow consumer its whole initial state, and then the changes', { timeout: 120_000 }, async () => {
+  const client = connect();
+  // More than the client and the sockets buffer, in few keys.
+  for (let i = 0; i < 40; i++) await client.put(`large/${i}`, Buffer.alloc(800_000, 'v'));
+  const watch = client.watch({ prefix: 'large/', initial: true });
+  const types = [(await watch.next()).value!.type];
+  await client.delete('large/0');
+  // The consumer is slower than the retention of changes.
+  await sleep(4_000);
+  for await (const { type } of watch) if (types.push(type) === 42) break;
+  await client.deletePrefix('large/');
+  expect(types).toEqual([...Array(40).fill('put'), 'synced', 'delete']);
+});
+
+it('follows its endpoints to a restored cluster, with its watches and elections', { timeout: 120_000 }, async () => {
+  const backup = join(cluster.dir, 'backup');
+  await connect().put('restored', 'v');
+  await quorate(cluster, 'backup', 'create', backup);
+  const [holder, client] = [connect(), connect()];
+  await holder.election('e').campaign('old');
+  const watch = client.watch({ key: 'restored', initial: true });
+  await Promise.all([watch.next(), watch.next()]);
+  holder.close();
+
+  // The watch is not read until the restore is done, and the candidate would write to the empty cluster.
+  await quorate(await takeOver(cluster.nodes), 'restore', backup);
+  for (const type of ['reset', 'put', 'synced']) expect((await watch.next()).value).toMatchObject({ type });
+  await client.election('e').campaign('new');
+  expect(await connect().election('e').leader()).toBe('new');
+});
