@@ -53,6 +53,8 @@ export class SimHttp {
   readonly #lateness: SimRandom;
   #brokenUntilMs = 0;
   #onSent: SentListener = () => {};
+  /** Responds at the address of a node that is down. Without a response, the connection is refused. */
+  stranger: (host: string, request: HttpRequest) => HttpResponse | null = () => null;
 
   constructor(scheduler: SimScheduler, nodes: ReadonlyMap<string, HttpHost>, random: SimRandom) {
     this.#scheduler = scheduler;
@@ -63,7 +65,19 @@ export class SimHttp {
 
   /** Creates a production client that uses this network. */
   client(options: SimClientOptions): QuorateClient {
-    return new QuorateClient({ ...options, send: this.send, clock: clientClock(this.#scheduler) });
+    // A client rightly adopts the cluster at most of its endpoints, or the only one that responds at first. Strangers
+    // therefore respond only to clients that have a majority elsewhere and have been served.
+    let meetsStrangers = false;
+    const send: HttpSend = (request) => {
+      const response = this.#send(request, meetsStrangers);
+      if (options.endpoints.length >= 3 && request.url.includes('/v1/'))
+        response.then(
+          ({ status }) => (meetsStrangers ||= status < 300),
+          () => {},
+        );
+      return response;
+    };
+    return new QuorateClient({ ...options, send, clock: clientClock(this.#scheduler) });
   }
 
   /** Sets a listener for every request sent. */
@@ -71,13 +85,15 @@ export class SimHttp {
     this.#onSent = listener;
   }
 
-  readonly send: HttpSend = (request) => {
-    const response = this.#carry(request);
+  readonly send: HttpSend = (request) => this.#send(request, false);
+
+  #send(request: HttpRequest, meetsStrangers: boolean): Promise<HttpResponse> {
+    const response = this.#carry(request, meetsStrangers);
     this.#onSent(request, response);
     return response;
-  };
+  }
 
-  #carry(request: HttpRequest): Promise<HttpResponse> {
+  #carry(request: HttpRequest, meetsStrangers: boolean): Promise<HttpResponse> {
     return new Promise((resolve, reject) => {
       const timer = this.#scheduler.after(request.timeoutMs, () => reject(new Error('timed out')));
       const settle = (act: () => void): void => {
@@ -94,7 +110,8 @@ export class SimHttp {
         const sim = this.#nodes.get(url.hostname);
         const node = sim?.node ?? null;
         if (sim === undefined || node === null) {
-          settle(() => reject(new NotSent(`${url.hostname} refuses connections`)));
+          const response = meetsStrangers ? this.stranger(url.hostname, request) : null;
+          settle(() => (response ? resolve(response) : reject(new NotSent(`${url.hostname} refuses connections`))));
           return;
         }
         if (this.#lost()) return;

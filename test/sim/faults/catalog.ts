@@ -58,6 +58,7 @@ export const FAULTS = [
   'restarted_leader',
   'joint_partition',
   'lost_response',
+  'address_takeover',
   'verify',
   'address_change',
   'engine_failure',
@@ -142,6 +143,7 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['splits', 0.4],
   ['txn_messages', 0.6],
   ['txn_interruption', 0.35],
+  ['address_takeover', 0.4],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */

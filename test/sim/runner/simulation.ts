@@ -21,6 +21,7 @@ import { runDisaster } from '../disaster/disaster.js';
 import { lateHolds } from '../faults/admin/late-holds.js';
 import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
+import { takeOverAddress } from '../faults/client/address-takeover.js';
 import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
 import { lateForks } from '../faults/migration/late-forks.js';
@@ -148,6 +149,8 @@ export class Simulation {
     const http = new SimHttp(this.#scheduler, new Map(nodes.map((node) => [node.id, node])), this.#random);
     const noUnsafeRetry = new NoUnsafeRetry((what) => this.#fail(what));
     http.onSent((request, response) => noUnsafeRetry.sent(request, response));
+    if (this.#faults.has('address_takeover'))
+      takeOverAddress(http, this.#random.fork('takeover').pick(nodes).id, this.#trace, (what) => this.#fail(what));
     const history = new HistoryRecorder(() => this.#scheduler.nowMs);
     const workload = new Workload({
       scheduler: this.#scheduler,
