@@ -228,6 +228,27 @@ describe('recover', { timeout: 60_000 }, () => {
     expect(transactions).toMatchObject([{ keys: keys.map((key) => ({ key })) }]);
   });
 
+  it('finds the evidence on a shard that has retired since', { tags: 'slow' }, async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+    const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
+    await cutOff(cluster, 1);
+    await run(cluster, transfer(...keys), { node: 'n2' });
+    unwrap(await cluster.settle(cluster.node('n2').admin.reshard({ shards: 1, dry_run: false }, 8_000)));
+    await cluster.untilPlanEnds();
+    await cluster.until(() => cluster.node('n1').maps.retired.includes(2), 's2 to retire');
+    expect((await recover(cluster)).transactions).toMatchObject([{ keys: keys.map((key) => ({ key })) }]);
+  });
+
+  it('says so if keys have migrated from entries that no survivor has', { tags: 'slow' }, async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
+    const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
+    for (const shard of [1, 2]) await cutOff(cluster, shard);
+    await run(cluster, transfer(...keys), { node: 'n2' });
+    await moveKey(cluster, keys[0], 3);
+    expect((await recover(cluster)).transactions_complete).toBe(false);
+    expect([await cluster.value('n1', keys[0]), await cluster.value('n1', keys[1])]).toEqual(['-1', null]);
+  });
+
   it('says so if a survivor lags by more than the history reaches back', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     cluster.watch.retentionMs = 5_000;

@@ -71,6 +71,7 @@ export class Ledger {
       !ranges.some((parsed) => parsed.ok && containsSlot(parsed.slots, slotOfKey(Buffer.from(key))));
     const lost = [...this.#applied].filter(isLost);
     check(lost.length === 0, `keys that a survivor had applied are lost: ${lost}`);
+    if (reports.some((report) => !report.transactions_complete)) return;
     const halves = this.#transfers.filter((keys) => keys.some(isLost) && keys.some((key) => present.has(key)));
     const reported = reports.flatMap(({ transactions }) => transactions);
     const named = new Set(reported.flatMap(({ keys }) => keys.map(({ key }) => key)));

@@ -6,6 +6,7 @@ import type { GroupId } from '../../../raft/index.js';
 import type { LogPosition } from '../../../shardctrl/index.js';
 import type { CommittedTxn } from '../../storage/store/index.js';
 import type { Shard } from './ownership.js';
+import type { Survey } from './survey.js';
 import type { SurvivorClient } from './survivor-client.js';
 
 /** Covers the duration of a transaction and the difference between the shards' clocks. */
@@ -22,6 +23,8 @@ interface Scan {
 export interface CommitEvidence {
   /** Has no entry for an empty shard. */
   readonly scans: ReadonlyMap<GroupId, Scan>;
+  /** False if a commit whose writes survive may have left no manifest in the scans. */
+  readonly isComplete: boolean;
   /** See `settledIndex`. */
   readonly settled: ReadonlyMap<GroupId, number>;
   readonly retired: readonly GroupId[];
@@ -39,19 +42,24 @@ export async function readCommitEvidence(
   client: SurvivorClient,
   shards: readonly Shard[],
   unsealed: readonly Shard[],
-  retired: readonly GroupId[],
+  { retired, reports }: Survey,
 ): Promise<CommitEvidence> {
   const settled = [
     ...unsealed.map((shard): LogPosition => [shard.group, settledIndex(shard)]),
     ...retired.map((group): LogPosition => [group, Number.MAX_SAFE_INTEGER]),
   ];
-  const readable = shards.filter(({ state }) => state !== 'empty');
+  // A retired shard keeps its history for a while, and the keys that it wrote live on in other shards.
+  const replicas = reports.flatMap((report) => report.replicas).sort((a, b) => b.lastIndex - a.lastIndex);
+  const readable = [
+    ...shards.filter(({ state }) => state !== 'empty'),
+    ...retired.flatMap((id) => replicas.find(({ group }) => group === id) ?? []),
+  ];
   const timesMs = unsealed.flatMap(({ state, clockMs, prepared }) =>
     state === 'empty' ? [] : [clockMs, ...prepared.map((part) => part.clockMs)],
   );
   const sinceMs = Math.max(0, timesMs.reduce((a, b) => Math.min(a, b), Number.MAX_SAFE_INTEGER) - MARGIN_MS);
 
-  async function scan(shard: Shard): Promise<[GroupId, Scan]> {
+  async function scan(shard: Pick<Shard, 'node' | 'group'>): Promise<[GroupId, Scan]> {
     const first = await client.commits(shard, { sinceMs, after: null, settled });
     const commits = [...first.commits];
     let { through } = first;
@@ -66,5 +74,19 @@ export async function readCommitEvidence(
   }
 
   const isNeeded = shards.some(({ state }) => state !== 'intact');
-  return { scans: new Map(isNeeded ? await Promise.all(readable.map(scan)) : []), settled: new Map(settled), retired };
+  const scans = new Map(isNeeded ? await Promise.all(readable.map(scan)) : []);
+  const isComplete = [...scans.values()].every((each) => each.isComplete) && !hasMovedLostWrites(shards);
+  return { scans, isComplete, settled: new Map(settled), retired };
+}
+
+/**
+ * Manifests do not migrate. True if a shard has received keys from entries that their source has lost, while a second
+ * shard may lack the rest of the transactions in those entries.
+ */
+function hasMovedLostWrites(shards: readonly Shard[]): boolean {
+  const broken = new Map(
+    shards.flatMap(({ group, state, lastIndex }) => (state === 'intact' ? [] : [[group, lastIndex]])),
+  );
+  const isLost = ([source, index]: LogPosition): boolean => index > (broken.get(source) ?? index);
+  return broken.size > 1 && shards.some(({ sources }) => sources.some(isLost));
 }

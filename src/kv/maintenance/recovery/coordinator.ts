@@ -107,7 +107,7 @@ class Recovery {
     const shards = await Promise.all(survey.shards.map((shard) => this.#client.contents(shard)));
     checkNoneStarting(shards, survey);
     const ownership = assignSlots(shards, survey.map);
-    const evidence = await readCommitEvidence(this.#client, shards, unsealed ?? shards, survey.retired);
+    const evidence = await readCommitEvidence(this.#client, shards, unsealed ?? shards, survey);
     return { survey, shards, ownership, transactions: planTransactions(shards, ownership, evidence) };
   }
 

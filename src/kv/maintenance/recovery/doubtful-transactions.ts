@@ -28,7 +28,7 @@ const keysOf = (parts: readonly Pick<WrittenPart, 'keys'>[]): Finding['keys'] =>
 export function planTransactions(
   shards: readonly Shard[],
   { slots }: Ownership,
-  { scans, settled, retired }: CommitEvidence,
+  { scans, isComplete, settled, retired }: CommitEvidence,
 ): TransactionPlan {
   const byGroup = new Map(shards.map((shard) => [shard.group, shard]));
   const prepared = shards.flatMap(({ group, prepared }) => prepared.map((part) => ({ ...part, shard: group })));
@@ -84,5 +84,5 @@ export function planTransactions(
     const detail = 'no decision has survived, although it may have been acknowledged';
     findings.push({ id: name, outcome: 'aborted', detail, keys: keysOf(parts) });
   }
-  return { findings, finishes, isComplete: [...scans.values()].every(({ isComplete }) => isComplete) };
+  return { findings, finishes, isComplete };
 }

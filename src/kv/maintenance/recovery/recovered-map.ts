@@ -46,7 +46,7 @@ export function closingMap(map: ShardMap, { lost, controller, shards }: Survey, 
 export function vanishedShards(shards: readonly Shard[]): GroupId[] {
   const mentioned = shards.flatMap(({ group, sources, children, prepared, records }) => [
     group,
-    ...sources,
+    ...sources.map(([shard]) => shard),
     ...children,
     ...prepared.map(({ id }) => id.home),
     ...records.flatMap(({ decision }) => decision?.participants.map(([shard]) => shard) ?? []),

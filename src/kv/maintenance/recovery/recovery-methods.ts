@@ -1,7 +1,7 @@
 /** The calls from the coordinator of a recovery to the survivors. Property names are part of the peer protocol. */
 import * as z from 'zod';
 import type { ConfState, GroupId, NodeId } from '../../../raft/index.js';
-import type { NodeEntry, ShardMap, SlotRanges } from '../../../shardctrl/index.js';
+import type { LogPosition, NodeEntry, ShardMap, SlotRanges } from '../../../shardctrl/index.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import type { CommittedTxn, Decision, SlotCopy, TxnId } from '../../storage/store/index.js';
 
@@ -36,8 +36,8 @@ export interface ShardContents {
   readonly revision: number;
   readonly clockMs: number;
   readonly copies: readonly SlotCopy[];
-  /** The shards from which slots have arrived. */
-  readonly sources: readonly GroupId[];
+  /** The shards from which slots have arrived, each with the log index of its latest freeze. */
+  readonly sources: readonly LogPosition[];
   /** The new shards of its pending splits. */
   readonly children: readonly GroupId[];
   readonly prepared: readonly {

@@ -51,7 +51,7 @@ export class SurvivorClient {
   }
 
   commits(
-    shard: SurveyedGroup,
+    shard: Pick<SurveyedGroup, 'node' | 'group'>,
     range: Omit<RequestOf<typeof recoveryMethods.commits>, 'op' | 'group'>,
   ): Promise<CommitPage> {
     return this.#call(shard, recoveryMethods.commits, { op: 'commits', group: shard.group, ...range });
@@ -85,7 +85,7 @@ export class SurvivorClient {
   }
 
   async #call<Request extends { op: string }, T>(
-    { node, group }: SurveyedGroup,
+    { node, group }: Pick<SurveyedGroup, 'node' | 'group'>,
     method: RpcMethod<Request, T | null>,
     request: NoInfer<Request>,
   ): Promise<T> {

@@ -146,7 +146,7 @@ function contentsOf(replica: Replica): ShardContents {
     revision: machine.revision,
     clockMs: machine.clockMs,
     copies: machine.slotCopies(),
-    sources: [...machine.handoffs.keys()],
+    sources: [...machine.handoffs],
     children: machine.pendingSplits().map(({ to }) => to),
     prepared: prepared.map(({ id, index, clockMs, part }) => {
       const keys = keysOf(part);
