@@ -23,7 +23,7 @@ import type { PauseDetector } from './read/pause-detector.js';
  * Commit bound sent by a leader that no quorum has confirmed for an election timeout. Another leader may have committed
  * more, and the core cannot tell because it does not tick during a process pause.
  */
-const UNKNOWN_BOUND = index(Number.MAX_SAFE_INTEGER);
+export const UNKNOWN_BOUND = index(Number.MAX_SAFE_INTEGER);
 
 export class GroupPeers {
   readonly #context: ReplicaContext;

@@ -33,7 +33,7 @@ import type { ReplicaContext } from './context/replica-context.js';
 import { ReplicaLifecycle } from './context/replica-lifecycle.js';
 import { EntryBlocks } from './entry-blocks.js';
 import { FirstCampaign } from './first-campaign.js';
-import { GroupPeers } from './group-peers.js';
+import { GroupPeers, UNKNOWN_BOUND } from './group-peers.js';
 import { LogWriter } from './log-writer.js';
 import { ProposalInbox } from './proposal-inbox.js';
 import { LeaderContact } from './read/leader-contact.js';
@@ -90,6 +90,8 @@ export class Replica {
   readonly #readyLoop: ReadyLoop;
   readonly #firstCampaign: FirstCampaign;
   readonly #roles = new RoleTracker();
+  /** The commit bound in the last heartbeat that had one. */
+  #heardBound = 0;
   #sealed = false;
   #stopping: Promise<void> | null = null;
 
@@ -215,6 +217,11 @@ export class Replica {
 
   get commit(): Index {
     return this.#core.commit;
+  }
+
+  /** How far the group has committed according to its leader. Unlike `commit`, it can exceed this replica's log. */
+  get groupCommit(): number {
+    return this.isLeader ? this.commit : Math.max(this.commit, this.#heardBound);
   }
 
   get lastIndex(): Index {
@@ -378,6 +385,7 @@ export class Replica {
   }
 
   #noteHeartbeat(message: Message): void {
+    if (message.index !== UNKNOWN_BOUND) this.#heardBound = message.index;
     const asOfMs = this.#peers.heartbeatSentAfterMs(message);
     if (asOfMs !== null) this.#leaderContact.heartbeat(message.index, asOfMs);
   }

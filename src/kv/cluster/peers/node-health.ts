@@ -14,10 +14,10 @@ import type {
   ReplicaHost,
   Timer,
 } from '../../../raft/index.js';
-import { groupLabel } from '../../../shardctrl/index.js';
+import { groupLabel, groupsOf } from '../../../shardctrl/index.js';
 import type { ProblemCause } from '../../api/admin/cluster.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { NodeLiveness, Problem } from './node-liveness.js';
+import type { Heartbeat, NodeLiveness, Problem } from './node-liveness.js';
 
 const POLL_MS = 250;
 /** The limits below are multiples of the election timeout, or of this if the timeout is shorter. */
@@ -26,9 +26,11 @@ const STALLED_LOG = 3;
 const STALLED_STATE = 5;
 /** A disk is slow if two syncs take longer than one unit each, and are at most this far apart. */
 const SLOW_WINDOW = 5;
-/** A replica is behind once its state has been more than `STALE` old for `BEHIND`. An election takes less. */
-const STALE = 2;
-const BEHIND = 2;
+/** A replica lags once it needs `LAGGING` to apply what it knows to be committed, and until it needs `CURRENT`. */
+const LAGGING = 4;
+const CURRENT = 2;
+/** How long a replica may be without a leader that another member knows. */
+const LEADERLESS = 3;
 /** Peers need this long to respond after this process was paused. */
 const CUT_OFF_MS = 3 * POLL_MS;
 const NAMED_GROUPS_MAX = 5;
@@ -65,6 +67,15 @@ interface NodeHealthOptions {
   readonly fatal: (error: Error) => void;
 }
 
+interface ReplicaProgress {
+  /** The group's commit index at `markedMs`, which the replica has yet to apply. */
+  mark: number;
+  markedMs: number;
+  isLagging: boolean;
+  /** The last poll at which the replica had a leader, or no other member had one. */
+  ledMs: number;
+}
+
 export class DiskStalledError extends Error {
   override readonly name = 'DiskStalledError';
 }
@@ -75,13 +86,14 @@ export class NodeHealth {
   readonly #listeners: (() => void)[] = [];
   /** The replicas that were on disk at the start and have not caught up since. */
   readonly #resuming = new WeakSet<Replica>();
-  readonly #staleSinceMs = new WeakMap<Replica, number>();
+  readonly #progress = new WeakMap<Replica, ReplicaProgress>();
   /** By node, the last time at which it had a problem. */
   readonly #degradedAtMs = new Map<NodeId, number>();
   /** The groups of which this node reaches no majority, and since when. */
   #minoritySinceMs = new Map<GroupId, number>();
   #slowSync = { startedMs: -1, seenMs: Number.NEGATIVE_INFINITY, isRepeated: false };
   #problems = NO_PROBLEMS;
+  #leaderless: readonly GroupId[] = [];
   #nowMs = 0;
   #timer: Timer | null = null;
 
@@ -105,6 +117,12 @@ export class NodeHealth {
   /** Calls the listener after each poll. */
   onPoll(listener: () => void): void {
     this.#listeners.push(listener);
+  }
+
+  /** This node's part of a heartbeat. */
+  report(): Pick<Heartbeat, 'problems' | 'leaderless'> {
+    const [problems, leaderless] = [this.#problems, this.#leaderless];
+    return { ...(problems.length > 0 && { problems }), ...(leaderless.length > 0 && { leaderless }) };
   }
 
   /** The node's problems. Empty if it has none, or if its heartbeats do not arrive. */
@@ -133,11 +151,11 @@ export class NodeHealth {
 
   /** True from the node's start until the replica has applied what it missed meanwhile. */
   isResuming(replica: Replica): boolean {
-    if (this.#resuming.has(replica) && !this.#isStale(replica)) this.#resuming.delete(replica);
+    if (this.#resuming.has(replica) && replica.stalenessMs() <= CURRENT * this.#unitMs) this.#resuming.delete(replica);
     return this.#resuming.has(replica);
   }
 
-  /** True if this node reaches no majority of the group, and has no current replica of it. */
+  /** True if this node reaches no majority of the group, and knows no leader of it. */
   isCutOff(group: GroupId): boolean {
     return this.#nowMs - (this.#minoritySinceMs.get(group) ?? this.#nowMs) >= CUT_OFF_MS;
   }
@@ -146,6 +164,7 @@ export class NodeHealth {
     const { host, maps, stallTimeoutMs, fatal } = this.#options;
     this.#nowMs += POLL_MS;
     host.disk.advance(POLL_MS);
+    this.#findLeaderless();
     this.#findMinorities();
     this.#publish(this.#findProblems());
     for (const { id } of maps.map?.nodes ?? []) {
@@ -158,14 +177,23 @@ export class NodeHealth {
     fatal(new DiskStalledError(`disk stalled: no progress for ${stallTimeoutMs} ms (disk.stall_timeout_ms)`));
   }
 
+  #knowsLeader(group: GroupId): boolean {
+    return (this.#options.host.get(group)?.leaderNode ?? null) !== null;
+  }
+
+  #findLeaderless(): void {
+    const { self, maps } = this.#options;
+    const groups = maps.map === null ? [] : groupsOf(maps.map).map(([group]) => group);
+    this.#leaderless = groups.filter((group) => maps.membersOf(group).includes(self) && !this.#knowsLeader(group));
+  }
+
   #findMinorities(): void {
-    const { host, maps } = this.#options;
+    const { maps } = this.#options;
     const before = this.#minoritySinceMs;
     this.#minoritySinceMs = new Map();
     if (maps.map === null || maps.map.nodes.every(({ id }) => this.#options.liveness.responds(id))) return;
     for (const { id } of maps.map.shards) {
-      const replica = host.get(id);
-      if (this.#reachesMajority(id) || (replica !== undefined && !this.#isStale(replica))) continue;
+      if (this.#knowsLeader(id) || this.#reachesMajority(id)) continue;
       this.#minoritySinceMs.set(id, before.get(id) ?? this.#nowMs);
     }
   }
@@ -175,8 +203,12 @@ export class NodeHealth {
     return 2 * members.filter((node) => this.#options.liveness.responds(node)).length > members.length;
   }
 
-  #isStale(replica: Replica): boolean {
-    return replica.stalenessMs() > STALE * this.#unitMs;
+  /** A group that has no leader at all, for lack of a majority or under overload, is no fault of this node. */
+  #isLedElsewhere(group: GroupId): boolean {
+    const { maps, liveness } = this.#options;
+    const knowsLeader = (node: NodeId): boolean =>
+      liveness.isHealthy(node) && liveness.lastHeartbeat(node)!.leaderless?.includes(group) !== true;
+    return this.#reachesMajority(group) && maps.membersOf(group).some(knowsLeader);
   }
 
   #findProblems(): Problem[] {
@@ -190,7 +222,7 @@ export class NodeHealth {
       if (!byCause.has(cause)) byCause.set(cause, []);
       byCause.get(cause)!.push(group);
     }
-    const ofReplicas = [...byCause].map(([cause, groups]) => ({ cause, groups }));
+    const ofReplicas = [...byCause.keys()].sort().map((cause) => ({ cause, groups: byCause.get(cause)! }));
     return disk === null ? ofReplicas : [{ cause: disk, groups: null }, ...ofReplicas];
   }
 
@@ -213,17 +245,39 @@ export class NodeHealth {
     const { self, host, maps } = this.#options;
     const replica = host.get(group);
     if (replica?.failure !== null) return 'replica_failed';
-    // A learner is expected to be behind. A group without a majority is an outage, but no fault of this node.
-    const mustKeepUp = maps.membersOf(group).includes(self) && !replica.sealed;
-    if (!this.#isStale(replica)) this.#resuming.delete(replica);
-    else if (mustKeepUp && this.#reachesMajority(group)) {
-      const sinceMs = this.#staleSinceMs.get(replica) ?? this.#nowMs;
-      this.#staleSinceMs.set(replica, sinceMs);
-      if (this.#nowMs - sinceMs < BEHIND * this.#unitMs) return null;
-      return replica.leaderAgeMs() > STALE * this.#unitMs ? 'no_leader' : 'lagging';
+    // Otherwise the replica would count as resuming if it is stale when readiness is first requested.
+    this.isResuming(replica);
+    const nowMs = this.#nowMs;
+    // A learner is expected to be behind.
+    if (!maps.membersOf(group).includes(self) || replica.sealed) {
+      this.#progress.delete(replica);
+      return null;
     }
-    this.#staleSinceMs.delete(replica);
-    return null;
+    const progress = this.#progress.get(replica) ?? { mark: 0, markedMs: nowMs, isLagging: false, ledMs: nowMs };
+    this.#progress.set(replica, progress);
+    this.#updateLag(replica, progress);
+    const hasLeader = this.#knowsLeader(group);
+    if (hasLeader || !this.#isLedElsewhere(group)) progress.ledMs = nowMs;
+    if (nowMs - progress.ledMs >= LEADERLESS * this.#unitMs) return 'no_leader';
+    return hasLeader && progress.isLagging ? 'lagging' : null;
+  }
+
+  /**
+   * Compares log positions, not the age of the state. Under overload all messages are late, so that every replica looks
+   * stale although none is behind the others.
+   */
+  #updateLag(replica: Replica, progress: ReplicaProgress): void {
+    const tookMs = this.#nowMs - progress.markedMs;
+    // A later leader may have replaced the entry that an earlier one announced.
+    const hasReached = replica.applied >= Math.min(progress.mark, replica.groupCommit);
+    if (!hasReached && replica.leaderNode !== null) {
+      progress.isLagging ||= tookMs >= LAGGING * this.#unitMs;
+      return;
+    }
+    const isCurrent = replica.applied >= replica.groupCommit || (hasReached && tookMs <= CURRENT * this.#unitMs);
+    if (isCurrent) progress.isLagging = false;
+    progress.mark = replica.groupCommit;
+    progress.markedMs = this.#nowMs;
   }
 
   #publish(problems: readonly Problem[]): void {

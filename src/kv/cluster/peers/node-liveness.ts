@@ -54,6 +54,8 @@ export interface Heartbeat {
   readonly nearlyFull: boolean;
   /** Omitted if there are none. */
   readonly problems?: readonly Problem[] | undefined;
+  /** The sender's groups whose leader it does not know. Omitted if there are none. */
+  readonly leaderless?: readonly GroupId[] | undefined;
   readonly capacity?: CapacityReport | undefined;
   /** Omitted if there is nothing to report. */
   readonly losses?: LossReport | undefined;
@@ -87,6 +89,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean(),
   problems: z.array(z.object({ cause: problemCause, groups: z.array(z.int()).nullable() })).optional(),
+  leaderless: z.array(z.int()).optional(),
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
   certificateExpiresMs: z.number().optional(),

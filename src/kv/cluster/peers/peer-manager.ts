@@ -221,7 +221,6 @@ export class PeerManager {
   #localStatus(): LocalStatus {
     const { self, clock, maps, leaders, diskGuard, initialVoters } = this.#options;
     const losses = this.losses.refresh();
-    const problems = this.#options.health.problemsOf(self.id);
     const incarnations = this.#incarnationsToReport();
     return {
       node: self,
@@ -238,7 +237,7 @@ export class PeerManager {
       minLevel: this.#options.levels.min,
       capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
-      ...(problems.length > 0 && { problems }),
+      ...this.#options.health.report(),
       ...(losses === undefined ? {} : { losses }),
     };
   }
