@@ -166,6 +166,20 @@ groups:
           runbook_url: docs/runbooks/alerts.md#quorateconnectionsnearlimit
   - name: quorate-protection
     rules:
+      - alert: QuorateClockOffset
+        expr: abs(quorate_clock_offset_seconds) > 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.node }} is {{ $value | humanizeDuration }} away from the cluster's time."
+          runbook_url: docs/runbooks/alerts.md#quorateclockoffset
+      - alert: QuorateClusterClocksWrong
+        expr: abs(quorate_cluster_timestamp_seconds - timestamp(quorate_cluster_timestamp_seconds)) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Most clocks in the cluster of {{ $labels.node }} are {{ $value | humanizeDuration }} away from that of Prometheus."
+          runbook_url: docs/runbooks/alerts.md#quorateclusterclockswrong
       - alert: QuorateCertificateExpiring
         expr: quorate_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

@@ -72,6 +72,8 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_budget_used{resource="connections"}', 70, 90],
     ['quorate_budget_limit{resource="connections"}', 100],
   ],
+  QuorateClockOffset: [['quorate_clock_offset_seconds', 0.5, -2]],
+  QuorateClusterClocksWrong: [['quorate_cluster_timestamp_seconds', '10+60', '600+60']],
   QuorateCertificateExpiring: [['quorate_tls_certificate_expiry_timestamp_seconds', 15 * DAY_S, 13 * DAY_S]],
   QuorateCertificateReloadFailed: [['quorate_tls_reload_failures_total', 1, '0+1']],
   QuorateAccessDenials: [['quorate_auth_denials_total', '0+1', '0+100']],

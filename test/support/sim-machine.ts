@@ -45,6 +45,7 @@ export class SimMachine {
 
   // As in `node.json`.
   minLevel = FIRST_LEVEL;
+  clockOffsetMs = 0;
   incarnation: string;
   clusterId: string | null = null;
   knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
@@ -90,6 +91,7 @@ export class SimMachine {
         clusterId: this.clusterId,
         supportedLevel: this.supportedLevel,
         minLevel: this.minLevel,
+        clockOffsetMs: this.clockOffsetMs,
         knownPeers: this.knownPeers,
         fences: this.fences,
         auth: this.auth,
@@ -123,6 +125,10 @@ export class SimMachine {
           return true;
         },
         saveFence: (fenced, kind) => update({ fences: new Map(this.fences).set(fenced, kind) }),
+        saveClockOffset: (clockOffsetMs) => {
+          update({ clockOffsetMs });
+          return true;
+        },
       },
     );
     update({ node });
@@ -163,6 +169,7 @@ export class SimMachine {
     this.incarnation = `${this.incarnation}-again`;
     this.clusterId = null;
     this.minLevel = FIRST_LEVEL;
+    this.clockOffsetMs = 0;
     this.knownPeers = new Map();
     this.fences = new Map();
   }

@@ -18,7 +18,7 @@ export function createAuthenticator(
   const authenticator = new Authenticator({
     settings: setup.auth,
     clock,
-    nowMs: () => clusterClock.nowMs(),
+    nowMs: () => clusterClock.unixMs(),
     cache: new AccessCache({
       clock,
       // A removed node misses upgrades, so it cannot even tell that there are no tokens.

@@ -7,6 +7,7 @@ import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
+import type { ClusterClock } from '../cluster/map/cluster-clock.js';
 import { serveController } from '../cluster/map/controller-service.js';
 import { MapWatcher } from '../cluster/map/map-watcher.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
@@ -234,7 +235,7 @@ export class ClusterNode {
       leaders,
       rpc,
       transport,
-      nowMs: () => clusterClock.nowMs(),
+      clusterClock,
       controller,
       liveness,
       health,
@@ -270,6 +271,10 @@ export class ClusterNode {
 
   get health(): NodeHealth {
     return this.#context.health;
+  }
+
+  get clusterClock(): ClusterClock {
+    return this.#context.clusterClock;
   }
 
   get maps(): ShardMapCache {

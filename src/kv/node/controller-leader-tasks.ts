@@ -158,7 +158,8 @@ export class ControllerLeaderTasks {
   /** Proposes the first map once every initial member has sent a heartbeat, because the map needs their labels. */
   async #bootstrap(replica: Replica): Promise<void> {
     const { bootstrap, self, liveness, random, initialMembers } = this.#options;
-    if (bootstrap === null) return;
+    // The first entry sets the controller's clock.
+    if (bootstrap === null || !this.#options.proposalClock.isSynced) return;
     const nodes: NodeEntry[] = [];
     for (const id of [...bootstrap.nodes.keys()].sort()) {
       const heartbeat = liveness.lastHeartbeat(id);

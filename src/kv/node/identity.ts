@@ -8,6 +8,9 @@
  * `incarnations` lets it reject a peer that has lost its disk meanwhile. Both are omitted when empty. Without
  * a `cluster_id`, they show that this initial member may have voted; see initial-members.ts.
  *
+ * `clock_offset_ms` is cluster time minus the wall clock, from which a restarted node estimates the cluster time. It is
+ * omitted when 0.
+ *
  * `format` versions the data directory as a whole, and a build opens only its own. Formats 1 and 2 are those of the
  * versions 0.1.0 and 0.2.0. `min_level` is the feature level that a build must support to start on the directory.
  */
@@ -41,6 +44,7 @@ const identitySchema = z.strictObject({
   incarnation: z.string().regex(/^[0-9a-f]{32}$/),
   /** Null until the node has bootstrapped or joined a cluster. */
   cluster_id: z.string().nullable(),
+  clock_offset_ms: z.int().default(0),
   peers: z.record(z.string().min(1), z.string().min(1)).optional(),
   incarnations: z.record(z.string().min(1), z.string().min(1)).optional(),
 });
@@ -50,6 +54,8 @@ export interface Identity {
   readonly incarnation: string;
   readonly clusterId: string | null;
   readonly minLevel: number;
+  /** Cluster time minus the local wall clock. */
+  readonly clockOffsetMs: number;
   readonly peers: ReadonlyMap<string, PeerAddress>;
 }
 
@@ -76,6 +82,7 @@ function createIdentity(dataDir: string, id: string): Identity {
     incarnation: newIncarnation(),
     clusterId: null,
     minLevel: FIRST_LEVEL,
+    clockOffsetMs: 0,
     peers: new Map(),
   };
   saveIdentity(dataDir, fresh);
@@ -118,7 +125,14 @@ export function openIdentity(dataDir: string, id: string): Identity {
     ([node, address]) => [node, { address, incarnation: incarnations[node] ?? null }] as const,
   );
   const peers = new Map(known);
-  return { id, incarnation: parsed.incarnation, clusterId: parsed.cluster_id, minLevel: parsed.min_level, peers };
+  return {
+    id,
+    incarnation: parsed.incarnation,
+    clusterId: parsed.cluster_id,
+    minLevel: parsed.min_level,
+    clockOffsetMs: parsed.clock_offset_ms,
+    peers,
+  };
 }
 
 /** True if the log directory contains a segment. An empty volume may still hold other entries. */
@@ -134,11 +148,12 @@ function hasState(dataDir: string): boolean {
 /** Replaces the file atomically and durably. */
 export function saveIdentity(dataDir: string, identity: Identity): void {
   const file = join(dataDir, 'node.json');
-  const { id, incarnation, clusterId, minLevel, peers } = identity;
+  const { id, incarnation, clusterId, minLevel, clockOffsetMs, peers } = identity;
   const sorted = [...peers].sort(([a], [b]) => (a < b ? -1 : 1));
   const addresses = sorted.map(([node, { address }]) => [node, address]);
   const incarnations = sorted.flatMap(([node, { incarnation }]) => (incarnation === null ? [] : [[node, incarnation]]));
   const known = {
+    ...(clockOffsetMs === 0 ? {} : { clock_offset_ms: clockOffsetMs }),
     ...(addresses.length === 0 ? {} : { peers: Object.fromEntries(addresses) }),
     ...(incarnations.length === 0 ? {} : { incarnations: Object.fromEntries(incarnations) }),
   };

@@ -20,6 +20,7 @@ import {
 } from '../../shardctrl/index.js';
 import { ClusterClock } from '../cluster/map/cluster-clock.js';
 import { ControllerClient } from '../cluster/map/controller-client.js';
+import { controllerMachineOf } from '../cluster/map/controller-service.js';
 import { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
 import { LeaderCache } from '../cluster/map/leader-cache.js';
 import { NodeLevels, raiseMinLevelMethod } from '../cluster/map/node-levels.js';
@@ -76,7 +77,7 @@ export interface NodeContext {
 export async function openNodeContext(
   setup: NodeSetup,
   { clock, random, log, transport, engines, busyMs, nearlyFull, certificateExpiresMs, tracer }: NodePorts,
-  { event, fatal, saveMinLevel, beforeResume }: NodeHooks,
+  { event, fatal, saveMinLevel, saveClockOffset, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
   const self = setup.self.id;
@@ -89,7 +90,13 @@ export async function openNodeContext(
     return setup.self.incarnation;
   });
   const maps = new ShardMapCache(levels);
-  const clusterClock = new ClusterClock(clock, () => (maps.map?.nodes.length ?? setup.bootstrap?.nodes.size ?? 1) - 1);
+  const clusterClock = new ClusterClock({
+    clock,
+    nodeCount: () => maps.map?.nodes.length ?? nodeCountWithoutMap(setup),
+    appliedMs: () => highestTimestamp(host),
+    savedOffsetMs: setup.clockOffsetMs,
+    saveOffset: saveClockOffset,
+  });
   const clusterMs = () => clusterClock.medianMs();
   const isCuttingOver = () => hasFrozenSlots(host);
   const rateController = new RateController({ clock, settings: setup.throttle, clusterMs, busyMs, isCuttingOver });
@@ -117,6 +124,7 @@ export async function openNodeContext(
     throw new Error(problem);
   }
 
+  clusterClock.start();
   const addressBook = createAddressBook(setup, maps);
   const liveness = new NodeLiveness({ clock, clusterClock, rpc, rateController, failed, certificateExpiresMs });
   const health = new NodeHealth({
@@ -198,6 +206,18 @@ export const bootstrapVoters = ({ bootstrap }: NodeSetup) =>
 
 const hasFrozenSlots = (host: ReplicaHost): boolean =>
   shardReplicas(host).some((replica) => kvMachineOf(replica).countIn(SlotState.Frozen) > 0);
+
+function highestTimestamp(host: ReplicaHost): number {
+  const controller = host.get(CONTROLLER_GROUP);
+  const controllerMs = controller?.failure === null ? controllerMachineOf(controller).clockMs : 0;
+  return shardReplicas(host).reduce((max, replica) => Math.max(max, kvMachineOf(replica).clockMs), controllerMs);
+}
+
+/** A node that has yet to join must not take itself for a majority. */
+function nodeCountWithoutMap({ self, bootstrap, knownPeers }: NodeSetup): number {
+  const others = [...(bootstrap?.nodes.keys() ?? []), ...(knownPeers?.keys() ?? [])];
+  return others.length === 0 ? Number.POSITIVE_INFINITY : new Set([self.id, ...others]).size;
+}
 
 function createAddressBook(setup: NodeSetup, maps: ShardMapCache): AddressBook {
   const known = new Map<NodeId, PeerAddress>();

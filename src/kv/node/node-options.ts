@@ -62,6 +62,8 @@ export interface NodeSetup {
   readonly clusterId: string | null;
   /** The minimum feature level of the data directory; see `NodeHooks.saveMinLevel`. */
   readonly minLevel: number;
+  /** The value last passed to `NodeHooks.saveClockOffset`, or 0. */
+  readonly clockOffsetMs: number;
   /** The highest feature level to support. Default: the newest. Tests pass a higher one to act as a later build. */
   readonly supportedLevel?: number;
   /** The cluster to create. Once it exists, only the addresses are used, as seeds. */
@@ -99,6 +101,8 @@ export interface NodeHooks extends MembershipStore {
   readonly recentEvents: () => readonly EventView[];
   /** Durably records that builds without this feature level must not start on this node's data. */
   readonly saveMinLevel: (level: number) => void;
+  /** Durably records cluster time minus the local wall clock. Returns false if the disk is full. */
+  readonly saveClockOffset: (offsetMs: number) => boolean;
   /** Called with the number of replicas on disk before any is opened. May throw to prevent the start. */
   readonly beforeResume?: (replicas: number) => void;
   /** Reports an error after which the node must stop, such as a failed fsync. */

@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { diskSpace, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
+import { diskSpace, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
 import { logLimitBytes } from '../cluster/replica/log-memory.js';
@@ -158,6 +158,16 @@ async function openNode(
         saveIdentity(config.dataDir, { ...identity, minLevel });
         identity = { ...identity, minLevel };
       },
+      saveClockOffset: (clockOffsetMs) => {
+        try {
+          saveIdentity(config.dataDir, { ...identity, clockOffsetMs });
+          identity = { ...identity, clockOffsetMs };
+          return true;
+        } catch (error) {
+          if (!isDiskFull(error)) fatal(error as Error);
+          return false;
+        }
+      },
       savePeers: (peers) => {
         let isSaved = true;
         identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) => {
@@ -238,6 +248,7 @@ function setupOf(config: NodeConfig, identity: Identity, raft: RaftSettings, bud
     },
     clusterId: identity.clusterId,
     minLevel: identity.minLevel,
+    clockOffsetMs: identity.clockOffsetMs,
     bootstrap: config.bootstrap && { ...config.bootstrap, nodes: new Map(Object.entries(config.bootstrap.nodes)) },
     join: config.join,
     knownPeers: identity.peers,

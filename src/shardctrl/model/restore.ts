@@ -6,10 +6,13 @@ const count = z.int().min(0);
 export const restoreSchema = z.object({
   /** The index of the entry that began the restore. The shards use it as a move id. */
   id: count,
-  /** The backup's id, number of keys and highest clock. */
+  /** The backup's id and number of keys. */
   backup: z.string().min(1).max(255),
   keys: count,
+  /** The cluster time at which the restore began. */
   clockMs: count,
+  /** Converts the Unix expiry times of uploaded records to cluster time when added to them. */
+  shiftMs: z.int(),
   phase: z.enum(['closing', 'loading', 'opening', 'done', 'aborting', 'aborted']),
   /** The revision of every restored key. Final from `loading` on. */
   revision: count,

@@ -2,7 +2,7 @@
  * Encodes controller commands as log entries. The log sees only a few entries per second, so it uses readable JSON.
  *
  *   entry := version:u8 json
- *   json  := { "timestampMs": number, "command": ControllerCommand }     UTF-8
+ *   json  := { "timestampMs": number, "unixMs": number, "command": ControllerCommand }     UTF-8
  */
 
 import * as z from 'zod';
@@ -13,6 +13,7 @@ const VERSION = 1;
 
 const envelope = z.object({
   timestampMs: z.number().min(0),
+  unixMs: z.number().min(0),
   command: controllerCommandSchema,
 });
 
@@ -20,9 +21,9 @@ type DecodedCommand =
   | ({ readonly ok: true } & z.output<typeof envelope>)
   | { readonly ok: false; readonly detail: string };
 
-/** `timestampMs` is the proposal timestamp (Unix time). */
-export function encodeControllerCommand(command: ControllerCommand, timestampMs: number): Buffer {
-  return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ timestampMs, command }))]);
+/** `timestampMs` is the proposal timestamp in cluster time, and `unixMs` the same instant in Unix time. */
+export function encodeControllerCommand(command: ControllerCommand, timestampMs: number, unixMs = timestampMs): Buffer {
+  return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ timestampMs, unixMs, command }))]);
 }
 
 /** Decodes and validates an entry. One that sets a level above `supportedLevel` is invalid. Never throws. */

@@ -65,7 +65,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     if (!decoded.ok) throw new UnsupportedFormatError(`log entry ${entry.index} (${decoded.detail})`);
     const state = this.#opened;
     const timestampMs = Math.max(decoded.timestampMs, state.clockMs);
-    const result = applyCommand(state, decoded.command, { index: entry.index, timestampMs });
+    const result = applyCommand(state, decoded.command, { index: entry.index, timestampMs, unixMs: decoded.unixMs });
     state.advanceClock(timestampMs);
     state.sweep();
     this.#changed = true;

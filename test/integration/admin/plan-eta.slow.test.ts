@@ -65,7 +65,8 @@ it('gives no estimate for a cancelled plan', async () => {
     if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
     if (atMs === 10_000) controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
   }
-  const etaMs = () => planView(controller.latest, controller.machine.batches(), 12_000).moves[0]!.eta_ms;
+  const etaMs = () =>
+    planView(controller.latest, controller.machine.batches(), { nowMs: () => 12_000, dateOf: String }).moves[0]!.eta_ms;
   expect(etaMs()).toBe(18_000);
   controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' }, 12_000);
   expect(etaMs()).toBeNull();

@@ -111,7 +111,7 @@ it('drops a retired shard whole', { tags: 'slow' }, async () => {
   await reshard(1);
   await cluster.scheduler.runFor(5_000);
   expect(await status()).toMatchObject({ state: 'done', cleanup: { state: 'retained' } });
-  for (const machine of cluster.machines.values()) machine.clock!.jumpWall(600_000);
+  cluster.watch.retentionMs = 1_000;
   await cluster.until(() => NODES.every((node) => !cluster.node(node).host.has(2)), 'the history to expire', 700_000);
   expect((await status()).cleanup!.state).toBe('done');
   expect([step.mock.calls, compactions()]).toEqual([[], [0, 0, 0]]);

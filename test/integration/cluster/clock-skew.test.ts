@@ -1,38 +1,126 @@
 /** A simulated cluster with wrong wall clocks. */
 import { describe, expect, it } from 'vitest';
-import { put, SimCluster } from '../../support/sim-cluster.js';
+import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
+import { keyRecord } from '../../kv/tools/backup/sample-backup.js';
+import { backupOf, Destination } from '../../sim/restore/destination.js';
+import { get, put, SimCluster } from '../../support/sim-cluster.js';
 
 const HOUR_MS = 3_600_000;
+const YEAR_MS = 8_760 * HOUR_MS;
+const KEYS = Array.from({ length: 9 }, (_, i) => `k${i}`);
 
-describe('expiry', () => {
-  it.each([
-    ['ahead', HOUR_MS],
-    ['behind', -HOUR_MS],
-  ])('is on time if the leader has a clock an hour %s', { tags: 'slow' }, async (_, skewMs) => {
-    const cluster = new SimCluster({ nodes: 3, shards: 3 });
-    cluster.machine('n2').wallOffsetMs = skewMs;
-    for (const id of cluster.machines.keys()) await cluster.start(id);
-    await cluster.untilHealthy();
-    const led = [1, 2, 3].find((shard) => cluster.leaderOf(shard) === 'n2');
-    expect(led).toBeDefined();
-    const keys = Array.from({ length: 9 }, (_unused, i) => `k${i}`);
-    for (const key of keys) await cluster.put('n1', key, 'v', { ttlMs: 10_000 });
-    await cluster.scheduler.runFor(8_500);
-    for (const key of keys) expect([key, await cluster.value('n3', key)]).toEqual([key, 'v']);
-    await cluster.scheduler.runFor(3_000);
-    for (const key of keys) expect([key, await cluster.value('n3', key)]).toEqual([key, null]);
+/** Writes keys with a TTL of 10 s to all shards, runs `meanwhile`, and checks that they expire on time. */
+async function expectTimelyExpiry(cluster: SimCluster, meanwhile: () => unknown = () => undefined): Promise<void> {
+  const { scheduler } = cluster;
+  await cluster.put('n2', 'wait', 'until the clocks are synced', { ttlMs: 1 });
+  const startMs = scheduler.nowMs;
+  const stored = await cluster.settle(
+    Promise.all(KEYS.map((key) => cluster.send('n2', put(key, 'v', { ttlMs: 10_000 })))),
+  );
+  const endMs = scheduler.nowMs;
+  expect(stored.map(({ kind }) => kind)).toEqual(KEYS.map(() => 'stored'));
+  await meanwhile();
+  await scheduler.runFor(startMs + 9_700 - scheduler.nowMs);
+  for (const key of KEYS) expect([key, await cluster.value('n2', key)]).toEqual([key, 'v']);
+  await scheduler.runFor(endMs + 11_000 - scheduler.nowMs);
+  for (const key of KEYS) expect([key, await cluster.value('n2', key)]).toEqual([key, null]);
+}
+
+async function startWith(errorsMs: readonly number[], cluster = new SimCluster({ nodes: 3, shards: 3 })) {
+  for (const [i, errorMs] of errorsMs.entries()) {
+    cluster.machine(`n${i + 1}`).wallOffsetMs = errorMs;
+    await cluster.start(`n${i + 1}`);
+  }
+  await cluster.untilHealthy();
+  return cluster;
+}
+
+function jumpAll(cluster: SimCluster, byMs: number): void {
+  for (const { clock } of cluster.machines.values()) clock!.jumpWall(byMs);
+}
+
+describe.each([60_000, -60_000, YEAR_MS, -YEAR_MS])('with clocks off by %i ms, keys expire on time', (errorMs) => {
+  it('if one is wrong while another node leaves and returns', { tags: 'slow' }, async () => {
+    const cluster = await startWith([errorMs, 0, 0]);
+    cluster.kill('n3');
+    await cluster.scheduler.runFor(65_000);
+    await expectTimelyExpiry(cluster, () => cluster.start('n3'));
   });
 
-  it('deletes a key of an idle shard within a second', async () => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    await cluster.execute('n1', put('k', 'v', { ttlMs: 5_000 }));
-    await cluster.scheduler.runFor(4_900);
-    expect(cluster.shard(1).servedTotals().keys).toBe(1);
-    await cluster.scheduler.runFor(1_100);
-    for (const node of cluster.nodes) {
-      expect((node.host.get(1)!.machine as ReturnType<SimCluster['shard']>).servedTotals().keys).toBe(0);
-    }
+  it('if one is wrong after a restart of all nodes, and the third node is late', { tags: 'slow' }, async () => {
+    const cluster = await startWith([0, 0, 0]);
+    for (const id of cluster.machines.keys()) cluster.kill(id);
+    await cluster.scheduler.runFor(65_000);
+    await startWith([errorMs, 0], cluster);
+    await expectTimelyExpiry(cluster, () => cluster.start('n3'));
   });
+
+  it('during and after a jump of all of them', { tags: 'slow' }, async () => {
+    const cluster = await startWith([0, 0, 0]);
+    await expectTimelyExpiry(cluster, () => jumpAll(cluster, errorMs));
+    await expectTimelyExpiry(cluster, () => jumpAll(cluster, -errorMs));
+    expect(cluster.errors).toEqual([]);
+  });
+
+  it('if all start wrong and are corrected', { tags: 'slow' }, async () => {
+    const cluster = await startWith([errorMs, errorMs, errorMs]);
+    await expectTimelyExpiry(cluster, () => jumpAll(cluster, -errorMs));
+    await expectTimelyExpiry(cluster);
+  });
+});
+
+it('counts the downtime of the whole cluster', { tags: 'slow' }, async () => {
+  const cluster = await startWith([-HOUR_MS, 0, 0]);
+  await cluster.put('n1', 'k', 'v', { ttlMs: 600_000 });
+  for (const id of cluster.machines.keys()) cluster.kill(id);
+  await cluster.scheduler.runFor(500_000);
+  await startWith([-HOUR_MS, 0, 0], cluster);
+  expect(await cluster.execute('n1', get('k'))).toMatchObject({ expiresInMs: expect.closeTo(97_000, -4) });
+});
+
+it.each([YEAR_MS, -YEAR_MS])(
+  'restores TTLs into a cluster whose time is off by %i ms',
+  { tags: 'slow' },
+  async (byMs) => {
+    const destination = await Destination.start();
+    const { cluster, client } = destination;
+    jumpAll(cluster, byMs);
+    await cluster.scheduler.runFor(35_000);
+    const clock = cluster.machine('n1').clock!;
+    const backup = await backupOf([
+      keyRecord('k', clock.wallMs() + 600_000),
+      keyRecord('past', clock.wallMs() - 1_000),
+    ]);
+    const expected = { expiresInMs: expect.closeTo(598_000, -4) };
+    await destination.restore(backup);
+    expect(await cluster.execute('n1', get('k'))).toMatchObject(expected);
+    expect(await cluster.value('n1', 'past')).toBeNull();
+    const options = { client, prefix: Buffer.alloc(0), keepExisting: false, monotonicMs: () => clock.monotonicMs() };
+    expect(await cluster.settle(restorePrefix(backup, options))).toEqual({ restored: 1, kept: 0, expired: 1 });
+    expect(await cluster.execute('n1', get('k'))).toMatchObject(expected);
+  },
+);
+
+it('records a backup after one that was dated by wrong clocks', { tags: 'slow' }, async () => {
+  const { cluster, client } = await Destination.start();
+  for (const byMs of [YEAR_MS, -YEAR_MS]) {
+    jumpAll(cluster, byMs);
+    await cluster.scheduler.runFor(35_000);
+    const { time: created } = await cluster.settle(client.request('GET /v1/time', {}));
+    await cluster.settle(client.request('PUT /v1/admin/last-backup', { created, keys: 1, bytes: 1 }));
+    expect(cluster.controller().lastBackup()!.createdMs).toBeCloseTo(cluster.machine('n1').clock!.wallMs(), -3);
+  }
+});
+
+it('deletes a key of an idle shard within a second', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  await cluster.execute('n1', put('k', 'v', { ttlMs: 5_000 }));
+  await cluster.scheduler.runFor(4_900);
+  expect(cluster.shard(1).servedTotals().keys).toBe(1);
+  await cluster.scheduler.runFor(1_100);
+  for (const node of cluster.nodes) {
+    expect((node.host.get(1)!.machine as ReturnType<SimCluster['shard']>).servedTotals().keys).toBe(0);
+  }
 });
 
 it('restores the preferred leader after all clocks are set back', { tags: 'slow' }, async () => {

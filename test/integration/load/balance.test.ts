@@ -118,6 +118,7 @@ it('omits slots from a balance preview that a running plan has already moved', a
   };
   const context = {
     clock: new SimClock(new SimScheduler()),
+    clusterClock: { unixMs: () => 0 },
     shards: { slotStats: async () => [] },
     controller: { pace: async () => null, map: async () => ({ map: moved, retired: [], histories: [] }) },
     maps: { map: null },

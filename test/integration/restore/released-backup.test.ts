@@ -80,8 +80,7 @@ it('restores a prefix, and everything, of an encrypted backup ten years later', 
   await scheduler.runFor(10 * YEAR_MS);
   const destination = await Destination.start({ scheduler });
   const { cluster, client } = destination;
-  const nowMs = () => cluster.machine('n1').clock!.wallMs();
-  const options = { client, prefix: Buffer.from('app/'), keepExisting: false, nowMs };
+  const options = { client, prefix: Buffer.from('app/'), keepExisting: false, monotonicMs: () => scheduler.nowMs };
   expect(await cluster.settle(restorePrefix(backup, options))).toEqual({ restored: 7, kept: 0, expired: 1 });
   await expectKeys(destination, KEYS.slice(0, 7));
 

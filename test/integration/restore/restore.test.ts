@@ -77,9 +77,7 @@ describe('a restore', () => {
     tags: 'slow',
   }, async () => {
     const destination = await Destination.start();
-    const clockMs = nowOf(destination.cluster) + 60_000;
-    await destination.restore(await backupOf([], { revision: 3e15, clock_ms: clockMs }));
-    expect(destination.cluster.shard(1).clockMs).toBeGreaterThanOrEqual(clockMs);
+    await destination.restore(await backupOf([], { revision: 3e15 }));
     const issued = await writeRevision(destination);
     expect(issued).toBeGreaterThan(3e15);
     await destination.cluster.settle(destination.client.delete('k0'));
@@ -159,12 +157,11 @@ describe('a restore is rejected', { tags: 'slow' }, () => {
     expect(items).toMatchObject([{ key: 'mine', value: '1' }]);
   });
 
-  it('during a plan, before the upgrade is finalized, and for a backup from the future', async () => {
+  it('during a plan', async () => {
     const destination = await Destination.start();
     const { cluster, client } = destination;
     await cluster.settle(client.reshard({ shards: 3 }));
     await expect(destination.restore(backup)).rejects.toThrow('plan p1 is not finished');
-    await expect(destination.restore(await backupOf([], { clock_ms: 9e12 }))).rejects.toThrow('a day ahead');
   });
 });
 
@@ -192,6 +189,16 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
     await expect(destination.abort()).rejects.toThrow('no restore is in progress');
   });
 
+  it("measures TTLs from a shard's own clock if version 0.2.0 left that far ahead", async () => {
+    const destination = await Destination.start();
+    const clockMs = 9e12;
+    const ageMs = nowOf(destination.cluster) - Date.parse(backup.manifest.created);
+    await destination.restore(await backupOf([keyRecord('k', clockMs + ageMs + 600_000)], { clock_ms: clockMs }));
+    expect(await destination.cluster.execute('n1', get('k'))).toMatchObject({
+      expiresInMs: expect.closeTo(600_000, -4),
+    });
+  });
+
   it('rejects a corrupt page and a premature commit', async () => {
     const { cluster, client } = await interrupted();
     const id = `r${cluster.controller().map()!.restore!.id}`;
@@ -216,15 +223,15 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
 
 it('restores a prefix into a live cluster as ordinary writes', { tags: 'slow' }, async () => {
   const { cluster, client } = await Destination.start();
-  const nowMs = () => nowOf(cluster);
+  const monotonicMs = () => cluster.scheduler.nowMs;
   const part = await backupOf([
     keyRecord('a/1'),
-    keyRecord('a/2', nowMs() + 60_000),
+    keyRecord('a/2', nowOf(cluster) + 60_000),
     keyRecord('a/3', 2),
     keyRecord('b'),
   ]);
   const restore = (prefix: string, keepExisting: boolean) =>
-    cluster.settle(restorePrefix(part, { client, prefix: Buffer.from(prefix), keepExisting, nowMs }));
+    cluster.settle(restorePrefix(part, { client, prefix: Buffer.from(prefix), keepExisting, monotonicMs }));
   await cluster.put('n1', 'a/1', 'newer');
 
   expect(await restore('a/', true)).toEqual({ restored: 1, kept: 1, expired: 1 });
@@ -240,7 +247,7 @@ it('does not restore the checkpoint of a mirror into a live cluster', { tags: 's
   const { cluster, client } = await Destination.start();
   const part = await backupOf([keyRecord('.quorate/mirror/'), keyRecord('a')]);
   await cluster.put('n1', '.quorate/mirror/', 'promoted');
-  const options = { client, prefix: Buffer.alloc(0), keepExisting: false, nowMs: () => nowOf(cluster) };
+  const options = { client, prefix: Buffer.alloc(0), keepExisting: false, monotonicMs: () => 0 };
 
   expect(await cluster.settle(restorePrefix(part, options))).toEqual({ restored: 1, kept: 0, expired: 0 });
   expect(await cluster.value('n1', '.quorate/mirror/')).toBe('promoted');

@@ -87,7 +87,12 @@ it('declares no more than intended for callers without the admin role', () => {
   const open = (permission: string) =>
     endpoints.filter((each) => each.permission === permission).map(({ path }) => path);
   expect(open('public')).toEqual(['/livez', '/readyz']);
-  expect([...open('authenticated'), ...open('keys')]).toEqual(['/v1/routing', '/v1/whoami', '/openapi.json']);
+  expect([...open('authenticated'), ...open('keys')]).toEqual([
+    '/v1/routing',
+    '/v1/time',
+    '/v1/whoami',
+    '/openapi.json',
+  ]);
   expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);
   expect(endpoints.filter(({ method, permission }) => method !== 'GET' && permission !== 'admin')).toEqual([]);
 });

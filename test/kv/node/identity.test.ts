@@ -17,6 +17,7 @@ describe('node.json', () => {
     const first = openIdentity(data, 'n1');
     expect(first).toEqual({
       minLevel: 1,
+      clockOffsetMs: 0,
       id: 'n1',
       incarnation: expect.stringMatching(/^[0-9a-f]{32}$/),
       clusterId: null,
@@ -80,6 +81,7 @@ describe('node.json', () => {
     );
     expect(openIdentity(directory, 'n1')).toEqual({
       id: 'n1',
+      clockOffsetMs: 0,
       incarnation,
       minLevel: 1,
       clusterId: 'c',

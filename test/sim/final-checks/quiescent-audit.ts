@@ -2,7 +2,6 @@
 import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import type { EngineRow } from '../../../src/raft/index.js';
 import { type ControllerStateMachine, groupsOf } from '../../../src/shardctrl/index.js';
-import { SIM_EPOCH_MS } from '../../support/clock.js';
 import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { newestMap } from '../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';
@@ -36,7 +35,6 @@ export interface AuditContext extends RunContext {
   readonly queues: BoundedQueues;
   readonly commandChecker: CommandChecker;
   readonly snapshotLogBytes: number;
-  readonly clocksAreAccurate: boolean;
 }
 
 /** Runs all audits. Faults and the workload must have stopped. */
@@ -52,7 +50,7 @@ export async function auditQuiescent(run: AuditContext): Promise<void> {
     if (violation !== null) fail(`${violation} (${node})`);
   }
   // With clock faults, a key's true expiry time is unknown.
-  if (run.clocksAreAccurate) await checkExpiredDeleted(run);
+  await checkExpiredDeleted(run);
   await checkLeaderTransfer(run);
   if (!(await untilQuiescent(run))) return fail('an idle shard keeps writing to its log');
   checkRouting(run);
@@ -185,8 +183,9 @@ async function checkLogCorruption({ cluster, random, until, fail }: RunContext):
 }
 
 /** Expired keys are deleted without being read. Must run before leadership transfers, since a new leader rescans. */
-async function checkExpiredDeleted({ cluster, scheduler, until, fail }: RunContext): Promise<void> {
-  const byMs = Math.floor(SIM_EPOCH_MS + scheduler.nowMs - OVERDUE_MS);
+async function checkExpiredDeleted({ cluster, until, fail }: RunContext): Promise<void> {
+  const timesMs = cluster.nodes.flatMap((one) => (cluster.mustServe(one) && one.node?.clusterClock.nowMs()) || []);
+  const byMs = Math.min(...timesMs) - OVERDUE_MS;
   const kept = (): string[] =>
     cluster.replicas().flatMap(({ node, group, replica }) => {
       const key =

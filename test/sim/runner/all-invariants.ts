@@ -30,9 +30,8 @@ import { HigherTermReported } from '../invariants/election/higher-term-reported.
 import { PreVoteGranted } from '../invariants/election/pre-vote-granted.js';
 import { RejectedCandidateRestarts } from '../invariants/election/rejected-candidate-restarts.js';
 import { SlowDiskStepDown } from '../invariants/election/slow-disk-step-down.js';
-import { ClusterTimeBound } from '../invariants/expiry/cluster-time-bound.js';
 import { ExpiredKeys } from '../invariants/expiry/expired-keys.js';
-import { TimestampsAdvance } from '../invariants/expiry/timestamps-advance.js';
+import { TtlNotShortened } from '../invariants/expiry/ttl-not-shortened.js';
 import { AtMostOnce } from '../invariants/idempotency/at-most-once.js';
 import { ForwardedOutcome } from '../invariants/idempotency/forwarded-outcome.js';
 import { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.js';
@@ -122,6 +121,7 @@ export class Invariants {
     nowMs: () => this.#options.scheduler.nowMs,
     keepsTime: (id) => !this.cluster.node(id).paused && this.cluster.node(id).sleptMs === 0,
   });
+  readonly #ttls = new TtlNotShortened({ trueMs: () => this.#trueMs(), earlyMs: () => this.expiryToleranceMs() });
   readonly watcher = new ReplicaWatcher({
     always: [
       new ElectionSafety(),
@@ -140,6 +140,7 @@ export class Invariants {
       this.#settled,
       new Promotions(),
       this.queues,
+      this.#ttls,
     ],
     periodic: [
       new EqualState(),
@@ -156,11 +157,6 @@ export class Invariants {
         lateMs: () => this.#lateFramesMs(),
       }),
       new SlowDiskStepDown((id) => this.cluster.node(id).paused),
-      new ClusterTimeBound({
-        trueMs: () => this.#trueMs(),
-        clocksMs: () => this.#options.nodes.map(({ clock }) => clock?.wallMs() ?? null),
-        driftMs: () => this.#driftMs(),
-      }),
       this.#fullDisk,
       this.rejections,
       new ConfChangeProgress(),
@@ -238,12 +234,7 @@ export class Invariants {
       new NoReplicaResurrection(() => newestMap(this.#options.nodes), failed),
       new LogReserveLimit(this.#options.limits.catchUpLogBytes, failed),
       new DowntimeBound(() => this.#options.scheduler.nowMs, failed),
-      new TimestampsAdvance({
-        trueMs: () => this.#trueMs(),
-        sleptMs: () => this.#sleptMs(),
-        earlyMs: () => this.expiryToleranceMs(),
-        failed,
-      }),
+      this.#ttls,
       this.rejections,
       this.#heartbeatStaleness,
       this.#accounting,
@@ -274,12 +265,11 @@ export class Invariants {
   }
 
   /**
-   * How early a key may expire. Leaders stay close to the median of the nodes' clocks, but clocks with different rates
-   * drift apart, and with samples from only two nodes the slower one wins.
+   * How early a key may expire. The nodes' copies of the cluster time differ a little, and a short suspend goes
+   * unnoticed until the next heartbeat. Errors of the wall clocks make no difference.
    */
   expiryToleranceMs(): number {
-    if (this.#options.faults.has('wall_jump')) return Number.POSITIVE_INFINITY;
-    return 300 + this.#driftMs();
+    return 300 + Math.min(this.#sleptMs(), 500) + this.#driftMs();
   }
 
   /** How far differing clock rates may have moved the clocks apart. */

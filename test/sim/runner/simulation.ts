@@ -337,7 +337,6 @@ export class Simulation {
       queues: this.#invariants.queues,
       commandChecker: this.#invariants.commandChecker,
       snapshotLogBytes: this.#shape.raft.snapshotLogBytes,
-      clocksAreAccurate: !this.#faults.has('wall_jump') && !this.#faults.has('clock_rate'),
     };
     await auditQuiescent(run);
     if (this.#violation === null) await this.#finalRequests(http);

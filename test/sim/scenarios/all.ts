@@ -11,6 +11,7 @@ import { truncatedBatch } from './disk/truncated-batch.js';
 import { verifiedWhileStalled } from './disk/verified-while-stalled.js';
 import { expiryOnFullDisks } from './expiry/expiry-on-full-disks.js';
 import { expiryWithStalledEngine } from './expiry/expiry-with-stalled-engine.js';
+import { wrongClocks } from './expiry/wrong-clocks.js';
 import { reElectedLeader } from './idempotency/re-elected-leader.js';
 import { repeatedWrites } from './idempotency/repeated-writes.js';
 import { suspendedClient } from './idempotency/suspended-client.js';
@@ -75,6 +76,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   staleReadAfterSuspend,
   replicationFactor,
   stalledLeaderEngine,
+  wrongClocks,
   // These two leave the wall clocks far ahead, so no later scenario may restart a node.
   writeAfterSuspend,
   suspendedClient,

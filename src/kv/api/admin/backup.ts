@@ -10,6 +10,7 @@ const cut = component('BackupCut', {
   cluster_id: z.string(),
   level: z.int().describe('The feature level'),
   created: timestamp.describe('The instant that all views reflect'),
+  cluster_time_ms: z.int().describe('The same instant on the clock by which the records expire'),
   shards: z.array(
     z.object({
       shard: z.string(),

@@ -73,6 +73,7 @@ const cluster = component('Cluster', {
   nodes: z.array(node),
   shards: z.array(shard),
   certificate_warnings: strings.optional().describe('Certificates that expire within 30 days, if any'),
+  clock_warnings: strings.optional().describe("Clocks that are over a second away from the cluster's time, if any"),
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
@@ -156,6 +157,13 @@ export const clusterRoutes = {
     summary: 'Get what a client needs to send requests straight to shard leaders',
     permission: 'authenticated',
     response: routing,
+  },
+  time: {
+    method: 'GET',
+    path: '/v1/time',
+    summary: "Get the current time according to most nodes' clocks",
+    permission: 'authenticated',
+    response: component('Time', { time: timestamp }),
   },
   locate: {
     method: 'GET',

@@ -39,7 +39,7 @@ export const restoreRoutes = {
       backup: z.string().regex(/^[0-9a-f]{16}$/, 'must be 16 hexadecimal digits'),
       keys: integerIn(0),
       revision: integerIn(0, REVISION_MAX).describe("The highest revision counter of the backup's shards"),
-      clock_ms: integerIn(0).describe("The highest clock of the backup's shards"),
+      clock_ms: integerIn(0).describe('The Unix time of the backup. Uploaded records expire at Unix times.'),
     }),
     response: restore,
     status: 202,

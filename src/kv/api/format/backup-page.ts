@@ -6,9 +6,9 @@
 import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { ByteWriter } from './byte-writer.js';
 import { addHash, digestText } from './digest.js';
-import { hashIdempotency } from './idempotency-codec.js';
+import { hashIdempotency, idempotencyExpires, setIdempotencyExpires } from './idempotency-codec.js';
 import { decodePageRecord, type PageItem, type PageRecord } from './page-codec.js';
-import { hashRecord } from './record-codec.js';
+import { expiresOf, hashRecord, setExpires } from './record-codec.js';
 
 export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;
 
@@ -28,6 +28,16 @@ export function decodeStoredItem(record: PageRecord): StoredItem {
   const item = decodePageRecord(record);
   if (item.kind === 'removed') throw new DecodeError('has a removal instead of a record');
   return item;
+}
+
+/** Moves the expiry time of a record in place, to convert it to another clock. */
+export function shiftExpiry(item: StoredItem, byMs: number): void {
+  const expiresMs = item.kind === 'key' ? expiresOf(item.row) : idempotencyExpires(item.row);
+  if (expiresMs === 0 || byMs === 0) return;
+  // 0 would mean that the record never expires.
+  const shiftedMs = Math.min(Math.max(1, expiresMs + byMs), Number.MAX_SAFE_INTEGER);
+  if (item.kind === 'key') setExpires(item.key, item.row, shiftedMs);
+  else setIdempotencyExpires(item.id, item.row, shiftedMs);
 }
 
 /** Computes the totals that a shard holding the same records would have. */

@@ -98,6 +98,12 @@ export function encodeIdempotency(
   return row;
 }
 
+/** Changes the expiry time of a verified row in place. */
+export function setIdempotencyExpires(id: Uint8Array, row: Buffer, expiresMs: number): void {
+  row.writeDoubleLE(expiresMs, EXPIRES_AT);
+  row.writeUInt32LE(checksum(id, row), CRC_AT);
+}
+
 function checksum(id: Uint8Array, row: Buffer): number {
   return crc32cOf(row, FINGERPRINT_AT, row.length, crc32cOf(row, 0, CRC_AT, crc32cOf(id, 0, id.length)));
 }

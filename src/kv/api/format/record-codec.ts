@@ -63,6 +63,12 @@ export function setRevision(key: Uint8Array, row: Buffer, revision: number): voi
   row.writeUInt32LE(headCrc(key, row, valueStart(row)), HEAD_CRC_AT);
 }
 
+/** Changes the expiry time of a verified row in place. */
+export function setExpires(key: Uint8Array, row: Buffer, expiresMs: number): void {
+  row.writeDoubleLE(expiresMs, EXPIRES_AT);
+  row.writeUInt32LE(headCrc(key, row, valueStart(row)), HEAD_CRC_AT);
+}
+
 function headCrc(key: Uint8Array, row: Buffer, valueAt: number): number {
   const start = crc32cOf(row, 0, HEAD_CRC_AT, crc32cOf(key, 0, key.length));
   return crc32cOf(row, VALUE_CRC_AT, valueAt, start);

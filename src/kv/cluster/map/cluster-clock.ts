@@ -1,141 +1,288 @@
 /**
- * Cluster time: the local wall clock, clamped to within 500 ms of the median of all nodes' clocks. One node with a
- * wrong clock can therefore neither expire keys early nor stall expiry, even as a leader.
+ * Cluster time, on which TTLs and all other replicated durations are measured. It starts as Unix time and from then on
+ * advances with the monotonic clocks, so setting wall clocks has no effect on it. It can therefore differ from Unix time
+ * by any amount, and dates that users see must be converted. See docs/design/time.md.
+ *
+ * Each node keeps its own copy and compares it with its peers' copies once a second. A node *has the time* once its copy
+ * is confirmed. Before that, after a start or a possible suspend, the copy is only an estimate.
  */
-import { type Clock, ClockJumpDetector, type NodeId } from '../../../raft/index.js';
+import * as z from 'zod';
+import { type Clock, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
 
-const MAX_SKEW_MS = 500;
-const SAMPLE_TTL_MS = 30_000;
+const SAMPLE_TTL_MS = 10_000;
 /** Samples with a longer round trip are too imprecise. */
-const MAX_ROUND_TRIP_MS = 500;
+const MAX_ROUND_TRIP_MS = 1_000;
+/** Smaller differences are left alone, or the errors of the samples would add up to a drift. */
+const TOLERANCE_MS = 100;
+/** The wall clock has jumped if it gains this much on the monotonic clock between two readings. */
+const JUMP_MS = 500;
+/** How long nodes with different estimates wait for the remaining nodes, which may break the tie. */
+const TIE_WAIT_MS = 3_000;
+/** A leader's copy may run ahead between two samples. A timestamp further ahead shows that this copy is behind. */
+const MAX_LEAD_MS = 2_000;
+/** The saved offset and the offset to Unix time follow only changes above this size. */
+const OFFSET_STEP_MS = 250;
+/** How long most wall clocks must contradict the Unix time before it follows them. */
+const UNIX_HOLD_MS = 30_000;
 /** An expired key must be deleted within this time. */
 const EXPIRY_GRACE_MS = 1_000;
 
+/** A node's clocks, as sent in heartbeats. */
+export const clockReportSchema = z.object({
+  wallMs: z.number(),
+  clusterMs: z.number(),
+  hasTime: z.boolean(),
+  /** The highest timestamp that any replica is known to have applied. */
+  floorMs: z.number(),
+});
+
+export type ClockReport = z.infer<typeof clockReportSchema>;
+
+/** A peer's clocks as bases, that is, minus the local monotonic clock. */
 interface Sample {
-  /** The peer's wall clock minus the local monotonic clock, at the midpoint of the round trip. */
-  readonly offsetMs: number;
-  readonly sentMs: number;
+  /** Bounds of its cluster time, which it read at some point of the round trip (Cristian 1989). */
+  readonly lowMs: number;
+  readonly highMs: number;
+  readonly wallMs: number;
+  readonly hasTime: boolean;
   readonly receivedMs: number;
 }
 
+export interface ClusterClockOptions {
+  readonly clock: Clock;
+  /** The number of nodes in the cluster, including this one. Infinite if it is unknown. */
+  readonly nodeCount: () => number;
+  /** The highest timestamp that a local replica has applied, or 0. */
+  readonly appliedMs: () => number;
+  /** The last value passed to `saveOffset` before this process started, or 0. */
+  readonly savedOffsetMs: number;
+  /** Durably stores cluster time minus the local wall clock. Returns false if that has to be tried again. */
+  readonly saveOffset: (offsetMs: number) => boolean;
+}
+
+const ascending = (values: readonly number[]): number[] => values.toSorted((a, b) => a - b);
+const lowerMedian = (values: readonly number[]): number => ascending(values)[(values.length - 1) >> 1]!;
+
+/** Returns `value` if it is within `tolerance` of the range, and otherwise the nearest bound. */
+const pulledInto = (value: number, low: number, high: number, tolerance: number): number =>
+  value < low - tolerance ? low : value > high + tolerance ? high : value;
+
 export class ClusterClock {
+  readonly #options: ClusterClockOptions;
   readonly #clock: Clock;
-  readonly #peerCount: () => number;
   readonly #samples = new Map<NodeId, Sample>();
-  /** Peer offsets in ascending order. Sorted on arrival, because every write reads the time. */
-  #offsets: number[] = [];
-  /** When the oldest sample expires. */
-  #nextExpiryMs = Number.POSITIVE_INFINITY;
-  readonly #jumpDetector: ClockJumpDetector;
-  /** Monotonic time at which the local wall and monotonic clocks were last seen to diverge. */
-  #lastJumpMs = Number.NEGATIVE_INFINITY;
+  /** Cluster time minus the monotonic clock. */
+  #baseMs: number;
+  #hasTime = false;
+  #floorMs = 0;
+  #savedOffsetMs: number;
+  /** The wall clock minus the monotonic clock at the last reading. */
+  #wallBaseMs: number;
+  /** Monotonic time of the last forward jump of the wall clock. */
+  #jumpedAtMs = Number.NEGATIVE_INFINITY;
+  #possibleSuspendMs = 0;
+  /** Monotonic time at which to stop waiting for the nodes that could break a tie. */
+  #tieEndsMs: number | null = null;
+  /** Unix time minus cluster time. Null until this node first has the time. */
+  #unixOffsetMs: number | null = null;
+  /** Monotonic time since which most wall clocks have contradicted the Unix time. */
+  #contradictedSinceMs: number | null = null;
 
-  /** @param peerCount returns the number of other nodes in the cluster */
-  constructor(clock: Clock, peerCount: () => number) {
-    this.#clock = clock;
-    this.#peerCount = peerCount;
-    this.#jumpDetector = new ClockJumpDetector(clock);
+  constructor(options: ClusterClockOptions) {
+    this.#options = options;
+    this.#clock = options.clock;
+    this.#savedOffsetMs = options.savedOffsetMs;
+    this.#wallBaseMs = wallClockOffsetMs(this.#clock);
+    this.#baseMs = this.#wallBaseMs;
   }
 
-  /**
-   * Call every second. The monotonic clock stops during a host suspend, which makes old samples look recent, so samples
-   * from before a jump no longer count toward `isSynced`. They still clamp the local clock, because the jump may
-   * instead be a wrong adjustment of the wall clock.
-   */
-  detectJump(): void {
+  /** Estimates the time from the wall clock. Call once, when the local replicas are open. */
+  start(): void {
+    const appliedMs = this.#options.appliedMs();
+    // A wall clock that was behind may have been corrected while the node was down. Adding the offset would then count
+    // the correction as downtime, and expire keys early.
+    const mayBeCorrected = this.#savedOffsetMs > 0 && this.#clock.wallMs() >= appliedMs;
+    this.#baseMs = this.#wallBaseMs + (mayBeCorrected ? 0 : this.#savedOffsetMs);
+    this.#raiseFloor(appliedMs);
+  }
+
+  /** Call every second. */
+  tick(): void {
     const now = this.#clock.monotonicMs();
-    if (this.#jumpDetector.poll(now) > 0) this.#lastJumpMs = now;
-  }
-
-  #isSinceJump({ sentMs }: Sample): boolean {
-    return sentMs >= this.#lastJumpMs;
-  }
-
-  /**
-   * Records a peer's wall clock from a response that has just arrived. The error is at most half the round trip
-   * (Cristian 1989). Do not pass times from unsolicited messages, whose delay is unknown.
-   */
-  addSample(node: NodeId, wallMs: number, roundTripMs: number): void {
-    if (roundTripMs > MAX_ROUND_TRIP_MS) return;
-    this.detectJump();
-    const now = this.#clock.monotonicMs();
-    const offsetMs = wallMs + roundTripMs / 2 - now;
-    this.#samples.set(node, { offsetMs, sentMs: now - roundTripMs, receivedMs: now });
-    this.#rebuildOffsets(now);
-  }
-
-  #rebuildOffsets(now: number): void {
-    this.#nextExpiryMs = Number.POSITIVE_INFINITY;
     for (const [node, { receivedMs }] of this.#samples) {
       if (now - receivedMs >= SAMPLE_TTL_MS) this.#samples.delete(node);
-      else this.#nextExpiryMs = Math.min(this.#nextExpiryMs, receivedMs + SAMPLE_TTL_MS);
     }
+    this.#raiseFloor(this.#options.appliedMs());
+    if (this.isSynced) this.#followWallClocks();
+    const offsetMs = Math.round(this.#baseMs - this.#wallBaseMs);
+    const hasChanged = this.#hasTime && Math.abs(offsetMs - this.#savedOffsetMs) > OFFSET_STEP_MS;
+    if (hasChanged && this.#options.saveOffset(offsetMs)) this.#savedOffsetMs = offsetMs;
+  }
+
+  report(): ClockReport {
+    this.#detectJump();
+    const clusterMs = this.#clock.monotonicMs() + this.#baseMs;
+    return { wallMs: this.#clock.wallMs(), clusterMs, hasTime: this.#hasTime, floorMs: this.#floorMs };
+  }
+
+  /** Records the report in a response that has just arrived. Do not pass unsolicited ones, whose delay is unknown. */
+  addSample(node: NodeId, { wallMs, clusterMs, hasTime, floorMs }: ClockReport, roundTripMs: number): void {
+    this.#detectJump();
+    const now = this.#clock.monotonicMs();
+    if (roundTripMs > MAX_ROUND_TRIP_MS || now - roundTripMs < this.#jumpedAtMs) return;
+    const lowMs = clusterMs - now;
+    const highMs = lowMs + roundTripMs;
+    this.#samples.set(node, { lowMs, highMs, wallMs: wallMs + roundTripMs / 2 - now, hasTime, receivedMs: now });
+    const confirmed = [...this.#samples.values()].filter((sample) => sample.hasTime);
+    if (confirmed.length > 0) this.#follow(confirmed, this.#hasTime);
+    this.#raiseFloor(floorMs);
+    if (this.isSynced && this.#unixOffsetMs === null) this.#followWallClocks();
+  }
+
+  /** Moves this copy to the median. With an even number, it takes the lower one: that can only lengthen TTLs. */
+  #follow(samples: readonly Sample[], countsSelf: boolean): void {
+    const own = countsSelf ? [this.#baseMs] : [];
+    const lowMs = lowerMedian([...own, ...samples.map((sample) => sample.lowMs)]);
+    const highMs = lowerMedian([...own, ...samples.map((sample) => sample.highMs)]);
+    this.#baseMs = pulledInto(this.#baseMs, lowMs, highMs, TOLERANCE_MS);
+    this.#hasTime = true;
+    this.#possibleSuspendMs = 0;
+    this.#tieEndsMs = null;
+    this.#raiseFloor(0);
+  }
+
+  /** A shard's clock never goes back, so its keys would not expire until a lagging cluster time had caught up. */
+  #raiseFloor(timestampMs: number): void {
+    this.#floorMs = Math.max(this.#floorMs, timestampMs);
+    const floorBaseMs = this.#floorMs - this.#clock.monotonicMs();
+    if (this.#baseMs < floorBaseMs - MAX_LEAD_MS) this.#baseMs = floorBaseMs;
+  }
+
+  /**
+   * If the wall clock jumps ahead, it was either set, or the host was suspended and the monotonic clock missed that time.
+   * The copy ignores the jump, but needs to be confirmed again.
+   */
+  #detectJump(): void {
+    const wallBaseMs = wallClockOffsetMs(this.#clock);
+    const jumpMs = wallBaseMs - this.#wallBaseMs;
+    this.#wallBaseMs = wallBaseMs;
+    if (jumpMs <= JUMP_MS) return;
+    this.#jumpedAtMs = this.#clock.monotonicMs();
+    this.#possibleSuspendMs += jumpMs;
+    this.#hasTime = false;
+    this.#samples.clear();
+  }
+
+  /** True if this node has the time, and has recently compared it with a majority of the cluster. */
+  get isSynced(): boolean {
+    return this.isSyncedAmong([...this.#samples.keys()], this.#options.nodeCount());
+  }
+
+  /** Like `isSynced`, for a group that includes this node. A leader always reaches a majority of its group. */
+  isSyncedAmong(nodes: readonly NodeId[], count: number = nodes.length): boolean {
+    this.#detectJump();
+    let sampled = 1;
+    for (const node of nodes) if (this.#samples.has(node)) sampled++;
+    if (sampled * 2 <= count) return false;
+    if (!this.#hasTime) this.#chooseEstimate(count);
+    return this.#hasTime;
+  }
+
+  /** Settles on a time when no reachable node has one, as after a restart of the whole cluster. */
+  #chooseEstimate(count: number): void {
+    const now = this.#clock.monotonicMs();
     const samples = [...this.#samples.values()];
-    const recent = samples.filter((sample) => this.#isSinceJump(sample));
-    // Prefer samples taken since the last jump: after a suspend, all earlier ones lag by its duration.
-    const usable = recent.length > 0 ? recent : samples;
-    this.#offsets = usable.map(({ offsetMs }) => offsetMs).sort((a, b) => a - b);
+    const agreeing = samples.filter(
+      ({ lowMs, highMs }) => pulledInto(this.#baseMs, lowMs, highMs, TOLERANCE_MS) === this.#baseMs,
+    ).length;
+    const isComplete = samples.length + 1 >= this.#options.nodeCount();
+    if (!isComplete && (agreeing === 0 || (agreeing + 1) * 2 <= count)) {
+      this.#tieEndsMs ??= now + TIE_WAIT_MS;
+      if (now < this.#tieEndsMs) return;
+      // The only replica of a group has no second clock to consult, so it does not count its downtime.
+      if (samples.length === 0 && this.#floorMs > 0) this.#baseMs = this.#floorMs - now;
+    }
+    this.#follow(samples, true);
+  }
+
+  /** Derives the Unix time from the median of the wall clocks. It stays as it is while they are evenly split. */
+  #followWallClocks(): void {
+    const bases = [this.#wallBaseMs, ...[...this.#samples.values()].map((sample) => sample.wallMs)];
+    const offsets = ascending(bases.map((baseMs) => baseMs - this.#baseMs));
+    const [lowMs, highMs] = [offsets[(offsets.length - 1) >> 1]!, offsets[offsets.length >> 1]!];
+    const targetOf = (offsetMs: number): number => Math.round(pulledInto(offsetMs, lowMs, highMs, OFFSET_STEP_MS));
+    // Clocks that agree with cluster time again have been corrected, and need no waiting period.
+    const targetMs = targetOf(0) === 0 && highMs - lowMs <= OFFSET_STEP_MS ? 0 : targetOf(this.unixOffsetMs);
+    const now = this.#clock.monotonicMs();
+    this.#contradictedSinceMs ??= now;
+    if (this.#unixOffsetMs === null || targetMs === 0 || now - this.#contradictedSinceMs >= UNIX_HOLD_MS) {
+      this.#unixOffsetMs = targetMs;
+    }
+    if (this.#unixOffsetMs === targetMs) this.#contradictedSinceMs = null;
+  }
+
+  /** True if this node's copy has been confirmed since it started or its wall clock last jumped ahead. */
+  get hasTime(): boolean {
+    this.#detectJump();
+    return this.#hasTime;
+  }
+
+  /** True if there is a recent sample of the node's clocks. */
+  hasSample(node: NodeId): boolean {
+    this.#detectJump();
+    return this.#samples.has(node);
   }
 
   monotonicMs(): number {
     return this.#clock.monotonicMs();
   }
 
-  localWallMs(): number {
-    return this.#clock.wallMs();
-  }
-
-  /** True if there are recent samples for a majority of the cluster, counting this node. */
-  get isSynced(): boolean {
-    return this.isSyncedAmong([...this.#samples.keys()], this.#peerCount() + 1);
-  }
-
-  /** Like `isSynced`, for a group that includes this node. A leader always reaches a majority of its group. */
-  isSyncedAmong(nodes: readonly NodeId[], count: number = nodes.length): boolean {
-    this.#refresh();
-    let sampled = 1;
-    for (const node of nodes) if (this.#hasSample(node)) sampled++;
-    return sampled * 2 > count;
-  }
-
-  /** True if a key with this expiry time (0 for none) should already be deleted. Always false while not synced. */
-  isOverdue(expiresMs: number): boolean {
-    return expiresMs !== 0 && this.nowMs() >= expiresMs + EXPIRY_GRACE_MS && this.isSynced;
-  }
-
-  /** True if there is a recent sample of the node's clock. */
-  hasSample(node: NodeId): boolean {
-    this.#refresh();
-    return this.#hasSample(node);
-  }
-
-  #hasSample(node: NodeId): boolean {
-    const sample = this.#samples.get(node);
-    return sample !== undefined && this.#isSinceJump(sample);
-  }
-
-  #refresh(): void {
-    this.detectJump();
-    const now = this.#clock.monotonicMs();
-    if (now >= this.#nextExpiryMs) this.#rebuildOffsets(now);
-  }
-
-  /** Returns the cluster time in whole milliseconds since the Unix epoch. */
+  /** Returns the cluster time in whole milliseconds. */
   nowMs(): number {
-    const median = this.medianMs();
-    return Math.floor(Math.min(Math.max(this.#clock.wallMs(), median - MAX_SKEW_MS), median + MAX_SKEW_MS));
+    return Math.floor(this.#clock.monotonicMs() + this.#baseMs);
   }
 
-  /** The median of all nodes' clocks. Nodes agree on it more closely than on `nowMs`, but it jitters. */
+  /** Returns the cluster time if all unconfirmed jumps of the wall clock were suspends. */
+  latestMs(): number {
+    return this.nowMs() + this.#possibleSuspendMs;
+  }
+
+  /** Keys that expire at or before this time should already be deleted. 0 while not synced. */
+  overdueMs(): number {
+    return this.isSynced ? this.nowMs() - EXPIRY_GRACE_MS : 0;
+  }
+
+  /** True if a key with this expiry time (0 for none) should already be deleted. */
+  isOverdue(expiresMs: number): boolean {
+    return expiresMs !== 0 && expiresMs <= this.nowMs() - EXPIRY_GRACE_MS && this.isSynced;
+  }
+
+  /** The median of the nodes' copies. Nodes agree on it more closely than on `nowMs`, but it jitters. */
   medianMs(): number {
-    const now = this.#clock.monotonicMs();
-    if (now >= this.#nextExpiryMs) this.#rebuildOffsets(now);
-    const local = this.#clock.wallMs() - now;
-    // Clamping the local offset between the two middle peer offsets gives the median of all nodes. With an even number
-    // of nodes it gives the lower median, so that one fast clock cannot move time forward.
-    const middle = this.#offsets.length >> 1;
-    const low = middle > 0 ? this.#offsets[middle - 1]! : Number.NEGATIVE_INFINITY;
-    const high = middle < this.#offsets.length ? this.#offsets[middle]! : Number.POSITIVE_INFINITY;
-    return now + Math.min(Math.max(local, low), high);
+    const peers = [...this.#samples.values()].flatMap(({ lowMs, highMs, hasTime }) =>
+      hasTime ? (lowMs + highMs) / 2 : [],
+    );
+    return this.#clock.monotonicMs() + lowerMedian([this.#baseMs, ...peers]);
+  }
+
+  /** Converts cluster time to Unix time when added to it. Exactly 0 unless clocks were set or time was lost. */
+  get unixOffsetMs(): number {
+    return this.#unixOffsetMs ?? 0;
+  }
+
+  /** Returns the Unix time in whole milliseconds according to most nodes, ignoring brief jumps of their clocks. */
+  unixMs(): number {
+    return this.nowMs() + this.unixOffsetMs;
+  }
+
+  /** Formats a cluster time as an ISO 8601 date. */
+  dateOf(clusterMs: number): string {
+    return new Date(clusterMs + this.unixOffsetMs).toISOString();
+  }
+
+  /** How far the wall clock of a peer, or by default of this node, is ahead of `unixMs`. Null without a sample. */
+  wallErrorMs(peer?: NodeId): number | null {
+    const baseMs = peer === undefined ? wallClockOffsetMs(this.#clock) : this.#samples.get(peer)?.wallMs;
+    return baseMs === undefined ? null : Math.round(baseMs - this.#baseMs - this.unixOffsetMs);
   }
 }

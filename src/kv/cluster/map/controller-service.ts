@@ -97,7 +97,8 @@ export async function proposeToController(
   proposalClock: ProposalClock,
   command: ControllerCommand,
 ): Promise<ControllerProposalOutcome> {
-  const data = encodeControllerCommand(command, proposalClock.next(controllerMachineOf(replica).clockMs));
+  const timestampMs = proposalClock.next(controllerMachineOf(replica).clockMs);
+  const data = encodeControllerCommand(command, timestampMs, Math.max(0, timestampMs + proposalClock.unixOffsetMs));
   const outcome = await propose(replica, data);
   return outcome.kind === 'applied' ? { ...outcome, result: outcome.result as ControllerResult } : outcome;
 }

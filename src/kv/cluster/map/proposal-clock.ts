@@ -1,27 +1,24 @@
 /**
- * Timestamps for the entries that this node proposes to one group. They never decrease and never fall below the group's
- * replicated clock.
- *
- * Timestamps follow the cluster time. Until that is synced they advance with the monotonic clock, so the local wall
- * clock alone cannot expire keys. If the cluster time is behind (clocks were set back, or a previous leader was ahead),
- * they advance at half speed until it catches up, so a key lives at most twice its TTL.
+ * Timestamps for the entries that this node proposes to one group. They follow the cluster time, but never fall below
+ * the group's replicated clock. While the cluster time is not synced, they continue from that clock at the pace of the
+ * monotonic clock, so that an unconfirmed estimate cannot expire keys.
  */
 import type { NodeId } from '../../../raft/index.js';
 import { hasIdempotencyKey, hasTtl } from '../../storage/store/index.js';
 import type { ClusterClock } from './cluster-clock.js';
 
-const SLEW_RATE = 0.5;
 /** The most that a forward jump may take from the ten-minute lifetime of an idempotency record. */
 const MAX_JUMP_MS = 60_000;
+/** A shard's leader reads the time ten times a second. After a longer gap, another node may have led the group. */
+const MAX_GAP_MS = 1_000;
 
 export class ProposalClock {
   readonly #cluster: ClusterClock;
   readonly #members: () => readonly NodeId[];
-  #lastMs = 0;
-  /** The last timestamp before rounding, so that sub-millisecond steps accumulate. */
-  #exactMs = 0;
+  /** The timestamps minus the monotonic clock. */
+  #baseMs = 0;
   /** Monotonic time of the last timestamp. */
-  #issuedAtMs = 0;
+  #issuedAtMs = Number.NEGATIVE_INFINITY;
 
   /** @param members returns the group's nodes, or none if they are not known yet */
   constructor(cluster: ClusterClock, members: () => readonly NodeId[]) {
@@ -29,44 +26,38 @@ export class ProposalClock {
     this.#members = members;
   }
 
-  /** Until this is true, timestamps may lag by as long as the group had no leader, and will then jump forward. */
+  /** Until this is true, timestamps may lag by as long as the group was idle, and will then jump forward. */
   get isSynced(): boolean {
     const members = this.#members();
     return members.length === 0 ? this.#cluster.isSynced : this.#cluster.isSyncedAmong(members);
   }
 
+  /** See `ClusterClock.unixOffsetMs`. */
+  get unixOffsetMs(): number {
+    return this.#cluster.unixOffsetMs;
+  }
+
   /**
    * True if the write must wait until the clock is synced. A forward jump would shorten its TTL, or expire its
-   * idempotency record and let a retry apply twice. A write without a TTL waits only if the local wall clock predicts a
-   * large jump; otherwise every new leader would stall all clients.
+   * idempotency record and let a retry apply twice. A write without a TTL waits only if a large jump is likely;
+   * otherwise a few lost heartbeats would stall all clients.
    */
   mustDefer(write: Buffer, appliedMs: number): boolean {
     const expires = hasTtl(write);
     if ((!expires && !hasIdempotencyKey(write)) || this.isSynced) return false;
-    return expires || this.#expectedJumpMs(appliedMs) > MAX_JUMP_MS;
-  }
-
-  /** How far timestamps would jump if the local wall clock were correct. */
-  #expectedJumpMs(appliedMs: number): number {
-    if (this.#lastMs === 0 && appliedMs === 0) return 0;
-    return this.#cluster.localWallMs() - this.#extrapolate(appliedMs, 1);
-  }
-
-  #extrapolate(appliedMs: number, rate: number): number {
-    const elapsedMs = this.#lastMs === 0 ? 0 : this.#cluster.monotonicMs() - this.#issuedAtMs;
-    return Math.max(appliedMs, this.#exactMs + elapsedMs * rate);
+    return expires || this.#cluster.latestMs() - this.next(appliedMs) > MAX_JUMP_MS;
   }
 
   /**
-   * Returns the next timestamp in whole milliseconds since the Unix epoch.
+   * Returns the next timestamp in whole milliseconds of cluster time.
    * @param appliedMs the group's replicated clock on this node, or 0 if it is not set yet
    */
   next(appliedMs: number): number {
-    const isSynced = (this.#lastMs === 0 && appliedMs === 0) || this.isSynced;
-    const extrapolatedMs = this.#extrapolate(appliedMs, isSynced ? SLEW_RATE : 1);
-    this.#exactMs = isSynced ? Math.max(extrapolatedMs, this.#cluster.nowMs()) : extrapolatedMs;
-    this.#issuedAtMs = this.#cluster.monotonicMs();
-    this.#lastMs = Math.floor(this.#exactMs);
-    return this.#lastMs;
+    const { isSynced } = this;
+    const now = this.#cluster.monotonicMs();
+    if (isSynced) this.#baseMs = this.#cluster.nowMs() - now;
+    else if (now - this.#issuedAtMs > MAX_GAP_MS) this.#baseMs = appliedMs - now;
+    this.#issuedAtMs = now;
+    return Math.max(appliedMs, Math.round(now + this.#baseMs));
   }
 }

@@ -8,7 +8,7 @@ import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
 import type { NodeEntry } from '../../../shardctrl/index.js';
 import { type ProblemCause, problemCause } from '../../api/admin/cluster.js';
 import { type CapacityReport, capacityReportSchema } from '../../config/resources/cluster-capacity.js';
-import type { ClusterClock } from '../map/cluster-clock.js';
+import { type ClockReport, type ClusterClock, clockReportSchema } from '../map/cluster-clock.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { type RateController, type ThrottleReport, throttleReportSchema } from '../throttle/rate-controller.js';
@@ -31,7 +31,7 @@ export interface Problem {
 /** Sent as both request and response. The property names are part of the peer protocol. */
 export interface Heartbeat {
   readonly node: NodeEntry;
-  readonly wallMs: number;
+  readonly clocks: ClockReport;
   readonly clusterId: string | null;
   readonly epoch: number;
   readonly controllerLeader: NodeId | null;
@@ -64,7 +64,7 @@ export interface Heartbeat {
   readonly certificateExpiresMs?: number | undefined;
 }
 
-export type LocalStatus = Omit<Heartbeat, 'reaches'>;
+export type LocalStatus = Omit<Heartbeat, 'clocks' | 'reaches'>;
 
 const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   node: z.object({
@@ -74,7 +74,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
     labels: z.record(z.string(), z.string()),
     incarnation: z.string(),
   }),
-  wallMs: z.number(),
+  clocks: clockReportSchema,
   clusterId: z.string().nullable(),
   epoch: z.number(),
   controllerLeader: z.string().nullable(),
@@ -163,7 +163,7 @@ export class NodeLiveness {
   #tick(): void {
     if (this.#closed) return;
     this.#accumulateDowntime();
-    this.#options.clusterClock.detectJump();
+    this.#options.clusterClock.tick();
     for (const peer of this.#delegate.peers()) this.sendHeartbeat(peer);
     this.#timer = this.#options.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#tick());
   }
@@ -194,6 +194,7 @@ export class NodeLiveness {
     return {
       ...this.#delegate.localStatus(),
       ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
+      clocks: this.#options.clusterClock.report(),
       throttle: this.#options.rateController?.report(),
       reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),
     };
@@ -215,7 +216,7 @@ export class NodeLiveness {
     this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs });
     // Reset now: if this process pauses before the next tick, the node would appear to have been down throughout.
     for (const node of this.#downtimeMs.keys()) if (this.state(node) !== 'down') this.#downtimeMs.delete(node);
-    if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.wallMs, roundTripMs);
+    if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.clocks, roundTripMs);
     // Sample a returning peer's clock immediately, since a leader may be waiting for it. Skip this while a heartbeat is
     // in flight, or two nodes on a link too slow for sampling would trigger each other forever.
     else if (!clusterClock.hasSample(from) && (this.#inflight.get(from) ?? 0) === 0) this.sendHeartbeat(from);

@@ -219,12 +219,11 @@ export class PeerManager {
   }
 
   #localStatus(): LocalStatus {
-    const { self, clock, maps, leaders, diskGuard, initialVoters } = this.#options;
+    const { self, maps, leaders, diskGuard, initialVoters } = this.#options;
     const losses = this.losses.refresh();
     const incarnations = this.#incarnationsToReport();
     return {
       node: self,
-      wallMs: clock.wallMs(),
       clusterId: this.#clusterId,
       epoch: maps.epoch,
       controllerLeader: leaders.leaderOf(CONTROLLER_GROUP),

@@ -21,7 +21,7 @@ interface RetentionOptions {
   readonly clock: Clock;
   readonly settings: RetentionSettings;
   readonly maps: Pick<ShardMapCache, 'retiredHistory'>;
-  /** The cluster's Unix time. */
+  /** Cluster time. */
   readonly nowMs: () => number;
   /** True if this node or a member of the shard is short of disk space. */
   readonly isLowOnSpace: (shard: GroupId) => boolean;

@@ -75,13 +75,15 @@ export class CutCoordinator {
     const shards = (await Promise.all(map.shards.map((shard) => this.#probe(shard, deadline)))).flat();
     const known = new Set([...shards, ...retired]);
     const samples = await this.#holdAll(id, shards, maxPauseMs, deadline);
-    const created = new Date(clusterClock.nowMs()).toISOString();
+    if (!clusterClock.hasTime) throw new CutFailed('this node has not synchronized its clock');
+    const nowMs = clusterClock.nowMs();
+    const instant = { created: clusterClock.dateOf(nowMs), cluster_time_ms: nowMs };
     await Promise.all(samples.map((sample) => this.#confirm(id, sample, deadline)));
     if (!isSelfContained(samples)) await this.#checkNoOtherShards(known, deadline);
     const parts = assignParts(samples);
     if (parts === null) throw new CutFailed('some slots have no owner');
     const selected = await Promise.all(parts.map((part) => this.#select(id, part, deadline)));
-    return { id, cluster_id: map.clusterId, level: activeLevel(map), created, shards: selected };
+    return { id, cluster_id: map.clusterId, level: activeLevel(map), ...instant, shards: selected };
   }
 
   /**

@@ -2,7 +2,7 @@
 
 import { DecodeError } from '../../../raft/byte-reader.js';
 import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.js';
-import { decodeStoredItem, splitRecords } from '../../api/format/backup-page.js';
+import { decodeStoredItem, shiftExpiry, splitRecords } from '../../api/format/backup-page.js';
 import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
 import { setRevision } from '../../api/format/record-codec.js';
 import { type Failure, fail } from '../../api/result.js';
@@ -12,7 +12,6 @@ import type { Throttle } from '../../cluster/throttle/throttle.js';
 import { encodeCommand } from '../../storage/store/index.js';
 
 interface LoadOptions {
-  readonly nowMs: () => number;
   readonly diskSpace: Pick<DiskSpaceGuard, 'acceptsWrites'>;
   readonly shardClient: ShardClient;
   readonly throttle: Throttle;
@@ -23,13 +22,13 @@ interface LoadOptions {
  * @throws ShardUnavailable if a shard does not respond in time
  */
 export async function loadPage(
-  { nowMs, diskSpace, shardClient, throttle }: LoadOptions,
+  { diskSpace, shardClient, throttle }: LoadOptions,
   map: ShardMap,
   restore: Restore,
   page: Buffer,
   timeoutMs: number,
 ): Promise<Failure | null> {
-  const parts = partition(page, map, restore.revision, nowMs());
+  const parts = partition(page, map, restore);
   if (!Array.isArray(parts)) return parts;
   const job = throttle.start('restore');
   const outcomes = parts.map(async ({ id, slots, records }) => {
@@ -42,16 +41,18 @@ export async function loadPage(
   return (await Promise.all(outcomes)).find((failure) => failure !== null) ?? null;
 }
 
-/** Validates the records, gives the keys their new revision and drops expired idempotency records. */
-function partition(page: Buffer, { shards }: ShardMap, revision: number, nowMs: number) {
+/** Validates the records, gives them their new revision and expiry time, and drops expired idempotency records. */
+function partition(page: Buffer, { shards }: ShardMap, { revision, clockMs, shiftMs }: Restore) {
   const parts = shards.map(({ id, slots }) => ({ id, slots, records: [] as Buffer[] }));
   const partOfSlot = new Uint16Array(SLOT_COUNT);
   for (const [i, { slots }] of parts.entries()) for (const [first, last] of slots) partOfSlot.fill(i, first, last + 1);
   try {
     for (const record of splitRecords(page)) {
-      const { kind, slot, key, row } = decodeStoredItem(record);
+      const item = decodeStoredItem(record);
+      const { kind, slot, key, row } = item;
+      shiftExpiry(item, shiftMs);
       if (kind === 'key') setRevision(key, row, revision);
-      else if (idempotencyExpires(row) <= nowMs) continue;
+      else if (idempotencyExpires(row) <= clockMs) continue;
       parts[partOfSlot[slot]!]!.records.push(record);
     }
   } catch (error) {

@@ -19,7 +19,7 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
   async function read<T>(timeoutMs: number, select: (snapshot: AccessSnapshot) => Result<T>): Promise<Result<T>> {
     const table = await readAccess(context, null, timeoutMs);
     if (table === null) return controllerTimeout(context, 'unavailable');
-    const nowMs = context.nowMs();
+    const nowMs = context.clusterClock.unixMs();
     return select({ roles: table.roles, tokens: table.tokens.filter((token) => !isExpiredToken(token, nowMs)) });
   }
 
@@ -62,7 +62,7 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
       }),
     createToken({ name, roles, ttl }, timeoutMs) {
       const token = formatToken(context.secretBytes(TOKEN_BYTES));
-      const nowMs = context.nowMs();
+      const nowMs = context.clusterClock.unixMs();
       const stored = {
         hash: hashToken(token),
         name,

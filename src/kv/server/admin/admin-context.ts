@@ -11,6 +11,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { AdminService } from '../../api/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ControllerClient, ControllerOutcome } from '../../cluster/map/controller-client.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
@@ -37,8 +38,7 @@ import type { SplitSpace } from './plans/split-space.js';
 export interface AdminContext {
   readonly self: NodeId;
   readonly clock: Clock;
-  /** Cluster time, which plan timestamps use. This node's wall clock may be far off. */
-  readonly nowMs: () => number;
+  readonly clusterClock: ClusterClock;
   readonly secretBytes: (length: number) => Buffer;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;

@@ -12,9 +12,6 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import { loadPage } from '../../maintenance/restore/load-page.js';
 import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from './admin-context.js';
 
-/** A shard's clock never goes back, so a backup from the future would distort TTLs until that time. */
-const CLOCK_LEAD_MS_MAX = 86_400_000;
-
 type Outcome = Promise<Result<RestoreView>>;
 
 export const restoreView = ({ id, backup, phase, keys, revision, reason }: Restore): RestoreView => ({
@@ -60,15 +57,12 @@ class RestoreRequest {
     return map.ok ? ok({ restore: map.value.restore ? restoreView(map.value.restore) : null }) : map;
   }
 
-  async begin({ clock_ms: clockMs, ...input }: InputOf<typeof restoreRoutes.beginRestore>): Outcome {
-    if (clockMs > this.#context.nowMs() + CLOCK_LEAD_MS_MAX) {
-      return fail('conflict', "the backup's clock is more than a day ahead of the cluster's");
-    }
+  async begin({ clock_ms: createdMs, ...input }: InputOf<typeof restoreRoutes.beginRestore>): Outcome {
     const map = await this.#newestMap();
     if (!map.ok) return map;
     // Each shard checks again as it closes. This check spares a cluster that is in use any interruption.
     const keys = isRestoring(map.value) ? 0 : await this.#countKeys(map.value);
-    if (keys === 0) return this.#propose({ kind: 'begin_restore', ...input, clockMs, after: numberOf(input.after) });
+    if (keys === 0) return this.#propose({ kind: 'begin_restore', ...input, createdMs, after: numberOf(input.after) });
     const { restore } = map.value;
     const note =
       restore?.backup === input.backup && isCommitted(restore) ? ', and this backup was restored into it' : '';

@@ -17,7 +17,10 @@ import type { MetricSources } from './sources.js';
 
 const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done', 'failed', 'cancelled'];
 
-export const clusterMetrics = (self: NodeId, { admin, health, host, maps, monitor }: MetricSources): Metric[] => [
+export const clusterMetrics = (
+  self: NodeId,
+  { admin, clusterClock, health, host, maps, monitor }: MetricSources,
+): Metric[] => [
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
   gauge('quorate_degraded', '1 if the node is degraded for this cause', () => {
     const causes = health.problemsOf(self).map(({ cause }) => cause);
@@ -25,6 +28,16 @@ export const clusterMetrics = (self: NodeId, { admin, health, host, maps, monito
   }),
   gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
     monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
+  ),
+  gauge(
+    'quorate_clock_offset_seconds',
+    "How far this node's clock is ahead of the cluster's time",
+    () => clusterClock.wallErrorMs()! / 1_000,
+  ),
+  gauge(
+    'quorate_cluster_timestamp_seconds',
+    "Unix time according to most nodes' clocks",
+    () => clusterClock.unixMs() / 1_000,
   ),
   gauge('quorate_map_epoch', 'Epoch of the newest known shard map', () => maps.epoch),
   gauge('quorate_replica_rebuilds', 'Lost or corrupt replicas of this node that are being rebuilt', () =>

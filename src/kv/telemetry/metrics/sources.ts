@@ -3,6 +3,7 @@ import type { Replica, ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.js';
 import type { AdminService } from '../../api/index.js';
 import type { Authenticator } from '../../auth/authenticator.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
@@ -21,6 +22,7 @@ export interface MetricSources {
   readonly auth: Authenticator;
   readonly cacheReads: Readonly<Record<string, number>>;
   readonly health: NodeHealth;
+  readonly clusterClock: ClusterClock;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly monitor: Monitor;

@@ -57,7 +57,7 @@ export class Monitor {
     this.health = new HealthObserver(options);
     this.#plans = new PlanObserver(options);
     const total = () => totalTraffic(this.requests, operations());
-    this.#history = new TrafficHistory({ self, clock, nowMs: () => clusterClock.nowMs(), total });
+    this.#history = new TrafficHistory({ self, clock, nowMs: () => clusterClock.unixMs(), total });
     rpc.serve(statsMethod, async ({ first }) => ({
       node: await this.#localStats(),
       intervals: this.#history.local(first),

@@ -1,5 +1,5 @@
 /**
- * Keeps the recent traffic of each node in fixed intervals. These are numbered by cluster time, so that those of
+ * Keeps the recent traffic of each node in fixed intervals. These are numbered by Unix time, so that those of
  * different nodes line up. A peer's intervals stay after it fails, or past traffic would seem to have been lower.
  */
 import type { Clock, NodeId, Timer } from '../../../raft/index.js';
@@ -14,7 +14,7 @@ const intervalsIn = (seconds: number): number => Math.ceil((seconds * 1_000) / I
 interface TrafficHistoryOptions {
   readonly self: NodeId;
   readonly clock: Clock;
-  /** Cluster time. */
+  /** The cluster's Unix time. */
   readonly nowMs: () => number;
   /** This node's traffic since it started. */
   readonly total: () => Traffic;

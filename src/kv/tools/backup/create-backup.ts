@@ -43,11 +43,12 @@ export async function createBackup(options: CreateOptions): Promise<Manifest> {
     try {
       cut = await client.request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs }, { signal });
       await new Copy(options, cut).into(writer);
-      const { cluster_id, level, created, shards } = cut;
+      const { cluster_id, level, created, cluster_time_ms, shards } = cut;
       return await writer.finish({
         cluster_id,
         level,
         created,
+        cluster_time_ms,
         shards: shards.map(savedShard),
         access: options.access,
       });

@@ -48,7 +48,10 @@ export async function abortRestore(options: RestoreOptions): Promise<RestoreView
 const latest = async ({ client }: RestoreOptions): Promise<RestoreView | null> =>
   (await client.request('GET /v1/admin/restore', {})).restore;
 
-async function begin({ manifest: { id, shards } }: BackupReader, options: RestoreOptions): Promise<RestoreView> {
+async function begin(
+  { manifest: { id, created, shards } }: BackupReader,
+  options: RestoreOptions,
+): Promise<RestoreView> {
   const previous = await latest(options);
   if (previous?.phase === 'opening' && previous.backup === id) return previous;
   if (previous?.phase === 'aborting') await settle(previous, options);
@@ -57,7 +60,7 @@ async function begin({ manifest: { id, shards } }: BackupReader, options: Restor
     backup: id,
     keys: shards.reduce((sum, { keys }) => sum + keys, 0),
     revision: Math.max(...shards.map(({ revision }) => revision)),
-    clock_ms: Math.max(...shards.map(({ clock_ms }) => clock_ms)),
+    clock_ms: Date.parse(created),
   });
 }
 

@@ -13,8 +13,7 @@ interface PrefixOptions {
   readonly prefix: Uint8Array;
   /** Write only the keys that do not exist. */
   readonly keepExisting: boolean;
-  /** Unix time, from which the remaining TTLs are computed. */
-  readonly nowMs: () => number;
+  readonly monotonicMs: () => number;
   /** Receives the share of the backup that has been read, from 0 to 1. */
   readonly onProgress?: (share: number) => void;
 }
@@ -22,8 +21,11 @@ interface PrefixOptions {
 /** Returns the numbers of keys that were written, were left as they are, and have expired since the backup. */
 export async function restorePrefix(
   backup: BackupReader,
-  { client, prefix, keepExisting, nowMs, onProgress }: PrefixOptions,
+  { client, prefix, keepExisting, monotonicMs, onProgress }: PrefixOptions,
 ): Promise<{ readonly restored: number; readonly kept: number; readonly expired: number }> {
+  // The local clock may be wrong. So may the backup's date, which then counts as the present, as in a full restore.
+  const { time } = await client.request('GET /v1/time', {});
+  const baseMs = Math.max(Date.parse(time), Date.parse(backup.manifest.created)) - monotonicMs();
   const writer = new BulkWriter(client);
   let live = 0;
   let expired = 0;
@@ -34,7 +36,7 @@ export async function restorePrefix(
       // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
       if (isCheckpointKey(key)) continue;
       const { value, contentType, expiresMs } = decodeRecord(row);
-      const expiresInMs = expiresMs === 0 ? null : Math.ceil(expiresMs - nowMs());
+      const expiresInMs = expiresMs === 0 ? null : Math.ceil(expiresMs - baseMs - monotonicMs());
       if (expiresInMs !== null && expiresInMs <= 0) {
         expired++;
         continue;

@@ -16,7 +16,7 @@ const builtIn = (name: string) => ({ kind: 'nothing', detail: `the role ${name} 
 export const putAccess = defineCommand(
   'put_access',
   { roles: z.array(roleSchema).readonly(), tokens: z.array(tokenSchema).readonly() },
-  ({ access }, { roles, tokens }, { timestampMs }) => {
+  ({ access }, { roles, tokens }, { unixMs }) => {
     const reserved = roles.find(({ name }) => isBuiltInRole(name));
     if (reserved !== undefined) return builtIn(reserved.name);
     const added = new Set(roles.map(({ name }) => name));
@@ -24,7 +24,7 @@ export const putAccess = defineCommand(
     const unknown = tokens.flatMap((token) => token.roles).find((name) => !exists(name));
     if (unknown !== undefined) return { kind: 'unknown_role', role: unknown };
     for (const token of access.tokens.all()) {
-      if (isExpiredToken(token, timestampMs)) access.tokens.delete(tokenId(token.hash));
+      if (isExpiredToken(token, unixMs)) access.tokens.delete(tokenId(token.hash));
     }
     if (access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) > ACCESS_BYTES_MAX) {
       return { kind: 'nothing', detail: `roles and tokens would exceed ${ACCESS_BYTES_MAX} bytes; delete unused ones` };

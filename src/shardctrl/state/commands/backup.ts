@@ -1,13 +1,18 @@
 /** The command that records a completed backup for monitoring. */
 import { defineCommand, field } from './define.js';
 
+/** The Unix times of two leaders may differ by this much. */
+const CLOCK_ERROR_MS = 2_000;
+
 /** Keeps the newest backup. A time in the future is capped, because it would hide the failures of later ones. */
 export const recordBackup = defineCommand(
   'record_backup',
   { createdMs: field.count, keys: field.count, bytes: field.count },
-  (state, { createdMs: reportedMs, keys, bytes }, { timestampMs }) => {
-    const createdMs = Math.min(reportedMs, timestampMs);
-    if (createdMs >= (state.lastBackup?.createdMs ?? 0)) state.putLastBackup({ createdMs, keys, bytes });
+  (state, { createdMs: reportedMs, keys, bytes }, { unixMs }) => {
+    const createdMs = Math.min(reportedMs, unixMs);
+    const lastMs = state.lastBackup?.createdMs ?? 0;
+    // A date in the future stems from clocks that have since been corrected, and would hide all later backups.
+    if (createdMs >= lastMs || lastMs > unixMs + CLOCK_ERROR_MS) state.putLastBackup({ createdMs, keys, bytes });
     return { kind: 'ok' };
   },
 );

@@ -9,8 +9,10 @@ import type { ControllerResult } from './result.js';
 /** The log entry being applied. */
 export interface EntryContext {
   readonly index: number;
-  /** The entry's timestamp (Unix time), never lower than that of an earlier entry. */
+  /** The entry's timestamp in cluster time, never lower than that of an earlier entry. For durations. */
   readonly timestampMs: number;
+  /** The Unix time of the proposal, which goes back if clocks are corrected. For dates. */
+  readonly unixMs: number;
 }
 
 interface CommandTraits<Command> {

@@ -17,8 +17,8 @@ const { shape } = restoreSchema;
 /** `after` is the id of the previous restore, or 0. It keeps a late duplicate from beginning another restore. */
 export const beginRestore = defineCommand(
   'begin_restore',
-  { after: field.count, backup: shape.backup, keys: field.count, revision: field.count, clockMs: field.count },
-  (state, { after, backup, keys, revision: saved, clockMs }, { index, timestampMs }) => {
+  { after: field.count, backup: shape.backup, keys: field.count, revision: field.count, createdMs: field.count },
+  (state, { after, backup, keys, revision: saved, createdMs }, { index, timestampMs, unixMs }) => {
     const map = state.requireMap();
     if (map.restore !== undefined && (isRestoring(map) || map.restore.id !== after)) {
       if (map.restore.backup === backup) return { kind: 'restore', restore: map.restore };
@@ -27,9 +27,12 @@ export const beginRestore = defineCommand(
     const plan = state.runningPlan();
     if (plan !== null) return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} is not finished` };
     // Exceeds the revisions issued after the backup, including those of earlier restores of it.
-    const revision = Math.max(saved + 1, Math.floor(timestampMs) * REVISIONS_PER_MS);
+    const revision = Math.max(saved + 1, Math.floor(unixMs) * REVISIONS_PER_MS);
     const initial = { phase: 'closing', loaded: false, reason: null } as const;
-    const restore = { id: index, backup, keys, clockMs, revision, ...initial };
+    const clockMs = Math.floor(timestampMs);
+    // A backup from the future was taken with wrong clocks. Its keys get the TTLs that they had left at that moment.
+    const shiftMs = clockMs - Math.max(Math.floor(unixMs), createdMs);
+    const restore = { id: index, backup, keys, clockMs, shiftMs, revision, ...initial };
     state.changeMap({ kind: 'restore', restore });
     return { kind: 'restore', restore };
   },

@@ -1,5 +1,4 @@
-/** Cluster time and proposal timestamps. */
-import fc from 'fast-check';
+/** Cluster time and proposal timestamps, on nodes that exchange clock reports directly. */
 import { describe, expect, it } from 'vitest';
 import { ClusterClock } from '../../../../src/kv/cluster/map/cluster-clock.js';
 import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
@@ -9,239 +8,227 @@ import { put } from '../../../support/sim-cluster.js';
 
 const HOUR_MS = 3_600_000;
 
-function setup(options: { readonly peers: number; readonly skewMs?: number }) {
-  const scheduler = new SimScheduler();
-  const clock = new SimClock(scheduler);
-  clock.jumpWall(options.skewMs ?? 0);
-  const cluster = new ClusterClock(clock, () => options.peers);
-  const errorMs = (): number => cluster.nowMs() - (SIM_EPOCH_MS + scheduler.nowMs);
-  return { scheduler, clock, cluster, errorMs, trueMs: () => SIM_EPOCH_MS + scheduler.nowMs };
+interface Node {
+  readonly clock: SimClock;
+  readonly time: ClusterClock;
 }
 
-/** Reference implementation of cluster time. */
-function referenceTime(own: number, others: readonly number[]): number {
-  const sorted = [own, ...others].sort((a, b) => a - b);
-  const median = sorted[(sorted.length - 1) >> 1]!;
-  return Math.min(Math.max(own, median - 500), median + 500);
-}
+class World {
+  readonly scheduler = new SimScheduler();
+  readonly up = new Map<string, Node>();
+  readonly saved = new Map<string, number>();
+  appliedMs = 0;
+  nodeCount = 3;
 
-describe('ClusterClock', () => {
-  it.each([
-    ['an hour ahead', HOUR_MS, 500],
-    ['an hour behind', -HOUR_MS, -500],
-    ['slightly ahead', 200, 200],
-  ])('keeps a clock that is %s within 500 ms of the others', (_, skewMs, expectedMs) => {
-    const { cluster, errorMs, trueMs } = setup({ peers: 2, skewMs });
-    cluster.addSample('n2', trueMs(), 0);
-    cluster.addSample('n3', trueMs(), 0);
-    expect(errorMs()).toBe(expectedMs);
-  });
+  /** Starts n1, n2, … with these errors of their wall clocks. */
+  static async of(...errorsMs: number[]): Promise<World> {
+    const world = new World();
+    world.nodeCount = errorsMs.length;
+    for (const [i, errorMs] of errorsMs.entries()) world.start(`n${i + 1}`, errorMs);
+    await world.run(2);
+    return world;
+  }
 
-  it.each([HOUR_MS, -HOUR_MS])('ignores one wrong clock of three (%i ms)', (skewMs) => {
-    const { cluster, errorMs, trueMs } = setup({ peers: 2 });
-    cluster.addSample('n2', trueMs() + skewMs, 0);
-    cluster.addSample('n3', trueMs() + 3, 0);
-    expect(Math.abs(errorMs())).toBeLessThanOrEqual(3);
-  });
+  get trueMs(): number {
+    return SIM_EPOCH_MS + this.scheduler.nowMs;
+  }
 
-  it('clamps the wall clock to 500 ms around the lower median', () => {
-    const offset = fc.integer({ min: -2_000, max: 2_000 });
-    fc.assert(
-      fc.property(offset, fc.array(offset, { maxLength: 6 }), (own, others) => {
-        const { cluster, errorMs, trueMs } = setup({ peers: 6, skewMs: own });
-        others.forEach((other, i) => {
-          cluster.addSample(`n${i}`, trueMs() + other, 0);
-        });
-        expect(errorMs()).toBe(referenceTime(own, others));
-      }),
-      { seed: 8, numRuns: 500 },
-    );
-  });
+  start(id: string, errorMs = 0, rate = 1): Node {
+    const clock = new SimClock(this.scheduler, { rate });
+    clock.jumpWall(errorMs);
+    const time = new ClusterClock({
+      clock,
+      nodeCount: () => this.nodeCount,
+      appliedMs: () => this.appliedMs,
+      savedOffsetMs: this.saved.get(id) ?? 0,
+      saveOffset: (offsetMs) => this.saved.set(id, offsetMs).has(id),
+    });
+    time.start();
+    this.up.set(id, { clock, time });
+    return { clock, time };
+  }
 
-  it('dates a sample at the midpoint of its round trip and ignores slow ones', async () => {
-    const { scheduler, cluster, errorMs, trueMs } = setup({ peers: 2, skewMs: -2_000 });
-    for (const [node, roundTripMs] of [
-      ['n2', 80],
-      ['n3', 120],
-    ] as const) {
-      const readMs = trueMs() + roundTripMs / 2;
-      await scheduler.runFor(roundTripMs);
-      cluster.addSample(node, readMs, roundTripMs);
+  /** Stops all nodes for a while, after a write. */
+  async shutDown(forMs: number): Promise<void> {
+    this.appliedMs = this.node('n1').time.nowMs();
+    this.up.clear();
+    await this.scheduler.runFor(forMs);
+  }
+
+  node(id: string): Node {
+    return this.up.get(id)!;
+  }
+
+  async run(seconds: number): Promise<void> {
+    for (let i = 0; i < seconds; i++) {
+      await this.scheduler.runFor(1_000);
+      for (const [id, { time }] of this.up) {
+        time.tick();
+        for (const [peer, other] of this.up) if (peer !== id) time.addSample(peer, other.time.report(), 0);
+      }
     }
-    expect([cluster.isSynced, errorMs()]).toEqual([true, -500]);
-    for (const node of ['n2', 'n3']) cluster.addSample(node, trueMs() - 5_000, 5_000);
-    expect(errorMs()).toBe(-500);
+  }
+
+  jumpAll(byMs: number): void {
+    for (const { clock } of this.up.values()) clock.jumpWall(byMs);
+  }
+
+  /** The distinct errors of the nodes' cluster times, with null for a node that is not synced. */
+  errorsMs(read: 'nowMs' | 'unixMs' = 'nowMs'): (number | null)[] {
+    return [...new Set([...this.up.values()].map(({ time }) => (time.isSynced ? time[read]() - this.trueMs : null)))];
+  }
+}
+
+describe.each([HOUR_MS, -HOUR_MS])('with clocks that are off by %i ms', (errorMs) => {
+  it('ignores one of them, and reports it', async () => {
+    const world = await World.of(errorMs, 0, 0);
+    expect([world.errorsMs(), world.errorsMs('unixMs')]).toEqual([[0], [0]]);
+    expect([world.node('n1').time.wallErrorMs(), world.node('n2').time.wallErrorMs('n1')]).toEqual([errorMs, errorMs]);
   });
 
-  it('drops samples after 30 s', async () => {
-    const { scheduler, cluster, errorMs, trueMs } = setup({ peers: 2, skewMs: HOUR_MS });
-    cluster.addSample('n2', trueMs(), 0);
-    cluster.addSample('n3', trueMs(), 0);
-    expect([cluster.isSynced, errorMs()]).toEqual([true, 500]);
-    await scheduler.runFor(30_000);
-    expect([cluster.isSynced, errorMs()]).toEqual([false, HOUR_MS]);
+  it('keeps the time when only a wrong and a right one remain', async () => {
+    const world = await World.of(errorMs, 0, 0);
+    world.up.delete('n3');
+    await world.run(100);
+    world.start('n1', 2 * errorMs);
+    await world.run(100);
+    expect([world.errorsMs(), world.errorsMs('unixMs')]).toEqual([[0], [0]]);
+  });
+
+  it('ignores a brief jump of all of them', async () => {
+    const world = await World.of(0, 0, 0);
+    world.jumpAll(errorMs);
+    await world.run(20);
+    expect([world.errorsMs(), world.errorsMs('unixMs')]).toEqual([[0], [0]]);
+    expect(world.node('n1').time.wallErrorMs()).toBe(errorMs);
+  });
+
+  it('follows a lasting jump only for dates, and returns as soon as it is undone', async () => {
+    const world = await World.of(0, 0, 0);
+    world.jumpAll(errorMs);
+    await world.run(35);
+    expect([world.errorsMs(), world.errorsMs('unixMs')]).toEqual([[0], [errorMs]]);
+    world.jumpAll(-errorMs);
+    await world.run(3);
+    expect([world.errorsMs(), world.errorsMs('unixMs')]).toEqual([[0], [0]]);
+  });
+
+  it('counts downtime after a jump of all of them', async () => {
+    const world = await World.of(0, 0, 0);
+    world.jumpAll(errorMs);
+    await world.run(3);
+    await world.shutDown(600_000);
+    for (const id of ['n1', 'n2', 'n3']) world.start(id, errorMs);
+    await world.run(2);
+    expect(world.errorsMs()).toEqual([0]);
+  });
+
+  it('does not count their correction as downtime', async () => {
+    const world = await World.of(0, 0, 0);
+    world.jumpAll(errorMs);
+    await world.run(3);
+    await world.shutDown(10_000);
+    for (const id of ['n1', 'n2', 'n3']) world.start(id);
+    await world.run(2);
+    expect(world.errorsMs()).toEqual([errorMs > 0 ? -10_000 : 0]);
+  });
+
+  it('takes the earlier of two estimates after a restart, and never makes up for it', async () => {
+    const world = await World.of(0, 0, 0);
+    await world.shutDown(20_000);
+    world.start('n1', errorMs);
+    world.start('n2');
+    await world.run(2);
+    expect(world.errorsMs()).toEqual([null]);
+    await world.run(4);
+    const expected = [errorMs > 0 ? 0 : -20_000];
+    expect(world.errorsMs()).toEqual(expected);
+    world.start('n3');
+    await world.run(40);
+    expect([world.errorsMs(), world.errorsMs('unixMs')]).toEqual([expected, [0]]);
+  });
+
+  it('continues the only replica of a group from its last timestamp', async () => {
+    const world = await World.of(0, 0, 0);
+    await world.shutDown(20_000);
+    const { time } = world.start('n1', errorMs);
+    expect(time.isSyncedAmong(['n1'])).toBe(false);
+    await world.run(3);
+    expect(time.isSyncedAmong(['n1'])).toBe(true);
+    expect(time.nowMs() - world.appliedMs).toBeLessThanOrEqual(3_000);
   });
 });
 
-describe('ClusterClock after a host suspend', () => {
-  const MINUTES_MS = 15 * 60_000;
-  const awake = async () => {
-    const all = setup({ peers: 2 });
-    all.cluster.addSample('n2', all.trueMs(), 0);
-    all.cluster.addSample('n3', all.trueMs(), 0);
-    await all.scheduler.runFor(700);
-    return all;
-  };
-
-  it('is not synced until it has new samples', async () => {
-    const { scheduler, clock, cluster } = await awake();
-    const synced = (): boolean[] => [
-      cluster.isSynced,
-      cluster.isSyncedAmong(['n1', 'n2', 'n3']),
-      cluster.hasSample('n2'),
-    ];
-    expect(synced()).toEqual([true, true, true]);
-    clock.jumpWall(MINUTES_MS);
-    expect(synced()).toEqual([false, false, false]);
-    await scheduler.runFor(50);
-    // The request was sent before the suspend.
-    cluster.addSample('n2', clock.wallMs() - MINUTES_MS, 60);
-    expect(synced()).toEqual([false, false, false]);
-    cluster.addSample('n2', clock.wallMs(), 20);
-    expect(synced()).toEqual([true, true, true]);
-    expect(Math.abs(cluster.nowMs() - clock.wallMs())).toBeLessThanOrEqual(500);
-  });
-
-  it('ignores a pre-suspend sample that arrives first', async () => {
-    const { clock, cluster } = await awake();
-    const readMs = clock.wallMs();
-    clock.jumpWall(MINUTES_MS);
-    cluster.addSample('n2', readMs, 5);
-    expect([cluster.hasSample('n2'), cluster.isSynced]).toEqual([false, false]);
-  });
-
-  it('prefers one new sample to all older ones', async () => {
-    const { scheduler, clock, cluster, trueMs } = setup({ peers: 4 });
-    for (const node of ['n2', 'n3', 'n4', 'n5']) cluster.addSample(node, trueMs(), 0);
-    await scheduler.runFor(700);
-    clock.jumpWall(MINUTES_MS);
-    cluster.detectJump();
-    await scheduler.runFor(50);
-    cluster.addSample('n2', clock.wallMs(), 20);
-    expect(cluster.isSyncedAmong(['n1', 'n2', 'n3'])).toBe(true);
-    expect(Math.abs(cluster.nowMs() - clock.wallMs())).toBeLessThanOrEqual(500);
-  });
-
-  it('still clamps a wall clock that was only set ahead', async () => {
-    const { clock, cluster, errorMs } = await awake();
-    clock.jumpWall(HOUR_MS);
-    expect([cluster.isSynced, errorMs()]).toEqual([false, 500]);
-  });
-
-  it('does not mistake slow drift for a jump', async () => {
-    const { scheduler, clock, cluster, trueMs } = await awake();
-    for (let i = 0; i < 20; i++) {
-      clock.jumpWall(200);
-      await scheduler.runFor(1_000);
-      cluster.detectJump();
-    }
-    expect([cluster.isSynced, trueMs() < clock.wallMs()]).toEqual([true, true]);
-  });
+it('does not follow a monotonic clock that runs at double speed', async () => {
+  const world = await World.of(0, 0, 0);
+  world.up.delete('n3');
+  world.start('n1', 0, 2);
+  await world.run(100);
+  expect(world.errorsMs()).toEqual([0]);
 });
 
-describe('ProposalClock.mustDefer', () => {
-  const plain = encodeCommand(put('k', 'v') as never, 0);
-  const withTtl = encodeCommand(put('k', 'v', { ttlMs: 500 }) as never, 0);
-  const idempotent = encodeCommand(put('k', 'v', { token: 'once' }) as never, 0);
-  const deferred = (proposalClock: ProposalClock, appliedMs: number): boolean[] =>
-    [plain, withTtl, idempotent].map((write) => proposalClock.mustDefer(write, appliedMs));
+it('leaves small differences alone, and saves no offset for them', async () => {
+  const world = await World.of(40, 0, -40);
+  await world.run(100);
+  expect([world.errorsMs(), world.errorsMs('unixMs'), world.saved.size]).toEqual([[40, 0, -40], [40, 0, -40], 0]);
+});
+
+it('is not synced once its samples are old, or if their round trip is too long', async () => {
+  const world = await World.of(0, 0, 0);
+  const report = world.node('n2').time.report();
+  for (const id of ['n2', 'n3']) world.up.delete(id);
+  await world.run(10);
+  world.node('n1').time.addSample('n2', report, 1_001);
+  expect(world.errorsMs()).toEqual([null]);
+});
+
+it('adopts the time of a peer after a suspend, but not from a response that predates it', async () => {
+  const world = await World.of(0, 0, 0);
+  const [{ clock, time }, peer] = [world.node('n1'), world.node('n2').time];
+  const early = peer.report();
+  clock.suspend();
+  await world.scheduler.runFor(HOUR_MS);
+  clock.resume();
+  time.addSample('n2', early, 5);
+  expect(time.isSynced).toBe(false);
+  time.addSample('n2', peer.report(), 0);
+  expect([time.isSynced, time.nowMs()]).toEqual([true, world.trueMs]);
+});
+
+describe('ProposalClock', () => {
+  const writes = [{}, { ttlMs: 500 }, { token: 'once' }].map((more) => encodeCommand(put('k', 'v', more) as never, 0));
+  const members = () => ['n1', 'n2', 'n3'];
 
   it.each([
     ['a minute or less behind', 60_000, [false, true, false]],
     ['further behind', 60_001, [false, true, true]],
-    ['ahead', -HOUR_MS, [false, true, false]],
-  ])('plain, TTL and idempotent writes with timestamps %s', (_, behindMs, expected) => {
-    const { cluster, clock, trueMs } = setup({ peers: 2 });
-    const proposalClock = new ProposalClock(cluster, () => ['n1', 'n2', 'n3']);
-    expect(deferred(proposalClock, trueMs() - behindMs)).toEqual(expected);
-    cluster.addSample('n2', clock.wallMs(), 0);
-    expect(deferred(proposalClock, trueMs() - behindMs)).toEqual([false, false, false]);
+  ])('defers plain, TTL and idempotent writes until synced, with timestamps %s', async (_, behindMs, expected) => {
+    const world = new World();
+    const clock = new ProposalClock(world.start('n1').time, members);
+    const deferred = () => writes.map((write) => clock.mustDefer(write, world.trueMs - behindMs));
+    expect(deferred()).toEqual(expected);
+    world.start('n2');
+    await world.run(1);
+    expect(deferred()).toEqual([false, false, false]);
   });
 
-  it('defers an idempotent write only if a large jump is expected', async () => {
-    const { scheduler, cluster, clock } = setup({ peers: 2 });
-    const proposalClock = new ProposalClock(cluster, () => ['n1', 'n2', 'n3']);
-    expect(deferred(proposalClock, 0)).toEqual([false, true, false]);
-    const appliedMs = proposalClock.next(0);
-    await scheduler.runFor(HOUR_MS);
-    expect(deferred(proposalClock, appliedMs)).toEqual([false, true, false]);
-    clock.jumpWall(HOUR_MS);
-    expect(deferred(proposalClock, appliedMs)).toEqual([false, true, true]);
-  });
-});
-
-describe('ProposalClock.next', () => {
-  it('never decreases or falls below the applied clock', () => {
-    const step = fc.record({
-      wall: fc.integer({ min: -5_000, max: 5_000 }),
-      applied: fc.integer({ min: -900, max: 900 }),
-    });
-    fc.assert(
-      fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
-        const { clock, cluster, trueMs } = setup({ peers: 0 });
-        const proposalClock = new ProposalClock(cluster, () => []);
-        let last = 0;
-        for (const { wall, applied } of steps) {
-          clock.jumpWall(wall);
-          const appliedMs = trueMs() + applied;
-          const stamp = proposalClock.next(appliedMs);
-          expect(stamp).toBeGreaterThanOrEqual(Math.max(last, appliedMs));
-          last = stamp;
-        }
-      }),
-      { seed: 8, numRuns: 200 },
-    );
+  it('defers an idempotent write after a possible suspend', async () => {
+    const world = await World.of(0, 0, 0);
+    const clock = new ProposalClock(world.node('n1').time, members);
+    const appliedMs = clock.next(0);
+    world.jumpAll(HOUR_MS);
+    expect(writes.map((write) => clock.mustDefer(write, appliedMs))).toEqual([false, true, true]);
   });
 
-  it('ignores the wall clock until synced', async () => {
-    const { scheduler, cluster, trueMs } = setup({ peers: 2, skewMs: HOUR_MS });
-    const proposalClock = new ProposalClock(cluster, () => []);
-    const appliedMs = trueMs();
-    expect(proposalClock.next(appliedMs)).toBe(appliedMs);
-    for (let i = 0; i < 1_000; i++) {
-      await scheduler.runFor(0.7);
-      proposalClock.next(appliedMs);
-    }
-    expect(Math.abs(proposalClock.next(appliedMs) - trueMs())).toBeLessThanOrEqual(1);
-    cluster.addSample('n2', trueMs(), 0);
-    cluster.addSample('n3', trueMs(), 0);
-    expect(proposalClock.next(appliedMs) - trueMs()).toBe(500);
-  });
-
-  it('advances at half speed after most clocks are set back', async () => {
-    const { scheduler, clock, cluster, trueMs } = setup({ peers: 2 });
-    const addSamples = (skewMs: number): void => {
-      for (const id of ['n2', 'n3']) cluster.addSample(id, trueMs() + skewMs, 0);
-    };
-    const proposalClock = new ProposalClock(cluster, () => []);
-    addSamples(0);
-    const beforeMs = proposalClock.next(0);
-    clock.jumpWall(-HOUR_MS);
-    addSamples(-10_000);
-    // Sub-millisecond steps must accumulate.
-    for (let i = 0; i < 10_000; i++) {
-      await scheduler.runFor(0.5);
-      proposalClock.next(0);
-    }
-    expect(proposalClock.next(0) - beforeMs).toBe(2_500);
-    await scheduler.runFor(14_000);
-    expect(proposalClock.next(0) - beforeMs).toBe(9_500);
-    await scheduler.runFor(5_000);
-    expect(proposalClock.next(0)).toBe(cluster.nowMs());
-  });
-
-  it('starts a new shard at the cluster time', () => {
-    const { cluster, trueMs } = setup({ peers: 2 });
-    expect(new ProposalClock(cluster, () => []).next(0)).toBe(trueMs());
+  it("continues from the group's clock until synced, and never falls below it", async () => {
+    const world = new World();
+    const clock = new ProposalClock(world.start('n1', HOUR_MS).time, members);
+    const appliedMs = world.trueMs - 5_000;
+    expect(clock.next(appliedMs)).toBe(appliedMs);
+    await world.scheduler.runFor(700);
+    expect(clock.next(appliedMs)).toBe(appliedMs + 700);
+    for (const id of ['n2', 'n3']) world.start(id);
+    await world.run(1);
+    expect([clock.next(appliedMs), clock.next(world.trueMs + 50)]).toEqual([world.trueMs, world.trueMs + 50]);
   });
 });

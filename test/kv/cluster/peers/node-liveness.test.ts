@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { ClusterClock } from '../../../../src/kv/cluster/map/cluster-clock.js';
+import type { ClusterClock } from '../../../../src/kv/cluster/map/cluster-clock.js';
 import { type Heartbeat, NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.js';
 import type { CallResult, Handler } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { newClusterClock } from '../../../support/cluster-clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
 
 /** Two nodes with a one-way latency of `delayMs`. */
@@ -30,7 +31,7 @@ function pair(delayMs: number) {
         });
       },
     });
-    const clusterClock = new ClusterClock(clock, () => 1);
+    const clusterClock = newClusterClock(clock, 2);
     const node = { id: self, http: '', peer: '', labels: {}, incarnation: self };
     new NodeLiveness({
       clock,
@@ -42,7 +43,6 @@ function pair(delayMs: number) {
     }).start({
       localStatus: () => ({
         node,
-        wallMs: clock.wallMs(),
         clusterId: null,
         epoch: 0,
         controllerLeader: null,
@@ -76,7 +76,7 @@ function isolatedNode() {
   });
   const heartbeat = (id: string): Heartbeat => ({
     node: { id, http: '', peer: '', labels: {}, incarnation: id },
-    wallMs: clock.wallMs(),
+    clocks: newClusterClock(clock, 2).report(),
     clusterId: null,
     epoch: 0,
     controllerLeader: null,
@@ -91,7 +91,7 @@ function isolatedNode() {
   });
   const liveness = new NodeLiveness({
     clock,
-    clusterClock: new ClusterClock(clock, () => 1),
+    clusterClock: newClusterClock(clock, 2),
     rpc,
     failed: (error) => {
       throw error;
@@ -162,7 +162,7 @@ describe('clock sampling', () => {
   });
 
   it('does not cause a heartbeat storm on a slow link', async () => {
-    const { scheduler, stats, start } = pair(400);
+    const { scheduler, stats, start } = pair(600);
     const clocks = [start('n1', 'n2'), start('n2', 'n1')];
     await scheduler.runFor(60_000);
     expect(clocks.map((clock) => clock.isSynced)).toEqual([false, false]);

@@ -2,7 +2,6 @@
 
 import { describe, expect, it } from 'vitest';
 import type { KvOutcome, KvRequest, RequestContext } from '../../../../src/kv/api/index.js';
-import { ClusterClock } from '../../../../src/kv/cluster/map/cluster-clock.js';
 import { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
 import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
@@ -25,6 +24,7 @@ import type { ProposalRejection, ProposalWaiter, ReadWaiter, ReplicaHost } from 
 import { ALL_SLOTS, type ShardMap, SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
 import { completeMap } from '../../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { newClusterClock } from '../../../support/cluster-clock.js';
 import { errorOf, get, put } from '../../../support/sim-cluster.js';
 import { CountedRequests } from '../../reshard/load/counted-requests.js';
 
@@ -108,7 +108,7 @@ class Fixture {
   readonly maps = new ShardMapCache();
   readonly leaders: LeaderCache;
   readonly router: Router;
-  readonly clusterClock: ClusterClock = new ClusterClock(this.clock, () => 0);
+  readonly clusterClock = newClusterClock(this.clock, 1);
   readonly load = new CountedRequests();
   voters: readonly string[] = [];
   hosted = true;
@@ -453,7 +453,7 @@ describe('the error at the deadline', () => {
     expect(fixture.replica.proposed).toEqual([]);
     fixture.execute(plain);
     expect(fixture.replica.proposed).toHaveLength(1);
-    fixture.clusterClock.addSample('n3', fixture.clock.wallMs(), 0);
+    fixture.clusterClock.addSample('n3', fixture.clusterClock.report(), 0);
     await fixture.run(100);
     fixture.replica.proposed[1]!.waiter.applied(STORED, 2 as never);
     expect(outcomes).toMatchObject([{ kind: 'stored' }]);
@@ -470,7 +470,7 @@ describe('the error at the deadline', () => {
     expect(fixture.replica.proposed).toEqual([]);
     fixture.execute(plain);
     expect(fixture.replica.proposed).toHaveLength(1);
-    fixture.clusterClock.addSample('n3', fixture.clock.wallMs(), 0);
+    fixture.clusterClock.addSample('n3', fixture.clusterClock.report(), 0);
     await fixture.run(100);
     const { data, waiter } = fixture.replica.proposed[1]!;
     expect((decodeCommand(data) as { timestampMs: number }).timestampMs).toBeGreaterThan(

@@ -34,7 +34,7 @@ export async function writeBackup(
   return writer.finish({
     cluster_id: 'source-cluster',
     level: 1,
-    created: '2026-01-01T00:00:00Z',
+    created: '2020-01-01T00:00:00Z',
     access: null,
     shards,
   });

@@ -39,7 +39,9 @@ async function restoreAll(args: GlobalOptions, backup: BackupReader): Promise<vo
 async function restorePart(args: GlobalOptions, backup: BackupReader, prefix: Uint8Array, keepExisting: boolean) {
   const { restorePrefix } = await import('../../../tools/backup/restore-prefix.js');
   const counts = await withProgress('restoring', (onProgress) =>
-    withClient(args, (client) => restorePrefix(backup, { client, prefix, keepExisting, nowMs: Date.now, onProgress })),
+    withClient(args, (client) =>
+      restorePrefix(backup, { client, prefix, keepExisting, monotonicMs: () => performance.now(), onProgress }),
+    ),
   );
   const parts = [`restored ${plural(counts.restored, 'key')} as of ${backup.manifest.created}`];
   if (counts.kept > 0) parts.push(`kept ${plural(counts.kept, 'existing key')}`);

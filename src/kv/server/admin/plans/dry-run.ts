@@ -151,7 +151,7 @@ async function requiredStats(
 }
 
 async function withForecast(
-  { controller, clock, throttle }: AdminContext,
+  { controller, clusterClock, throttle }: AdminContext,
   result: DraftResult,
   { map, stats, limits }: { map: ShardMap; stats: SlotStatsSnapshot; limits: PlanLimits },
   deadline: Deadline,
@@ -161,5 +161,5 @@ async function withForecast(
   const timeoutMs = Math.min(OPTIONAL_DATA_MS, Math.max(1, deadline.remainingMs));
   const throughput = (await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT;
   const forecast = forecastDraft(result.draft, { map, sizes, throughput, limits, throttle });
-  return ok(draftView(result.draft, { map, sizes, throughput, limits, forecast, nowMs: clock.wallMs() }));
+  return ok(draftView(result.draft, { map, sizes, throughput, limits, forecast, nowMs: clusterClock.unixMs() }));
 }

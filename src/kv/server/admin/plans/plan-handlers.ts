@@ -54,14 +54,14 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
 
     async plans(_, timeoutMs) {
       const report = await controller.plan(null, timeoutMs);
-      return report === null ? controllerTimeout(context, 'unavailable') : ok({ plans: historyOf(report) });
+      return report === null ? controllerTimeout(context, 'unavailable') : ok({ plans: historyOf(context, report) });
     },
 
     async latestPlan(_, timeoutMs) {
       const report = await controller.plan(null, timeoutMs);
       if (report === null) return controllerTimeout(context, 'unavailable');
       if (report.plan === null) return fail('not_found', 'there has been no plan yet');
-      return ok({ ...(await statusOf(context, report.plan, report)), history: historyOf(report) });
+      return ok({ ...(await statusOf(context, report.plan, report)), history: historyOf(context, report) });
     },
 
     async plan({ id }, timeoutMs) {
@@ -86,14 +86,14 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
 
 /** Cleanup is not tracked per plan, so only the latest plan reports it. */
 async function statusOf(context: AdminContext, plan: PlanState, { batches, latest }: PlanReport): Promise<PlanView> {
-  const { rpc, maps, liveness, nowMs } = context;
-  const view = planView(plan, batches, nowMs());
+  const { rpc, maps, liveness, clusterClock } = context;
+  const view = planView(plan, batches, clusterClock);
   if (!isFinished(plan) || plan.id !== latest) return view;
   return { ...view, cleanup: await cleanupStatus({ rpc, maps, isDown: (node) => liveness.isDown(node) }) };
 }
 
-const historyOf = ({ history }: PlanReport) =>
-  history.map(({ id, state, createdMs }) => ({ id, state, created: new Date(createdMs).toISOString() }));
+const historyOf = ({ clusterClock }: AdminContext, { history }: PlanReport) =>
+  history.map(({ id, state, createdMs }) => ({ id, state, created: clusterClock.dateOf(createdMs) }));
 
 /** Proposes a command that starts or controls a plan, and returns the plan. */
 export async function proposePlanCommand(
@@ -106,7 +106,7 @@ export async function proposePlanCommand(
   const { result, report } = applied.value;
   if (result.kind !== 'plan_started' && result.kind !== 'ok') return rejectedCommand(context, result);
   if (report === null || report.plan === null) throw new Error('invariant: a plan command must return its plan');
-  return ok(planView(report.plan, report.batches, context.nowMs()));
+  return ok(planView(report.plan, report.batches, context.clusterClock));
 }
 
 export const planLimits = (request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({

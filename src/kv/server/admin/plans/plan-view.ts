@@ -17,10 +17,15 @@ import {
   shardName,
 } from '../../../../shardctrl/index.js';
 import type { PlanMoveView, PlanView, ReceiptsView } from '../../../api/index.js';
+import type { ClusterClock } from '../../../cluster/map/cluster-clock.js';
 import { endingOf } from './plan-ending.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
 
-export function planView(plan: PlanState, batches: readonly Batch[], nowMs: number): PlanView {
+export function planView(
+  plan: PlanState,
+  batches: readonly Batch[],
+  clock: Pick<ClusterClock, 'nowMs' | 'dateOf'>,
+): PlanView {
   // A plan that is still stopping has its reason in `ending`.
   const reason = plan.reason ?? plan.ending?.reason ?? null;
   return {
@@ -28,11 +33,11 @@ export function planView(plan: PlanState, batches: readonly Batch[], nowMs: numb
     state: plan.status,
     ...(reason === null ? {} : { reason }),
     ...(plan.cause === undefined ? {} : { cause: plan.cause }),
-    created: new Date(plan.createdMs).toISOString(),
+    created: clock.dateOf(plan.createdMs),
     max_pause_ms: plan.maxPauseMs,
     ...(plan.adaptivePause && { adaptive_pause: true }),
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
-    moves: plan.moves.map((move) => moveView(plan, move, batches, nowMs)),
+    moves: plan.moves.map((move) => moveView(plan, move, batches, clock.nowMs())),
     batches_in_flight: batches.filter((batch) => batch.plan === plan.id).length,
     serving: plan.pruned ? plan.status === 'done' : plan.moves.every(isMoved),
     shares: sharesOf(plan.shares),

@@ -40,6 +40,12 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
       });
     },
 
+    async time() {
+      const { clusterClock } = context;
+      if (!clusterClock.hasTime) return fail('unavailable', 'this node has not synchronized its clock');
+      return ok({ time: clusterClock.dateOf(clusterClock.nowMs()) });
+    },
+
     async locate({ key }) {
       if (maps.map === null) return noMap(context);
       const slot = slotOfKey(key);

@@ -1,9 +1,13 @@
 /** Converts a node of the shard map to its API form, with its health as seen from this node. */
 import { groupLabel, isReplacing, type NodeEntry, type ShardMap } from '../../../../shardctrl/index.js';
 import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/certificate-days.js';
+import { formatDuration } from '../../../api/duration.js';
 import type { NodeView } from '../../../api/index.js';
 import { describeProblem } from '../../../cluster/peers/node-health.js';
 import type { AdminContext } from '../admin-context.js';
+
+/** Exceeds the error of a clock sample. */
+const CLOCK_WARNING_MS = 1_000;
 
 export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
   const { id, http, peer, labels } = node;
@@ -31,5 +35,14 @@ export function certificateWarnings(nodes: readonly NodeView[], nowMs: number): 
   return nodes.flatMap(({ id, certificate_expires: expires }) => {
     if (expires === undefined || Date.parse(expires) > nowMs + CERTIFICATE_DAYS.warning * DAY_MS) return [];
     return `the certificate of ${id} ${Date.parse(expires) > nowMs ? 'expires' : 'expired'} at ${expires}; renew it`;
+  });
+}
+
+export function clockWarnings(nodes: readonly NodeView[], { clusterClock, self }: AdminContext): string[] {
+  return nodes.flatMap(({ id }) => {
+    const errorMs = (id === self ? clusterClock.wallErrorMs() : clusterClock.wallErrorMs(id)) ?? 0;
+    if (Math.abs(errorMs) <= CLOCK_WARNING_MS) return [];
+    const offset = formatDuration(Math.round(Math.abs(errorMs) / 1_000) * 1_000);
+    return `the clock of ${id} is ${offset} ${errorMs > 0 ? 'ahead of' : 'behind'} the cluster's time; correct it`;
   });
 }

@@ -2,7 +2,7 @@
 import { gunzipSync } from 'node:zlib';
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
-import { decodeStoredItem, RecordTally, splitRecords } from '../../../api/format/backup-page.js';
+import { decodeStoredItem, RecordTally, shiftExpiry, splitRecords } from '../../../api/format/backup-page.js';
 import { Cipher, sha256 } from './cipher.js';
 import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
 import { BackupError, type Target } from './target.js';
@@ -32,9 +32,17 @@ export class BackupReader {
     return new BackupReader(target, decodeManifest(bytes, secret), secret);
   }
 
-  /** Yields the encoded records of each file, after checking the file's checksum. */
+  /** Yields the encoded records of each file, after checking the file's checksum. They expire at Unix times. */
   async *records(onProgress?: ProgressListener): AsyncGenerator<Iterable<Buffer>> {
-    for (const file of this.#files(onProgress)) yield splitRecords(await this.#read(file));
+    const { created, shards, cluster_time_ms: clusterMs = Date.parse(created) } = this.manifest;
+    for (const file of this.#files(onProgress)) {
+      // In backups of version 0.2.0, which have no cluster time, wrong clocks may have left a shard far ahead.
+      const shardMs = shards.find(({ shard }) => shard === file.shard)?.clock_ms ?? 0;
+      const shiftMs = Date.parse(created) - Math.max(clusterMs, shardMs);
+      const page = await this.#read(file);
+      if (shiftMs !== 0) for (const record of splitRecords(page)) shiftExpiry(decodeStoredItem(record), shiftMs);
+      yield splitRecords(page);
+    }
   }
 
   /** Checks every file, every record and each shard's totals. */

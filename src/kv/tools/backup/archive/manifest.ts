@@ -33,7 +33,9 @@ const manifestSchema = z.object({
   id: z.string().regex(/^[0-9a-f]{16}$/),
   cluster_id: z.string(),
   level: count,
-  created: z.string(),
+  created: z.string().refine((text) => Date.parse(text) >= 0, 'must be a date'),
+  /** The same instant in cluster time, in which the records expire. Version 0.2.0 did not write it. */
+  cluster_time_ms: count.exactOptional(),
   /** Roles and token hashes, or null. */
   access: z.unknown(),
   shards: z.array(shardSchema).refine((shards) => {

@@ -10,7 +10,8 @@ async function published(lastSlot: number) {
   const started = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[0, lastSlot]] }, 10_000);
   if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
   controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
-  const view = (batches = controller.machine.batches()) => planView(controller.latest, batches, 12_000);
+  const view = (batches = controller.machine.batches()) =>
+    planView(controller.latest, batches, { nowMs: () => 12_000, dateOf: String });
   return { controller, view };
 }
 

@@ -1,0 +1,6 @@
+/** A `ClusterClock` for unit tests of the components that use one. */
+import { ClusterClock } from '../../src/kv/cluster/map/cluster-clock.js';
+import type { Clock } from '../../src/raft/index.js';
+
+export const newClusterClock = (clock: Clock, nodeCount: number): ClusterClock =>
+  new ClusterClock({ clock, nodeCount: () => nodeCount, appliedMs: () => 0, savedOffsetMs: 0, saveOffset: () => true });
