@@ -54,6 +54,11 @@ export class ProposalInbox {
     return this.#waiting.length === 0;
   }
 
+  /** The queued proposals, oldest first. */
+  get waiting(): readonly Proposal[] {
+    return this.#waiting;
+  }
+
   add(data: Uint8Array, waiter: ProposalWaiter): void {
     this.#waiting.push({ data, waiter });
     this.#bytes += data.length + OVERHEAD_BYTES;

@@ -9,6 +9,7 @@ import {
   type ConfState,
   type CoreStatus,
   type Entry,
+  EntryKind,
   type GroupId,
   type Index,
   type Member,
@@ -246,6 +247,15 @@ export class Replica {
   /** Returns log entries, including uncommitted ones. Empty if `from` is compacted. */
   entriesFrom(from: Index, maxBytes: number): readonly Entry[] {
     return this.#core.entriesFrom(from, maxBytes);
+  }
+
+  /** Yields the commands that this replica has not applied yet, in order: those in its log, then queued proposals. */
+  *unappliedCommands(): Generator<Uint8Array> {
+    for (let index = this.applied + 1; index <= this.lastIndex; index++) {
+      const [entry] = this.entriesFrom(index as Index, 0);
+      if (entry?.kind === EntryKind.Command) yield entry.data;
+    }
+    for (const { data } of this.#inbox.waiting) yield data;
   }
 
   get failure(): string | null {

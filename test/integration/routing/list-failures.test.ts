@@ -1,5 +1,7 @@
 /** Lists on replicas that fail. */
-import { expect, it, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { put } from '../../support/sim-cluster.js';
 import { SimCluster } from '../scenarios/helpers.js';
 
 function listAll(cluster: SimCluster, id: string, connection = { destroyed: false }) {
@@ -46,4 +48,32 @@ it('stops retrying a list or the start of a watch once the client has gone', { t
   const watch = cluster.node('n1').kv.watch({ filter, initial: false, cursor: null, encode: () => '' }, context);
   expect(await cluster.settle(watch)).toMatchObject({ ok: false });
   expect(cluster.scheduler.nowMs - startMs).toBeLessThan(5_000);
+});
+
+describe('a key whose TTL is renewed in time', () => {
+  const renew = put('k', 'v', { ttlMs: 2_000 });
+
+  it('is listed although another shard responds after its first expiry', { tags: 'slow' }, async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+    const { scheduler } = cluster;
+    const other = 3 - cluster.node('n1').maps.ownerOf(slotOfKey(Buffer.from('k')));
+    const resumed = new Promise<void>((resolve) => scheduler.after(5_000, resolve));
+    for (const { host } of cluster.nodes) vi.spyOn(host.get(other)!, 'settled').mockReturnValue(resumed);
+    await cluster.execute('n1', renew);
+    for (let atMs = 1_000; atMs < 8_000; atMs += 1_000) scheduler.after(atMs, () => void cluster.send('n2', renew));
+    expect(await listAll(cluster, 'n1')).toMatchObject({ items: [{ expiresInMs: expect.closeTo(2_000, -3) }] });
+  });
+
+  it('is listed while the renewal waits to commit, unlike one that is not renewed', { tags: 'slow' }, async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    await cluster.execute('n1', renew);
+    await cluster.put('n1', 'abandoned', 'v', { ttlMs: 2_000 });
+    cluster.replica(cluster.leaderOf(1)!, 1).pauseProposals('test', 5_000);
+    const renewed = cluster.send(cluster.leaderOf(1)!, put('k', 'v', { ttlMs: 60_000 }));
+    await cluster.scheduler.runFor(3_500);
+    for (const id of cluster.machines.keys()) {
+      expect(await listAll(cluster, id)).toMatchObject({ items: [{ key: Buffer.from('k') }] });
+    }
+    expect(await cluster.settle(renewed)).toMatchObject({ kind: 'stored', version: 2 });
+  });
 });

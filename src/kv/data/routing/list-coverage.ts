@@ -13,21 +13,23 @@ import {
 } from '../../../shardctrl/index.js';
 import type { ListItem, ListPage } from '../../storage/store/index.js';
 
-interface ShardPage {
-  readonly page: ListPage;
+type Page<Item> = Omit<ListPage, 'items'> & { readonly items: readonly Item[] };
+
+interface ShardPage<Item> {
+  readonly page: Page<Item>;
   /** The slots to take from the page; null for all that it covers. */
   readonly slots: SlotRanges | null;
 }
 
-export interface MergedPage {
+export interface MergedPage<Item = ListItem> {
   /** In byte order of the key. */
-  readonly items: readonly ListItem[];
+  readonly items: readonly Item[];
   /** First key of the next page, or null at the end. */
   readonly next: Buffer | null;
 }
 
-export class ListCoverage {
-  readonly #pages: ShardPage[] = [];
+export class ListCoverage<Item extends ListItem = ListItem> {
+  readonly #pages: ShardPage<Item>[] = [];
   #missing: SlotRanges = ALL_SLOTS;
 
   /** Slots that no page has covered so far. */
@@ -40,7 +42,7 @@ export class ListCoverage {
   }
 
   /** Uses the page for those of its slots that are still missing. All pages must be for the same key range. */
-  add(page: ListPage): void {
+  add(page: Page<Item>): void {
     const slots = intersectSlots(page.served, this.#missing);
     if (slots.length === 0) return;
     this.#missing = subtractSlots(this.#missing, slots);
@@ -51,7 +53,7 @@ export class ListCoverage {
    * Returns up to `limit` items and `maxBytes` of keys and values; the first item is exempt from `maxBytes`. Stops
    * where the earliest truncated page stops, because that shard may hold further keys.
    */
-  merge(limit: number, maxBytes: number): MergedPage {
+  merge(limit: number, maxBytes: number): MergedPage<Item> {
     let bound: Buffer | null = null;
     for (const { page } of this.#pages) {
       if (page.next !== null && (bound === null || page.next.compare(bound) < 0)) bound = page.next;
@@ -63,7 +65,7 @@ export class ListCoverage {
       ),
     );
     all.sort((a, b) => a.key.compare(b.key));
-    const items: ListItem[] = [];
+    const items: Item[] = [];
     let bytes = 0;
     for (const item of all) {
       bytes += item.key.length + item.value.length;

@@ -20,6 +20,7 @@ import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { readBarrier } from '../../cluster/rpc/waiting.js';
 import type { ListItem, ListPage, ListRequest } from '../../storage/store/index.js';
+import { goneKeys } from './gone-keys.js';
 import { ListCoverage } from './list-coverage.js';
 import { lockedError, sessionIndexOf, stalenessBound } from './operation.js';
 
@@ -106,6 +107,8 @@ const pageSchema: z.ZodType<PageResponse | null> = z
 
 const listMethod = defineMethod(Method.List, requestSchema, pageSchema);
 
+type TimedItem = ListItem & { readonly expiresInMs: number | null };
+
 /** The state of one list across its rounds. A round makes one attempt on every shard that owns missing slots. */
 interface Listing {
   readonly context: RequestContext;
@@ -145,17 +148,17 @@ export class ListService {
     const { clock, maps } = this.#options;
     const deadline = new Deadline(clock, context.timeoutMs, () => context.connection?.destroyed === true);
     const listing: Listing = { context, deadline, retry: new Retry(this.#options, deadline, RETRY, context.span) };
-    let coverage = new ListCoverage();
+    let coverage = new ListCoverage<TimedItem>();
     let restore = maps.map?.restore;
     let failedShards: readonly GroupId[];
     do {
       failedShards = await this.#runRound(request, coverage, listing);
       // Pages from before and after a restore would together show only part of it.
       if (restore?.id !== maps.map?.restore?.id || restore?.phase !== maps.map?.restore?.phase) {
-        coverage = new ListCoverage();
+        coverage = new ListCoverage<TimedItem>();
         restore = maps.map?.restore;
       }
-      if (coverage.complete) return this.#merge(coverage, request);
+      if (coverage.complete) return { kind: 'page', ...coverage.merge(request.limit, PAGE_BYTES) };
       if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
     } while (await listing.retry.again());
     if (listing.lockedOn !== undefined)
@@ -164,7 +167,11 @@ export class ListService {
   }
 
   /** Reads a page from every shard that owns missing slots. Returns the shards that returned none. */
-  async #runRound(request: ListRangeRequest, coverage: ListCoverage, listing: Listing): Promise<readonly GroupId[]> {
+  async #runRound(
+    request: ListRangeRequest,
+    coverage: ListCoverage<TimedItem>,
+    listing: Listing,
+  ): Promise<readonly GroupId[]> {
     const { map } = this.#options.maps;
     if (map === null || listing.deadline.remainingMs === 0) return [];
     const { start, end, limit, keysOnly } = request;
@@ -184,23 +191,24 @@ export class ListService {
     );
     await Promise.all(
       owners.map(async ({ id }) => {
-        const read = { shard: id, request: range, maxStalenessMs };
-        const page = await this.#fetchForSession(read, sessionIndexOf(request, listing.context, id), listing);
+        const sessionIndex = sessionIndexOf(request, listing.context, id) ?? undefined;
+        const page = await this.#fetchPage({ shard: id, request: range, maxStalenessMs, sessionIndex }, listing);
         if (page !== null) listing.context.session?.observe(page.position);
         if (page === null) failedShards.push(id);
         else if (page.next?.equals(start)) listing.lockedOn ??= id;
-        else coverage.add(page);
+        else coverage.add({ ...page, items: this.#withTimeLeft(page.items) });
       }),
     );
     return failedShards;
   }
 
-  async #fetchForSession(read: PageRead, index: number | null, listing: Listing): Promise<PageResponse | null> {
-    if (index === null) return this.#fetchPage(read, listing);
-    const page = await this.#fetchPage({ ...read, sessionIndex: index }, listing);
-    // Overdue keys are left out of the list, but a lagging replica may only have missed their renewal.
-    const hasOverdue = page?.items.some((item) => this.#options.clusterClock.isOverdue(item.expiresMs));
-    return hasOverdue ? this.#fetchPage(read, listing) : page;
+  /** Call as soon as the page arrives. While the list waits for slower shards, its keys may be renewed. */
+  #withTimeLeft(items: readonly ListItem[]): TimedItem[] {
+    const nowMs = this.#options.clusterClock.nowMs();
+    return items.map((item) => ({
+      ...item,
+      expiresInMs: item.expiresMs === 0 ? null : Math.max(1, item.expiresMs - nowMs),
+    }));
   }
 
   async #fetchPage(request: PageRead, { retry, deadline }: Listing): Promise<PageResponse | null> {
@@ -233,12 +241,17 @@ export class ListService {
     const replica = this.#options.host.get(list.shard);
     if (replica === undefined || replica.failure !== null) return null;
     const staleMs = list.maxStalenessMs;
-    if (staleMs === null ? !hasReached(replica, list.sessionIndex ?? null) : replica.stalenessMs() > staleMs) {
+    // Taken before the barrier, so that every renewal of such a key is in the page or still in the leader's log.
+    const overdueMs = staleMs === null ? this.#options.clusterClock.overdueMs() : 0;
+    const needsBarrier =
+      staleMs === null ? !hasReached(replica, list.sessionIndex ?? null) : replica.stalenessMs() > staleMs;
+    if (needsBarrier) {
       // A leader can refresh its state with a read barrier.
       if (staleMs !== null && !replica.isLeader) return null;
       if (!(await readBarrier(replica, this.#options.clock, list.timeoutMs))) return null;
     }
-    return readState(this.#options.host, replica, async (machine) => {
+    const isGone = needsBarrier && replica.isLeader ? goneKeys(replica, overdueMs) : null;
+    const page = await readState(this.#options.host, replica, async (machine) => {
       const locked = staleMs === null ? await awaitRangeUnlock(this.#options.clock, machine.txns, list.request) : null;
       await replica.settled();
       if (replica.failure !== null) return null;
@@ -248,27 +261,16 @@ export class ListService {
         if (tooOld) return null;
         // The page ends before a key that stays locked.
         const reading = machine.listPage({ ...list.request, end: locked ?? list.request.end });
-        const page = await this.#options.host.disk.track('state', reading);
+        const read = await this.#options.host.disk.track('state', reading);
         const position = positionOf(replica, this.#options.maps);
-        return { ...page, next: page.next ?? locked, position };
+        return { ...read, next: read.next ?? locked, position };
       });
     });
-  }
-
-  #merge(coverage: ListCoverage, { limit, consistency }: ListRangeRequest): ListOutcome {
-    const { items, next } = coverage.merge(limit, PAGE_BYTES);
-    const { clusterClock } = this.#options;
-    const now = clusterClock.nowMs();
-    // A shard that cannot commit, for example with a full disk, still holds expired keys.
-    const isLive = consistency === 'stale' ? () => true : (item: ListItem) => !clusterClock.isOverdue(item.expiresMs);
-    return {
-      kind: 'page',
-      items: items.filter(isLive).map((item) => ({
-        ...item,
-        expiresInMs: item.expiresMs === 0 ? null : Math.max(1, Math.ceil(item.expiresMs - now)),
-      })),
-      next,
-    };
+    // A shard that cannot commit, for example with a full disk, still holds expired keys. Only its confirmed leader can
+    // tell them from keys whose renewal is on its way.
+    if (page === null || !page.items.some(({ expiresMs }) => expiresMs !== 0 && expiresMs <= overdueMs)) return page;
+    if (isGone !== null) return { ...page, items: page.items.filter((item) => !isGone(item)) };
+    return replica.isLeader && !needsBarrier ? this.#readLocalPage({ ...list, sessionIndex: undefined }) : null;
   }
 
   #timeoutError(coverage: ListCoverage, failedShards: readonly GroupId[], context: RequestContext): ApiError {

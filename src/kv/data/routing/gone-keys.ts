@@ -1,0 +1,24 @@
+/** Decides which expired keys a list may omit although their deletion has not been applied. */
+import type { Replica } from '../../../raft/index.js';
+import { decodeCommand, type ListItem } from '../../storage/store/index.js';
+
+/**
+ * Returns a test for the keys that expired by `overdueMs` and that no pending command can renew. A command takes effect
+ * as of its timestamp, however late it commits, so a key must stay in lists while a timely renewal waits for a disk.
+ *
+ * @param leader a leader that has passed a read barrier since `overdueMs` was read
+ */
+export function goneKeys(leader: Replica, overdueMs: number): (item: ListItem) => boolean {
+  const written = new Set<string>();
+  let goneByMs = overdueMs;
+  for (const data of leader.unappliedCommands()) {
+    const decoded = decodeCommand(data);
+    if (!('command' in decoded)) continue;
+    const { command, timestampMs } = decoded;
+    // The shard's clock never goes back, so from here on all commands find these keys expired.
+    if (timestampMs >= goneByMs) break;
+    if ('key' in command) written.add(Buffer.from(command.key).toString('latin1'));
+    else if (command.kind.startsWith('txn')) goneByMs = timestampMs;
+  }
+  return ({ key, expiresMs }) => expiresMs !== 0 && expiresMs <= goneByMs && !written.has(key.toString('latin1'));
+}
