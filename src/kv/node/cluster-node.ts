@@ -258,8 +258,7 @@ export class ClusterNode {
       balance,
       controllerNodes,
       verifier: this.#verifier,
-      recover: (request, timeoutMs) =>
-        recover({ clock, rpc, event, nowMs: () => clusterClock.nowMs() }, request, timeoutMs),
+      recover: (request, timeoutMs) => recover({ clock, rpc, event, clusterClock }, request, timeoutMs),
     };
     const admin = createAdminService(adminContext);
     ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved({ kv: this.#keys.kv, admin }, self, decommission));

@@ -2,6 +2,7 @@
  * Runs the recovery from a lost majority on the node that received the request. It stores nothing itself: every run
  * starts from a survey, so an interrupted one can be repeated on any node. See docs/design/recovery.md.
  */
+
 import { type Clock, type EventSink, generationOf, type NodeId } from '../../../raft/index.js';
 import {
   activeLevel,
@@ -13,6 +14,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { encodeCommand } from '../../storage/store/index.js';
 import { readCommitEvidence } from './commit-evidence.js';
@@ -28,8 +30,7 @@ import { SurvivorClient } from './survivor-client.js';
 interface CoordinatorOptions {
   readonly clock: Clock;
   readonly rpc: Rpc;
-  /** Cluster time. */
-  readonly nowMs: () => number;
+  readonly clusterClock: ClusterClock;
   readonly event: EventSink;
 }
 
@@ -76,9 +77,9 @@ class Recovery {
     const client = this.#client;
     const preview = await client.withSurvey((survey) => this.#assess(survey));
     const { lost, map, controller } = preview.survey;
-    if (!isNeeded(preview)) return recoveryView('not_needed', preview);
+    if (!isNeeded(preview)) return recoveryView('not_needed', preview, this.#options.clusterClock);
     if (isRestoring(map)) throw new Obstacle('conflict', 'a restore is unfinished; repeat it on a new cluster');
-    if (confirm === undefined) return recoveryView('preview', preview);
+    if (confirm === undefined) return recoveryView('preview', preview, this.#options.clusterClock);
 
     await client.withSurvey((survey) => this.#begin(survey, preview, confirm));
     const final = await client.withSurvey(async (survey) => {
@@ -88,7 +89,7 @@ class Recovery {
       await this.#stopMoves(survey);
       return this.#assess(confirmed, preview.shards);
     });
-    const report = recoveryView('recovered', final);
+    const report = recoveryView('recovered', final, this.#options.clusterClock);
     // Logged first: the next step destroys the evidence, and the response may never arrive.
     const transactions = report.transactions.map(({ keys: _, ...transaction }) => transaction);
     event('warn', 'recovering from a lost majority', {
@@ -139,7 +140,9 @@ class Recovery {
   /** A forced log begins with the assignment, so its shard never serves a slot that it had given away. */
   async #reassign(survey: Survey, { shards, ownership, transactions }: Assessment): Promise<void> {
     const { map, move } = this.#fenced(survey);
-    const latestMs = Math.max(this.#nowMs(), ...shards.map(({ clockMs }) => clockMs));
+    const { clock, clusterClock } = this.#options;
+    // Revisions must exceed all that the lost nodes issued, so the latest of all clocks counts.
+    const latestMs = Math.max(clock.wallMs(), clusterClock.unixMs(), ...shards.map(({ clockMs }) => clockMs));
     const revision = Math.max(latestMs * REVISIONS_PER_MS, ...shards.map((shard) => shard.revision));
     const setLevel = encodeCommand({ kind: 'set_level', level: activeLevel(map) }, 0);
     const leaderOf = (shard: Shard) => survey.shards.find(({ group }) => group === shard.group) ?? shard;
@@ -180,8 +183,10 @@ class Recovery {
     return { map, move };
   }
 
+  /** A restarted survivor may have no peer to confirm its time. A timestamp of 0 leaves the controller's clock as it is. */
   #nowMs(): number {
-    return Math.floor(this.#options.nowMs());
+    const { clusterClock } = this.#options;
+    return clusterClock.hasTime ? clusterClock.nowMs() : 0;
   }
 }
 

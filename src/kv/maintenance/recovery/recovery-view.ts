@@ -1,7 +1,9 @@
 /** Describes a recovery to the operator. */
+
 import { crc32c } from '@node-rs/crc32';
 import { groupLabel, intersectSlots } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { TransactionPlan } from './doubtful-transactions.js';
 import type { Ownership, Shard } from './ownership.js';
 import type { Survey, SurveyedGroup } from './survey.js';
@@ -25,6 +27,7 @@ export function confirmationCode({ reports, lost, controller, shards }: Survey):
 export function recoveryView(
   state: RecoveryView['state'],
   { survey, shards, ownership, transactions }: Assessment,
+  clock: ClusterClock,
 ): RecoveryView {
   const keysOf = ({ group, copies }: Shard): number =>
     copies
@@ -35,18 +38,25 @@ export function recoveryView(
     confirm: state === 'preview' ? confirmationCode(survey) : null,
     lost: survey.lost,
     survivors: survey.reports.map(({ node }) => node.id),
-    groups: [groupView(survey.controller, null), ...shards.map((shard) => groupView(shard, keysOf(shard)))],
+    groups: [
+      groupView(survey.controller, null, clock),
+      ...shards.map((shard) => groupView(shard, keysOf(shard), clock)),
+    ],
     slots: state === 'not_needed' ? [] : ownership.findings,
     transactions: state === 'not_needed' ? [] : transactions.findings,
     transactions_complete: state === 'not_needed' || transactions.isComplete,
   };
 }
 
-const groupView = ({ group, state, node, lastIndex, clockMs }: SurveyedGroup, keys: number | null) => ({
+const groupView = (
+  { group, state, node, lastIndex, clockMs }: SurveyedGroup,
+  keys: number | null,
+  clock: ClusterClock,
+) => ({
   group: groupLabel(group),
   state,
   node,
   last_index: lastIndex,
-  last_change: clockMs === 0 ? null : new Date(clockMs).toISOString(),
+  last_change: clockMs === 0 ? null : clock.dateOf(clockMs),
   keys,
 });
