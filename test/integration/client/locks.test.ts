@@ -61,14 +61,12 @@ test.each(['pause', 'suspend'] as const)('fences a holder after a %s', { tags: '
   }),
 );
 
-test('fences a holder whose lock expires early because all nodes restart with wrong clocks', { tags: 'slow' }, () =>
+test('keeps a lock through a jump of all clocks, and fences a holder whose key is removed', { tags: 'slow' }, () =>
   simulate(async ({ cluster, client, other }) => {
     const old = await client.lock('l', { ttl: '2m' });
-    for (const id of cluster.machines.keys()) cluster.kill(id);
-    for (const machine of cluster.machines.values()) {
-      machine.wallOffsetMs = 180_000;
-      await cluster.start(machine.id);
-    }
+    for (const { clock } of cluster.machines.values()) clock!.jumpWall(180_000);
+    expect(await guardedWrite(client, old)).toBe(true);
+    await other.delete('l');
     expect((await other.lock('l')).token).toBeGreaterThan(old.token);
     expect([old.held, await guardedWrite(client, old)]).toEqual([true, false]);
     await once(old.signal, 'abort');
