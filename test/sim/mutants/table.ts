@@ -110,6 +110,14 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
+    name: 'lost-end-taken-for-torn-tail',
+    property: 'recovery notices a log that was cut off, zeroed or deleted at its end',
+    file: 'src/raft/log/segments/segmented-log.ts',
+    find: 'recover(files, readEndMark(endMark))',
+    replace: 'recover(files, null)',
+    seed: 2,
+  },
+  {
     name: 'compact-before-flush',
     property: 'the log is compacted only up to the flushed state',
     file: 'src/raft/runtime/snapshot/log-compaction.ts',
