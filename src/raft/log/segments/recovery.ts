@@ -212,9 +212,12 @@ function applyScan(replay: Replay, candidate: Candidate, bytes: Buffer, scan: Se
   table.endSegment();
 }
 
-/** Truncates unacknowledged bytes, so that a later recovery cannot mistake them for valid batches. */
+/**
+ * Truncates unacknowledged bytes, so that a later recovery cannot mistake them for valid batches. A file that was cut
+ * short is extended instead, because the next batch will state that everything before it is synced.
+ */
 function truncateTail(candidate: Candidate, bytes: Buffer): void {
-  if (isZero(bytes, candidate.lengthBytes)) return;
+  if (bytes.length >= candidate.lengthBytes && isZero(bytes, candidate.lengthBytes)) return;
   candidate.file.truncate(candidate.lengthBytes);
   candidate.file.sync();
 }
