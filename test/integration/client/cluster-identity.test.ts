@@ -94,6 +94,16 @@ describe('one address is taken over', () => {
   );
 
   it(
+    'reports an outage of the other nodes as unavailable',
+    play(async () => {
+      const client = await connected();
+      route = (host) => (host === 'n1' ? b : a);
+      for (const id of NODES) a.kill(id);
+      await expect(client.get('k', { timeoutMs: 3_000 })).rejects.toMatchObject({ code: 'unavailable' });
+    }),
+  );
+
+  it(
     'makes a new client choose the majority, and fail without one',
     play(async () => {
       route = (host) => (host === 'n1' ? b : a);

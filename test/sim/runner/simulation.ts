@@ -172,8 +172,9 @@ export class Simulation {
     const forks = lateForks(this.#random.fork('late forks'));
     const holds = lateHolds(nodes, this.#random.fork('late holds'));
     await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [forks, holds]))));
-    workload.close();
     if (this.#violation === null) {
+      // A failed run has calls in flight, which closing would reject after the trace has ended.
+      workload.close();
       const verdict = checkLinearizable(registerModel, history.operations());
       if (!verdict.ok) {
         this.#fail(`linearizability: ${verdict.kind === 'violation' ? verdict.violation.message : verdict.message}`);

@@ -68,6 +68,8 @@ interface CallState {
   connectFailures: number;
   /** Addresses at which a retry would fail in the same way. */
   unusable: Set<string> | null;
+  /** Addresses at which another cluster has responded. */
+  foreign: Set<string> | null;
   /** Longest time to a response. */
   slowestMs: number;
 }
@@ -134,6 +136,7 @@ export class RetryingCaller {
       timeouts: 0,
       connectFailures: 0,
       unusable: null,
+      foreign: null,
       slowestMs: 0,
     };
     const trace = activeTrace();
@@ -206,6 +209,7 @@ export class RetryingCaller {
     state.moved = this.#ports.identity.moved;
     state.lastServerError = null;
     state.unusable = null;
+    state.foreign = null;
     return withoutSession(call);
   }
 
@@ -238,7 +242,14 @@ export class RetryingCaller {
   /** Returns the delay in ms before the next attempt. Throws if the call has failed. */
   #retryDelay(call: Call, state: CallState, attempt: Attempt, failure: FailedAttempt): number {
     const { directory, identity, failFast } = this.#ports;
-    const { problem, maybeApplied, retry } = failure;
+    const { maybeApplied, retry } = failure;
+    let { problem } = failure;
+    if (attempt.kind === 'misdirected') {
+      state.foreign = (state.foreign ?? new Set<string>()).add(attempt.base);
+      // If the cluster may still be at another address, a call that runs out of time has met an ordinary outage.
+      if (!identity.isReplaced && state.foreign.size < directory.size) problem = { ...problem, code: 'unavailable' };
+      else state.lastServerError = problem;
+    }
     state.attempts++;
     state.avoid = attempt.base;
     state.lastError = problem;
@@ -247,7 +258,6 @@ export class RetryingCaller {
       throw replayed ? new QuorateError(problem) : this.#finalError(call, state, problem);
     }
     if (attempt.kind === 'response') state.lastServerError = problem;
-    else if (attempt.kind === 'misdirected') state.lastServerError ??= problem;
     if (maybeApplied && call.safety !== 'read') state.uncertain ??= problem;
     this.#checkOpen(call, state);
 
