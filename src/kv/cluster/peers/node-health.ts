@@ -29,8 +29,11 @@ const SLOW_WINDOW = 5;
 /** A replica lags once it needs `LAGGING` to apply what it knows to be committed, and until it needs `CURRENT`. */
 const LAGGING = 4;
 const CURRENT = 2;
-/** How long a replica may be without a leader that another member knows. */
-const LEADERLESS = 3;
+/**
+ * How long a replica may be without a leader that another member knows. Members that have died still count as knowing
+ * one until they are suspect, after 3 s, so this must be longer.
+ */
+const LEADERLESS = 4;
 /** Peers need this long to respond after this process was paused. */
 const CUT_OFF_MS = 3 * POLL_MS;
 const NAMED_GROUPS_MAX = 5;
