@@ -14,7 +14,7 @@ const SAMPLE_TTL_MS = 10_000;
 const MAX_ROUND_TRIP_MS = 1_000;
 /** Smaller differences are left alone, or the errors of the samples would add up to a drift. */
 const TOLERANCE_MS = 100;
-/** The wall clock has jumped if it gains this much on the monotonic clock between two readings. */
+/** One of the local clocks has jumped if their difference changes by this much between two readings. */
 const JUMP_MS = 500;
 /** How long nodes with different estimates wait for the remaining nodes, which may break the tie. */
 const TIE_WAIT_MS = 3_000;
@@ -78,9 +78,10 @@ export class ClusterClock {
   #savedOffsetMs: number;
   /** The wall clock minus the monotonic clock at the last reading. */
   #wallBaseMs: number;
-  /** Monotonic time of the last forward jump of the wall clock. */
+  /** Monotonic time of the last jump. */
   #jumpedAtMs = Number.NEGATIVE_INFINITY;
-  #possibleSuspendMs = 0;
+  /** How much an unconfirmed copy may be behind. */
+  #uncertaintyMs = 0;
   /** Monotonic time at which to stop waiting for the nodes that could break a tie. */
   #tieEndsMs: number | null = null;
   /** Unix time minus cluster time. Null until this node first has the time. */
@@ -103,6 +104,7 @@ export class ClusterClock {
     // the correction as downtime, and expire keys early.
     const mayBeCorrected = this.#savedOffsetMs > 0 && this.#clock.wallMs() >= appliedMs;
     this.#baseMs = this.#wallBaseMs + (mayBeCorrected ? 0 : this.#savedOffsetMs);
+    if (mayBeCorrected) this.#uncertaintyMs = this.#savedOffsetMs;
     this.#raiseFloor(appliedMs);
   }
 
@@ -113,7 +115,7 @@ export class ClusterClock {
       if (now - receivedMs >= SAMPLE_TTL_MS) this.#samples.delete(node);
     }
     this.#raiseFloor(this.#options.appliedMs());
-    if (this.isSynced) this.#followWallClocks();
+    if (this.isSynced || (this.#hasTime && this.#unixOffsetMs === null)) this.#followWallClocks();
     const offsetMs = Math.round(this.#baseMs - this.#wallBaseMs);
     const hasChanged = this.#hasTime && Math.abs(offsetMs - this.#savedOffsetMs) > OFFSET_STEP_MS;
     if (hasChanged && this.#options.saveOffset(offsetMs)) this.#savedOffsetMs = offsetMs;
@@ -134,9 +136,18 @@ export class ClusterClock {
     const highMs = lowMs + roundTripMs;
     this.#samples.set(node, { lowMs, highMs, wallMs: wallMs + roundTripMs / 2 - now, hasTime, receivedMs: now });
     const confirmed = [...this.#samples.values()].filter((sample) => sample.hasTime);
-    if (confirmed.length > 0) this.#follow(confirmed, this.#hasTime);
+    if (confirmed.length > 0 && (this.#hasTime || this.#canAdopt(confirmed))) this.#follow(confirmed, this.#hasTime);
     this.#raiseFloor(floorMs);
     if (this.isSynced && this.#unixOffsetMs === null) this.#followWallClocks();
+  }
+
+  /**
+   * A peer that has run alone has the time, but its monotonic clock may have been fast. Without a majority of such peers,
+   * this node therefore adopts no time that is later than its own estimate.
+   */
+  #canAdopt(confirmed: readonly Sample[]): boolean {
+    const lowMs = lowerMedian(confirmed.map((sample) => sample.lowMs));
+    return confirmed.length * 2 > this.#options.nodeCount() || lowMs <= this.#baseMs + this.#uncertaintyMs + JUMP_MS;
   }
 
   /** Moves this copy to the median. With an even number, it takes the lower one: that can only lengthen TTLs. */
@@ -146,7 +157,7 @@ export class ClusterClock {
     const highMs = lowerMedian([...own, ...samples.map((sample) => sample.highMs)]);
     this.#baseMs = pulledInto(this.#baseMs, lowMs, highMs, TOLERANCE_MS);
     this.#hasTime = true;
-    this.#possibleSuspendMs = 0;
+    this.#uncertaintyMs = 0;
     this.#tieEndsMs = null;
     this.#raiseFloor(0);
   }
@@ -159,16 +170,16 @@ export class ClusterClock {
   }
 
   /**
-   * If the wall clock jumps ahead, it was either set, or the host was suspended and the monotonic clock missed that time.
-   * The copy ignores the jump, but needs to be confirmed again.
+   * If the wall clock jumps ahead, it was either set, or the host was suspended and the monotonic clock missed that
+   * time. If it jumps back, the monotonic clock may be at fault too. The copy needs to be confirmed again in each case.
    */
   #detectJump(): void {
     const wallBaseMs = wallClockOffsetMs(this.#clock);
     const jumpMs = wallBaseMs - this.#wallBaseMs;
     this.#wallBaseMs = wallBaseMs;
-    if (jumpMs <= JUMP_MS) return;
+    if (Math.abs(jumpMs) <= JUMP_MS) return;
     this.#jumpedAtMs = this.#clock.monotonicMs();
-    this.#possibleSuspendMs += jumpMs;
+    this.#uncertaintyMs += Math.max(0, jumpMs);
     this.#hasTime = false;
     this.#samples.clear();
   }
@@ -181,14 +192,20 @@ export class ClusterClock {
   /** Like `isSynced`, for a group that includes this node. A leader always reaches a majority of its group. */
   isSyncedAmong(nodes: readonly NodeId[], count: number = nodes.length): boolean {
     this.#detectJump();
+    const sinceMs = this.#clock.monotonicMs() - SAMPLE_TTL_MS;
     let sampled = 1;
-    for (const node of nodes) if (this.#samples.has(node)) sampled++;
+    for (const node of nodes) {
+      const sample = this.#samples.get(node);
+      if (sample === undefined || sample.receivedMs <= sinceMs) continue;
+      // A peer with an earlier estimate may yet pull this copy back.
+      if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled++;
+    }
     if (sampled * 2 <= count) return false;
     if (!this.#hasTime) this.#chooseEstimate(count);
     return this.#hasTime;
   }
 
-  /** Settles on a time when no reachable node has one, as after a restart of the whole cluster. */
+  /** Settles on a time when there is none to adopt, as after a restart of the whole cluster. */
   #chooseEstimate(count: number): void {
     const now = this.#clock.monotonicMs();
     const samples = [...this.#samples.values()];
@@ -221,7 +238,7 @@ export class ClusterClock {
     if (this.#unixOffsetMs === targetMs) this.#contradictedSinceMs = null;
   }
 
-  /** True if this node's copy has been confirmed since it started or its wall clock last jumped ahead. */
+  /** True if this node's copy has been confirmed since it started or one of its clocks last jumped. */
   get hasTime(): boolean {
     this.#detectJump();
     return this.#hasTime;
@@ -242,9 +259,9 @@ export class ClusterClock {
     return Math.floor(this.#clock.monotonicMs() + this.#baseMs);
   }
 
-  /** Returns the cluster time if all unconfirmed jumps of the wall clock were suspends. */
+  /** Returns the latest time that an unconfirmed copy may stand for, as when a jump was a suspend. */
   latestMs(): number {
-    return this.nowMs() + this.#possibleSuspendMs;
+    return this.nowMs() + this.#uncertaintyMs;
   }
 
   /** Keys that expire at or before this time should already be deleted. 0 while not synced. */

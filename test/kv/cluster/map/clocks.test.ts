@@ -90,7 +90,7 @@ describe.each([HOUR_MS, -HOUR_MS])('with clocks that are off by %i ms', (errorMs
     const world = await World.of(errorMs, 0, 0);
     world.up.delete('n3');
     await world.run(100);
-    world.start('n1', 2 * errorMs);
+    world.start('n1', errorMs);
     await world.run(100);
     expect([world.errorsMs(), world.errorsMs('unixMs')]).toEqual([[0], [0]]);
   });
@@ -156,6 +156,8 @@ describe.each([HOUR_MS, -HOUR_MS])('with clocks that are off by %i ms', (errorMs
     await world.run(3);
     expect(time.isSyncedAmong(['n1'])).toBe(true);
     expect(time.nowMs() - world.appliedMs).toBeLessThanOrEqual(3_000);
+    await world.run(1);
+    expect(time.wallErrorMs()).toBe(0);
   });
 });
 
@@ -166,6 +168,23 @@ it('does not follow a monotonic clock that runs at double speed', async () => {
   await world.run(100);
   expect(world.errorsMs()).toEqual([0]);
 });
+
+it.each([[['n2']], [['n2', 'n3']]])(
+  'does not adopt the time of a fast clock that ran alone: %j return',
+  async (ids) => {
+    const world = await World.of(0, 0, 0);
+    world.start('n1', 0, 2);
+    await world.run(2);
+    for (const id of ['n2', 'n3']) world.up.delete(id);
+    await world.run(30);
+    for (const id of ids) world.start(id);
+    for (let second = 0; second < 6; second++) {
+      await world.run(1);
+      expect(world.errorsMs().filter((errorMs) => errorMs !== null && errorMs > 1_000)).toEqual([]);
+    }
+    expect(world.errorsMs()).toEqual([0]);
+  },
+);
 
 it('leaves small differences alone, and saves no offset for them', async () => {
   const world = await World.of(40, 0, -40);
