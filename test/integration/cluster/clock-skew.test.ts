@@ -101,6 +101,17 @@ it.each([YEAR_MS, -YEAR_MS])(
   },
 );
 
+it('keeps a token that seems to have expired while all clocks are ahead', { tags: 'slow' }, async () => {
+  const { cluster, client } = await Destination.start();
+  await cluster.settle(client.createToken({ name: 'early', roles: ['admin'], ttl: '90d' }));
+  jumpAll(cluster, YEAR_MS);
+  await cluster.scheduler.runFor(35_000);
+  await cluster.settle(client.createToken({ name: 'late', roles: ['admin'] }));
+  jumpAll(cluster, -YEAR_MS);
+  await cluster.scheduler.runFor(5_000);
+  expect((await cluster.settle(client.request('GET /v1/admin/tokens', {}))).tokens).toHaveLength(2);
+});
+
 it('records a backup after one that was dated by wrong clocks', { tags: 'slow' }, async () => {
   const { cluster, client } = await Destination.start();
   for (const byMs of [YEAR_MS, -YEAR_MS]) {

@@ -16,17 +16,20 @@ const builtIn = (name: string) => ({ kind: 'nothing', detail: `the role ${name} 
 export const putAccess = defineCommand(
   'put_access',
   { roles: z.array(roleSchema).readonly(), tokens: z.array(tokenSchema).readonly() },
-  ({ access }, { roles, tokens }, { unixMs }) => {
+  ({ access }, { roles, tokens }, { timestampMs, unixMs }) => {
     const reserved = roles.find(({ name }) => isBuiltInRole(name));
     if (reserved !== undefined) return builtIn(reserved.name);
     const added = new Set(roles.map(({ name }) => name));
     const exists = (name: string): boolean => isBuiltInRole(name) || added.has(name) || access.roles.has(name);
     const unknown = tokens.flatMap((token) => token.roles).find((name) => !exists(name));
     if (unknown !== undefined) return { kind: 'unknown_role', role: unknown };
+    const fits = (): boolean => access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) <= ACCESS_BYTES_MAX;
+    // Clocks that are set far ahead may be corrected later. Unless space is short, cluster time must agree as well.
+    const nowMs = fits() ? Math.min(timestampMs, unixMs) : unixMs;
     for (const token of access.tokens.all()) {
-      if (isExpiredToken(token, unixMs)) access.tokens.delete(tokenId(token.hash));
+      if (isExpiredToken(token, nowMs)) access.tokens.delete(tokenId(token.hash));
     }
-    if (access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) > ACCESS_BYTES_MAX) {
+    if (!fits()) {
       return { kind: 'nothing', detail: `roles and tokens would exceed ${ACCESS_BYTES_MAX} bytes; delete unused ones` };
     }
     for (const role of roles) access.roles.put(role);
