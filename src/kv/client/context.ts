@@ -93,7 +93,8 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     session.token = null;
   };
   const identity = new ClusterIdentity({ send, clock, directory, endpoints, closed, clusterId, follow, onMove });
-  const dispatcher = new Dispatcher({ send, clock, directory, identity, session, token });
+  const needsWitnesses = follow && !direct && endpoints.length === 1;
+  const dispatcher = new Dispatcher({ send, clock, directory, identity, session, token, needsWitnesses });
   const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;
   return {
     caller: new RetryingCaller({ sender, clock, random, directory, identity, closed, failFast, timeoutMs }),

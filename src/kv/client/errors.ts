@@ -85,7 +85,8 @@ const isFields = (value: unknown): value is Record<string, unknown> => typeof va
 
 /** Returns the revision in the ETag header, or null. */
 export function revisionOf(response: HttpResponse): string | null {
-  return /^"(\d+)"$/.exec(response.headers['etag'] ?? '')?.[1] ?? null;
+  // A proxy that may compress responses marks their ETags as weak.
+  return /^(?:W\/)?"(\d+)"$/.exec(response.headers['etag'] ?? '')?.[1] ?? null;
 }
 
 /** Parses problem+json (RFC 9457). Returns null if the response is not from a Quorate node. */

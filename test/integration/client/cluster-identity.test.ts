@@ -104,6 +104,39 @@ describe('one address is taken over', () => {
   );
 
   it(
+    'stays without direct routing while the nodes other than its only endpoint respond',
+    play(async () => {
+      const client = await connected(['n1:80'], { direct: false, timeoutMs: 20_000 });
+      for (let i = 0; i < 3; i++) await Promise.all([client.get('k'), sleep(1_000)]);
+      route = (host) => (host === 'n1' ? b : a);
+      await expect(client.put('k', 'v')).rejects.toMatchObject({ code: 'wrong_cluster' });
+      expect(await keysIn(b)).toEqual([]);
+    }),
+  );
+
+  it(
+    'corrects a choice that it made while most endpoints were silent',
+    play(async () => {
+      route = (host) => (host === 'n1' ? b : null);
+      const client = connect();
+      await client.get('k');
+      route = (host) => (host === 'n1' ? b : a);
+      for (let i = 0; i < 10; i++) await Promise.all([client.get('k'), sleep(500)]);
+      expect(client.clusterId).toBe(idOf(a));
+    }),
+  );
+
+  it(
+    'does not send the first call to an endpoint that is silent',
+    play(async () => {
+      route = (host) => (host === 'n1' ? null : a);
+      const startMs = a.scheduler.nowMs;
+      for (let i = 0; i < 10; i++) await connect().put('k', 'v');
+      expect(a.scheduler.nowMs - startMs).toBeLessThan(2_000);
+    }),
+  );
+
+  it(
     'makes a new client choose the majority, and fail without one',
     play(async () => {
       route = (host) => (host === 'n1' ? b : a);

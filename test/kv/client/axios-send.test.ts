@@ -1,9 +1,11 @@
 /** The axios transport against real sockets, especially when it reports `NotSent`. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
+import { gzipSync } from 'node:zlib';
 import { afterEach, expect, test } from 'vitest';
 import { createAxiosSend, NotSent } from '../../../src/kv/client/index.js';
 import { credentialsOf, newAuthority } from '../../support/certificates.js';
@@ -41,12 +43,17 @@ test('passes requests and responses through unchanged', async () => {
   expect(reply.body).toEqual(Buffer.from([0xff, 0, 0, 1, 0xfe]));
 });
 
-test('does not decompress or follow redirects', async () => {
+test('decompresses what a proxy has compressed', async () => {
+  const url = await serve((_, response) => response.writeHead(200, { 'Content-Encoding': 'gzip' }).end(gzipSync('v')));
+  expect(String((await send({ method: 'GET', url, headers: {}, timeoutMs: 5_000 })).body)).toBe('v');
+});
+
+test('does not follow redirects', async () => {
   const base = await serve((_, response) => {
-    response.writeHead(302, { Location: '/elsewhere', 'Content-Encoding': 'gzip' }).end('not gzip');
+    response.writeHead(302, { Location: '/elsewhere' }).end('moved');
   });
   const reply = await send({ method: 'GET', url: base, headers: {}, timeoutMs: 5_000 });
-  expect([reply.status, reply.body.toString()]).toEqual([302, 'not gzip']);
+  expect([reply.status, reply.body.toString()]).toEqual([302, 'moved']);
 });
 
 test('sends an empty body with its length', async () => {

@@ -8,7 +8,7 @@ import type { HttpSend } from '../transport/http-send.js';
 import type { LeaderDirectory } from './leader-directory.js';
 
 const PROBE_TIMEOUT_MS = 2_000;
-/** Once one endpoint has responded, a new client waits at most this long for the others. */
+/** Once half of the endpoints have responded, a new client waits at most this long for the others. */
 const STRAGGLER_MS = 500;
 /**
  * The cluster counts as replaced after this many rounds of probes in which every address names the other one. One round
@@ -42,6 +42,8 @@ export class ClusterIdentity {
   #id: string | null;
   #tenure = new AbortController();
   #isReplaced = false;
+  /** True if the cluster was chosen although most endpoints did not respond. They can still overrule the choice. */
+  #isProvisional = false;
   /** Counts the responses of this cluster, each of which shows that it still exists. */
   #responses = 0;
   #discovery: Promise<string | null> | null = null;
@@ -95,16 +97,20 @@ export class ClusterIdentity {
   async #discover(timeoutMs: number): Promise<string | null> {
     const { clock, directory, endpoints } = this.#options;
     const named = new Map<string, string>();
+    const done = new AbortController();
+    let probes: Promise<void>[] = [];
     await new Promise<void>((resolve) => {
       let timer: ReturnType<ClientClock['after']> | undefined;
       const finish = (): void => {
         timer?.cancel();
         resolve();
       };
-      const probes = endpoints.map(async (base) => {
-        const id = await this.#probe(base, Math.min(PROBE_TIMEOUT_MS, timeoutMs / 2));
-        if (id === undefined) return directory.recordFailure(base, null, 'unreachable');
+      probes = endpoints.map(async (base) => {
+        const id = await this.#probe(base, Math.min(PROBE_TIMEOUT_MS, timeoutMs / 2), done.signal);
+        if (id === undefined) return;
+        if (id === this.#id) directory.clearSuspicion(base);
         named.set(base, id);
+        if (2 * named.size < endpoints.length) return;
         timer ??= clock.after(Math.min(STRAGGLER_MS, timeoutMs / 4), () => {
           if (new Set(named.values()).size === 1) resolve();
         });
@@ -112,10 +118,14 @@ export class ClusterIdentity {
       });
       void Promise.all(probes).then(finish);
     });
+    // A hung endpoint must not keep the process alive.
+    const limit = clock.after(STRAGGLER_MS, () => done.abort());
+    void Promise.all(probes).then(() => limit.cancel());
     if (named.size === 0) return null;
     const id = majorityOf([...named.values()], named.size);
     if (id === undefined) return [...named].map(([base, each]) => `${base} is in ${each}`).join(', ');
-    for (const [base, each] of named) if (each !== id) directory.recordFailure(base, null, 'suspect');
+    for (const base of endpoints) if (named.get(base) !== id) directory.recordFailure(base, null, 'suspect');
+    this.#isProvisional = majorityOf([...named.values()], endpoints.length) === undefined;
     this.#id ??= id;
     return null;
   }
@@ -141,6 +151,8 @@ export class ClusterIdentity {
       const ids = await Promise.all(addresses.map((base) => this.#check(base)));
       const atEndpoints = ids.filter((_, index) => endpoints.includes(addresses[index]!));
       const successor = majorityOf(atEndpoints, endpoints.length);
+      if (successor === this.#id) this.#isProvisional = false;
+      if (this.#isProvisional && successor !== undefined) return successor;
       if (successor === undefined || this.#responses !== responses) return undefined;
       const isUnanimous = ids.every((id) => id === successor);
       if (isUnanimous ? round >= UNANIMOUS_ROUNDS : clock.monotonicMs() - sinceMs >= ABSENCE_MS) return successor;
@@ -153,6 +165,7 @@ export class ClusterIdentity {
     if (this.#isReplaced) return;
     const tenure = this.#tenure;
     this.#id = id;
+    this.#isProvisional = false;
     this.#tenure = new AbortController();
     this.#options.onMove();
     tenure.abort();
@@ -167,16 +180,19 @@ export class ClusterIdentity {
 
   async #check(base: string): Promise<string | undefined> {
     const id = await this.#probe(base, PROBE_TIMEOUT_MS);
-    if (id !== undefined && this.observe(id)) this.#options.directory.clearSuspicion(base);
+    if (id === undefined || !this.observe(id)) return id;
+    const { directory, endpoints } = this.#options;
+    directory.clearSuspicion(base);
+    if (this.#isProvisional && endpoints.includes(base)) this.survey();
     return id;
   }
 
   /** Resolves to the cluster at an address, or to undefined if no node says so. Sends no token. */
-  async #probe(base: string, timeoutMs: number): Promise<string | undefined> {
+  async #probe(base: string, timeoutMs: number, signal?: AbortSignal): Promise<string | undefined> {
     const { send, directory } = this.#options;
     // Another cluster then closes the connection, so that the next probe can reach another node behind a load balancer.
     const headers: Record<string, string> = this.#id === null ? {} : { 'X-Quorate-Cluster': this.#id };
-    const response = await send({ method: 'GET', url: `${base}/livez`, headers, timeoutMs }).catch(() => null);
+    const response = await send({ method: 'GET', url: `${base}/livez`, headers, timeoutMs, signal }).catch(() => null);
     const id = response?.headers['x-quorate-cluster'];
     // A proxy that does not forward this path must not stay a suspect for ever.
     if (response !== null && id === undefined && response.status < 500) directory.clearSuspicion(base);

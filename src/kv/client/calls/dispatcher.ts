@@ -19,6 +19,9 @@ function targetOf(call: Call, nominalMs: number): string {
   return `${call.path}?${[...(call.query ?? []), ...timeout].join('&')}`;
 }
 
+/** A client that makes a few calls and ends is spared the request for the nodes. */
+const SHORT_LIVED_MS = 1_000;
+
 interface DispatcherOptions {
   readonly send: HttpSend;
   readonly clock: ClientClock;
@@ -26,23 +29,30 @@ interface DispatcherOptions {
   readonly identity: ClusterIdentity;
   readonly session: Session;
   readonly token: string | undefined;
+  /** Learn the nodes without routing to them. If the only endpoint is taken over, they show that the cluster still exists. */
+  readonly needsWitnesses: boolean;
 }
 
 export class Dispatcher {
   readonly #options: DispatcherOptions;
   readonly #credentials: Readonly<Record<string, string>>;
+  readonly #createdMs: number;
   #refreshing: Promise<void> | null = null;
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
+    this.#createdMs = options.clock.monotonicMs();
     this.#credentials = options.token === undefined ? {} : { Authorization: `Bearer ${options.token}` };
   }
 
   /** Never rejects. */
   async attempt(call: Call, plan: AttemptPlan): Promise<Attempt> {
     const attempt = await this.#exchange(call, targetOf(call, plan.nominalMs), plan);
+    const { clock, directory, identity, needsWitnesses } = this.#options;
+    if (needsWitnesses && (call.stream || clock.monotonicMs() - this.#createdMs > SHORT_LIVED_MS))
+      directory.requireMap();
     void this.refresh();
-    this.#options.identity.checkSuspects();
+    identity.checkSuspects();
     return attempt;
   }
 

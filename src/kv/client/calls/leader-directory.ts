@@ -80,9 +80,14 @@ export class LeaderDirectory {
     return this.#candidates.length;
   }
 
-  /** The endpoints and the discovered nodes. */
+  /**
+   * Where the cluster can show that it still exists: the endpoints and the discovered nodes. Without direct routing,
+   * those count only if an endpoint is a node itself. Otherwise it is a load balancer, which may be repointed on purpose.
+   */
   get addresses(): readonly string[] {
-    return this.#candidates;
+    const nodes = [...(this.#map?.nodes.values() ?? [])];
+    const isNode = this.#options.endpoints.some((base) => nodes.includes(base));
+    return isNode ? [...new Set([...this.#candidates, ...nodes])] : this.#candidates;
   }
 
   /** Forgets everything that was learned about a cluster. */

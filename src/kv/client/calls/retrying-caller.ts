@@ -10,7 +10,7 @@ import { clusterReplaced, OutcomeUnknown, type Problem, QuorateError } from '../
 import type { ClientClock, ClientRandom } from '../system-ports.js';
 import type { CallOptions } from '../types.js';
 import { activeTrace } from './active-trace.js';
-import { classifyAttempt, type FailedAttempt, undecodable } from './attempt-outcome.js';
+import { classifyAttempt, type FailedAttempt, isFromNode, undecodable } from './attempt-outcome.js';
 import { backoffMs } from './backoff.js';
 import type { Attempt, Call, CallResponse } from './call.js';
 import type { ClusterIdentity } from './cluster-identity.js';
@@ -277,7 +277,10 @@ export class RetryingCaller {
     ) {
       throw this.#finalError(call, state, problem);
     }
-    return this.#backoff(call, state, problem, failure.retryAfterMs);
+    // The rate limit of a proxy says nothing about the other addresses.
+    const hasAlternative =
+      attempt.kind === 'response' && !isFromNode(attempt.response) && state.attempts < directory.size;
+    return this.#backoff(call, state, problem, hasAlternative ? 0 : failure.retryAfterMs);
   }
 
   /** Exponential backoff with jitter, at least `retryAfterMs`. Throws if the deadline comes first. */

@@ -47,7 +47,8 @@ export function createPlatform(ca: string | undefined): Platform {
     defaults: {
       adapter: 'http',
       headers: { Accept: '*/*', 'Accept-Encoding': 'identity', 'User-Agent': 'quorate-client' },
-      decompress: false,
+      // A proxy may compress regardless, and its bytes must not pass for a value.
+      decompress: true,
       maxRedirects: 0,
       // Ignore HTTP_PROXY.
       proxy: false,
