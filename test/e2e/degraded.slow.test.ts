@@ -128,6 +128,14 @@ describe.skipIf(!HAS_GCC)('a cluster with a degraded node (needs gcc)', () => {
       expect((await fetch(`${other.http}/readyz`)).status).toBe(200);
     });
     expect(log).toMatch(/is degraded: disk stalled.*failed: disk stalled: no progress for 8000 ms/s);
+
+    // A supervisor restarts it on the same disk.
+    writeFileSync(join(dir, node.id), node.dataDir);
+    const before = cluster.logOf(node).length;
+    cluster.startNode(node);
+    await cluster.whenExited(node);
+    expect(cluster.logOf(node).slice(before)).toContain('failed: disk stalled');
+    expect(await status(other)).toMatchObject({ code: 1, stderr: expect.stringContaining('disk stalled') });
   }, 60_000);
 
   it('reports and ends an idle node whose whole file system hangs', async () => {

@@ -11,6 +11,19 @@ const SPACE_INTERVAL_MS = 100;
 const SYNC_INTERVAL_MS = 2_000;
 const PROBE_FILE = 'disk-probe';
 
+async function writeAndSync(dataDir: string, flags: number): Promise<void> {
+  const file = await open(join(dataDir, PROBE_FILE), constants.O_WRONLY | flags);
+  try {
+    await file.write('\n', 0);
+    await file.datasync();
+  } finally {
+    await file.close();
+  }
+}
+
+/** Resolves once the disk has responded, even with an error. Changes nothing in a directory that no node has used. */
+export const diskResponds = (dataDir: string): Promise<void> => writeAndSync(dataDir, 0).catch(() => undefined);
+
 export class DiskProbe {
   /** Of the file system that holds the log. */
   space: DiskSpace;
@@ -34,7 +47,8 @@ export class DiskProbe {
     });
     let syncs = -1;
     this.#repeat(SYNC_INTERVAL_MS, fatal, async () => {
-      if (log.stats().syncs === syncs) await disk.track('log', this.#writeAndSync());
+      const isDue = syncs === -1 || log.stats().syncs === syncs;
+      if (isDue) await disk.track('log', writeAndSync(this.#dataDir, constants.O_CREAT));
       syncs = log.stats().syncs;
     });
   }
@@ -55,15 +69,5 @@ export class DiskProbe {
       this.#running.delete(done);
       this.#repeat(intervalMs, fatal, work);
     });
-  }
-
-  async #writeAndSync(): Promise<void> {
-    const file = await open(join(this.#dataDir, PROBE_FILE), constants.O_WRONLY | constants.O_CREAT);
-    try {
-      await file.write('\n', 0);
-      await file.datasync();
-    } finally {
-      await file.close();
-    }
   }
 }

@@ -2,6 +2,7 @@
 
 import { DiskStalledError } from '../../cluster/peers/node-health.js';
 import type { NodeConfig } from '../../config/config.js';
+import { diskResponds } from '../../node/disk-probe.js';
 import { DATA_DIR_MODE } from '../../node/identity.js';
 import { startNode } from '../../node/index.js';
 import { describeError } from '../common/errors.js';
@@ -39,7 +40,19 @@ function exitOnStartupError(error: unknown): never {
   process.exit(exitCode);
 }
 
+/** A supervisor restarts a node that exited because of a stall. It must not then hang without a word. */
+async function checkDisk({ id, dataDir, disk: { stallTimeoutMs } }: NodeConfig): Promise<void> {
+  if (stallTimeoutMs === 0) return;
+  const timer = setTimeout(() => {
+    info(`quorate: node ${id} failed: disk stalled: no progress for ${stallTimeoutMs} ms (disk.stall_timeout_ms)`);
+    killProcess();
+  }, stallTimeoutMs);
+  await diskResponds(dataDir);
+  clearTimeout(timer);
+}
+
 async function start(config: NodeConfig): ReturnType<typeof startNode> {
+  await checkDisk(config);
   makeDirectory(config.dataDir, DATA_DIR_MODE);
   return startNode(config);
 }

@@ -67,6 +67,16 @@ describe('status', () => {
     ]);
   });
 
+  test('fails with --strict if a node is down', async () => {
+    const view = {
+      ...CLUSTER,
+      shards: CLUSTER.shards.map((shard) => ({ ...shard, state: 'degraded' })),
+      nodes: CLUSTER.nodes.map((node, i) => ({ ...node, state: i === 0 ? 'down' : 'healthy' })),
+    };
+    const exitOf = async (...args: string[]) => (await runAgainst(() => json(200, view), args)).exit;
+    expect([await exitOf('status'), await exitOf('status', '--strict')]).toEqual([0, 1]);
+  });
+
   test('does not color a pipe, even with FORCE_COLOR or CI', { tags: 'slow' }, async () => {
     const { out } = await runAgainst(
       () => json(200, CLUSTER),

@@ -68,12 +68,12 @@ function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
   return [colors.yellow(`${balance.detail}${suffix}`)];
 }
 
+const isRedundant = ({ shards, nodes }: ClusterView): boolean =>
+  shards.every(({ state }) => state === 'ok') && nodes.every(({ state }) => state === 'healthy');
+
 async function render(colors: Colors, view: ClusterView): Promise<string> {
   const { controller } = view;
-  const healthy =
-    outage(view) === null &&
-    view.shards.every((shard) => shard.state === 'ok') &&
-    view.nodes.every((node) => node.state === 'healthy');
+  const healthy = outage(view) === null && isRedundant(view);
   return [
     healthy ? colors.green(view.health) : colors.yellow(view.health),
     ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),
@@ -111,8 +111,10 @@ function outage({ shards, full_shards: full, restore, diverged_replicas: diverge
 
 /** Returns an error if a node runs but does not keep up. It looks alive, so a script might go on to stop another. */
 function degradation({ nodes }: ClusterView): CliError | null {
-  const lines = nodes.flatMap(({ id, problems }) =>
-    problems ? `${id} is degraded: ${problems.map(({ detail }) => detail).join(', ')}` : [],
+  const lines = nodes.flatMap(({ id, state, problems }) =>
+    problems
+      ? `${id} is ${state === 'down' ? 'down, last seen ' : ''}degraded: ${problems.map(({ detail }) => detail).join(', ')}`
+      : [],
   );
   return lines.length === 0 ? null : new CliError(lines.join('; '));
 }
@@ -123,6 +125,7 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
     'Show cluster health, shards and nodes',
     (command) =>
       command
+        .option('strict', booleanOption('Exit with 1 unless it is safe to stop a node'))
         .option('hot', booleanOption('Show the most requested slots and keys'))
         .option('limit', valueOption('Number of slots and keys for --hot (default: 10)'))
         .example('$0 status --hot --limit 20', 'Show the 20 hottest slots and keys'),
@@ -134,7 +137,8 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
       }
       if (args.limit !== undefined) throw new UsageError('--limit: requires --hot');
       const view = await withClient(args, (client) => client.cluster());
-      return printAndFail(outage(view) ?? degradation(view), () =>
+      const atRisk = args.strict && !isRedundant(view) ? new CliError(`do not stop a node now: ${view.health}`) : null;
+      return printAndFail(outage(view) ?? degradation(view) ?? atRisk, () =>
         print(args.output, view, (colors) => render(colors, view)),
       );
     },

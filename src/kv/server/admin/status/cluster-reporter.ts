@@ -191,7 +191,8 @@ export class ClusterReporter {
         if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
           return [id, `running without its data: run 'quorate nodes replace ${id}'`];
         }
-        if (problems) return [id, `degraded: ${problems.map(({ detail }) => detail).join(', ')}`];
+        const summary = state === 'down' ? 'down, last seen degraded' : 'degraded';
+        if (problems) return [id, `${summary}: ${problems.map(({ detail }) => detail).join(', ')}`];
         if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
         return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
       }),

@@ -12,7 +12,9 @@ const CLOCK_WARNING_MS = 1_000;
 export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
   const { id, http, peer, labels } = node;
   const contact = isReplacing(map, id) ? 'replacing' : id === self ? 'healthy' : liveness.state(id);
-  const problems = health.problemsOf(id).map((problem) => ({
+  // A stall ends with the node's exit, and a restart will not help. It must not come to look like an ordinary outage.
+  const stall = liveness.lastHeartbeat(id)?.problems?.filter(({ cause }) => cause === 'disk_stalled') ?? [];
+  const problems = (contact === 'down' || contact === 'suspect' ? stall : health.problemsOf(id)).map((problem) => ({
     cause: problem.cause,
     ...(problem.groups !== null && { groups: problem.groups.map(groupLabel) }),
     detail: describeProblem(problem),
