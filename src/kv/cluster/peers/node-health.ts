@@ -29,11 +29,10 @@ const SLOW_WINDOW = 5;
 /** A replica lags once it needs `LAGGING` to apply what it knows to be committed, and until it needs `CURRENT`. */
 const LAGGING = 4;
 const CURRENT = 2;
-/**
- * How long a replica may be without a leader that another member knows. Members that have died still count as knowing
- * one until they are suspect, after 3 s, so this must be longer.
- */
-const LEADERLESS = 4;
+/** How long a replica may be without a leader that another member knows. */
+const LEADERLESS = 3;
+/** An older heartbeat is no evidence of a leader, or the survivor of a lost majority would be blamed. */
+const EVIDENCE_MS = 2_000;
 /** Peers need this long to respond after this process was paused. */
 const CUT_OFF_MS = 3 * POLL_MS;
 const NAMED_GROUPS_MAX = 5;
@@ -210,7 +209,7 @@ export class NodeHealth {
   #isLedElsewhere(group: GroupId): boolean {
     const { maps, liveness } = this.#options;
     const knowsLeader = (node: NodeId): boolean =>
-      liveness.isHealthy(node) && liveness.lastHeartbeat(node)!.leaderless?.includes(group) !== true;
+      liveness.silentForMs(node) < EVIDENCE_MS && liveness.lastHeartbeat(node)!.leaderless?.includes(group) !== true;
     return this.#reachesMajority(group) && maps.membersOf(group).some(knowsLeader);
   }
 

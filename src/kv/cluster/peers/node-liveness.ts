@@ -241,6 +241,11 @@ export class NodeLiveness {
     return age < DOWN_AFTER_MS || this.relaysTo(node).length > 0 ? 'suspect' : 'down';
   }
 
+  /** The age of the node's last heartbeat. Infinity if there is none. */
+  silentForMs(node: NodeId): number {
+    return this.#options.clock.monotonicMs() - (this.#records.get(node)?.receivedMs ?? Number.NEGATIVE_INFINITY);
+  }
+
   isHealthy(node: NodeId): boolean {
     return this.state(node) === 'healthy';
   }
