@@ -4,7 +4,7 @@ export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposal
 export { isUnreadable, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
 export type { EventSink, RaftSettings } from './context/environment.js';
 export { forcedReplicaId, generationOf } from './forced-log.js';
-export { ClockJumpDetector, wallClockOffsetMs } from './read/clock-jump-detector.js';
+export { wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';
 export type { Replica } from './replica.js';
 export { ReplicaHost } from './replica-host.js';
