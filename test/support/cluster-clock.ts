@@ -3,4 +3,4 @@ import { ClusterClock } from '../../src/kv/cluster/map/cluster-clock.js';
 import type { Clock } from '../../src/raft/index.js';
 
 export const newClusterClock = (clock: Clock, nodeCount: number): ClusterClock =>
-  new ClusterClock({ clock, nodeCount: () => nodeCount, appliedMs: () => 0, savedOffsetMs: 0, saveOffset: () => true });
+  new ClusterClock({ clock, nodeCount: () => nodeCount, highestMs: () => 0, savedOffsetMs: 0, saveOffset: () => true });

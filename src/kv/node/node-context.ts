@@ -37,7 +37,7 @@ import { Rpc } from '../cluster/rpc/rpc.js';
 import { RateController } from '../cluster/throttle/rate-controller.js';
 import { Throttle } from '../cluster/throttle/throttle.js';
 import { ClusterCapacity } from '../config/resources/cluster-capacity.js';
-import { KvStateMachine } from '../storage/store/index.js';
+import { decodeCommand, KvStateMachine } from '../storage/store/index.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 
 /** For the wiring in this folder only. Services receive the members that they need by name. */
@@ -93,7 +93,7 @@ export async function openNodeContext(
   const clusterClock = new ClusterClock({
     clock,
     nodeCount: () => maps.map?.nodes.length ?? nodeCountWithoutMap(setup),
-    appliedMs: () => highestTimestamp(host),
+    highestMs: () => highestTimestamp(host),
     savedOffsetMs: setup.clockOffsetMs,
     saveOffset: saveClockOffset,
   });
@@ -210,7 +210,16 @@ const hasFrozenSlots = (host: ReplicaHost): boolean =>
 function highestTimestamp(host: ReplicaHost): number {
   const controller = host.get(CONTROLLER_GROUP);
   const controllerMs = controller?.failure === null ? controllerMachineOf(controller).clockMs : 0;
-  return shardReplicas(host).reduce((max, replica) => Math.max(max, kvMachineOf(replica).clockMs), controllerMs);
+  let highestMs = controllerMs;
+  for (const replica of shardReplicas(host)) {
+    highestMs = Math.max(highestMs, kvMachineOf(replica).clockMs);
+    // Timestamps grow along a log, but a few commands have none.
+    for (const command of replica.unappliedCommands(4)) {
+      const decoded = decodeCommand(command);
+      if ('timestampMs' in decoded) highestMs = Math.max(highestMs, decoded.timestampMs);
+    }
+  }
+  return highestMs;
 }
 
 /** A node that has yet to join must not take itself for a majority. */

@@ -249,9 +249,12 @@ export class Replica {
     return this.#core.entriesFrom(from, maxBytes);
   }
 
-  /** Yields the commands that this replica has not applied yet, in order: those in its log, then queued proposals. */
-  *unappliedCommands(): Generator<Uint8Array> {
-    for (let index = this.applied + 1; index <= this.lastIndex; index++) {
+  /**
+   * Yields the commands that this replica has not applied yet, in order: those in its log, then queued proposals.
+   * @param lastEntries skips all but this many entries at the end of the log
+   */
+  *unappliedCommands(lastEntries = Number.POSITIVE_INFINITY): Generator<Uint8Array> {
+    for (let index = Math.max(this.applied, this.lastIndex - lastEntries) + 1; index <= this.lastIndex; index++) {
       const [entry] = this.entriesFrom(index as Index, 0);
       if (entry?.kind === EntryKind.Command) yield entry.data;
     }

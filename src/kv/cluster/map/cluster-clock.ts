@@ -32,7 +32,7 @@ export const clockReportSchema = z.object({
   wallMs: z.number(),
   clusterMs: z.number(),
   hasTime: z.boolean(),
-  /** The highest timestamp that any replica is known to have applied. */
+  /** The highest timestamp that any replica is known to hold. */
   floorMs: z.number(),
 });
 
@@ -52,8 +52,8 @@ export interface ClusterClockOptions {
   readonly clock: Clock;
   /** The number of nodes in the cluster, including this one. Infinite if it is unknown. */
   readonly nodeCount: () => number;
-  /** The highest timestamp that a local replica has applied, or 0. */
-  readonly appliedMs: () => number;
+  /** The highest timestamp in the state or the log of a local replica, or 0. */
+  readonly highestMs: () => number;
   /** The last value passed to `saveOffset` before this process started, or 0. */
   readonly savedOffsetMs: number;
   /** Durably stores cluster time minus the local wall clock. Returns false if that has to be tried again. */
@@ -99,13 +99,13 @@ export class ClusterClock {
 
   /** Estimates the time from the wall clock. Call once, when the local replicas are open. */
   start(): void {
-    const appliedMs = this.#options.appliedMs();
+    const highestMs = this.#options.highestMs();
     // A wall clock that was behind may have been corrected while the node was down. Adding the offset would then count
     // the correction as downtime, and expire keys early.
-    const mayBeCorrected = this.#savedOffsetMs > 0 && this.#clock.wallMs() >= appliedMs;
+    const mayBeCorrected = this.#savedOffsetMs > 0 && this.#clock.wallMs() >= highestMs;
     this.#baseMs = this.#wallBaseMs + (mayBeCorrected ? 0 : this.#savedOffsetMs);
     if (mayBeCorrected) this.#uncertaintyMs = this.#savedOffsetMs;
-    this.#raiseFloor(appliedMs);
+    this.#raiseFloor(highestMs);
   }
 
   /** Call every second. */
@@ -114,7 +114,7 @@ export class ClusterClock {
     for (const [node, { receivedMs }] of this.#samples) {
       if (now - receivedMs >= SAMPLE_TTL_MS) this.#samples.delete(node);
     }
-    this.#raiseFloor(this.#options.appliedMs());
+    this.#raiseFloor(this.#options.highestMs());
     if (this.isSynced || (this.#hasTime && this.#unixOffsetMs === null)) this.#followWallClocks();
     const offsetMs = Math.round(this.#baseMs - this.#wallBaseMs);
     const hasChanged = this.#hasTime && Math.abs(offsetMs - this.#savedOffsetMs) > OFFSET_STEP_MS;
@@ -155,11 +155,12 @@ export class ClusterClock {
     const own = countsSelf ? [this.#baseMs] : [];
     const lowMs = lowerMedian([...own, ...samples.map((sample) => sample.lowMs)]);
     const highMs = lowerMedian([...own, ...samples.map((sample) => sample.highMs)]);
-    this.#baseMs = pulledInto(this.#baseMs, lowMs, highMs, TOLERANCE_MS);
+    const beforeMs = this.#baseMs;
+    this.#baseMs = pulledInto(beforeMs, lowMs, highMs, TOLERANCE_MS);
     this.#hasTime = true;
     this.#uncertaintyMs = 0;
     this.#tieEndsMs = null;
-    this.#raiseFloor(0);
+    this.#raiseFloor(this.#baseMs < beforeMs - MAX_LEAD_MS ? this.#options.highestMs() : 0);
   }
 
   /** A shard's clock never goes back, so its keys would not expire until a lagging cluster time had caught up. */
@@ -201,8 +202,9 @@ export class ClusterClock {
       if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled++;
     }
     if (sampled * 2 <= count) return false;
-    if (!this.#hasTime) this.#chooseEstimate(count);
-    return this.#hasTime;
+    if (this.#hasTime) return true;
+    this.#chooseEstimate(count);
+    return this.#hasTime && this.isSyncedAmong(nodes, count);
   }
 
   /** Settles on a time when there is none to adopt, as after a restart of the whole cluster. */

@@ -44,8 +44,16 @@ export class ProposalClock {
    */
   mustDefer(write: Buffer, appliedMs: number): boolean {
     const expires = hasTtl(write);
-    if ((!expires && !hasIdempotencyKey(write)) || this.isSynced) return false;
+    if ((!expires && !hasIdempotencyKey(write)) || this.#followCluster()) return false;
     return expires || this.#cluster.latestMs() - this.next(appliedMs) > MAX_JUMP_MS;
+  }
+
+  /** Returns false if not synced. A write that was admitted thus gets a current timestamp even if a sample expires. */
+  #followCluster(): boolean {
+    if (!this.isSynced) return false;
+    this.#issuedAtMs = this.#cluster.monotonicMs();
+    this.#baseMs = this.#cluster.nowMs() - this.#issuedAtMs;
+    return true;
   }
 
   /**
@@ -53,10 +61,9 @@ export class ProposalClock {
    * @param appliedMs the group's replicated clock on this node, or 0 if it is not set yet
    */
   next(appliedMs: number): number {
-    const { isSynced } = this;
+    const isSynced = this.#followCluster();
     const now = this.#cluster.monotonicMs();
-    if (isSynced) this.#baseMs = this.#cluster.nowMs() - now;
-    else if (now - this.#issuedAtMs > MAX_GAP_MS) this.#baseMs = appliedMs - now;
+    if (!isSynced && now - this.#issuedAtMs > MAX_GAP_MS) this.#baseMs = appliedMs - now;
     this.#issuedAtMs = now;
     return Math.max(appliedMs, Math.round(now + this.#baseMs));
   }

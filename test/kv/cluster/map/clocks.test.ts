@@ -39,7 +39,7 @@ class World {
     const time = new ClusterClock({
       clock,
       nodeCount: () => this.nodeCount,
-      appliedMs: () => this.appliedMs,
+      highestMs: () => this.appliedMs,
       savedOffsetMs: this.saved.get(id) ?? 0,
       saveOffset: (offsetMs) => this.saved.set(id, offsetMs).has(id),
     });
@@ -229,6 +229,19 @@ describe('ProposalClock', () => {
     world.start('n2');
     await world.run(1);
     expect(deferred()).toEqual([false, false, false]);
+  });
+
+  it('does not admit a write with a TTL at the moment that it chooses a time which its group lacks', async () => {
+    const world = new World();
+    world.nodeCount = 5;
+    const clock = new ProposalClock(world.start('n1').time, members);
+    for (const [id, errorMs] of [
+      ['n2', -5_000],
+      ['n4', 0],
+    ] as const) {
+      world.node('n1').time.addSample(id, world.start(id, errorMs).time.report(), 0);
+    }
+    expect(clock.mustDefer(writes[1]!, 1)).toBe(true);
   });
 
   it('defers an idempotent write after a possible suspend', async () => {

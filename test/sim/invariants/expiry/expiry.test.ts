@@ -10,7 +10,7 @@ it.each([
   ['runs ahead', 100_000, 101_000, 'the clock of s1 on n1 has gained 1000 ms'],
 ])('judges a clock that %s after a write with a TTL', (_, timestampMs, clockMs, violation) => {
   const invariant = new TtlNotShortened({ trueMs: () => 100_000, earlyMs: () => 300 });
-  invariant.proposedTtl(timestampMs);
+  invariant.proposed(1, timestampMs, true);
   const machine = Object.defineProperty(new KvStateMachine(), 'clockMs', { value: clockMs });
   expect(check(invariant, view({ machine }))).toBe(violation);
 });

@@ -1,6 +1,6 @@
 /**
  * Checks that no TTL is shortened, whatever the wall clocks do. Cluster time may fall behind true time, which lengthens
- * TTLs. Once a write with a TTL has been timestamped with some lag, however, no shard's clock may make up for it.
+ * TTLs. Once a write with a TTL has been timestamped with some lag, however, its shard's clock must not make up for it.
  */
 import { decodeCommand, hasTtl, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
@@ -17,8 +17,7 @@ export interface TtlNotShortenedOptions {
 export class TtlNotShortened implements Invariant {
   readonly name = 'TTL not shortened';
   readonly #options: TtlNotShortenedOptions;
-  #lagMs = 0;
-  #highestMs = 0;
+  readonly #shards = new Map<number, { lagMs: number; proposedMs: number; appliedMs: number }>();
 
   constructor(options: TtlNotShortenedOptions) {
     this.#options = options;
@@ -28,23 +27,33 @@ export class TtlNotShortened implements Invariant {
     const self = this;
     return withSpies(run, [
       beforeCall(Replica.prototype, 'propose', function (data) {
-        const decoded = this.group !== 0 && this.isLeader && hasTtl(Buffer.from(data)) ? decodeCommand(data) : null;
-        if (decoded !== null && 'timestampMs' in decoded) self.proposedTtl(decoded.timestampMs);
+        const decoded = this.group !== 0 && this.isLeader ? decodeCommand(data) : null;
+        if (decoded === null || !('timestampMs' in decoded)) return;
+        self.proposed(this.group, decoded.timestampMs, hasTtl(Buffer.from(data)));
       }),
     ]);
   }
 
-  proposedTtl(timestampMs: number): void {
-    this.#lagMs = Math.max(this.#lagMs, this.#options.trueMs() - timestampMs);
+  #shard(group: number) {
+    if (!this.#shards.has(group)) this.#shards.set(group, { lagMs: 0, proposedMs: 0, appliedMs: 0 });
+    return this.#shards.get(group)!;
+  }
+
+  proposed(group: number, timestampMs: number, withTtl: boolean): void {
+    const shard = this.#shard(group);
+    // A TTL counts from the shard's clock, which an earlier entry may have put ahead of this timestamp.
+    shard.proposedMs = Math.max(shard.proposedMs, timestampMs);
+    if (withTtl) shard.lagMs = Math.max(shard.lagMs, this.#options.trueMs() - shard.proposedMs);
   }
 
   check({ changed }: ClusterState): string | null {
     const { earlyMs, trueMs } = this.#options;
     for (const { node, group, replica } of changed) {
       const { machine } = replica;
-      if (!(machine instanceof KvStateMachine) || machine.clockMs <= this.#highestMs) continue;
-      this.#highestMs = machine.clockMs;
-      const gainMs = machine.clockMs - (trueMs() - this.#lagMs);
+      const shard = this.#shard(group);
+      if (!(machine instanceof KvStateMachine) || machine.clockMs <= shard.appliedMs) continue;
+      shard.appliedMs = machine.clockMs;
+      const gainMs = machine.clockMs - (trueMs() - shard.lagMs);
       if (gainMs > earlyMs()) return `the clock of ${groupName(group)} on ${node} has gained ${gainMs.toFixed(0)} ms`;
     }
     return null;
