@@ -57,6 +57,8 @@ async function bytesFor(controller: MemoryController): Promise<number> {
       isHealthy: () => true,
       lastHeartbeat: () => null,
     },
+    clusterClock: { wallErrorMs: () => 0 },
+    health: { problemsOf: () => [], problemOf: () => undefined },
     levels: { supported: 1, min: 1 },
     diskSpace: { isNearlyFull: () => false, acceptsWrites: () => true },
     controllerNodes: () => ['n1'],
