@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { diskSpace, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
+import { Fences } from '../cluster/peers/fences.js';
 import { logLimitBytes } from '../cluster/replica/log-memory.js';
 import type { NodeConfig } from '../config/config.js';
 import { Budget } from '../config/resources/budget.js';
@@ -115,13 +116,15 @@ async function openNode(
   const telemetry = startTelemetry(config.id, log);
   lifecycle.onStop(() => telemetry.close());
 
-  // Until the node exists there is no map by which to reject a peer.
+  // A peer is checked only once, when it connects. Until the node exists, the saved fences must therefore reject it.
+  const fences = loadFences(config.dataDir, identity.incarnation);
+  const savedFences = new Fences(fences, () => undefined);
   let admitter: ClusterNode | null = null;
   const transport = await listenPeers(config, budget, log, {
     incarnation: identity.incarnation,
     clusterId: () => identity.clusterId,
     tls: tls?.current.peer,
-    admit: (peer) => admitter?.admit(peer) ?? null,
+    admit: (peer) => (admitter === null ? savedFences.rejectionOf(peer.incarnation) : admitter.admit(peer)),
   });
   lifecycle.onStop(() => transport.close());
 
@@ -129,7 +132,7 @@ async function openNode(
   lifecycle.onStop(() => disk.close());
   const raft = raftSettingsOf(config, memory);
   const node = await ClusterNode.start(
-    { ...setupOf(config, identity, raft, budget), auth },
+    { ...setupOf(config, identity, raft, budget), fences, auth },
     {
       clock,
       random: systemRandom,
@@ -237,7 +240,12 @@ function raftSettingsOf(config: NodeConfig, memory: MemoryPlan): RaftSettings & 
   };
 }
 
-function setupOf(config: NodeConfig, identity: Identity, raft: RaftSettings, budget: Budget): NodeSetup {
+function setupOf(
+  config: NodeConfig,
+  identity: Identity,
+  raft: RaftSettings,
+  budget: Budget,
+): Omit<NodeSetup, 'fences'> {
   return {
     self: {
       id: config.id,
@@ -252,7 +260,6 @@ function setupOf(config: NodeConfig, identity: Identity, raft: RaftSettings, bud
     bootstrap: config.bootstrap && { ...config.bootstrap, nodes: new Map(Object.entries(config.bootstrap.nodes)) },
     join: config.join,
     knownPeers: identity.peers,
-    fences: loadFences(config.dataDir, identity.incarnation),
     raft,
     stallTimeoutMs: config.disk.stallTimeoutMs,
     budget,

@@ -7,6 +7,8 @@ import { dirname, join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import * as limits from '../../../src/kv/config/resources/process-limits.js';
+import { ClusterNode } from '../../../src/kv/node/cluster-node.js';
+import { saveFence } from '../../../src/kv/node/fence-files.js';
 import { openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
 import { type KvRequest, loadNodeConfig, type RunningNode, startNode } from '../../../src/kv/node/index.js';
 import * as raft from '../../../src/raft/index.js';
@@ -51,6 +53,18 @@ async function start(n: number, flags: Record<string, string> = bootstrap(), htt
 
 const execute = ({ kv }: RunningNode, request: KvRequest) =>
   new Promise((done) => kv.execute(request, { timeoutMs: 20_000, noForward: false, requestId: 'test' }, done));
+
+it('rejects a replaced peer that connects while the node is still starting', async () => {
+  await start(2);
+  openIdentity(dataDir(1), 'n1');
+  saveFence(dataDir(1), openIdentity(dataDir(2), 'n2').incarnation, 'replaced');
+  const startClusterNode = ClusterNode.start;
+  vi.spyOn(ClusterNode, 'start').mockImplementationOnce(async (...args) => {
+    await vi.waitFor(() => expect(logs.join()).toContain('n2 was replaced'), 10_000);
+    return startClusterNode(...args);
+  });
+  await start(1);
+});
 
 it('serves in-process requests without HTTP and writes to the given logger', async () => {
   const [n1, n2] = [await start(1, bootstrap(), false), await start(2)];
