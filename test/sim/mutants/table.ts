@@ -30,7 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/election.ts',
     find: 'core.vote === NO_REPLICA &&',
     replace: '',
-    seed: 2,
+    seed: 3,
   },
   {
     name: 'vote-not-persisted',
@@ -38,7 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/raft-core.ts',
     find: 'return this.#saved;',
     replace: 'return { ...this.#saved, vote: 0 };',
-    seed: 2,
+    seed: 4,
   },
   {
     name: 'vote-for-stale-log',
@@ -54,7 +54,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/follower.ts',
     find: '!log.matches(append.index, append.logTerm)',
     replace: 'append.index > log.last',
-    seed: 2,
+    seed: 4,
   },
   {
     name: 'commit-earlier-term',
@@ -224,7 +224,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/read/leader-contact.ts',
     find: 'note(bound, asOfMs',
     replace: 'note(this.#core.commit, asOfMs',
-    seed: 1,
+    seed: 3,
   },
 
   // Idempotency
