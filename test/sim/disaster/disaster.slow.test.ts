@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { runDisaster } from './disaster.js';
 
-it.each(Array.from({ length: 14 }, (_, i) => i + 1))(
+it.each(Array.from({ length: 15 }, (_, i) => i + 1))(
   'recovers from disaster %i',
   { timeout: 120_000 },
   async (seed) => {

@@ -104,7 +104,9 @@ const byProgress = (a: ReplicaReport, b: ReplicaReport): number =>
 function surveyGroup(reports: readonly NodeReport[], group: GroupId): SurveyedGroup {
   const replicas = reports.flatMap((report) => report.replicas.filter((replica) => replica.group === group));
   const best = replicas.find(({ role }) => role === 'leader') ?? replicas.sort(byProgress)[0];
-  if (best !== undefined && best.role !== 'leader' && mayHaveMajority(best, replicas)) {
+  // A restarted replica reports an older configuration until it has applied its log again, so all the best logs count.
+  const witnesses = best?.role === 'sealed' ? [best] : replicas.filter((each) => byProgress(each, best!) === 0);
+  if (best?.role !== 'leader' && witnesses.some((each) => mayHaveMajority(each, replicas))) {
     throw new Obstacle('unavailable', `${groupName(group)} may still have a majority, but has no stable leader`);
   }
   if (best === undefined || best.lastIndex === 0) {
