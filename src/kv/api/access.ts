@@ -64,6 +64,8 @@ export interface AuditedResult {
 export interface Caller {
   /** As of the request's arrival. Null without a valid token. */
   readonly principal: Principal | null;
+  /** Precedes the caller's idempotency keys, to keep them apart from those of other tokens. Empty without a token. */
+  readonly idempotencyScope: string;
   /** Returns null if the token meets the requirements at this moment. Otherwise records the denial and returns it. */
   check(requirements: readonly Requirement[]): Failure | null;
   /** Calls `onDenied` once when `check` starts to fail. Returns a function that stops checking. */
@@ -75,6 +77,7 @@ export interface Caller {
 /** For calls from within the process. */
 export const TRUSTED_CALLER: Caller = {
   principal: ANONYMOUS,
+  idempotencyScope: '',
   check: () => null,
   keepChecking: () => () => {},
   audit() {},

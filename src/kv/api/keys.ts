@@ -10,7 +10,7 @@ export type Condition =
   | { readonly kind: 'revision'; readonly revision: number };
 
 export interface Idempotency {
-  /** 1 to 128 visible ASCII characters. */
+  /** The caller's scope, then 1 to 128 visible ASCII characters. */
   readonly key: string;
   /** A 16-byte hash of the request. Detects reuse of the key for a different request. */
   readonly fingerprint: Uint8Array;

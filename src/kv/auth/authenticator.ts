@@ -3,6 +3,7 @@ import { hash as digest } from 'node:crypto';
 import type { Clock, Timer } from '../../raft/index.js';
 import { tokenId } from '../../shardctrl/index.js';
 import { ANONYMOUS, type AuthService, type Caller, type Principal, type RequestOrigin } from '../api/access.js';
+import { idempotencyScope } from '../api/format/idempotency-codec.js';
 import { isGeneratedToken } from '../api/token.js';
 import { withTimeout } from '../cluster/rpc/waiting.js';
 import type { AccessCache } from './access-cache.js';
@@ -74,11 +75,16 @@ export class Authenticator implements AuthService {
 
   authenticate(authorization: string | undefined, origin: RequestOrigin): Caller | Promise<Caller> {
     const { settings, clock, cache } = this.#options;
-    const caller = (verify: Verifier, id: string | null = null) => new RequestCaller(this, origin, verify, id);
-    if (settings === undefined) return caller(() => ANONYMOUS);
     const token = BEARER.exec(authorization ?? '')?.[1];
-    if (token === undefined) return caller(() => 'missing_token');
+    // An open node scopes idempotency keys too. While authentication is being enabled node by node, a write and its
+    // retry may reach one node of each kind. It ignores other credentials, such as changing ones meant for a proxy.
+    if (token === undefined || (settings === undefined && !isGeneratedToken(token))) {
+      return new RequestCaller(this, origin, () => (settings === undefined ? ANONYMOUS : 'missing_token'), null, '');
+    }
     const hash = hashToken(token);
+    const scope = idempotencyScope(tokenId(hash));
+    const caller = (verify: Verifier, id: string | null = null) => new RequestCaller(this, origin, verify, id, scope);
+    if (settings === undefined) return caller(() => ANONYMOUS);
     if (settings.findLocal(hash) !== undefined || !isGeneratedToken(token)) {
       return caller(() => settings.findLocal(hash) ?? 'invalid_token');
     }

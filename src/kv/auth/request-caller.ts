@@ -23,15 +23,17 @@ interface Shared {
 
 export class RequestCaller implements Caller {
   readonly principal: Principal | null;
+  readonly idempotencyScope: string;
   readonly #shared: Shared;
   readonly #origin: RequestOrigin;
   readonly #verify: Verifier;
   readonly #id: string | null;
 
   /** @param id identifies the token in the audit log, even if it is invalid */
-  constructor(shared: Shared, origin: RequestOrigin, verify: Verifier, id: string | null) {
+  constructor(shared: Shared, origin: RequestOrigin, verify: Verifier, id: string | null, idempotencyScope: string) {
     const principal = verify();
     this.principal = typeof principal === 'string' ? null : principal;
+    this.idempotencyScope = idempotencyScope;
     this.#shared = shared;
     this.#origin = origin;
     this.#verify = this.principal === null ? () => principal : verify;

@@ -138,8 +138,7 @@ it("gains nothing from another caller's idempotency key or session", async () =>
   const original = await secure.call(ROOT_TOKEN, 'POST /v1/txn', { body, headers });
   expect(original.text).toContain('SECRET');
   await expectDenied('POST /v1/txn', body, headers);
-  expect((await call('POST /v1/txn', { success: [own, { op: 'get', key: 'app/b' }] }, headers)).status).toBe(409);
-  expect((await call('PUT /v1/kv/app/a', 1, headers)).status).toBe(409);
+  expect((await call('POST /v1/txn', { success: [own, { op: 'get', key: 'app/b' }] }, headers)).status).toBe(200);
   const session = { 'X-Quorate-Session': original.headers['x-quorate-session'] };
   await expectDenied('GET /v1/kv/other?consistency=session', undefined, session);
 });

@@ -18,8 +18,16 @@ interface RequestOptions {
 
 export type SecureCluster = Awaited<ReturnType<typeof secureCluster>>;
 
-export async function secureCluster(options: { nodes?: number; seed?: number } = {}) {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, auth: authSettings(CACHE_MS), ...options });
+export async function secureCluster({
+  open = false,
+  ...options
+}: {
+  nodes?: number;
+  seed?: number;
+  open?: boolean;
+} = {}) {
+  const auth = open ? {} : { auth: authSettings(CACHE_MS) };
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...auth, ...options });
 
   /** @param line such as `GET /v1/whoami` */
   async function call(token: string, line: string, { node = 'n1', body, headers }: RequestOptions = {}) {

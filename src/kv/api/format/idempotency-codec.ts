@@ -30,15 +30,13 @@ const Outcome = { Created: 1, Replaced: 2, Deleted: 3, Missing: 4, FailedOnRevis
 /** The outcome of a result that has no fixed layout. The result follows the row as JSON. */
 const JSON_OUTCOME = 255;
 
-/** True for 1 to 128 visible ASCII characters. */
-export function isIdempotencyKey(key: string): boolean {
-  if (key.length < 1 || key.length > 128) return false;
-  for (let i = 0; i < key.length; i++) {
-    const code = key.charCodeAt(i);
-    if (code < 0x21 || code > 0x7e) return false;
-  }
-  return true;
-}
+/** Returns what precedes the idempotency keys of a token. Clients cannot send a space, so they cannot forge it. */
+export const idempotencyScope = (tokenId: string): string => `${tokenId} `;
+
+const STORED_KEY = /^(?:[0-9a-f]{16} )?[\x21-\x7e]{1,128}$/;
+
+/** True for 1 to 128 visible ASCII characters, after an optional scope. */
+export const isIdempotencyKey = (key: string): boolean => STORED_KEY.test(key);
 
 /** Returns the id of an idempotency record: its row key without the table byte. */
 export function idempotencyId(slot: number, key: Uint8Array, token: string): Buffer {

@@ -74,7 +74,7 @@ export function accept(
     span: undefined,
     connection: undefined,
   };
-  const head = { target, query: query.value, headers, context, valueBytes };
+  const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope: caller.idempotencyScope };
   if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };
   const input = route.parse(head, undefined);
   if (!input.ok) return input;

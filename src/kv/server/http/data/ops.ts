@@ -44,6 +44,7 @@ export function parseOps(
   field: string,
   valueBytes: number,
   mode: ReadMode = LINEARIZABLE,
+  idempotencyScope = '',
 ): Result<KvRequest[]> {
   const requests: KvRequest[] = [];
   for (const op of ops) {
@@ -55,7 +56,7 @@ export function parseOps(
     } else {
       const write = parseWrite(op, key.value, at, valueBytes);
       if (!write.ok) return write;
-      requests.push(withIdempotency(write.value, op.idempotency_key ?? null));
+      requests.push(withIdempotency(write.value, op.idempotency_key ? idempotencyScope + op.idempotency_key : null));
     }
   }
   return ok(requests);

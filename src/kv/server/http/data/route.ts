@@ -20,6 +20,8 @@ export interface RequestHead {
   readonly context: RequestContext;
   /** The maximum size of a value on this node. */
   readonly valueBytes: number;
+  /** See `Caller`. */
+  readonly idempotencyScope: string;
 }
 
 export interface RouteCall {

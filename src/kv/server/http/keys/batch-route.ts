@@ -27,7 +27,7 @@ export const batchRoute = defineRoute({
   body: batch,
   responses: () => ({ 200: json('One result per operation, in order', batchResults) }),
   errors: ['invalid_key', 'key_too_large'],
-  parse({ query, headers, valueBytes }, { ops }) {
+  parse({ query, headers, valueBytes, idempotencyScope }, { ops }) {
     const header = PER_OPERATION_HEADERS.find((name) => headers[name] !== undefined);
     if (header !== undefined) {
       const field = header.replaceAll('-', '_');
@@ -35,7 +35,7 @@ export const batchRoute = defineRoute({
     }
     const mode = parseReadMode(query);
     if (!mode.ok) return mode;
-    const requests = parseOps(ops, 'ops', valueBytes, mode.value);
+    const requests = parseOps(ops, 'ops', valueBytes, mode.value, idempotencyScope);
     return requests.ok ? ok({ requests: requests.value, tags: ops.map((op) => op.if_none_match) }) : requests;
   },
   // Operations are independent, so `run` checks each one and a denial becomes its result.

@@ -75,7 +75,7 @@ export function parseWrite(head: RequestHead): Parsed<WriteHead> {
   if (!ttl.ok) return ttl;
   const condition = parseCondition(head.headers);
   if (!condition.ok) return condition;
-  const idempotencyKey = parseIdempotencyKey(head.headers);
+  const idempotencyKey = parseIdempotencyKey(head.headers, head.idempotencyScope);
   if (!idempotencyKey.ok) return idempotencyKey;
   const contentType = parseContentType(head.headers);
   if (!contentType.ok) return contentType;

@@ -49,10 +49,10 @@ export const txnRoute = defineRoute({
     'wrong_shard',
     'outcome_unknown',
   ],
-  parse({ headers, valueBytes }, body) {
+  parse({ headers, valueBytes, idempotencyScope }, body) {
     const header = ['if-match', 'if-none-match'].find((name) => headers[name] !== undefined);
     if (header !== undefined) return fail('invalid_argument', `a transaction takes no ${header} header; use compare`);
-    const token = parseIdempotencyKey(headers);
+    const token = parseIdempotencyKey(headers, idempotencyScope);
     if (!token.ok) return token;
     const compare = parseCompares(body.compare ?? [], valueBytes);
     if (!compare.ok) return compare;

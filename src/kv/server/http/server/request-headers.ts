@@ -48,10 +48,11 @@ export function revisionCondition(revision: number): Condition {
 }
 
 /** The value is null if the header is absent. */
-export function parseIdempotencyKey(headers: RequestHeaders): Parsed<string | null> {
+/** Returns the key with `scope` before it. */
+export function parseIdempotencyKey(headers: RequestHeaders, scope: string): Parsed<string | null> {
   const key = headerText(headers, 'idempotency-key');
   if (key === undefined) return { ok: true, value: null };
-  if (IDEMPOTENCY_KEY.test(key)) return { ok: true, value: key };
+  if (IDEMPOTENCY_KEY.test(key)) return { ok: true, value: scope + key };
   return fail('invalid_argument', 'Idempotency-Key must be 1 to 128 visible ASCII characters');
 }
 

@@ -7,6 +7,7 @@ import {
   idempotencyExpires,
   idempotencyFault,
   idempotencyId,
+  idempotencyScope,
   idempotencySlot,
   isIdempotencyKey,
   parseIdempotencyId,
@@ -267,5 +268,11 @@ describe('an idempotency record', () => {
   it('has a key of 1 to 128 visible ASCII characters', () => {
     for (const key of ['a', '!', '~', 'x'.repeat(128)]) expect(isIdempotencyKey(key), key).toBe(true);
     for (const key of ['', ' ', 'a b', '\x7f', 'ä', 'x'.repeat(129)]) expect(isIdempotencyKey(key), key).toBe(false);
+  });
+
+  it('has room for the scope of a token before the longest key', () => {
+    const scope = idempotencyScope('0123456789abcdef');
+    expect(isIdempotencyKey(scope + 'x'.repeat(128))).toBe(true);
+    for (const key of ['', 'x'.repeat(129), `${scope}x`]) expect(isIdempotencyKey(scope + key), key).toBe(false);
   });
 });
