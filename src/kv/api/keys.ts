@@ -109,8 +109,8 @@ export interface RequestContext {
   readonly session?: Session;
   /** Set if the request is traced. */
   span?: Span | undefined;
-  /** The client's socket. Lists and watches stop retrying once it is destroyed. */
-  connection?: { readonly destroyed: boolean } | undefined;
+  /** True once the client has gone or has lost its access. Work that waits or retries polls it, and then fails. */
+  isCancelled?: (() => boolean) | undefined;
 }
 
 export type KvWrite = WriteCommand & { readonly key: Buffer };

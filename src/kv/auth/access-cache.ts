@@ -5,7 +5,7 @@
 import type { Clock } from '../../raft/index.js';
 import { type AccessTable, type StoredToken, tokenId } from '../../shardctrl/index.js';
 import type { Principal } from '../api/access.js';
-import { delay } from '../cluster/rpc/waiting.js';
+import { sharedRead } from '../cluster/rpc/shared-read.js';
 import { createPrincipal, Role } from './principal.js';
 
 /** The pause after each read. Limits the load that unknown tokens can put on the controller. */
@@ -26,12 +26,12 @@ export class AccessCache {
   #tokens = new Map<string, { readonly token: StoredToken; principal?: Principal }>();
   /** When the last successful read began. */
   #confirmed = { monotonicMs: Number.NEGATIVE_INFINITY, wallMs: Number.NEGATIVE_INFINITY };
-  /** Resolves when the next read may begin. */
-  #idle: Promise<void> = Promise.resolve();
-  #nextRead: Promise<boolean> | null = null;
+  /** Resolves to true once the cache has every change made before this call, or to false on failure. */
+  readonly refresh: () => Promise<boolean>;
 
   constructor(options: AccessCacheOptions) {
     this.#options = options;
+    this.refresh = sharedRead(options.clock, READ_GAP_MS, () => this.#read());
   }
 
   /** Infinity before the first read. Uses both clocks, because the monotonic one stops during a host suspend. */
@@ -49,20 +49,7 @@ export class AccessCache {
     return entry.principal;
   }
 
-  /**
-   * Resolves to true once the cache has every change made before this call, or to false on failure. Concurrent calls
-   * share a read, but never one that has already begun.
-   */
-  refresh(): Promise<boolean> {
-    if (this.#nextRead === null) {
-      this.#nextRead = this.#idle.then(() => this.#read());
-      this.#idle = this.#nextRead.then(() => delay(this.#options.clock, READ_GAP_MS));
-    }
-    return this.#nextRead;
-  }
-
   async #read(): Promise<boolean> {
-    this.#nextRead = null;
     const { clock, read, failed } = this.#options;
     const began = { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
     const table = await read(this.#table).catch(failed);

@@ -44,7 +44,17 @@ export class WatchServices {
     const client = new HistoryClient({ clock, rpc, maps, health, retention: this.retention });
     const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
     const progressLagMs = raft.electionTimeoutMs;
-    this.service = new WatchService({ clock, maps, client, nowMs, progressLagMs, maxWatchers, maxStreams, failed });
+    this.service = new WatchService({
+      clock,
+      maps,
+      controller: context.controller,
+      client,
+      nowMs,
+      progressLagMs,
+      maxWatchers,
+      maxStreams,
+      failed,
+    });
     health.onPoll(() => this.service.endCutOff());
   }
 

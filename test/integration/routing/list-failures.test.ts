@@ -4,9 +4,9 @@ import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { put } from '../../support/sim-cluster.js';
 import { SimCluster } from '../scenarios/helpers.js';
 
-function listAll(cluster: SimCluster, id: string, connection = { destroyed: false }) {
+function listAll(cluster: SimCluster, id: string, isCancelled = () => false) {
   const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true } as const;
-  const context = { timeoutMs: 8_000, noForward: false, requestId: 'test', connection };
+  const context = { timeoutMs: 8_000, noForward: false, requestId: 'test', isCancelled };
   return cluster.settle(
     cluster.node(id).kv.list({ ...range, consistency: 'linearizable', maxStalenessMs: null }, context),
   );
@@ -40,11 +40,11 @@ it('stops retrying a list or the start of a watch once the client has gone', { t
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   cluster.isolate('n1');
   await cluster.scheduler.runFor(10_000);
-  const connection = { destroyed: true };
+  const isCancelled = () => true;
   const startMs = cluster.scheduler.nowMs;
-  expect(await listAll(cluster, 'n1', connection)).toMatchObject({ kind: 'failed' });
+  expect(await listAll(cluster, 'n1', isCancelled)).toMatchObject({ kind: 'failed' });
   const filter = { kind: 'prefix', bytes: Buffer.alloc(0) } as const;
-  const context = { timeoutMs: 60_000, noForward: false, requestId: 'test', connection };
+  const context = { timeoutMs: 60_000, noForward: false, requestId: 'test', isCancelled };
   const watch = cluster.node('n1').kv.watch({ filter, initial: false, cursor: null, encode: () => '' }, context);
   expect(await cluster.settle(watch)).toMatchObject({ ok: false });
   expect(cluster.scheduler.nowMs - startMs).toBeLessThan(5_000);

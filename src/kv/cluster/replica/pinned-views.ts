@@ -36,6 +36,8 @@ interface Lease<T> {
 export class PinnedViews<T extends View> {
   readonly #options: PinnedViewsOptions<T>;
   readonly #leases = new Map<string, Lease<T>>();
+  /** The views whose readers make no progress, longest first. */
+  readonly #stalled = new Set<string>();
 
   constructor(options: PinnedViewsOptions<T>) {
     this.#options = options;
@@ -47,6 +49,9 @@ export class PinnedViews<T extends View> {
    */
   async pin(id: string, replica: Replica): Promise<T | null> {
     const { clock, host, maxViews, lifetimeMs, open } = this.#options;
+    // Otherwise clients that do not read could keep everybody else from getting a view.
+    const [stalled] = this.#stalled;
+    if (this.#leases.size >= maxViews && stalled !== undefined) this.release(stalled);
     if (this.#leases.size >= maxViews || this.#leases.has(id)) return null;
     const { applied } = replica;
     const machine = kvMachineOf(replica);
@@ -65,12 +70,13 @@ export class PinnedViews<T extends View> {
     return null;
   }
 
-  /** Extends the lease. Returns false if the view is lost. */
-  renew(id: string): boolean {
+  /** Extends the lease. Returns false if the view is lost. A stalled view is released if a new one needs its place. */
+  renew(id: string, isStalled = false): boolean {
     const { clock } = this.#options;
     const lease = this.#leases.get(id);
     if (lease === undefined || lease.replica.machine !== lease.machine || clock.monotonicMs() > lease.deadlineMs)
       return false;
+    this.#stalled[isStalled ? 'add' : 'delete'](id);
     lease.timer?.cancel();
     lease.timer = clock.after(LEASE_MS, () => this.release(id));
     return true;
@@ -97,6 +103,7 @@ export class PinnedViews<T extends View> {
     const lease = this.#leases.get(id);
     if (lease === undefined) return;
     this.#leases.delete(id);
+    this.#stalled.delete(id);
     lease.timer?.cancel();
     close(lease.view);
   }

@@ -14,9 +14,17 @@ import type { Deadline } from './deadline.js';
 import { ERROR_BACKOFF_MS, type Rpc, type RpcResult } from './rpc.js';
 import type { RpcMethod } from './typed-rpc.js';
 
+/** A growing delay adds at most this share to the duration of a call. */
+const DELAY_SHARE = 0.1;
+
 export interface RetryPolicy {
   /** The delay between attempts. */
   readonly delayMs: number;
+  /**
+   * If set, the delay grows with the time spent so far, up to this. For calls that clients can start in large numbers:
+   * at a constant rate, their retries during an outage would occupy the node.
+   */
+  readonly maxDelayMs?: number;
   /** The timeout of a request after this many attempts have timed out. It must grow if slow nodes are to succeed. */
   readonly attemptMs: (timeouts: number) => number;
 }
@@ -31,6 +39,7 @@ export class Retry {
   readonly #deadline: Deadline;
   readonly #policy: RetryPolicy;
   readonly #span: Span | undefined;
+  readonly #startMs: number;
   #attempt = 1;
   #timeouts = 0;
   #hasTimedOut = false;
@@ -41,6 +50,7 @@ export class Retry {
     this.#deadline = deadline;
     this.#policy = policy;
     this.#span = span;
+    this.#startMs = options.clock.monotonicMs();
   }
 
   /** The number of the current attempt, from 1. An attempt may consist of several requests. */
@@ -73,9 +83,13 @@ export class Retry {
 
   /** Waits for the next attempt. Resolves to false if there is no time for one, or if the call was cancelled. */
   async again(skipDelay = false): Promise<boolean> {
-    const { delayMs } = this.#policy;
+    const { delayMs, maxDelayMs = delayMs } = this.#policy;
     if (this.#deadline.isExpired(delayMs)) return false;
-    const backoffMs = this.#hasErrorReply ? Math.min(ERROR_BACKOFF_MS, this.#deadline.remainingMs - delayMs) : delayMs;
+    const grownMs = Math.min(maxDelayMs, DELAY_SHARE * (this.#options.clock.monotonicMs() - this.#startMs));
+    const lastChanceMs = this.#deadline.remainingMs - delayMs;
+    const backoffMs = this.#hasErrorReply
+      ? Math.min(ERROR_BACKOFF_MS, lastChanceMs)
+      : Math.max(delayMs, Math.min(grownMs, lastChanceMs));
     this.#attempt++;
     if (this.#hasTimedOut) this.#timeouts++;
     this.#hasTimedOut = false;

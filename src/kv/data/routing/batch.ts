@@ -22,6 +22,7 @@ const notAttempted = (cause: string): KvOutcome => ({
 });
 const BLOCKED = notAttempted('an earlier operation on this key did not complete');
 const TIMED_OUT = notAttempted('earlier operations on this key used up the timeout');
+const CANCELLED = notAttempted('the request was cancelled');
 const OVERFLOW: KvOutcome = {
   kind: 'failed',
   error: {
@@ -71,6 +72,7 @@ export async function runBatch(
   async function runSuccessor(request: KvRequest): Promise<KvOutcome> {
     const timeoutMs = Math.ceil(deadlineMs - clock.monotonicMs());
     if (timeoutMs <= 0) return TIMED_OUT;
+    if (context.isCancelled?.()) return CANCELLED;
     // A stale read could miss the effect of its predecessor.
     const isStale = request.kind === 'get' && request.consistency === 'stale';
     return run(isStale ? { ...request, consistency: 'linearizable' } : request, { ...context, timeoutMs });

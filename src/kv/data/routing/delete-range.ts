@@ -4,6 +4,7 @@ import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
 import type { DeleteRangeOutcome, KeyRange, KvRequest, KvService, RequestContext } from '../../api/index.js';
 
 const LIST_KEYS = { kind: 'list', keysOnly: true, consistency: 'linearizable', maxStalenessMs: null } as const;
+const CANCELLED = { kind: 'failed', error: { code: 'unavailable', detail: 'the request was cancelled' } } as const;
 
 export async function deleteRange(
   kv: Pick<KvService, 'list' | 'batch'>,
@@ -19,6 +20,7 @@ export async function deleteRange(
   while (next !== null && deletes.length === 0) {
     const page = await kv.list({ ...LIST_KEYS, start: next, end, limit: BATCH_OPS_MAX }, remaining());
     if (page.kind === 'failed') return page;
+    if (context.isCancelled?.()) return CANCELLED;
     deletes = page.items.map(({ key }) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency: null }));
     next = page.next;
   }

@@ -34,7 +34,11 @@ const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
 /** All shards together are read for this multiple of the page. */
 const OVERFETCH = { items: 16, bytes: 2 } as const;
 /** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
-const RETRY: RetryPolicy = { delayMs: 25, attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2) };
+const RETRY: RetryPolicy = {
+  delayMs: 25,
+  maxDelayMs: 250,
+  attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2),
+};
 /** Limit on concurrent lists, each of which holds several pages in memory. */
 const MAX_LISTS = 256;
 /** Limit on concurrent page reads on this node, including those for peers. */
@@ -146,7 +150,7 @@ export class ListService {
 
   async #list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
     const { clock, maps } = this.#options;
-    const deadline = new Deadline(clock, context.timeoutMs, () => context.connection?.destroyed === true);
+    const deadline = new Deadline(clock, context.timeoutMs, context.isCancelled);
     const listing: Listing = { context, deadline, retry: new Retry(this.#options, deadline, RETRY, context.span) };
     let coverage = new ListCoverage<TimedItem>();
     let restore = maps.map?.restore;

@@ -9,6 +9,8 @@ import type { Operation, Outcome, WaitReason } from './operation.js';
 
 const SWEEP_MS = 20;
 const RETRY_MS = 20;
+/** Younger operations are not checked for cancellation, which keeps its cost off the hot path. */
+const CANCELLABLE_MS = 100;
 /** After this many attempts, the retry interval grows to `SLOW_RETRY_MS` (including the sweep delay). */
 const FAST_ATTEMPTS = 10;
 const SLOW_RETRY_MS = 100;
@@ -167,6 +169,8 @@ export class PendingOperations {
       if (operation.finished) continue;
       if (operation.deadlineMs <= now) {
         operation.expire(this.#options.maps.epoch, this.#options.describeUnhealthy(operation.awaitedShard));
+      } else if (operation.elapsedMs >= CANCELLABLE_MS && operation.context.isCancelled?.()) {
+        operation.abandon(this.#options.maps.epoch, 'the request was cancelled');
       } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {
         this.attemptNow(operation);
       }

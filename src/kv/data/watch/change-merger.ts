@@ -12,6 +12,7 @@ import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { HistoryEvent } from '../../storage/store/index.js';
 import type { EventQueue } from './event-queue.js';
+import type { Pacer } from './pacer.js';
 import type { Delivery, Reader, ShardFeed, ShardFeeds } from './shard-feed.js';
 import { alignWithMap, historyEndOf } from './start-point.js';
 
@@ -23,6 +24,7 @@ export type KeyEvent = Extract<HistoryEvent, { readonly key: Buffer }>;
 interface ChangeMergerOptions {
   readonly maps: ShardMapCache;
   readonly feeds: ShardFeeds;
+  readonly pacer: Pacer;
   readonly filter: WatchFilter;
   readonly queue: Pick<EventQueue, 'isFull' | 'hasWaitingProducers' | 'waitForSpace'>;
   /** Called when `cursor` has just passed the event. */
@@ -133,12 +135,16 @@ export class ChangeMerger {
   }
 
   async #deliver(source: Source, { changes, through, pageBytes }: Delivery): Promise<void> {
-    const { queue, emit } = this.#options;
+    const { queue, pacer, emit } = this.#options;
     const { reader } = source;
     for (const { event, position } of changes) {
       // Pages begin at the start of a row and are shared between readers, so they can repeat events that were sent.
       if (!isAfter(position, reader.position)) continue;
-      if (queue.isFull) {
+      while (queue.isFull || pacer.isSpent) {
+        if (!queue.isFull) {
+          await pacer.nextTurn();
+          continue;
+        }
         // Waiting here keeps the page in memory. A slow watcher of many shards would hold one page per shard, so only
         // one small page may wait. The others are dropped, and read again from the reader's position.
         if (queue.hasWaitingProducers || pageBytes > HELD_PAGE_BYTES) return;

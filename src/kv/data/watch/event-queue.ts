@@ -1,18 +1,21 @@
 /** Buffers a watcher's encoded events until its connection takes them. Producers pause while it is full. */
 import type { WatchEvent } from '../../api/index.js';
 import { Signal } from '../../api/signal.js';
+import type { Pacer } from './pacer.js';
 
 const FULL_CHARS = 64 * 1024;
 
 export class EventQueue {
   readonly #encode: (event: WatchEvent) => string;
+  readonly #pacer: Pick<Pacer, 'charge'>;
   readonly #filled = new Signal();
   readonly #emptied = new Signal();
   #text = '';
   #ended = false;
 
-  constructor(encode: (event: WatchEvent) => string) {
+  constructor(encode: (event: WatchEvent) => string, pacer: Pick<Pacer, 'charge'>) {
     this.#encode = encode;
+    this.#pacer = pacer;
   }
 
   get isEnded(): boolean {
@@ -34,7 +37,9 @@ export class EventQueue {
   /** Ignored after `end`. */
   push(event: WatchEvent): void {
     if (this.#ended) return;
-    this.#text += this.#encode(event);
+    const text = this.#encode(event);
+    this.#pacer.charge(text.length, this.#text === '');
+    this.#text += text;
     this.#filled.notifyAll();
   }
 

@@ -4,44 +4,79 @@ import { containsSlot, slotOfKey } from '../../../shardctrl/index.js';
 import type { WatchFilter } from '../../api/index.js';
 import type { HistoryEvent } from '../../storage/store/index.js';
 
+type Marker = Exclude<HistoryEvent, { readonly key: Buffer }>;
+
 /** Prefix watches follow a move by its `arrived` marker, and key watches by `departed` (see change-merger.ts). */
-export function matches({ kind, bytes }: WatchFilter, event: HistoryEvent): boolean {
+function followsMarker({ kind, bytes }: WatchFilter, event: Marker): boolean {
   if (event.kind === 'arrived') return kind === 'prefix';
-  if (event.kind === 'departed') return kind === 'key' && containsSlot(event.slots, slotOfKey(bytes));
-  return bytes.equals(kind === 'key' ? event.key : event.key.subarray(0, bytes.length));
+  return kind === 'key' && containsSlot(event.slots, slotOfKey(bytes));
 }
 
-/** Finds the watchers of a key with one lookup per distinct filter length, however many watchers there are. */
+/** The watchers that have equal filters. */
+interface FilterGroup<T> {
+  readonly filter: WatchFilter;
+  readonly watchers: Set<T>;
+}
+
+/** Matches events to watchers with one lookup per distinct filter length, however many watchers there are. */
 export class FilterIndex<T extends { readonly filter: WatchFilter }> {
-  readonly #byLength = new Map<number, Map<string, Set<T>>>();
+  /** By kind and bytes. */
+  readonly #groups = new Map<string, FilterGroup<T>>();
+  /** The number of prefix groups of each length. */
+  readonly #prefixLengths = new Map<number, number>();
 
   get isEmpty(): boolean {
-    return this.#byLength.size === 0;
+    return this.#groups.size === 0;
   }
 
   add(watcher: T): void {
-    const text = watcher.filter.bytes.toString('latin1');
-    const byText = this.#byLength.get(text.length) ?? new Map<string, Set<T>>();
-    byText.set(text, (byText.get(text) ?? new Set<T>()).add(watcher));
-    this.#byLength.set(text.length, byText);
+    const { filter } = watcher;
+    const name = nameOf(filter);
+    const group = this.#groups.get(name) ?? { filter, watchers: new Set<T>() };
+    if (group.watchers.size === 0) this.#count(filter, 1);
+    group.watchers.add(watcher);
+    this.#groups.set(name, group);
   }
 
   delete(watcher: T): void {
-    const text = watcher.filter.bytes.toString('latin1');
-    const byText = this.#byLength.get(text.length);
-    byText?.get(text)?.delete(watcher);
-    if (byText?.get(text)?.size === 0) byText.delete(text);
-    if (byText?.size === 0) this.#byLength.delete(text.length);
+    const name = nameOf(watcher.filter);
+    const watchers = this.#groups.get(name)?.watchers;
+    if (!watchers?.delete(watcher) || watchers.size > 0) return;
+    this.#groups.delete(name);
+    this.#count(watcher.filter, -1);
   }
 
-  watchersOf(key: Buffer): T[] {
-    const text = key.toString('latin1');
-    const found: T[] = [];
-    for (const [length, byText] of this.#byLength) {
-      for (const watcher of byText.get(text.slice(0, length)) ?? []) {
-        if (watcher.filter.kind === 'prefix' || length === text.length) found.push(watcher);
+  /** Returns the items that concern each watcher, if any do. Watchers with equal filters share one array. */
+  distribute<Item extends { readonly event: HistoryEvent }>(items: readonly Item[]): Map<T, readonly Item[]> {
+    const byGroup = new Map<FilterGroup<T>, Item[]>();
+    for (const item of items) {
+      for (const group of this.#groupsOf(item.event)) {
+        const own = byGroup.get(group);
+        if (own === undefined) byGroup.set(group, [item]);
+        else own.push(item);
       }
     }
-    return found;
+    const byWatcher = new Map<T, readonly Item[]>();
+    for (const [{ watchers }, own] of byGroup) for (const watcher of watchers) byWatcher.set(watcher, own);
+    return byWatcher;
+  }
+
+  #groupsOf(event: HistoryEvent): FilterGroup<T>[] {
+    if (!('key' in event)) return [...this.#groups.values()].filter(({ filter }) => followsMarker(filter, event));
+    const text = event.key.toString('latin1');
+    const groups = [this.#groups.get(`key ${text}`)];
+    for (const length of this.#prefixLengths.keys()) {
+      if (length <= text.length) groups.push(this.#groups.get(`prefix ${text.slice(0, length)}`));
+    }
+    return groups.filter((group) => group !== undefined);
+  }
+
+  #count({ kind, bytes }: WatchFilter, change: number): void {
+    if (kind === 'key') return;
+    const count = (this.#prefixLengths.get(bytes.length) ?? 0) + change;
+    if (count === 0) this.#prefixLengths.delete(bytes.length);
+    else this.#prefixLengths.set(bytes.length, count);
   }
 }
+
+const nameOf = ({ kind, bytes }: WatchFilter): string => `${kind} ${bytes.toString('latin1')}`;

@@ -14,11 +14,14 @@ import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './wa
 
 /** An attempt asks each replica in turn. */
 const RETRY: RetryPolicy = { delayMs: 50, attemptMs: (timeouts) => Math.min(1_000 * (timeouts + 1), 4_000) };
+/** Each watch retries its start on its own, whereas all watches share the later reads. */
+const START_RETRY: RetryPolicy = { ...RETRY, maxDelayMs: 500 };
 const VIEW_TIMEOUT_MS = 10_000;
 /** One request holds a shard's history for all watchers of this node. */
 const HOLD_GAP_MS = 1_000;
 
 const NO_HISTORY: HistoryPage = { events: Buffer.alloc(0), through: 0, more: false, stalenessMs: 0 };
+const NO_KEYS: KeyRange = { start: Buffer.alloc(0), end: Buffer.alloc(0) };
 const BEFORE_SPLIT: Sample = { index: 0, served: [], handoffs: [], view: null };
 
 interface HistoryClientOptions extends RetryOptions {
@@ -32,6 +35,11 @@ interface HistoryRange {
   readonly maxBytes: number;
   /** How long to wait if nothing follows `after` yet. */
   readonly waitMs: number;
+}
+
+interface SampledKeys {
+  readonly range: KeyRange;
+  readonly pin: boolean;
 }
 
 export interface ShardSample extends Sample {
@@ -48,7 +56,7 @@ export class HistoryClient {
   }
 
   retryUntil(deadline: Deadline): Retry {
-    return new Retry(this.#options, deadline, RETRY);
+    return new Retry(this.#options, deadline, START_RETRY);
   }
 
   /** Returns an error if this node is cut off from the shard. Waiting would only keep the client from moving on. */
@@ -57,10 +65,31 @@ export class HistoryClient {
   }
 
   /** Fails with `cursor_expired`, or with `unavailable` at the deadline or once this node is cut off. */
-  async read(shard: GroupId, range: HistoryRange, deadline: Deadline): Promise<Result<HistoryPage>> {
+  read(shard: GroupId, range: HistoryRange, deadline: Deadline): Promise<Result<HistoryPage>> {
+    return this.#read(shard, range, new Retry(this.#options, deadline, RETRY));
+  }
+
+  /**
+   * Checks that a position from a client can be read, and fails like `read`. Replicas decline a position that they have
+   * not reached. If it is beyond the shard's commit index, they would do so until the deadline, so it fails at once. Such
+   * a position is forged, or its entries were lost with a majority of the replicas.
+   */
+  probe(shard: GroupId, after: number, deadline: Deadline): Promise<Result<HistoryPage>> {
+    const retry = this.retryUntil(deadline);
+    return this.#read(shard, { after, maxBytes: 0, waitMs: 0 }, retry, async () => {
+      const sample = await this.#sampleReplicas(shard, { range: NO_KEYS, pin: false }, retry);
+      return sample !== null && sample.index < after;
+    });
+  }
+
+  async #read(
+    shard: GroupId,
+    range: HistoryRange,
+    retry: Retry,
+    isBeyondCommit?: () => Promise<boolean>,
+  ): Promise<Result<HistoryPage>> {
     const { clock, maps, retention } = this.#options;
     const request = { kind: 'read', shard, ...range } as const;
-    const retry = this.retryUntil(deadline);
     do {
       const isRetired = maps.retiredHistory(shard) !== undefined;
       let mayExist = false;
@@ -78,23 +107,31 @@ export class HistoryClient {
       // of an outage. A real outage is still noticed, because the watch also reads the source shard on the same nodes.
       if (range.after === 0 && !isFormed(maps.shard(shard)))
         return delay(clock, RETRY.delayMs).then(() => ok(NO_HISTORY));
+      const isGone = !isRetired && maps.shard(shard) === undefined && maps.retired.includes(shard);
+      if (isGone || (await isBeyondCommit?.())) return expired(shard);
     } while (await retry.again());
     return unavailable(shard);
   }
 
   /** Tries each replica once. With `pin`, the caller must read the view to its end or release it. */
-  async sample(shard: GroupId, keys: { range: KeyRange; pin: boolean }, retry: Retry): Promise<Result<ShardSample>> {
-    const request = (timeoutMs: number) => ({ kind: 'sample', shard, ...keys, timeoutMs }) as const;
-    for (const node of this.#replicasOf(shard)) {
-      if (this.cutOffFrom(shard)) break;
-      const result = await retry.request(node, watchMethods.sample, request);
-      if (result.kind === 'reply' && result.value !== null) return ok({ ...result.value, shard, node });
-    }
+  async sample(shard: GroupId, keys: SampledKeys, retry: Retry): Promise<Result<ShardSample>> {
+    const sample = await this.#sampleReplicas(shard, keys, retry);
+    if (sample !== null) return ok(sample);
     const { rpc, maps } = this.#options;
     // A planned shard cannot respond before its split, so it counts as serving nothing. If the split has run and the
     // map is behind, the source no longer serves those slots either: the cut is incomplete, and the caller samples
     // again.
     return isFormed(maps.shard(shard)) ? unavailable(shard) : ok({ ...BEFORE_SPLIT, shard, node: rpc.self });
+  }
+
+  async #sampleReplicas(shard: GroupId, keys: SampledKeys, retry: Retry): Promise<ShardSample | null> {
+    const request = (timeoutMs: number) => ({ kind: 'sample', shard, ...keys, timeoutMs }) as const;
+    for (const node of this.#replicasOf(shard)) {
+      if (this.cutOffFrom(shard)) break;
+      const result = await retry.request(node, watchMethods.sample, request);
+      if (result.kind === 'reply' && result.value !== null) return { ...result.value, shard, node };
+    }
+    return null;
   }
 
   /** Reads from a pinned sample. Resolves to null if its view is lost. */
@@ -104,11 +141,11 @@ export class HistoryClient {
     return result.kind === 'reply' ? result.value : null;
   }
 
-  /** Extends the leases of the samples' views. */
-  renew(samples: Iterable<ShardSample>): void {
+  /** Extends the leases of the samples' views. Those of a stalled watcher may give way to new ones. */
+  renew(samples: Iterable<ShardSample>, isStalled: boolean): void {
     const { rpc } = this.#options;
     for (const { node, view } of samples) {
-      void rpc.request(node, watchMethods.renew, { kind: 'renew', view: view! }, VIEW_TIMEOUT_MS);
+      void rpc.request(node, watchMethods.renew, { kind: 'renew', view: view!, isStalled }, VIEW_TIMEOUT_MS);
     }
   }
 
@@ -143,7 +180,7 @@ export class HistoryClient {
 
 function expired(id: GroupId): Failure {
   const shard = shardName(id);
-  const detail = `cursor is older than the change history of ${shard}; watch again with initial=true and no cursor`;
+  const detail = `cursor is outside the change history of ${shard}; watch again with initial=true and no cursor`;
   return { ok: false, error: { code: 'cursor_expired', detail, shard } };
 }
 

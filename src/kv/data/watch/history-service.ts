@@ -36,8 +36,8 @@ export function serveHistory(options: HistoryServiceOptions): void {
     if (page?.next === null) views.release(view);
     return page;
   });
-  rpc.serve(watchMethods.renew, ({ view }) => {
-    views.renew(view);
+  rpc.serve(watchMethods.renew, ({ view, isStalled }) => {
+    views.renew(view, isStalled);
     return null;
   });
   rpc.serve(watchMethods.hold, ({ shard }) => {

@@ -11,7 +11,7 @@ import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { endOfEntry, type Position } from '../../api/watch-cursor.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { decodeEvents, type HistoryEvent } from '../../storage/store/index.js';
-import { FilterIndex, matches } from './filter.js';
+import { FilterIndex } from './filter.js';
 import type { HistoryClient } from './history-client.js';
 
 const CATCH_UP_BYTES = 64 * 1024;
@@ -145,14 +145,14 @@ export class ShardFeed {
     // While the long poll runs, entries after `after` are known to exist. A replica that lacks them is lagging, so wait
     // for it: it would otherwise return empty pages in a busy loop.
     const page = await this.#read(after, CATCH_UP_BYTES, this.#head === null ? 0 : POLL_MS);
+    const byReader = this.#readers.distribute(page.ok ? page.value.changes : []);
     for (const reader of this.#behind.keys()) {
       const { index } = reader.position;
       if (!page.ok) {
         // An expired position says nothing about readers that are further ahead. They get their own read.
         if (index <= after || page.error.code !== 'cursor_expired') this.#resume(reader, page);
       } else if (index >= after && index <= page.value.through) {
-        const changes = page.value.changes.filter(({ event }) => matches(reader.filter, event));
-        this.#resume(reader, ok({ ...page.value, changes }));
+        this.#resume(reader, ok({ ...page.value, changes: byReader.get(reader) ?? [] }));
       }
     }
     if (page.ok && !page.value.more && this.#head === null) void this.#follow(page.value.through);
@@ -178,22 +178,10 @@ export class ShardFeed {
   }
 
   #dispatch({ changes, through, pageBytes }: Delivery): void {
-    const byReader = new Map<Reader, Change[]>();
-    for (const reader of this.#wantsProgress) byReader.set(reader, []);
-    for (const change of changes) {
-      for (const reader of this.#readersOf(change.event)) {
-        const own = byReader.get(reader);
-        if (own === undefined) byReader.set(reader, [change]);
-        else own.push(change);
-      }
-    }
+    const byReader = this.#readers.distribute(changes);
+    for (const reader of this.#wantsProgress) if (!byReader.has(reader)) byReader.set(reader, []);
     for (const [reader, own] of byReader)
       if (this.#parked.has(reader)) this.#resume(reader, ok({ changes: own, through, pageBytes }));
-  }
-
-  #readersOf(event: HistoryEvent): Reader[] {
-    if ('key' in event) return this.#readers.watchersOf(event.key);
-    return [...this.#parked.keys()].filter(({ filter }) => matches(filter, event));
   }
 
   async #read(after: number, maxBytes: number, waitMs: number): Promise<Result<Delivery & { readonly more: boolean }>> {

@@ -11,13 +11,16 @@ const RENEW_MS = { first: 500, later: 5_000 } as const;
 export class StartLease {
   /** The views that have not been read to their end. */
   readonly unread: Set<ShardSample>;
+  /** Set by the watcher for each page. */
+  hasProgressed = true;
   #timer: Timer;
 
   /** @param lagging returns the shards whose history the watcher is behind in */
   constructor(clock: Clock, client: HistoryClient, pinned: readonly ShardSample[], lagging: () => readonly GroupId[]) {
     this.unread = new Set(pinned);
     const renew = (): void => {
-      client.renew(this.unread);
+      client.renew(this.unread, !this.hasProgressed);
+      this.hasProgressed = false;
       for (const shard of this.unread.size > 0 ? pinned.map(({ shard }) => shard) : lagging()) client.hold(shard);
       this.#timer = clock.after(RENEW_MS.later, renew);
     };

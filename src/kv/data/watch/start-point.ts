@@ -1,18 +1,22 @@
 /** Finds the positions at which a watch begins: a consistent cut of the shards, or those of a cursor. */
 
-import type { GroupId } from '../../../raft/index.js';
+import type { Clock, GroupId } from '../../../raft/index.js';
 import { ALL_SLOTS, containsSlot, slotOfKey, subtractSlots } from '../../../shardctrl/index.js';
 import type { WatchFilter } from '../../api/index.js';
 import { rangeOf } from '../../api/key-range.js';
-import { fail, ok, type Result } from '../../api/result.js';
+import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { type Cursor, endOfEntry } from '../../api/watch-cursor.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
+import { withTimeout } from '../../cluster/rpc/waiting.js';
 import type { HistoryClient, ShardSample } from './history-client.js';
 
 export interface StartOptions {
+  readonly clock: Clock;
   readonly maps: ShardMapCache;
   readonly client: HistoryClient;
+  /** Resolves to true once the map has every change made before this call, or to false on failure. */
+  readonly refreshMap: () => Promise<boolean>;
 }
 
 export interface StartPoint {
@@ -20,6 +24,8 @@ export interface StartPoint {
   /** The views that hold the initial state. Empty if none is to be sent. */
   readonly pinned: readonly ShardSample[];
 }
+
+const FORGED = fail('invalid_argument', 'cursor (or Last-Event-ID) names shards that this watch cannot have read');
 
 const newestShardOf = ({ map, retired }: ShardMapCache): GroupId =>
   Math.max(map?.shards.at(-1)?.id ?? 0, retired.at(-1) ?? 0);
@@ -40,18 +46,37 @@ export function alignWithMap(cursor: Cursor, maps: ShardMapCache): Cursor {
 
 /** Checks that the history after the cursor is available. Once the stream has begun, an error cannot set its status. */
 export async function startAtCursor(
-  { maps, client }: StartOptions,
+  options: StartOptions,
   filter: WatchFilter,
   from: Cursor,
   deadline: Deadline,
 ): Promise<Result<StartPoint>> {
+  const { maps, client } = options;
+  if (filter.kind === 'key' && from.positions.length > 1) return FORGED;
+  const failure = await awaitShard(options, from.newestShard, deadline);
+  if (failure !== null) return failure;
   const cursor = filter.kind === 'prefix' ? alignWithMap(from, maps) : from;
-  const probes = await Promise.all(
-    cursor.positions.map(([shard, { index }]) =>
-      client.read(shard, { after: index, maxBytes: 0, waitMs: 0 }, deadline),
-    ),
-  );
+  const probes = await Promise.all(cursor.positions.map(([shard, { index }]) => client.probe(shard, index, deadline)));
   return probes.find((probe) => !probe.ok) ?? ok({ cursor, pinned: [] });
+}
+
+/**
+ * Waits until the map knows the shard, and with it all older ones. A cursor from another node can be ahead of this
+ * node's map. If it is ahead of the controller's too, it is forged, and nothing may be spent on the shards it names.
+ */
+async function awaitShard(options: StartOptions, shard: GroupId, deadline: Deadline): Promise<Failure | null> {
+  const { clock, maps, client, refreshMap } = options;
+  const isKnown = (): boolean => shard <= newestShardOf(maps);
+  const retry = client.retryUntil(deadline);
+  while (!isKnown()) {
+    const isCurrent = await withTimeout(clock, refreshMap(), deadline.remainingMs, false);
+    if (isKnown()) break;
+    if (isCurrent) return FORGED;
+    if (!(await retry.again())) {
+      return fail('unavailable', "the cursor is newer than this node's shard map, and the controller is unreachable");
+    }
+  }
+  return null;
 }
 
 /** Samples the shards until the samples agree on who owns the watched slots. With `pin`, keeps their records. */

@@ -41,7 +41,7 @@ export const watchMethods = {
   sample: method('sample', { shard: count, range, pin: z.boolean(), timeoutMs: z.number() }, sample),
   /** Reads pinned records. The last page releases them. */
   page: method('page', { view: z.string(), range }, viewPage),
-  renew: method('renew', { view: z.string() }, z.null()),
+  renew: method('renew', { view: z.string(), isStalled: z.boolean() }, z.null()),
   /** Keeps a shard's history from expiring by age for a while. */
   hold: method('hold', { shard: count }, z.null()),
   release: method('release', { view: z.string() }, z.null()),

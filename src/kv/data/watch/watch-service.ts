@@ -2,12 +2,20 @@
 import type { ApiError, RequestContext, WatchEvent, WatchRequest, WatchStream } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { CursorCodec } from '../../api/watch-cursor.js';
+import type { ControllerClient } from '../../cluster/map/controller-client.js';
+import { sharedRead } from '../../cluster/rpc/shared-read.js';
+import { Pacer } from './pacer.js';
 import { ShardFeeds } from './shard-feed.js';
 import { Watcher, type WatcherOptions } from './watcher.js';
 
+/** Limits the load that forged cursors can put on the controller. */
+const MAP_READ_GAP_MS = 100;
+const MAP_READ_TIMEOUT_MS = 1_000;
+
 const SHUTTING_DOWN: ApiError = { code: 'unavailable', detail: 'this node is shutting down; resume on another one' };
 
-interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'onClose'> {
+interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'pacer' | 'refreshMap' | 'onClose'> {
+  readonly controller: Pick<ControllerClient, 'map'>;
   readonly maxWatchers: number;
   /** The number of client connections that watches may currently hold. */
   readonly maxStreams: () => number;
@@ -26,6 +34,8 @@ export class WatchService {
     this.#options = {
       ...options,
       feeds: new ShardFeeds(options),
+      pacer: new Pacer(options.clock),
+      refreshMap: sharedRead(options.clock, MAP_READ_GAP_MS, () => this.#readMap()),
       onClose: (watcher) => this.#watchers.delete(watcher),
     };
     options.maps.onChange(() => this.#onMapChange());
@@ -68,6 +78,19 @@ export class WatchService {
   endCutOff(): void {
     const { feeds, client } = this.#options;
     feeds.failWhere((shard) => client.cutOffFrom(shard));
+  }
+
+  async #readMap(): Promise<boolean> {
+    const { controller, maps, failed } = this.#options;
+    try {
+      const latest = await controller.map(null, MAP_READ_TIMEOUT_MS);
+      if (latest === null || latest === 'missing' || this.#closed) return false;
+      maps.offer(latest.map, latest.retired, latest.histories);
+      return true;
+    } catch (error) {
+      failed(error);
+      return false;
+    }
   }
 
   #onMapChange(): void {

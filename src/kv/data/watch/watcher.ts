@@ -1,5 +1,5 @@
 /** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
-import type { Clock, Timer } from '../../../raft/index.js';
+import type { Timer } from '../../../raft/index.js';
 import type { ApiError, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
 import { rangeOf } from '../../api/key-range.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch-cursor.js';
@@ -7,6 +7,7 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { EventQueue } from './event-queue.js';
 import type { ShardSample } from './history-client.js';
+import type { Pacer } from './pacer.js';
 import type { ShardFeeds } from './shard-feed.js';
 import { StartLease } from './start-lease.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
@@ -16,8 +17,8 @@ const PROGRESS_MS = 5_000;
 const PROGRESS_RETRY_MS = 500;
 
 export interface WatcherOptions extends StartOptions {
-  readonly clock: Clock;
   readonly feeds: ShardFeeds;
+  readonly pacer: Pacer;
   /** How far a replica may be behind for its pages to justify `progress`. */
   readonly progressLagMs: number;
   /** The cluster's Unix time. */
@@ -43,15 +44,18 @@ export class Watcher implements WatchStream {
     this.#request = request;
     this.#codec = codec;
     this.#context = context;
-    this.#queue = new EventQueue(request.encode);
+    this.#queue = new EventQueue(request.encode, options.pacer);
   }
 
   /** Resolves to null once the watch is established, or to the reason why it cannot be. */
   async start(cursor: Cursor | null): Promise<ApiError | null> {
     const { filter, initial } = this.#request;
-    const { timeoutMs, connection } = this.#context;
-    const isCancelled = (): boolean => this.#queue.isEnded || connection?.destroyed === true;
-    const deadline = new Deadline(this.#options.clock, timeoutMs, isCancelled);
+    const { timeoutMs, isCancelled } = this.#context;
+    const deadline = new Deadline(
+      this.#options.clock,
+      timeoutMs,
+      () => this.#queue.isEnded || isCancelled?.() === true,
+    );
     const start =
       cursor === null || cursor === UNSYNCED
         ? await startNow(this.#options, filter, initial || cursor === UNSYNCED, deadline)
@@ -100,11 +104,11 @@ export class Watcher implements WatchStream {
       if (error !== null) this.end(error);
       return;
     }
-    const { maps, feeds } = this.#options;
+    const { maps, feeds, pacer } = this.#options;
     const { filter } = this.#request;
     const emit = (event: KeyEvent): void => this.#sendChange(event);
     this.#merger = new ChangeMerger(
-      { maps, feeds, filter, queue, emit, end: this.end, crashed: this.#crashed },
+      { maps, feeds, pacer, filter, queue, emit, end: this.end, crashed: this.#crashed },
       cursor,
     );
     this.#send('synced');
@@ -113,7 +117,7 @@ export class Watcher implements WatchStream {
   /** Sends the pinned records. Returns false if a view was lost. */
   async #sendInitialState(pinned: readonly ShardSample[]): Promise<boolean> {
     if (pinned.length === 0) return true;
-    const { clock, client } = this.#options;
+    const { clock, client, pacer } = this.#options;
     const range = rangeOf(this.#request.filter);
     const lagging = () => (this.#queue.isFull ? (this.#merger?.cursor.positions ?? []).map(([shard]) => shard) : []);
     const lease = new StartLease(clock, client, pinned, lagging);
@@ -128,6 +132,8 @@ export class Watcher implements WatchStream {
           client.release(lease.unread);
           return false;
         }
+        lease.hasProgressed = true;
+        if (pacer.isSpent) await pacer.nextTurn();
         for (const item of page.items) this.#sendPut(item, false);
         start = page.next;
       }

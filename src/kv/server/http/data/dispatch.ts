@@ -3,6 +3,7 @@ import type { Caller } from '../../../api/access.js';
 import { JSON_BODY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
+import { Cancellation } from '../server/cancellation.js';
 import { parseJson, validate } from '../server/json-input.js';
 import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.js';
 import {
@@ -12,7 +13,13 @@ import {
   type RequestHeaders,
   requestIdOf,
 } from '../server/request-headers.js';
-import { type HttpResponse, methodNotAllowed, type Rejection, rejectionResponse } from '../server/response.js';
+import {
+  type HttpResponse,
+  methodNotAllowed,
+  problemResponse,
+  type Rejection,
+  rejectionResponse,
+} from '../server/response.js';
 import { guardStream } from './guarded-stream.js';
 import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead } from './route.js';
 import { DATA_ROUTES } from './routes.js';
@@ -72,7 +79,7 @@ export function accept(
     requestId: requestIdOf(headers),
     session: session.value,
     span: undefined,
-    connection: undefined,
+    isCancelled: undefined,
   };
   const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope: caller.idempotencyScope };
   if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };
@@ -96,6 +103,7 @@ export function dispatch(
   request: Accepted,
   body: Buffer,
   respond: (response: HttpResponse) => void,
+  isClientGone = (): boolean => false,
 ): void | Promise<void> {
   const input = inputOf(request, body);
   if (!input.ok) return respond(rejectionResponse(input, kv.epoch()));
@@ -104,14 +112,22 @@ export function dispatch(
   const denial = caller.check(requirements);
   if (denial !== null) return respond(rejectionResponse(denial, kv.epoch()));
   const { context } = request.head;
+  const cancellation = new Cancellation(caller, requirements, isClientGone);
+  context.isCancelled = cancellation.isCancelled;
   const respondWithToken = (response: HttpResponse): void => {
+    const lateDenial = cancellation.end(response.status);
+    if (lateDenial !== null) return respond(problemResponse(lateDenial, kv.epoch()));
     const { stream } = response;
     // A stream's headers are sent before it has read anything.
     const token = stream === undefined ? context.session?.token() : null;
     if (token) response.headers.push('X-Quorate-Session', token);
     respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);
   };
-  return route.run(kv, input.value, { caller, context, value: body, respond: respondWithToken });
+  const running = route.run(kv, input.value, { caller, context, value: body, respond: respondWithToken });
+  return running?.catch((error: unknown) => {
+    cancellation.end(500);
+    throw error;
+  });
 }
 
 function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {

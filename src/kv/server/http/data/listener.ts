@@ -8,6 +8,7 @@ import type { Caller } from '../../../api/access.js';
 import type { KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody, type Shard } from '../server/body-reader.js';
+import { isClientGone } from '../server/client-presence.js';
 import { requestIdOf } from '../server/request-headers.js';
 import { spanOf } from '../server/request-span.js';
 import type { Call, Responder } from '../server/responder.js';
@@ -39,7 +40,6 @@ export class DataListener {
       return;
     }
     request.head.context.span = spanOf(req);
-    request.head.context.connection = req.socket;
     const call: Call = { req, res, operation: request.route.name, requestId: request.head.context.requestId, startMs };
     if (request.route.body === undefined) this.#run(call, request, EMPTY_BODY, null);
     else this.#readAndRun(call, request);
@@ -86,7 +86,7 @@ export class DataListener {
       respond(internalError(this.#kv.epoch()));
     };
     try {
-      dispatch(this.#kv, request, body, respond)?.catch(onError);
+      dispatch(this.#kv, request, body, respond, () => isClientGone(call.res))?.catch(onError);
     } catch (error) {
       onError(error);
     }

@@ -1,5 +1,6 @@
 /** Writes a streamed response body to a socket. */
 import type { ServerResponse } from 'node:http';
+import { probeStream } from './client-presence.js';
 import type { ResponseStream } from './response.js';
 
 /**
@@ -17,6 +18,7 @@ export async function writeStream(res: ServerResponse, stream: ResponseStream): 
   // peer that is gone, because there is always unacknowledged data or a periodic event.
   res.setTimeout(0);
   res.flushHeaders();
+  probeStream(res);
   try {
     while (!res.destroyed) {
       const chunk = await stream.next();

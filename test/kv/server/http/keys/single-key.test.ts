@@ -1,5 +1,4 @@
 /** Tests `/v1/kv/{key}` against docs/api.md: methods, conditions, idempotency keys and errors. */
-import { Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ERRORS } from '../../../../../src/kv/api/errors.js';
 import type { ApiError, ErrorCode, KvRequest } from '../../../../../src/kv/api/index.js';
@@ -378,7 +377,7 @@ describe('request context', () => {
     expect(api.kv.requests[0]!.context).toEqual({
       timeoutMs: 8_000,
       noForward: true,
-      connection: expect.any(Socket),
+      isCancelled: expect.any(Function),
       requestId: 'abc-1',
       session: expect.any(Object),
     });

@@ -1,0 +1,88 @@
+/** Watches whose cursors or numbers are chosen to cost a node as much as possible. */
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { type Cursor, CursorCodec, endOfEntry } from '../../../src/kv/api/watch-cursor.js';
+import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import { handleApi } from '../../../src/kv/server/http/data/exchange.js';
+import { put, SimCluster } from '../../support/sim-cluster.js';
+import { reshard, TestWatch } from './test-watch.js';
+
+let cluster: SimCluster;
+beforeEach(async () => {
+  cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+});
+afterEach(() => {
+  vi.restoreAllMocks();
+  expect(cluster.errors).toEqual([]);
+});
+
+function forge(kind: 'key' | 'prefix', cursor: Cursor): string {
+  const codec = new CursorCodec(cluster.node('n1').maps.map!.clusterId, { kind, bytes: Buffer.from('k') });
+  return `${kind}=k&timeout=60s&cursor=${codec.encode(cursor)}`;
+}
+
+const at = (index: number, shards: number): Cursor => ({
+  newestShard: shards,
+  positions: Array.from({ length: shards }, (_, i) => [i + 1, endOfEntry(index)]),
+});
+
+const request = (query: string) =>
+  handleApi(cluster.node('n2').kv, { method: 'GET', url: `/v1/watch?${query}`, headers: {}, body: Buffer.alloc(0) });
+
+describe('a forged cursor', () => {
+  it.each([
+    ['5,000 invented shards', 'prefix', at(1, 5_000), 400],
+    ['an invented newest shard', 'prefix', { ...at(1, 2), newestShard: 36 ** 5 }, 400],
+    ['several shards for one key', 'key', at(1, 2), 400],
+    ['future indexes', 'prefix', at(36 ** 9, 2), 410],
+    ['a future index for one key', 'key', at(36 ** 9, 1), 410],
+  ] as const)('with %s is rejected at once', async (_, kind, cursor, status) => {
+    const rpcs = vi.spyOn(Rpc.prototype, 'request');
+    const mapReads = vi.spyOn(ControllerClient.prototype, 'map');
+    const startMs = cluster.scheduler.nowMs;
+    const query = forge(kind, cursor);
+    const responses = await cluster.settle(Promise.all(Array.from({ length: 20 }, () => request(query))));
+    expect(new Set(responses.map((response) => response.status))).toEqual(new Set([status]));
+    expect(cluster.scheduler.nowMs - startMs).toBeLessThan(500);
+    expect(mapReads.mock.calls.length).toBeLessThanOrEqual(1);
+    expect(rpcs.mock.calls.filter(([, { id }]) => id === Method.Watch).length).toBeLessThanOrEqual(20 * 2 * 4);
+  });
+});
+
+it('resumes from a cursor that is newer than the map of its node', async () => {
+  const { maps } = cluster.node('n2');
+  const oldMap = maps.map;
+  await reshard(cluster, 3);
+  const query = await TestWatch.bookmark(cluster, 'prefix=k');
+  await cluster.put('n1', 'k1', 'v');
+  const outdated = vi.spyOn(maps, 'map', 'get').mockReturnValue(oldMap);
+  const offer = vi.spyOn(maps, 'offer').mockImplementation(() => outdated.mockRestore());
+  expect(await (await TestWatch.open(cluster, 'n2', query)).read(1)).toEqual(['k1=v']);
+  expect(offer).toHaveBeenCalledOnce();
+});
+
+it('spreads the events of many watchers over turns of the event loop', async () => {
+  const { kv } = cluster.node('n2');
+  const counts = { total: 0, inTurn: 0, mostInTurn: 0 };
+  const encode = (): string => {
+    if (counts.inTurn++ === 0) cluster.scheduler.after(0, () => Object.assign(counts, { inTurn: 0 }));
+    counts.mostInTurn = Math.max(counts.mostInTurn, counts.inTurn);
+    counts.total++;
+    return ' '.repeat(4_000);
+  };
+  const watch = {
+    filter: { kind: 'prefix', bytes: Buffer.from('{k}') },
+    initial: false,
+    cursor: null,
+    encode,
+  } as const;
+  const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
+  await cluster.settle(Promise.all(Array.from({ length: 300 }, () => kv.watch(watch, context))));
+  await cluster.scheduler.runFor(100);
+  Object.assign(counts, { total: 0, mostInTurn: 0 });
+  await cluster.settle(Promise.all(Array.from({ length: 10 }, (_, i) => cluster.send('n1', put(`{k}${i}`, 'v')))));
+  await cluster.scheduler.runFor(500);
+  expect(counts.total).toBe(3_000);
+  expect(counts.mostInTurn).toBeLessThan(600);
+});
