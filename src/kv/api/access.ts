@@ -53,6 +53,8 @@ export interface RequestOrigin {
   readonly target: string;
 }
 
+export const isAdminTarget = (target: string): boolean => /^\/v1\/admin(?:[/?]|$)/.test(target);
+
 export interface AuditedResult {
   readonly status: number;
   readonly input: object | undefined;
@@ -72,6 +74,8 @@ export interface Caller {
   keepChecking(requirements: readonly Requirement[], onDenied: (error: ApiError) => void): () => void;
   /** Writes the request to the audit log. */
   audit(result: AuditedResult): void;
+  /** Writes a rejected admin request to the audit log, unless `check` or `audit` has done so. */
+  auditRejection(status: number, code: ApiError['code']): void;
 }
 
 /** For calls from within the process. */
@@ -81,9 +85,12 @@ export const TRUSTED_CALLER: Caller = {
   check: () => null,
   keepChecking: () => () => {},
   audit() {},
+  auditRejection() {},
 };
 
 export interface AuthService {
   /** Returns a promise, which never rejects, only if the controller must be consulted. */
   authenticate(authorization: string | undefined, origin: RequestOrigin): Caller | Promise<Caller>;
+  /** Like `authenticate`, but never consults the controller, so it may not know a new token. For the audit log. */
+  identify(authorization: string | undefined, origin: RequestOrigin): Caller;
 }

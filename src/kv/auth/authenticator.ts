@@ -74,7 +74,16 @@ export class Authenticator implements AuthService {
   }
 
   authenticate(authorization: string | undefined, origin: RequestOrigin): Caller | Promise<Caller> {
-    const { settings, clock, cache } = this.#options;
+    const cached = this.identify(authorization, origin);
+    if (!cached.mayBeNew) return cached;
+    const { clock, cache } = this.#options;
+    return withTimeout(clock, cache.refresh(), LOOKUP_TIMEOUT_MS, false).then((refreshed) =>
+      cached.afterLookup(refreshed),
+    );
+  }
+
+  identify(authorization: string | undefined, origin: RequestOrigin): RequestCaller {
+    const { settings } = this.#options;
     const token = BEARER.exec(authorization ?? '')?.[1];
     // An open node scopes idempotency keys too. While authentication is being enabled node by node, a write and its
     // retry may reach one node of each kind. It ignores other credentials, such as changing ones meant for a proxy.
@@ -88,13 +97,7 @@ export class Authenticator implements AuthService {
     if (settings.findLocal(hash) !== undefined || !isGeneratedToken(token)) {
       return caller(() => settings.findLocal(hash) ?? 'invalid_token');
     }
-    const verify = () => this.#verifyStored(hash, settings);
-    const cached = caller(verify, tokenId(hash));
-    if (cached.principal !== null || verify() === 'expired_token') return cached;
-    // The token may have been created a moment ago.
-    return withTimeout(clock, cache.refresh(), LOOKUP_TIMEOUT_MS, false).then((refreshed) =>
-      caller(refreshed ? verify : () => 'unverifiable', tokenId(hash)),
-    );
+    return caller(() => this.#verifyStored(hash, settings), tokenId(hash));
   }
 
   #verifyStored(hash: string, { cacheMs }: AuthSettings): Principal | Unverified {

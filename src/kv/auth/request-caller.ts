@@ -28,6 +28,9 @@ export class RequestCaller implements Caller {
   readonly #origin: RequestOrigin;
   readonly #verify: Verifier;
   readonly #id: string | null;
+  /** What `#verify` returned when the request arrived. */
+  readonly #initial: Principal | Unverified;
+  #isAudited = false;
 
   /** @param id identifies the token in the audit log, even if it is invalid */
   constructor(shared: Shared, origin: RequestOrigin, verify: Verifier, id: string | null, idempotencyScope: string) {
@@ -36,12 +39,24 @@ export class RequestCaller implements Caller {
     this.idempotencyScope = idempotencyScope;
     this.#shared = shared;
     this.#origin = origin;
-    this.#verify = this.principal === null ? () => principal : verify;
+    this.#verify = verify;
     this.#id = id;
+    this.#initial = principal;
+  }
+
+  /** True for a well-formed token that the cache cannot confirm. It may have been created a moment ago. */
+  get mayBeNew(): boolean {
+    return this.#id !== null && this.principal === null && this.#initial !== 'expired_token';
+  }
+
+  /** Verifies the token again, after an attempt to refresh the cache. */
+  afterLookup(refreshed: boolean): RequestCaller {
+    const verify: Verifier = refreshed ? this.#verify : () => 'unverifiable';
+    return new RequestCaller(this.#shared, this.#origin, verify, this.#id, this.idempotencyScope);
   }
 
   check(requirements: readonly Requirement[]): Failure | null {
-    const principal = this.#verify();
+    const principal = this.principal === null ? this.#initial : this.#verify();
     if (typeof principal === 'string') return this.#deny(principal, UNVERIFIED[principal]);
     const unmet = requirements.find((required) => !principal.allows(required));
     return unmet === undefined ? null : this.#deny('permission', fail('permission_denied', describeUnmet(unmet)));
@@ -60,7 +75,12 @@ export class RequestCaller implements Caller {
   }
 
   audit(result: AuditedResult): void {
+    this.#isAudited = true;
     this.#shared.audit.request(this.#subject, this.#origin, result);
+  }
+
+  auditRejection(status: number, code: ApiError['code']): void {
+    if (!this.#isAudited) this.#shared.audit.rejection(this.#subject, this.#origin, status, code);
   }
 
   get #subject() {
@@ -68,6 +88,7 @@ export class RequestCaller implements Caller {
   }
 
   #deny(reason: DenialReason, failure: Failure): Failure {
+    this.#isAudited = true;
     this.#shared.audit.denial(this.#subject, this.#origin, reason, failure.error);
     return failure;
   }

@@ -36,7 +36,7 @@ function constantKv(): KvService {
 function apiServer(): Server {
   const quiet = (): void => {};
   return createHttpApi({
-    auth: { authenticate: () => TRUSTED_CALLER },
+    auth: { authenticate: () => TRUSTED_CALLER, identify: () => TRUSTED_CALLER },
     kv: constantKv(),
     admin: new FakeAdmin().service,
     config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, responseBytes: 2 ** 32, cors: null, hosts: [] },

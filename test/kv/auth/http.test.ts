@@ -89,6 +89,30 @@ it('audits who did what, from where and with which result', async () => {
   ]);
 });
 
+it.each([
+  ['bad JSON', 'PUT /v1/admin/roles/r', { body: '{"grants":' }, 400],
+  ['an invalid field', 'PUT /v1/admin/roles/r', { body: '{"grants":1}' }, 400],
+  ['an unknown parameter', 'GET /v1/admin/tokens?secret=hunter2', {}, 400],
+  ['a malformed escape', 'DELETE /v1/admin/roles/%zz%0a', {}, 400],
+  ['an oversized body', 'POST /v1/admin/tokens', { body: ' '.repeat(70_000) }, 400],
+  ['a page of a restore', 'PUT /v1/admin/restore/x/records', {}, 400],
+  ['a request that needs only monitor', 'GET /v1/admin/settings?timeout=never', {}, 400],
+  ['an unsupported expectation', 'POST /v1/admin/tokens', { headers: { Expect: 'magic' } }, 400],
+  ['a foreign origin', 'POST /v1/admin/tokens', { headers: { Origin: 'https://evil.example' } }, 403],
+  ['an unknown path', 'POST /v1/admin/nothing', {}, 404],
+  ['a wrong method', 'PATCH /v1/admin/tokens', {}, 405],
+  ['another cluster', 'GET /v1/admin/tokens', { headers: { 'X-Quorate-Cluster': 'other' } }, 421],
+])('audits %s once, with the token', async (_, line, options: { body?: string; headers?: object }, status) => {
+  const [method, target] = line.split(' ') as [string, string];
+  const token = api.issue(['admin']);
+  await api.auth.refresh();
+  const headers = { ...options.headers, Authorization: `Bearer ${token}` };
+  expect((await api.call(method, target, { ...options, headers })).status).toBe(status);
+  const path = target.split('?')[0];
+  expect(api.audited).toMatchObject([{ msg: 'admin request', token_name: 'admin', method, path, status }]);
+  expect(JSON.stringify(api.audited)).not.toContain('hunter2');
+});
+
 it('logs no token that was put in the wrong place, and no value', async () => {
   api.debug = true;
   const token = api.issue(['admin']);

@@ -7,6 +7,7 @@ import type { AuthService, Caller } from '../../api/access.js';
 import type { AdminService, ApiError, KvService } from '../../api/index.js';
 import type { ApiMetrics, RequestLog } from '../../api/request-observers.js';
 import type { Tracer } from '../../api/tracing.js';
+import { auditRejections } from './admin/audit-rejection.js';
 import { createExpressApp } from './admin/express-app.js';
 import { resourceOf } from './data/dispatch.js';
 import { DataListener } from './data/listener.js';
@@ -18,6 +19,7 @@ import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
 import { type ApiCertificate, createHttpsServer } from './server/https-server.js';
 import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
+import { originForm } from './server/query.js';
 import { checkCluster, headerText, requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
 import { type Call, Responder } from './server/responder.js';
@@ -110,6 +112,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
   const unread = new UnreadResponses(config.responseBytes);
   const responder = new Responder(options.log, options.metrics, cors, unread, () => kv.clusterId());
+  responder.onRejection = auditRejections(options.auth);
   const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
   const rawProblem = (error: ApiError): string => {
@@ -227,13 +230,4 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
 
 function invalidCall(req: IncomingMessage, res: ServerResponse): Call {
   return { req, res, operation: 'invalid', requestId: requestIdOf(req.headers), startMs: performance.now() };
-}
-
-/** Strips the scheme and authority from a target in absolute form (RFC 9112 section 3.2.2). */
-function originForm(target: string): string {
-  if (target.charCodeAt(0) === 0x2f) return target;
-  const match = /^https?:\/\/[^/?#]*/i.exec(target);
-  if (match === null) return target;
-  const rest = target.slice(match[0].length);
-  return rest.startsWith('/') ? rest : `/${rest}`;
 }

@@ -31,7 +31,7 @@ export class ApiFixture {
   /** Server-side sockets, in the order accepted. */
   readonly connections: Socket[] = [];
   readonly api: HttpApi;
-  auth: AuthService = { authenticate: () => TRUSTED_CALLER };
+  auth: AuthService = { authenticate: () => TRUSTED_CALLER, identify: () => TRUSTED_CALLER };
   debug = false;
   port = 0;
   readonly #agent = new Agent({ keepAlive: true });
@@ -45,7 +45,10 @@ export class ApiFixture {
     this.api = createHttpApi({
       kv: this.kv,
       admin: this.admin.service,
-      auth: { authenticate: (header, origin) => this.auth.authenticate(header, origin) },
+      auth: {
+        authenticate: (header, origin) => this.auth.authenticate(header, origin),
+        identify: (header, origin) => this.auth.identify(header, origin),
+      },
       config: {
         valueBytes: VALUE_BYTES,
         inflightBytes: 64 * VALUE_BYTES,

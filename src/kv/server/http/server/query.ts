@@ -122,3 +122,12 @@ export function encodingParameter(query: Query): Parsed<boolean> {
   if (raw === 'b64url') return { ok: true, value: true };
   return fail('invalid_argument', 'enc must be b64url');
 }
+
+/** Strips the scheme and authority from a target in absolute form (RFC 9112 section 3.2.2). */
+export function originForm(target: string): string {
+  if (target.charCodeAt(0) === 0x2f) return target;
+  const match = /^https?:\/\/[^/?#]*/i.exec(target);
+  if (match === null) return target;
+  const rest = target.slice(match[0].length);
+  return rest.startsWith('/') ? rest : `/${rest}`;
+}

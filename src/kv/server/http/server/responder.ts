@@ -5,6 +5,7 @@
  * of the cluster and would flood the log during an outage, so only one slow request a minute is logged at info.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { ErrorCode } from '../../../api/errors.js';
 import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/request-observers.js';
 import { withoutTokens } from '../../../api/token.js';
 import { declaredLength, expectsContinue } from './body-reader.js';
@@ -33,9 +34,13 @@ export interface Call {
   readonly longPoll?: boolean;
 }
 
+export type RejectionListener = (call: Call, status: number, code: ErrorCode) => void;
+
 const loggedUrl = ({ req }: Call): string => withoutTokens(req.url ?? '');
 
 export class Responder {
+  /** Called for every problem document that is sent. */
+  onRejection: RejectionListener | undefined;
   readonly #log: RequestLog;
   readonly #metrics: ApiMetrics;
   readonly #cors: CorsPolicy | null;
@@ -171,7 +176,8 @@ export class Responder {
   }
 
   #writeHead(call: Call, response: HttpResponse, close: boolean): void {
-    const { headers } = response;
+    const { headers, code } = response;
+    if (code !== undefined) this.onRejection?.(call, response.status, code);
     this.nameCluster(headers);
     // Without this, a caching proxy may reuse a 200 or 404 for minutes (RFC 9111 section 4.2.2).
     headers.push('Cache-Control', 'no-cache');

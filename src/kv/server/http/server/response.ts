@@ -5,6 +5,8 @@ import type { ApiError, Failure } from '../../../api/index.js';
 
 export interface HttpResponse {
   readonly status: number;
+  /** Present in a problem document. */
+  readonly code?: ApiError['code'];
   /** Alternating names and values, which `writeHead` accepts without copying. Includes `X-Quorate-Epoch`. */
   readonly headers: string[];
   /** A string is sent as UTF-8. */
@@ -102,7 +104,7 @@ export function problemResponse(error: ApiError, epoch: number, options: Problem
   ];
   if (status === 401) headers.push('WWW-Authenticate', 'Bearer realm="quorate"');
   if (status === 503 || status === 429) headers.push('Retry-After', '1');
-  return { status, headers, body };
+  return { status, headers, body, code: error.code };
 }
 
 export function noSuchPath(target: string, epoch: number): HttpResponse {

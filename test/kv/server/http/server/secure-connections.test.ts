@@ -24,7 +24,8 @@ beforeEach(async () => {
     ['Bearer weak', { ...TRUSTED_CALLER, check: () => fail('permission_denied', 'no grant') }],
   ]);
   const stranger = { ...TRUSTED_CALLER, principal: null, check: () => fail('unauthenticated', 'no token') };
-  api.auth = { authenticate: (header = '') => callers.get(header) ?? stranger };
+  const identify = (header = '') => callers.get(header) ?? stranger;
+  api.auth = { authenticate: identify, identify };
 });
 afterEach(() => {
   vi.useRealTimers();
