@@ -1,10 +1,14 @@
 /** Roles, tokens, token files and the audit log on real nodes, managed through the command line. */
 import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
+import { runCli } from '../kv/cli/run-cli.js';
 import { LocalCluster, nodeEnvironment } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
 import { rawRequest } from './support/raw-http.js';
@@ -63,6 +67,39 @@ it('issues, uses and revokes a token, and audits that without revealing a secret
   expect(config).toContain('auth.root_token_file');
   expect(logs + metrics + config).not.toMatch(new RegExp(`qrt_|hunter2|${MONITOR}`));
   expect(spawnSync('grep', ['-rqF', token, cluster.dir]).status).toBe(1);
+});
+
+it('sends a token over plain HTTP only to an endpoint that says http://', async () => {
+  const received: unknown[] = [];
+  const server = createServer((req, res) => {
+    received.push(req.headers.authorization);
+    res.writeHead(404).end();
+  });
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  writeFileSync(join(dir, 'bare.token'), 'secret');
+  const failures = await Promise.all([
+    runCli(['status', '--endpoints', address], { env: { QUORATE_TOKEN: 'secret' } }),
+    runCli(['get', 'k', '--token-file', join(dir, 'bare.token')], { env: { QUORATE_ENDPOINTS: address } }),
+    runCli(['mirror', 'status', '--to', address], { env: { QUORATE_TO_TOKEN: 'secret' } }),
+  ]);
+  expect(received).toEqual([]);
+  for (const failure of failures) expect(failure).toMatchObject({ exit: 1, err: expect.stringContaining('http://') });
+  await runCli(['status', '--endpoints', `http://${address}`], { env: { QUORATE_TOKEN: 'secret' } });
+  expect(received).toContain('Bearer secret');
+});
+
+it('tells clients that its nodes require TLS', async () => {
+  expect(JSON.parse(String((await get('/v1/routing', MONITOR)).body))).toMatchObject({ tls: true });
+});
+
+it('audits an admin request that is rejected before it reaches its handler', async () => {
+  const headers = { Authorization: `Bearer ${cluster.access.token}` };
+  await rawRequest(cluster.endpoints[0]!, '/v1/admin/roles/broken', { method: 'PUT', headers, body: '{' });
+  await expect
+    .poll(() => cluster.logOf(cluster.nodes[0]!))
+    .toMatch(/"audit":true.*"root".*"path":"\/v1\/admin\/roles\/broken","status":400/);
 });
 
 it('replaces a lost root token without a restart', async () => {

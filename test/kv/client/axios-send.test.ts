@@ -48,6 +48,18 @@ test('decompresses what a proxy has compressed', async () => {
   expect(String((await send({ method: 'GET', url, headers: {}, timeoutMs: 5_000 })).body)).toBe('v');
 });
 
+test.each([
+  ['a body', 200, false],
+  ['the error body of a watch', 503, true],
+])('stops reading %s that has no end', { tags: 'slow' }, async (_, status, stream) => {
+  const chunk = Buffer.alloc(1024 * 1024);
+  const url = await serve((_, response) => {
+    response.writeHead(status).on('drain', () => response.write(chunk));
+    response.write(chunk);
+  });
+  await expect(send({ method: 'GET', url, headers: {}, timeoutMs: 10_000, stream })).rejects.toThrow('exceeded');
+});
+
 test('does not follow redirects', async () => {
   const base = await serve((_, response) => {
     response.writeHead(302, { Location: '/elsewhere' }).end('moved');

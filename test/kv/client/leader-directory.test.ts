@@ -1,5 +1,6 @@
 /** Direct routing to shard leaders. */
 import { expect, test } from 'vitest';
+import { LeaderDirectory } from '../../../src/kv/client/calls/leader-directory.js';
 import { NotSent } from '../../../src/kv/client/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.js';
@@ -164,4 +165,15 @@ test('rejects an invalid endpoint', () => {
   expect(() => fixture(() => stored(), { endpoints: ['127.0.0.1:7001'] })).toThrow(
     'invalid endpoint "127.0.0.1:7001" (example: http://127.0.0.1:7001)',
   );
+});
+
+test.each([
+  ['https://a:1', false, 'https://b:2'],
+  ['http://a:1', true, 'https://b:2'],
+  ['http://a:1', false, 'http://b:2'],
+])('reaches the nodes behind %s, which report tls: %s, at %s', (endpoint, tls, expected) => {
+  const directory = new LeaderDirectory({ endpoints: [endpoint], nowMs: () => 0, random: () => 0, direct: true });
+  const shards = [{ id: 's1', slots: '0-16383', leader: 'n2' }];
+  directory.update({ cluster_id: 'c', epoch: 1, tls, nodes: [{ id: 'n2', http: 'b:2' }], shards });
+  expect(directory.pick(0, null)).toBe(expected);
 });

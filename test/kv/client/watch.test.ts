@@ -1,5 +1,7 @@
 /** How a watch decodes scripted streams and reconnects. */
+
 import { expect, test } from 'vitest';
+import { createEventDecoder } from '../../../src/kv/client/coordination/watch-events.js';
 import { NotSent, type WatchOptions } from '../../../src/kv/client/index.js';
 import { fixture, problem, type Reply, raw } from './fake-cluster.js';
 
@@ -87,4 +89,12 @@ test.each([
   expect(sent.map(({ signal }) => signal?.aborted)).toEqual([true]);
   await ended;
   expect(await waiting).toEqual({ done: true });
+});
+
+test('rejects an event that has no end', () => {
+  const decode = createEventDecoder();
+  const chunk = Buffer.alloc(16 * 1024 * 1024, 'x');
+  const feed = () => Array.from({ length: 10 }, () => [...decode(chunk)]);
+  expect([...decode(Buffer.from('data: '))]).toEqual([]);
+  expect(feed).toThrow('an event exceeded');
 });

@@ -111,6 +111,7 @@ const map = component('Map', {
 const routing = component('Routing', {
   cluster_id: z.string(),
   epoch: z.int(),
+  tls: z.boolean().optional().describe('Whether the nodes require HTTPS'),
   nodes: z.array(z.object({ id: z.string(), http: z.string() })),
   shards: z.array(shard.pick({ id: true, slots: true, leader: true })),
 });

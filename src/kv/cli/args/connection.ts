@@ -4,7 +4,10 @@ import { readCredentialFile, readTokenFile } from '../../config/secret-file.js';
 import type { GlobalOptions } from './options.js';
 import { parseEndpoints } from './values.js';
 
-/** With a CA, endpoints without a scheme use HTTPS. Throws if a file is unreadable. */
+/**
+ * With a CA or a token, endpoints without a scheme use HTTPS, so that a token is sent in the clear only on request.
+ * Throws if a file is unreadable.
+ */
 export function connectionOptions(
   flags: Pick<GlobalOptions, 'endpoints' | 'ca' | 'token-file'>,
   env: NodeJS.ProcessEnv,
@@ -13,7 +16,7 @@ export function connectionOptions(
   const inlineToken = env['QUORATE_TOKEN'] || undefined;
   const file = tokenFile ?? (inlineToken ? undefined : env['QUORATE_TOKEN_FILE'] || undefined);
   return {
-    endpoints: parseEndpoints(endpoints, caFile ? 'https' : 'http'),
+    endpoints: parseEndpoints(endpoints, caFile || file !== undefined || inlineToken ? 'https' : 'http'),
     ca: caFile ? readCredentialFile('CA', caFile) : undefined,
     token: file === undefined ? inlineToken : readTokenFile(file),
   };

@@ -227,7 +227,9 @@ export class LeaderDirectory {
       for (const [first, last] of parsed.ok ? parsed.slots : []) owners.fill(index, first, last + 1);
       if (shard.leader !== null) this.#leaders.set(shard.id, shard.leader);
     });
-    const nodes = new Map(view.nodes.map((node) => [node.id, `${this.#scheme}${node.http}`] as const));
+    // An endpoint with HTTP may be a local proxy that adds TLS. A view can only upgrade the scheme.
+    const scheme = view.tls ? 'https://' : this.#scheme;
+    const nodes = new Map(view.nodes.map((node) => [node.id, `${scheme}${node.http}`] as const));
     this.#map = {
       epoch: view.epoch,
       owners,

@@ -2,6 +2,7 @@
 import { createParser, type EventSourceMessage } from 'eventsource-parser';
 import { QuorateError, readProblem } from '../errors.js';
 import { malformed, parseFields, readItem, readRemoval } from '../responses.js';
+import { RESPONSE_BYTES_MAX } from '../transport/http-send.js';
 import type { ListedKey } from '../types.js';
 
 /** `cursor` resumes the watch after this event. */
@@ -46,7 +47,13 @@ function decode({ event: type, id: cursor = '', data }: EventSourceMessage): Wat
 export function createEventDecoder(): (chunk: Uint8Array) => Iterable<WatchEvent> {
   const text = new TextDecoder();
   const messages: EventSourceMessage[] = [];
-  const parser = createParser({ onEvent: (message) => messages.push(message) });
+  const parser = createParser({
+    onEvent: (message) => messages.push(message),
+    maxBufferSize: RESPONSE_BYTES_MAX,
+    onError({ type }) {
+      if (type === 'max-buffer-size-exceeded') throw malformed(`an event exceeded ${RESPONSE_BYTES_MAX} bytes`);
+    },
+  });
   return function* (chunk) {
     parser.feed(text.decode(chunk, { stream: true }));
     for (const message of messages.splice(0)) yield* decode(message);

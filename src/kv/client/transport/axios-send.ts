@@ -3,7 +3,7 @@
 import axios, { type AxiosResponse } from 'axios';
 import { onAbort } from '../abort.js';
 import { toBuffer } from '../arguments.js';
-import { type HttpResponse, type HttpSend, NotSent, TlsFailure } from './http-send.js';
+import { type HttpResponse, type HttpSend, NotSent, RESPONSE_BYTES_MAX, TlsFailure } from './http-send.js';
 import { createPlatform } from './node.js';
 
 export interface AxiosSend {
@@ -22,7 +22,12 @@ function headersOf(response: AxiosResponse): HttpResponse['headers'] {
 
 async function concat(stream: AsyncIterable<Uint8Array>): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
-  for await (const chunk of stream) chunks.push(chunk);
+  let bytes = 0;
+  for await (const chunk of stream) {
+    bytes += chunk.length;
+    if (bytes > RESPONSE_BYTES_MAX) throw new Error(`the response exceeded ${RESPONSE_BYTES_MAX} bytes`);
+    chunks.push(chunk);
+  }
   return Buffer.concat(chunks);
 }
 
@@ -68,6 +73,8 @@ export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
         headers: { 'Content-Type': false, ...request.headers },
         data: body && toBuffer(body),
         responseType: stream ? 'stream' : 'arraybuffer',
+        // Counts decompressed bytes. A watch has no end, so its decoder limits each event instead.
+        maxContentLength: stream ? -1 : RESPONSE_BYTES_MAX,
         signal: abort.signal,
         ...platform.configure(stream, () => {
           connected = true;

@@ -1,5 +1,8 @@
 /** The client's network interface. Implemented with axios in production, and by the simulator in tests. */
 
+/** Above the largest response of a node: 20 MiB of values in JSON, where a control character takes six bytes. */
+export const RESPONSE_BYTES_MAX = 144 * 1024 * 1024;
+
 export interface HttpRequest {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
   /** Absolute and already encoded. */

@@ -35,6 +35,7 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
       return ok({
         cluster_id,
         epoch,
+        tls: context.liveness.certificateExpiresMs !== undefined,
         nodes: nodes.map(({ id, http }) => ({ id, http })),
         shards: shards.map(({ id, slots, leader }) => ({ id, slots, leader })),
       });
