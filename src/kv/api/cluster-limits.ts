@@ -19,6 +19,8 @@ export const CONTENT_TYPE = /^[\x20-\x7e]{0,256}$/;
 export const BATCH_OPS_MAX = 1_000;
 /** Maximum size of the body of a batch or transaction. */
 export const JSON_BODY_BYTES_MAX = 4 * 1_048_576;
+/** Maximum number of fields and array elements in a JSON body. The largest batch has 11,000. */
+export const JSON_VALUES_MAX = 16_384;
 /** A replica that lags by more than this serves neither stale nor session reads. */
 export const STALENESS_MS_MAX = 10_000;
 /** 100 years, which keeps expiry times far below 2^53. */

@@ -6,14 +6,6 @@ import { INT64_PATTERN } from './counter.js';
 import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
 import { ERRORS } from './errors.js';
 
-/** An array whose length is checked first, so that a huge invalid one does not produce an error per element. */
-export function boundedArray<Item extends z.ZodType>(item: Item, max: number) {
-  return z.preprocess((value, context) => {
-    if (Array.isArray(value) && value.length > max) context.addIssue(`must have at most ${max} elements`);
-    return value;
-  }, z.array(item).max(max));
-}
-
 const encoding = keyEncoding.optional().describe('Default: utf8');
 const ttl = z.string().regex(DURATION_PATTERN, DURATION_RULE).describe('Time to live; at most 36500d');
 

@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
 import { CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY, WEIGHT_MAX, WEIGHT_MIN } from '../cluster-limits.js';
 import type { Routes } from './route.js';
-import { component, type Infer, integerIn, nodeIds, shardId, slotRanges, strings, timestamp } from './schemas.js';
+import { boundedArray, component, type Infer, integerIn, nodeIds, shardId, slotRanges, strings, timestamp } from './schemas.js';
 
 const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly; default: slots');
 
@@ -28,7 +28,7 @@ const reshardRequest = z.strictObject({
     .record(shardId, z.number().min(WEIGHT_MIN).max(WEIGHT_MAX))
     .optional()
     .describe('Relative shard sizes, kept until changed'),
-  exclude_shards: z.array(shardId).max(CLUSTER_SHARDS_MAX).optional().describe('Shards whose slots do not change'),
+  exclude_shards: boundedArray(shardId, CLUSTER_SHARDS_MAX).optional().describe('Shards whose slots do not change'),
   exclude_nodes: nodeIds.optional().describe('Nodes that receive no new replica'),
 });
 

@@ -4,12 +4,12 @@ import { decodeText } from '../base64.js';
 import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../cluster-limits.js';
 import { DURATION_PATTERN, parseDuration } from '../duration.js';
 import type { Routes } from './route.js';
-import { component, type Infer, integerIn, keyEncoding, strings, timestamp } from './schemas.js';
+import { boundedArray, component, type Infer, integerIn, keyEncoding, strings, timestamp } from './schemas.js';
 
 const roleName = z
   .string()
   .regex(/^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/, 'must be 1 to 64 letters, digits, dots, dashes or underscores');
-const roleNames = z.array(roleName).max(32);
+const roleNames = boundedArray(roleName, 32);
 const tokenName = z.string().regex(/^[ -~]{1,128}$/, 'must be 1 to 128 printable ASCII characters');
 
 const grant = z
@@ -22,7 +22,7 @@ const grant = z
     path: ['prefix'],
     error: `must be valid in its encoding and at most ${KEY_BYTES_MAX} bytes`,
   });
-const grants = z.array(grant).max(256);
+const grants = boundedArray(grant, 256);
 
 const role = component('Role', { name: z.string(), grants, built_in: z.boolean() });
 
@@ -44,8 +44,8 @@ const ttl = z
 const unixMs = integerIn(0, Date.UTC(9999, 0));
 
 const snapshot = component('AccessSnapshot', {
-  roles: z.array(z.strictObject({ name: roleName, grants })),
-  tokens: z.array(
+  roles: boundedArray(z.strictObject({ name: roleName, grants })),
+  tokens: boundedArray(
     z.strictObject({
       hash: z.string().regex(/^[0-9a-f]{64}$/, 'must be a SHA-256 hash in lower-case hexadecimal'),
       name: tokenName,
@@ -124,7 +124,7 @@ export const accessRoutes = {
     audit: 'body',
     body: z.strictObject({
       name: tokenName.describe('Appears in the audit log; need not be unique'),
-      roles: roleNames.min(1, 'must name at least one role'),
+      roles: roleNames.refine((names) => names.length > 0, 'must name at least one role').meta({ minItems: 1 }),
       ttl: ttl.optional().describe('Default: no expiry'),
     }),
     response: newToken,
@@ -151,7 +151,8 @@ export const accessRoutes = {
     summary: 'Add exported roles and tokens, replacing those with the same name or hash',
     permission: 'admin',
     body: z.strictObject(snapshot.shape),
-    bodyBytes: 4 * 1024 * 1024,
+    // The controller stores at most 2 MiB of roles and tokens, and no more than one value for every 7 bytes.
+    bodyLimits: { bytes: 4 * 1024 * 1024, values: 300_000 },
     response: component('ImportedAccess', { roles: z.int(), tokens: z.int() }),
   },
 } as const satisfies Routes;

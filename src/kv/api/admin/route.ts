@@ -24,8 +24,8 @@ export interface Route {
   readonly query?: z.ZodObject;
   /** Use `z.strictObject`: a misspelled `dry_run` must not start a plan. If omitted, the body must be empty. */
   readonly body?: z.ZodObject;
-  /** The limit on `body`. Default: 64 KiB. */
-  readonly bodyBytes?: number;
+  /** The limits on `body`: its size, and its fields and array elements. Default: 64 KiB and `JSON_VALUES_MAX`. */
+  readonly bodyLimits?: { readonly bytes: number; readonly values: number };
   /** Replaces `body` with raw bytes, which the client passes and the handler receives as the field `upload`. */
   readonly upload?: { readonly maxBytes: number };
   /** A schema made with `component`, or `binary`. */
@@ -62,12 +62,14 @@ export type ResponseOf<R> = Part<R, 'response'>;
 
 /**
  * One handler per route. A handler must not modify a response after returning it: its JSON is cached. `principal` has
- * already been authorized, and is absent in calls from within the process.
+ * already been authorized, and is absent in calls from within the process. A handler that waits or retries should stop
+ * once `isCancelled` returns true, unless that would leave a change half done.
  */
 export type Handlers<T extends Routes> = {
   readonly [Name in keyof T]: (
     input: InputOf<T[Name]>,
     timeoutMs: number,
     principal?: Principal,
+    isCancelled?: () => boolean,
   ) => Promise<Result<ResponseOf<T[Name]>>>;
 };

@@ -17,8 +17,22 @@ export function component<Shape extends z.ZodRawShape>(id: string, shape: Shape)
   return schema as z.ZodObject<Shape>;
 }
 
+/**
+ * An array from a client, which is validated only up to its first invalid element. `z.array` reports every element's
+ * errors, also beyond its maximum length, and each error costs far more than a valid element.
+ */
+export function boundedArray<Item extends z.ZodType>(item: Item, max = Number.POSITIVE_INFINITY) {
+  const array = Number.isFinite(max) ? z.array(item).max(max) : z.array(item);
+  return z.preprocess((value: z.input<Item>[], context) => {
+    if (!Array.isArray(value)) return value;
+    if (value.length > max) return context.addIssue(`must have at most ${max} elements`);
+    const invalid = value.findIndex((element) => !z.validate(item, element));
+    return invalid < 0 ? value : value.slice(0, invalid + 1);
+  }, array);
+}
+
 export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"');
-export const nodeIds = z.array(nodeId).max(64);
+export const nodeIds = boundedArray(nodeId, 64);
 export const shardId = z
   .string()
   .regex(/^s[1-9][0-9]{0,8}$/, 'must be a shard id such as "s1"')

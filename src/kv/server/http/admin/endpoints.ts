@@ -13,7 +13,7 @@ export interface Endpoint extends Pick<Route, 'method' | 'path'> {
   /** The accepted query parameters. If omitted, all are accepted: health checkers add their own. */
   readonly queryNames?: ReadonlySet<string>;
   readonly readsBody?: boolean;
-  readonly bodyBytes?: Route['bodyBytes'];
+  readonly bodyLimits?: Route['bodyLimits'];
   readonly upload?: Route['upload'];
   readonly longPoll?: boolean;
   handle(request: RawRequest, caller: Caller): HttpResponse | Promise<HttpResponse>;
@@ -62,7 +62,7 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
     queryNames: queryNames(route),
     // Also if the route declares no body, so that an option such as {"force":true} is rejected rather than ignored.
     readsBody: route.method !== 'GET',
-    bodyBytes: route.bodyBytes,
+    bodyLimits: route.bodyLimits,
     upload: route.upload,
     longPoll: route.longPoll === true,
     async handle(request, caller) {

@@ -112,8 +112,8 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
  * Reads an upload, or else JSON regardless of `Content-Type`, which `curl -d` sets to a form type. `express.json` would
  * honour the header's charset, and rejects an oversized body only after reading all of it.
  */
-function readInput({ upload, bodyBytes }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
-  const maxBytes = upload?.maxBytes ?? bodyBytes ?? JSON_BYTES_MAX;
+function readInput({ upload, bodyLimits }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
+  const maxBytes = upload?.maxBytes ?? bodyLimits?.bytes ?? JSON_BYTES_MAX;
   const budget = new BodyBudget(INFLIGHT_BYTES_MAX);
   const tooLarge = fail('invalid_body', `the body is larger than ${maxBytes} bytes`);
   const overloaded = fail('overloaded', 'too many request bodies are in flight');
@@ -127,7 +127,7 @@ function readInput({ upload, bodyBytes }: Endpoint, { kv, responder }: ExpressAp
     readBody(req, declaredBytes, { valueBytes: maxBytes, budget, shard: null }, (result) => {
       if (result.kind === 'whole') {
         budget.release(result.body.length, null);
-        const parsed = upload ? ok(result.body) : parseJson(result.body);
+        const parsed = upload ? ok(result.body) : parseJson(result.body, bodyLimits?.values);
         if (!parsed.ok) {
           responder.send(callOf(res, req), rejectionResponse(parsed, kv.epoch()));
           return;

@@ -1,10 +1,10 @@
 /** The route `/v1/batch`: independent operations, each with its own result. */
 import * as z from 'zod';
 import { toRun } from '../../../api/access.js';
-import { component, components } from '../../../api/admin/schemas.js';
+import { boundedArray, component, components } from '../../../api/admin/schemas.js';
 import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
 import type { KvOutcome } from '../../../api/index.js';
-import { batchOpSchema, boundedArray, opResultSchema } from '../../../api/ops.js';
+import { batchOpSchema, opResultSchema } from '../../../api/ops.js';
 import { fail, ok } from '../../../api/result.js';
 import { parseOps, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';

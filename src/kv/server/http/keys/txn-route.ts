@@ -1,10 +1,10 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
 import { type Caller, toRead, toRun, toWrite } from '../../../api/access.js';
-import { component, components } from '../../../api/admin/schemas.js';
+import { boundedArray, component, components } from '../../../api/admin/schemas.js';
 import { IDEMPOTENCY_KEY, TXN_KEYS_MAX, TXN_LIST_MAX } from '../../../api/cluster-limits.js';
 import type { Compare, KvRequest, Op, TxnRequest } from '../../../api/index.js';
-import { boundedArray, keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
+import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';

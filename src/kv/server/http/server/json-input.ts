@@ -1,7 +1,9 @@
 /** Parses JSON request bodies and validates input against schemas, with errors that name the field. */
 import * as z from 'zod';
+import { JSON_VALUES_MAX } from '../../../api/cluster-limits.js';
 import type { ErrorCode } from '../../../api/errors.js';
 import { fail, ok, type Result } from '../../../api/result.js';
+import { exceededJsonLimit } from './json-shape.js';
 
 /** Messages quote the input, such as the names of unknown fields. */
 const DETAIL_CHARS_MAX = 1_000;
@@ -9,7 +11,9 @@ const DETAIL_CHARS_MAX = 1_000;
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
 
 /** An empty body counts as `{}`, so that validation names the missing fields. */
-export function parseJson(body: Buffer): Result<unknown> {
+export function parseJson(body: Buffer, valuesMax = JSON_VALUES_MAX): Result<unknown> {
+  const excess = exceededJsonLimit(body, valuesMax);
+  if (excess !== null) return fail('invalid_body', `the body ${excess}`);
   try {
     return ok(body.length === 0 ? {} : JSON.parse(UTF8.decode(body)));
   } catch {
