@@ -151,8 +151,8 @@ export const accessRoutes = {
     summary: 'Add exported roles and tokens, replacing those with the same name or hash',
     permission: 'admin',
     body: z.strictObject(snapshot.shape),
-    // The controller stores at most 2 MiB of roles and tokens, and no more than one value for every 7 bytes.
-    bodyLimits: { bytes: 4 * 1024 * 1024, values: 300_000 },
+    // Fits the 2 MiB of roles and tokens that the controller can store.
+    bodyLimits: { bytes: 4 * 1024 * 1024, values: 500_000 },
     response: component('ImportedAccess', { roles: z.int(), tokens: z.int() }),
   },
 } as const satisfies Routes;

@@ -2,11 +2,14 @@
  * Bounds the structure of a JSON text before it is parsed. The size alone does not bound the cost: 4 MiB can hold a
  * million objects or fields, which take seconds and many times that memory to parse and validate.
  */
+import { CLUSTER_SHARDS_MAX } from '../../../api/cluster-limits.js';
 
 /** Well above the deepest valid body. */
 const DEPTH_MAX = 16;
 /** Also keeps names below 16 KiB, beyond which V8 hashes only their length, so that they all collide. */
 const NAME_BYTES_MAX = 1_024;
+/** The widest valid object has a field for each shard. Every unknown field costs a validation error. */
+const FIELDS_MAX = CLUSTER_SHARDS_MAX;
 /** Below this distance, a loop finds the end of a string faster than a native search. */
 const SHORT_BYTES = 64;
 
@@ -26,7 +29,8 @@ const CLOSE_OBJECT = 0x7d;
  */
 export function exceededJsonLimit(text: Buffer, valuesMax: number): string | null {
   let values = 0;
-  let depth = 0;
+  /** The number of fields so far in each open object or array. */
+  const fields: number[] = [];
   let stringBytes = 0;
   for (let at = 0; at < text.length; at++) {
     const byte = text[at];
@@ -36,11 +40,13 @@ export function exceededJsonLimit(text: Buffer, valuesMax: number): string | nul
       at = end;
     } else if (byte === COLON) {
       if (stringBytes > NAME_BYTES_MAX) return `has a field name of more than ${NAME_BYTES_MAX} bytes`;
+      if (fields.length > 0 && ++fields[fields.length - 1]! > FIELDS_MAX)
+        return `has an object with more than ${FIELDS_MAX} fields`;
     } else if (byte === CLOSE_ARRAY || byte === CLOSE_OBJECT) {
-      depth--;
+      fields.pop();
     } else if (byte === COMMA || byte === OPEN_ARRAY || byte === OPEN_OBJECT) {
       if (++values > valuesMax) return `has more than ${valuesMax} fields and array elements`;
-      if (byte !== COMMA && ++depth > DEPTH_MAX) return `is nested more than ${DEPTH_MAX} levels deep`;
+      if (byte !== COMMA && fields.push(0) > DEPTH_MAX) return `is nested more than ${DEPTH_MAX} levels deep`;
     }
   }
   return null;
