@@ -17,7 +17,28 @@ function contains({ start, end }: KeyRange, keys: Buffer | KeyRange): boolean {
   return keys.start.compare(start) >= 0 && (end === null || (keys.end !== null && keys.end.compare(end) <= 0));
 }
 
-/** A role's grants as key ranges, shared by all of its tokens. */
+/** Sorts the ranges of prefixes, which are nested or disjoint, and keeps only the outermost. */
+function outermost(ranges: readonly KeyRange[]): KeyRange[] {
+  const kept: KeyRange[] = [];
+  for (const range of ranges.toSorted((a, b) => a.start.compare(b.start))) {
+    if (kept.length === 0 || !contains(kept.at(-1)!, range)) kept.push(range);
+  }
+  return kept;
+}
+
+/** A binary search: a batch checks a thousand keys, and a token can have thousands of grants. */
+function anyContains(ranges: readonly KeyRange[], keys: Buffer | KeyRange): boolean {
+  const start = Buffer.isBuffer(keys) ? keys : keys.start;
+  let [low, high] = [0, ranges.length];
+  while (high - low > 1) {
+    const middle = (low + high) >>> 1;
+    if (ranges[middle]!.start.compare(start) <= 0) low = middle;
+    else high = middle;
+  }
+  return high > 0 && contains(ranges[low]!, keys);
+}
+
+/** A role's grants as sorted, disjoint key ranges, shared by all of its tokens. */
 export class Role {
   readonly grants: readonly Grant[];
   readonly read: readonly KeyRange[];
@@ -25,8 +46,8 @@ export class Role {
 
   constructor(grants: readonly Grant[]) {
     this.grants = grants;
-    this.read = grants.map(rangeOfGrant);
-    this.readwrite = this.read.filter((_, i) => grants[i]!.access === 'readwrite');
+    this.read = outermost(grants.map(rangeOfGrant));
+    this.readwrite = outermost(grants.filter(({ access }) => access === 'readwrite').map(rangeOfGrant));
   }
 }
 
@@ -49,7 +70,7 @@ export function createPrincipal(
     allows: (required: Requirement) =>
       typeof required === 'string'
         ? permissions[required]
-        : roles.some((role) => role[required.access].some((range) => contains(range, required.keys))),
+        : roles.some((role) => anyContains(role[required.access], required.keys)),
   };
 }
 

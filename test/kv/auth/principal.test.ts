@@ -30,3 +30,22 @@ it.each(upTo(2).map((prefix) => prefix.toString('hex')))('confines a read grant 
   );
   expect(reached).toEqual(inside);
 });
+
+it('allows the union of nested and disjoint grants', () => {
+  const prefixes = upTo(2).map((prefix) => prefix.toString('hex'));
+  for (let step = 2; step < 9; step++) {
+    const granted = prefixes.filter((_, i) => i % step === 1).reverse();
+    const grants = granted.map((hex, i) => ({
+      prefix: Buffer.from(hex, 'hex').toString('base64'),
+      prefix_encoding: 'base64' as const,
+      access: i % 2 === 0 ? ('readwrite' as const) : ('read' as const),
+    }));
+    const roles = new Map([['r', new Role(grants)]]);
+    const { allows } = createPrincipal({ id: null, name: '', roles: ['r'], expiresMs: null }, roles);
+    for (const bytes of upTo(3)) {
+      const covers = (hex: string): boolean => bytes.toString('hex').startsWith(hex);
+      expect(allows(toRead(rangeOf({ kind: 'prefix', bytes })))).toBe(granted.some(covers));
+      expect(allows(toWrite(bytes))).toBe(granted.some((hex, i) => i % 2 === 0 && covers(hex)));
+    }
+  }
+});
