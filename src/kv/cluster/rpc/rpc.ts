@@ -20,7 +20,9 @@ const HEADER_BYTES = 11;
 const SWEEP_MS = 50;
 /** Larger replies (values, list pages) use their own lane, so that they cannot delay write replies on a slow link. */
 const SMALL_REPLY_BYTES = 16_384;
-const Lane = { Calls: 0, LargeReplies: 1 } as const;
+const Lane = { Calls: 0, LargeReplies: 1, LargeControl: 2 } as const;
+/** Forwarded requests can fill the lanes. That must not keep a token from being revoked, or the map from being read. */
+const CONTROL_METHODS: ReadonlySet<number> = new Set([Method.Controller, Method.AccessChanged]);
 /** Limit on the replies queued for one disconnected peer, and on all requests queued during startup. */
 const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
 const MAX_ERROR_CHARS = 500;
@@ -214,10 +216,8 @@ export class Rpc {
     this.#sweeper ??= this.#clock.after(SWEEP_MS, () => this.#sweep());
   }
 
-  /** Heartbeats bypass the lanes, because queueing would distort clock samples and failure detection. */
   #send(to: NodeId, frame: Buffer): boolean {
-    const lane = frame[1] === Kind.Reply && frame.length > SMALL_REPLY_BYTES ? Lane.LargeReplies : Lane.Calls;
-    return this.#transport.send(to, Channel.Rpc, frame, frame[2] === Method.Hello ? undefined : lane);
+    return this.#transport.send(to, Channel.Rpc, frame, laneOf(frame));
   }
 
   #onFrame(from: NodeId, frame: Buffer): void {
@@ -347,6 +347,15 @@ export class Rpc {
       call.done(LOST);
     }
   }
+}
+
+/** Returns undefined for a frame that bypasses the lanes. */
+function laneOf(frame: Buffer): number | undefined {
+  // Queueing would distort clock samples and failure detection.
+  if (frame[2] === Method.Hello) return undefined;
+  const isLarge = frame.length > SMALL_REPLY_BYTES;
+  if (CONTROL_METHODS.has(frame[2]!)) return isLarge ? Lane.LargeControl : undefined;
+  return frame[1] === Kind.Reply && isLarge ? Lane.LargeReplies : Lane.Calls;
 }
 
 function encodeResponse(method: number, session: number, id: number, response: Uint8Array | Error): Buffer {

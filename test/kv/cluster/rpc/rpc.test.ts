@@ -18,6 +18,7 @@ class Peer {
   readonly results: string[] = [];
   readonly errors: unknown[] = [];
   readonly #up = new Set(['a', 'b', 'c']);
+  areLanesFull = false;
   lastSent = Buffer.alloc(0);
   receive!: (from: NodeId, frame: Buffer) => void;
   #listener!: (peer: NodeId, event: PeerEvent) => void;
@@ -25,8 +26,8 @@ class Peer {
   constructor(self: NodeId, clock: SimClock, seed: number, deliver: (to: NodeId, frame: Buffer) => void) {
     const transport: Partial<Transport> = {
       self,
-      send: (to: NodeId, _channel: Channel, frame: Uint8Array) => {
-        if (!this.#up.has(to)) return false;
+      send: (to: NodeId, _channel: Channel, frame: Uint8Array, lane?: number) => {
+        if (!this.#up.has(to) || (this.areLanesFull && lane !== undefined)) return false;
         this.lastSent = Buffer.from(frame);
         deliver(to, this.lastSent);
         return true;
@@ -93,6 +94,16 @@ describe('a raw call', () => {
     for (let i = 0; i < 3; i++) a.receive('b', replyTo(request));
     a.event('b', { kind: 'lost' });
     expect(a.results).toEqual(['pong']);
+  });
+
+  it.each([Method.Controller, Method.AccessChanged])('of method %i passes lanes that are full', async (method) => {
+    const { a, b, scheduler } = setup();
+    b.rpc.handle(method, echo);
+    a.areLanesFull = true;
+    a.call('b', Method.Get);
+    a.call('b', method);
+    await scheduler.runFor(100);
+    expect(a.results).toEqual(['unsent', 'ping from a']);
   });
 
   it('is reported as unsent, asynchronously, if there is no connection', async () => {
