@@ -7,7 +7,7 @@ import type { SimCluster } from './sim-cluster.js';
 export const metricsText = (telemetry: Telemetry): Promise<string> =>
   new Promise((end) =>
     telemetry.prometheus({} as IncomingMessage, { setHeader() {}, end } as unknown as ServerResponse),
-  );
+  ).then(String);
 
 /**
  * Returns a function that scrapes the node's current process. Its result holds the values of `quorate_<metric>` by

@@ -5,7 +5,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ValueType } from '@opentelemetry/api';
 import { hrTime } from '@opentelemetry/core';
-import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
+import { PrometheusExporter, PrometheusSerializer } from '@opentelemetry/exporter-prometheus';
 import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import {
   AggregationTemporality,
@@ -17,8 +17,13 @@ import {
   type MetricData,
 } from '@opentelemetry/sdk-metrics';
 import { DURATION_BOUNDS_MS, type DurationHistogram } from '../../raft/index.js';
+import { systemClock } from '../client/system-ports.js';
+import { sharedRead } from '../cluster/rpc/shared-read.js';
 import type { NodeLogger } from './logger.js';
 import type { Metric, Reading, Series } from './metrics/metric.js';
+
+/** Concurrent scrapes share one collection, which takes many milliseconds on a node with many replicas. */
+const SCRAPE_GAP_MS = 50;
 
 export interface Telemetry {
   /** Serves `/metrics`. */
@@ -43,13 +48,23 @@ export function startTelemetry(node: string, log: Pick<NodeLogger, 'warn'>): Tel
   };
   const exporter = new PrometheusExporter({
     preventServerStart: true,
-    withoutScopeInfo: true,
     metricProducers: [{ collect }],
   });
   // The global provider can be set only once per process, which would break a second node in the same process.
   const provider = new MeterProvider({ resource, readers: [exporter] });
+  const serializer = new PrometheusSerializer(undefined, false, undefined, false, true);
+  const scrape = sharedRead(systemClock, SCRAPE_GAP_MS, async () => {
+    try {
+      return Buffer.from(serializer.serialize((await exporter.collect()).resourceMetrics));
+    } catch (error) {
+      return Buffer.from(`# failed to export metrics: ${error}`);
+    }
+  });
   return {
-    prometheus: (req, res) => exporter.getMetricsRequestHandler(req, res),
+    prometheus(_, res) {
+      res.setHeader('Content-Type', 'text/plain');
+      void scrape().then((text) => res.end(text));
+    },
     register: (metrics) => void registered.push(...metrics),
     close: () => provider.shutdown(),
   };

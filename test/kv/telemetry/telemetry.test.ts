@@ -9,6 +9,14 @@ it('identifies the service and node', async () => {
   expect(text).toMatch(/^target_info.*service_instance_id="n3"/m);
 });
 
+it('collects once for concurrent scrapes', async () => {
+  const telemetry = startTelemetry('n1', console);
+  const read = vi.fn(() => 7);
+  telemetry.register([gauge('counted', 'Counts reads', read)]);
+  await Promise.all(Array.from({ length: 100 }, () => metricsText(telemetry)));
+  expect(read).toHaveBeenCalledOnce();
+});
+
 it('logs a metric that cannot be read, and exports the others', async () => {
   const log = { warn: vi.fn() };
   const telemetry = startTelemetry('n1', log);

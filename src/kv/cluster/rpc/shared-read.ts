@@ -7,7 +7,7 @@ import { delay } from './waiting.js';
  * @param gapMs the pause after each read
  * @param read must not reject
  */
-export function sharedRead<T>(clock: Clock, gapMs: number, read: () => Promise<T>): () => Promise<T> {
+export function sharedRead<T>(clock: Pick<Clock, 'after'>, gapMs: number, read: () => Promise<T>): () => Promise<T> {
   let idle = Promise.resolve();
   let next: Promise<T> | null = null;
   return () => {

@@ -45,7 +45,7 @@ export function withTimeout<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: 
   });
 }
 
-export const delay = (clock: Clock, delayMs: number): Promise<void> =>
+export const delay = (clock: Pick<Clock, 'after'>, delayMs: number): Promise<void> =>
   new Promise((resolve) => {
     clock.after(delayMs, resolve);
   });
