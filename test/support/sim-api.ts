@@ -35,7 +35,7 @@ async function serveRoute(node: ClusterNode, request: Exchange): Promise<Exchang
   const { method, url, headers } = request;
   const authorization = headers['Authorization'] ?? `Bearer ${ROOT_TOKEN}`;
   const found = node.auth.authenticate(authorization, { address: 'client', method, target: url });
-  const exchange = { ...request, caller: found instanceof Promise ? await found : found };
+  const exchange = { isClientGone: () => false, ...request, caller: found instanceof Promise ? await found : found };
   return resourceOf(url) ? handleApi(node.kv, exchange) : exchangeResponse(method, await serveAdmin(node, exchange));
 }
 
@@ -54,7 +54,8 @@ function routesOf(node: ClusterNode) {
   return routesByNode.get(node)!;
 }
 
-async function serveAdmin(node: ClusterNode, { method, url, body, caller }: Required<Exchange>): Promise<HttpResponse> {
+async function serveAdmin(node: ClusterNode, exchange: Required<Exchange>): Promise<HttpResponse> {
+  const { method, url, body, caller, isClientGone } = exchange;
   for (const [pattern, endpoint] of routesOf(node)) {
     const match = pattern.exec(`${method} ${url.slice(0, pathEnd(url))}`);
     if (match === null) continue;
@@ -63,7 +64,11 @@ async function serveAdmin(node: ClusterNode, { method, url, body, caller }: Requ
     const input = endpoint.upload ? ok(body) : parseJson(body);
     if (!input.ok) return rejectionResponse(input, node.kv.epoch());
     const params = Object.entries(match.groups ?? {}).map(([name, text]) => [name, decodeURIComponent(text)]);
-    return endpoint.handle({ params: Object.fromEntries(params), query: query.value, body: input.value }, caller);
+    return endpoint.handle(
+      { params: Object.fromEntries(params), query: query.value, body: input.value },
+      caller,
+      isClientGone,
+    );
   }
   return noSuchPath(url, node.kv.epoch());
 }

@@ -95,7 +95,13 @@ export class SimHttp {
 
   #carry(request: HttpRequest, meetsStrangers: boolean): Promise<HttpResponse> {
     return new Promise((resolve, reject) => {
-      const timer = this.#scheduler.after(request.timeoutMs, () => reject(new Error('timed out')));
+      let hasTimedOut = false;
+      const timer = this.#scheduler.after(request.timeoutMs, () => {
+        hasTimedOut = true;
+        reject(new Error('timed out'));
+      });
+      // The node never learns that the client of a late request has gone, which is what makes such requests dangerous.
+      const isClientGone = (): boolean => lateMs === 0 && (hasTimedOut || request.signal?.aborted === true);
       const settle = (act: () => void): void => {
         this.#scheduler.after(this.#delay(), () => {
           timer.cancel();
@@ -121,7 +127,7 @@ export class SimHttp {
           settle(() => reject(new Error('connection reset')));
         });
         sim.clock?.run(() => {
-          serveRequest(node, { ...request, url: url.path, body: Buffer.from(request.body ?? '') }).then(
+          serveRequest(node, { ...request, url: url.path, body: Buffer.from(request.body ?? ''), isClientGone }).then(
             ({ stream: source, ...head }) => {
               // A response computed during the event that killed the process is never sent.
               if (gone) return;

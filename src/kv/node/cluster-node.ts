@@ -258,7 +258,8 @@ export class ClusterNode {
       balance,
       controllerNodes,
       verifier: this.#verifier,
-      recover: (request, timeoutMs) => recover({ clock, rpc, event, clusterClock }, request, timeoutMs),
+      recover: (request, timeoutMs, _principal, isCancelled) =>
+        recover({ clock, rpc, event, clusterClock }, request, timeoutMs, isCancelled),
     };
     const admin = createAdminService(adminContext);
     ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved({ kv: this.#keys.kv, admin }, self, decommission));

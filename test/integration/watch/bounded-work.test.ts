@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { type Cursor, CursorCodec, endOfEntry } from '../../../src/kv/api/watch-cursor.js';
 import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
+import { PinnedViews } from '../../../src/kv/cluster/replica/pinned-views.js';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
 import { handleApi } from '../../../src/kv/server/http/data/exchange.js';
@@ -60,6 +61,17 @@ it('resumes from a cursor that is newer than the map of its node', async () => {
   const offer = vi.spyOn(maps, 'offer').mockImplementation(() => outdated.mockRestore());
   expect(await (await TestWatch.open(cluster, 'n2', query)).read(1)).toEqual(['k1=v']);
   expect(offer).toHaveBeenCalledOnce();
+});
+
+it('gives the place of a stalled view to a new one, but not that of a view in use', async () => {
+  const replica = cluster.replica('n1', 1);
+  const open = async () => ({ index: replica.applied, close: async () => {} });
+  const { host } = cluster.node('n1');
+  const views = new PinnedViews({ clock: cluster.machine('n1').clock!, host, maxViews: 2, lifetimeMs: 60_000, open });
+  const pin = async (id: string) => (await cluster.settle(views.pin(id, replica))) !== null;
+  expect([await pin('active'), await pin('stalled'), await pin('new')]).toEqual([true, true, false]);
+  views.renew('stalled', true);
+  expect([await pin('new'), views.renew('active'), views.renew('stalled')]).toEqual([true, true, false]);
 });
 
 it('spreads the events of many watchers over turns of the event loop', async () => {

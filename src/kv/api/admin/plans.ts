@@ -3,7 +3,17 @@ import * as z from 'zod';
 import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
 import { CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY, WEIGHT_MAX, WEIGHT_MIN } from '../cluster-limits.js';
 import type { Routes } from './route.js';
-import { boundedArray, component, type Infer, integerIn, nodeIds, shardId, slotRanges, strings, timestamp } from './schemas.js';
+import {
+  boundedArray,
+  component,
+  type Infer,
+  integerIn,
+  nodeIds,
+  shardId,
+  slotRanges,
+  strings,
+  timestamp,
+} from './schemas.js';
 
 const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly; default: slots');
 

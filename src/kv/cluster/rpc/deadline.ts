@@ -1,5 +1,5 @@
 /** Time limits of requests. All steps of a request share one `Deadline`, so together they stay within its timeout. */
-import type { Clock } from '../../../raft/index.js';
+import type { Clock, Timer } from '../../../raft/index.js';
 import { delay } from './waiting.js';
 
 /**
@@ -7,6 +7,8 @@ import { delay } from './waiting.js';
  * elsewhere long ago, and the idempotency record that would detect the duplicate may have expired.
  */
 export const MAX_REQUEST_AGE_MS = 60_000;
+
+const CANCELLATION_POLL_MS = 250;
 
 export class Deadline {
   readonly #clock: Clock;
@@ -43,5 +45,16 @@ export class Deadline {
     if (this.isExpired(delayMs + neededMs)) return false;
     await delay(this.#clock, delayMs);
     return !this.isExpired();
+  }
+
+  /** Calls `expired` at the deadline, or soon after cancellation. */
+  onExpiry(expired: () => void): Timer {
+    const poll = (): Timer =>
+      this.#clock.after(this.limit(CANCELLATION_POLL_MS), () => {
+        if (this.isExpired()) expired();
+        else timer = poll();
+      });
+    let timer = poll();
+    return { cancel: () => timer.cancel() };
   }
 }

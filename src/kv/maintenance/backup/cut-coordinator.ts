@@ -48,17 +48,20 @@ export class CutCoordinator {
     this.#options = options;
   }
 
-  /** Retries until the timeout, then fails with `unavailable`. Requires a shard map. */
-  async cut(maxPauseMs: number, timeoutMs: number): Promise<Result<BackupCut>> {
+  /** Retries until the timeout or cancellation, then fails with `unavailable`. Requires a shard map. */
+  async cut(maxPauseMs: number, timeoutMs: number, isCancelled?: () => boolean): Promise<Result<BackupCut>> {
     const { clock, random } = this.#options;
-    const deadline = new Deadline(clock, timeoutMs);
+    const deadline = new Deadline(clock, timeoutMs, isCancelled);
     // Writes run for at least as long as a failed attempt may have paused them.
     const backoffMs = Math.max(MIN_BACKOFF_MS, maxPauseMs);
     let cause: string;
     do {
       const id = idGenerator(random)();
       try {
-        return ok(await this.#attempt(id, maxPauseMs, deadline));
+        const cut = await this.#attempt(id, maxPauseMs, deadline);
+        // Nobody else learns the id, so the views would stay pinned until their lease ends.
+        if (isCancelled?.()) throw new CutFailed('the request was cancelled');
+        return ok(cut);
       } catch (error) {
         this.broadcast('release', id);
         if (!(error instanceof CutFailed || error instanceof ShardUnavailable)) throw error;

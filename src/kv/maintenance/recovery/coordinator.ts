@@ -39,8 +39,14 @@ export async function recover(
   options: CoordinatorOptions,
   { lost, confirm }: { readonly lost: readonly NodeId[]; readonly confirm?: string },
   timeoutMs: number,
+  isCancelled?: () => boolean,
 ): Promise<Result<RecoveryView>> {
-  const recovery = new Recovery(options, new SurvivorClient(options.clock, options.rpc, lost, timeoutMs));
+  // Once it has begun, the controller is suspended until the recovery ends. It therefore continues without its client.
+  const mayStop = (): boolean => !recovery.hasBegun && isCancelled?.() === true;
+  const recovery: Recovery = new Recovery(
+    options,
+    new SurvivorClient(options.clock, options.rpc, lost, timeoutMs, mayStop),
+  );
   try {
     return ok(await recovery.run(confirm));
   } catch (error) {

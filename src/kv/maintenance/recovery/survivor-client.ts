@@ -31,17 +31,17 @@ export class SurvivorClient {
   readonly #lost: readonly NodeId[];
   readonly #deadline: Deadline;
 
-  constructor(clock: Clock, rpc: Rpc, lost: readonly NodeId[], timeoutMs: number) {
+  constructor(clock: Clock, rpc: Rpc, lost: readonly NodeId[], timeoutMs: number, isCancelled: () => boolean) {
     this.#clock = clock;
     this.#rpc = rpc;
     this.#lost = lost;
-    this.#deadline = new Deadline(clock, timeoutMs);
+    this.#deadline = new Deadline(clock, timeoutMs, isCancelled);
   }
 
   /** Runs `step` on a new survey until neither meets an obstacle. */
   withSurvey<T>(step: (survey: Survey) => Promise<T>): Promise<T> {
     const report = (node: NodeId) => this.#request(node, recoveryMethods.report, { op: 'report' });
-    const deadline = new Deadline(this.#clock, this.#deadline.limit(SETTLE_MS));
+    const deadline = new Deadline(this.#clock, this.#deadline.limit(SETTLE_MS), () => this.#deadline.isExpired());
     return this.#retry(async () => step(await takeSurvey(this.#rpc.self, this.#lost, report)), deadline);
   }
 

@@ -7,6 +7,8 @@ import type { AdminContext } from './admin-context.js';
 import { backupHandlers } from './backup-handlers.js';
 import { compactionHandlers } from './compaction-handlers.js';
 import { memberHandlers } from './members/member-handlers.js';
+import { withMiddleware } from './middleware.js';
+import { limitMonitoring } from './monitor-limit.js';
 import { balanceHandlers } from './plans/balance-handlers.js';
 import { planHandlers } from './plans/plan-handlers.js';
 import { restoreHandlers } from './restore-handlers.js';
@@ -17,7 +19,7 @@ import { upgradeHandlers } from './upgrade-handlers.js';
 
 export function createAdminService(context: AdminContext): AdminService {
   const { monitor, verifier } = context;
-  return {
+  const service: AdminService = {
     ...clusterHandlers(context),
     ...planHandlers(context),
     ...balanceHandlers(context),
@@ -37,4 +39,5 @@ export function createAdminService(context: AdminContext): AdminService {
     cancelVerification: ({ id }, timeoutMs) => verifier.cancel(id, timeoutMs),
     readiness: () => readiness(context),
   };
+  return withMiddleware(service, limitMonitoring(context.clock));
 }

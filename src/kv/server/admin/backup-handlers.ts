@@ -17,9 +17,9 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
   }
 
   return {
-    async startBackup({ max_pause_ms: maxPauseMs }, timeoutMs) {
+    async startBackup({ max_pause_ms: maxPauseMs }, timeoutMs, _principal, isCancelled) {
       if (isRestoring(maps.map)) return fail('unavailable', 'cannot start the backup: a restore is in progress');
-      return checkAvailable() ?? backups.cut(maxPauseMs, timeoutMs);
+      return checkAvailable() ?? backups.cut(maxPauseMs, timeoutMs, isCancelled);
     },
 
     renewBackup: async ({ id }) => checkAvailable() ?? broadcast('renew', id),

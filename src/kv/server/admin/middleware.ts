@@ -6,16 +6,25 @@ import type { AdminRouteName, AdminRoutes, AdminService, InputOf, Result } from 
 /** A call of any route. Comparing `name` narrows `input`; `ADMIN_ROUTES[name]` is the route's declaration. */
 type AdminCall = {
   [Name in AdminRouteName]: { readonly name: Name; readonly input: InputOf<AdminRoutes[Name]> };
-}[AdminRouteName];
+}[AdminRouteName] & {
+  readonly timeoutMs: number;
+  readonly principal: Principal | undefined;
+  readonly isCancelled: (() => boolean) | undefined;
+};
 
-/** Either returns a failure, or calls `next` to run the handler. */
-export type AdminMiddleware = <T>(call: AdminCall, next: () => Promise<Result<T>>) => Promise<Result<T>>;
+/** Either returns a failure, or calls `next` to run the handler, by default with the call's timeout. */
+export type AdminMiddleware = <T>(
+  call: AdminCall,
+  next: (timeoutMs?: number) => Promise<Result<T>>,
+) => Promise<Result<T>>;
 
 export function withMiddleware(service: AdminService, middleware: AdminMiddleware): AdminService {
   const handlers = ADMIN_ROUTE_NAMES.map((name) => [
     name,
-    (input: never, timeoutMs: number, principal?: Principal) =>
-      middleware<object>({ name, input } as AdminCall, () => service[name](input, timeoutMs, principal)),
+    (input: never, timeoutMs: number, principal?: Principal, isCancelled?: () => boolean) =>
+      middleware<object>({ name, input, timeoutMs, principal, isCancelled } as AdminCall, (leftMs = timeoutMs) =>
+        service[name](input, leftMs, principal, isCancelled),
+      ),
   ]);
   return { ...service, ...Object.fromEntries(handlers) };
 }

@@ -17,8 +17,8 @@ export function upgradeHandlers(context: AdminContext): Handlers<typeof upgradeR
   return {
     upgrade: (_, timeoutMs) => readStatus(context, new Deadline(context.clock, timeoutMs)),
 
-    async finalizeUpgrade(_, timeoutMs) {
-      const deadline = new Deadline(context.clock, timeoutMs);
+    async finalizeUpgrade(_, timeoutMs, _principal, isCancelled) {
+      const deadline = new Deadline(context.clock, timeoutMs, isCancelled);
       const before = await readStatus(context, deadline);
       if (!before.ok || before.value.state === 'finalized') return before;
       if (before.value.state === 'blocked') return fail('conflict', before.value.detail);

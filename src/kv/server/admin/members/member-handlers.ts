@@ -40,8 +40,8 @@ const CAUSE = 'requested by an operator';
 export function memberHandlers(context: AdminContext): Handlers<typeof memberRoutes> {
   const { clock, transport, maps, controller, addressBook, registrar } = context;
   return {
-    async addNode({ peer }, timeoutMs) {
-      const deadline = new Deadline(clock, timeoutMs);
+    async addNode({ peer }, timeoutMs, _principal, isCancelled) {
+      const deadline = new Deadline(clock, timeoutMs, isCancelled);
       if (maps.map === null) return noMap(context);
       const found = await withTimeout(clock, transport.discover(peer), Math.max(1, deadline.remainingMs), null);
       if (found === null) {
@@ -63,9 +63,9 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       return waitForJoin(context, node, peer, deadline);
     },
 
-    async removeNode({ id }, timeoutMs) {
+    async removeNode({ id }, timeoutMs, _principal, isCancelled) {
       const before = findNode(context, maps.map, id);
-      const deadline = new Deadline(clock, timeoutMs);
+      const deadline = new Deadline(clock, timeoutMs, isCancelled);
       const rejection = await proposeChange(context, { kind: 'drain_node', node: id }, deadline);
       if (rejection !== null) return rejection;
       let view = findNode(context, maps.map, id) ?? before;
@@ -78,12 +78,13 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       return view === null ? fail('not_found', `${id} has left the cluster`) : ok({ ...view, state: 'draining' });
     },
 
-    replaceNode: ({ id }, timeoutMs) => replaceNode(context, id, timeoutMs),
+    replaceNode: ({ id }, timeoutMs, _principal, isCancelled) =>
+      replaceNode(context, id, new Deadline(clock, timeoutMs, isCancelled)),
 
     members: ({ id }, timeoutMs) => membersView(context, id, new Deadline(clock, timeoutMs)),
 
-    async changeMembers({ id, add, remove }, timeoutMs) {
-      const deadline = new Deadline(clock, timeoutMs);
+    async changeMembers({ id, add, remove }, timeoutMs, _principal, isCancelled) {
+      const deadline = new Deadline(clock, timeoutMs, isCancelled);
       const found = await findShard(context, id, [...add, ...remove], deadline);
       if (!found.ok) return found;
       const { shard } = found.value;
@@ -109,8 +110,8 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       return ok({ id, members: nodesOf(shard.members), joining: add, leaving: remove, waits_for: `${CAUSE}: started` });
     },
 
-    async transferLeader({ id, to }, timeoutMs) {
-      const deadline = new Deadline(clock, timeoutMs);
+    async transferLeader({ id, to }, timeoutMs, _principal, isCancelled) {
+      const deadline = new Deadline(clock, timeoutMs, isCancelled);
       const found = await findShard(context, id, [to], deadline);
       if (!found.ok) return found;
       const { shard } = found.value;

@@ -3,7 +3,7 @@ import type { NodeId } from '../../../../raft/index.js';
 import { checkReplaceable, isReplacing, type ShardMap } from '../../../../shardctrl/index.js';
 import type { ReplacementView } from '../../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../../api/result.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
+import type { Deadline } from '../../../cluster/rpc/deadline.js';
 import { delay } from '../../../cluster/rpc/waiting.js';
 import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from '../admin-context.js';
 import { nodeView } from '../status/node-view.js';
@@ -15,11 +15,10 @@ const LATE_HEARTBEAT_MS = 500;
 export async function replaceNode(
   context: AdminContext,
   id: NodeId,
-  timeoutMs: number,
+  deadline: Deadline,
 ): Promise<Result<ReplacementView>> {
-  const { clock, maps, controller } = context;
+  const { maps, controller } = context;
   if (maps.map === null) return noMap(context);
-  const deadline = new Deadline(clock, timeoutMs);
   const latest = await controller.members(deadline.remainingMs);
   if (latest === null) return controllerTimeout(context, 'no_leader');
   const { map } = latest;

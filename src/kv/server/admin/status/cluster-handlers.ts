@@ -8,10 +8,11 @@ import {
   shardName,
   slotOfKey,
 } from '../../../../shardctrl/index.js';
-import type { clusterRoutes, Handlers, MapView } from '../../../api/index.js';
+import type { ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
 import { encodedKey } from '../../../api/key-json.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
+import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, noMap } from '../admin-context.js';
 import { ClusterReporter } from './cluster-reporter.js';
 
@@ -23,22 +24,19 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
       return maps.map === null ? noMap(context) : ok(await reporter.report(maps.map, timeoutMs));
     },
 
-    async map({ epoch, wait_epoch: waitEpoch }, timeoutMs) {
+    async map({ epoch, wait_epoch: waitEpoch }, timeoutMs, _principal, isCancelled) {
       if (epoch !== undefined) return mapAt(context, epoch, timeoutMs);
-      if (waitEpoch !== undefined && maps.epoch < waitEpoch) await waitForEpoch(context, waitEpoch, timeoutMs);
+      if (waitEpoch !== undefined && maps.epoch < waitEpoch) {
+        await waitForEpoch(context, waitEpoch, new Deadline(context.clock, timeoutMs, isCancelled));
+        if (isCancelled?.()) return fail('unavailable', 'the request was cancelled');
+      }
       return maps.map === null ? noMap(context) : ok(mapView(maps.map));
     },
 
     async routing(_, timeoutMs) {
       if (maps.map === null) return noMap(context);
-      const { cluster_id, epoch, nodes, shards } = await reporter.report(maps.map, timeoutMs);
-      return ok({
-        cluster_id,
-        epoch,
-        tls: context.liveness.certificateExpiresMs !== undefined,
-        nodes: nodes.map(({ id, http }) => ({ id, http })),
-        shards: shards.map(({ id, slots, leader }) => ({ id, slots, leader })),
-      });
+      const tls = context.liveness.certificateExpiresMs !== undefined;
+      return ok(routingView(await reporter.report(maps.map, timeoutMs), tls));
     },
 
     async time() {
@@ -82,10 +80,10 @@ function localMapAt({ maps, host }: AdminContext, epoch: number): ShardMap | nul
   return controllerMachineOf(replica).mapAt(epoch);
 }
 
-/** Resolves when the cached map reaches `epoch`, or on timeout. */
-function waitForEpoch({ maps, clock }: AdminContext, epoch: number, timeoutMs: number): Promise<void> {
+/** Resolves when the cached map reaches `epoch`, or at the deadline. */
+function waitForEpoch({ maps }: AdminContext, epoch: number, deadline: Deadline): Promise<void> {
   return new Promise((resolve) => {
-    const timer = clock.after(timeoutMs, () => settle());
+    const timer = deadline.onExpiry(() => settle());
     const unsubscribe = maps.onChange(() => {
       if (maps.epoch >= epoch) settle();
     });
@@ -95,6 +93,21 @@ function waitForEpoch({ maps, clock }: AdminContext, epoch: number, timeoutMs: n
       resolve();
     };
   });
+}
+
+const routingViews = new WeakMap<ClusterView, RoutingView>();
+
+/** Cached per poll, so that the requests that share a poll also share the JSON of their response. */
+function routingView(cluster: ClusterView, tls: boolean): RoutingView {
+  const view = routingViews.get(cluster) ?? {
+    cluster_id: cluster.cluster_id,
+    epoch: cluster.epoch,
+    tls,
+    nodes: cluster.nodes.map(({ id, http }) => ({ id, http })),
+    shards: cluster.shards.map(({ id, slots, leader }) => ({ id, slots, leader })),
+  };
+  routingViews.set(cluster, view);
+  return view;
 }
 
 const mapViews = new WeakMap<ShardMap, MapView>();

@@ -79,6 +79,8 @@ export class ClusterReporter {
   #lastPollMs = Number.NEGATIVE_INFINITY;
   /** The next poll, shared by all requests that arrive before it starts. */
   #next: Promise<ClusterView> | null = null;
+  /** The latest poll of `#pollNow` for each range of timeouts. */
+  readonly #hurried = new Map<number, { map: ShardMap; view: Promise<ClusterView>; untilMs: number }>();
 
   constructor(context: AdminContext) {
     this.#context = context;
@@ -117,9 +119,24 @@ export class ClusterReporter {
    */
   report(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
     const waitMs = this.#lastPollMs + POLL_INTERVAL_MS * map.nodes.length - this.#context.clock.monotonicMs();
-    if (waitMs <= 0 || timeoutMs < waitMs + REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS) return this.#poll(map, timeoutMs);
+    if (waitMs <= 0) return this.#poll(map, timeoutMs);
+    if (timeoutMs < waitMs + REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS) return this.#pollNow(map, timeoutMs);
     this.#next ??= this.#pollLater(map, waitMs);
     return this.#next;
+  }
+
+  /**
+   * For a call whose timeout leaves no time to wait for the next poll. It may get a poll that began just before it, or
+   * any client could make the nodes report as often as it likes.
+   */
+  #pollNow(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
+    const { clock } = this.#context;
+    const step = Math.floor(Math.min(timeoutMs, REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS) / RESPONSE_MARGIN_MS);
+    const recent = this.#hurried.get(step);
+    if (recent?.map === map && clock.monotonicMs() < recent.untilMs) return recent.view;
+    const view = this.#poll(map, timeoutMs);
+    this.#hurried.set(step, { map, view, untilMs: clock.monotonicMs() + POLL_INTERVAL_MS * map.nodes.length });
+    return view;
   }
 
   async #pollLater(map: ShardMap, waitMs: number): Promise<ClusterView> {

@@ -3,6 +3,7 @@ import type { Caller, Permission, Principal } from '../../../api/access.js';
 import type { Route } from '../../../api/admin/route.js';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../../api/admin/routes.js';
 import type { Result } from '../../../api/result.js';
+import { Cancellation } from '../server/cancellation.js';
 import { flagParameter, type Query, timeoutParameter } from '../server/query.js';
 import { bodyResponse, type HttpResponse, headersRecord, jsonResponse, problemResponse } from '../server/response.js';
 import { openApiDocument } from './openapi.js';
@@ -16,10 +17,15 @@ export interface Endpoint extends Pick<Route, 'method' | 'path'> {
   readonly bodyLimits?: Route['bodyLimits'];
   readonly upload?: Route['upload'];
   readonly longPoll?: boolean;
-  handle(request: RawRequest, caller: Caller): HttpResponse | Promise<HttpResponse>;
+  handle(request: RawRequest, caller: Caller, isClientGone: () => boolean): HttpResponse | Promise<HttpResponse>;
 }
 
-type Handler = (input: object, timeoutMs: number, principal: Principal) => Promise<Result<object>>;
+type Handler = (
+  input: object,
+  timeoutMs: number,
+  principal: Principal,
+  isCancelled: () => boolean,
+) => Promise<Result<object>>;
 
 export function createEndpoints(admin: AdminService, epoch: () => number): Endpoint[] {
   return [
@@ -47,10 +53,15 @@ export function createEndpoints(admin: AdminService, epoch: () => number): Endpo
 }
 
 function routeEndpoint(route: Route, handler: Handler, epoch: () => number): Endpoint {
-  async function run(query: Query, input: Result<object>, principal: Principal): Promise<HttpResponse> {
+  async function run(
+    query: Query,
+    input: Result<object>,
+    principal: Principal,
+    isCancelled: () => boolean,
+  ): Promise<HttpResponse> {
     const timeout = timeoutParameter(query);
     if (!timeout.ok) return problemResponse(timeout.error, epoch());
-    const result = input.ok ? await handler(input.value, timeout.value, principal) : input;
+    const result = input.ok ? await handler(input.value, timeout.value, principal, isCancelled) : input;
     if (!result.ok) return problemResponse(result.error, epoch());
     const redacted = principal.allows('admin') ? undefined : route.redact?.(result.value, principal);
     return successResponse(route, redacted ?? result.value, epoch());
@@ -65,16 +76,20 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
     bodyLimits: route.bodyLimits,
     upload: route.upload,
     longPoll: route.longPoll === true,
-    async handle(request, caller) {
+    async handle(request, caller, isClientGone) {
       // The token may have been revoked while the body arrived.
       const denial = caller.check([route.permission]);
       if (denial !== null) return problemResponse(denial.error, epoch());
       const input = parseInput(route, request);
+      const cancellation = new Cancellation(caller, [route.permission], isClientGone);
       let response: HttpResponse | undefined;
       try {
-        response = await run(request.query, input, caller.principal!);
+        response = await run(request.query, input, caller.principal!, cancellation.isCancelled);
+        const lateDenial = cancellation.denialFor(response.status);
+        if (lateDenial !== null) response = problemResponse(lateDenial, epoch());
         return response;
       } finally {
+        cancellation.end();
         audit(route, caller, input, response);
       }
     },

@@ -115,7 +115,8 @@ export function dispatch(
   const cancellation = new Cancellation(caller, requirements, isClientGone);
   context.isCancelled = cancellation.isCancelled;
   const respondWithToken = (response: HttpResponse): void => {
-    const lateDenial = cancellation.end(response.status);
+    cancellation.end();
+    const lateDenial = cancellation.denialFor(response.status);
     if (lateDenial !== null) return respond(problemResponse(lateDenial, kv.epoch()));
     const { stream } = response;
     // A stream's headers are sent before it has read anything.
@@ -125,7 +126,7 @@ export function dispatch(
   };
   const running = route.run(kv, input.value, { caller, context, value: body, respond: respondWithToken });
   return running?.catch((error: unknown) => {
-    cancellation.end(500);
+    cancellation.end();
     throw error;
   });
 }

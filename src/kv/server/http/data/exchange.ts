@@ -20,6 +20,8 @@ export interface Exchange {
   readonly body: Buffer;
   /** Default: one that may do everything. */
   readonly caller?: Caller;
+  /** True once the client has closed its connection. */
+  readonly isClientGone?: () => boolean;
 }
 
 export interface ExchangeResponse {
@@ -46,7 +48,7 @@ export function handleApi(
     if (!request.ok) return respond(rejectionResponse(request, kv.epoch()));
     const maxBytes = bodyBytesMax(request);
     if (body.length > maxBytes) return respond(rejectionResponse(bodyTooLarge(request, maxBytes), kv.epoch()));
-    dispatch(kv, request, body, respond)?.catch(reject);
+    dispatch(kv, request, body, respond, exchange.isClientGone)?.catch(reject);
   });
 }
 

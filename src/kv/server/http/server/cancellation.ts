@@ -25,13 +25,14 @@ export class Cancellation {
     return this.#denial !== null || this.#isClientGone();
   };
 
-  /**
-   * Must be called when the response is ready. Cancelled work fails as it would at its timeout, with status 503. If a
-   * denial was the cause, returns that, to be sent instead.
-   */
-  end(status: number): ApiError | null {
+  /** Cancelled work fails as it would at its timeout, with 503. Returns the error to send instead, if there is one. */
+  denialFor(status: number): ApiError | null {
+    return status === 503 ? this.#denial : null;
+  }
+
+  /** Must be called when the request has completed or failed. */
+  end(): void {
     this.#ended = true;
     this.#stopChecking?.();
-    return status === 503 ? this.#denial : null;
   }
 }
