@@ -296,6 +296,8 @@ export interface RowLoader {
   /** Starts loading a row into the cache. Best effort. */
   prefetch(key: Uint8Array): void;
   hold(): RowHold;
+  /** Tells which rows may be so large that only a few should be loaded at once. By default, none is. */
+  expectLarge(isLarge: (key: Uint8Array) => boolean): void;
 }
 
 /** Synchronous row access for a state machine. Reads see earlier writes immediately. */

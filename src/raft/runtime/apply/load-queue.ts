@@ -7,7 +7,7 @@ const WINDOW_ROWS = 128;
 /** Sizes are unknown in advance, so the window follows the largest row of the last call. */
 const WINDOW_BYTES = 8 * 1024 * 1024;
 
-interface LoadListener<Row> {
+export interface LoadListener<Row> {
   loaded(row: Row, value: Buffer | null): void;
   failed(row: Row, error: unknown): void;
 }
@@ -17,9 +17,12 @@ export class LoadQueue<Row extends { readonly key: Uint8Array }> {
   readonly #listener: LoadListener<Row>;
   readonly #queued: Row[] = [];
   #inFlight = 0;
-  #window = ROWS_PER_CALL;
+  readonly #maxRows: number;
+  #window: number;
 
-  constructor(engine: Pick<StateEngine, 'getMany'>, listener: LoadListener<Row>) {
+  constructor(engine: Pick<StateEngine, 'getMany'>, listener: LoadListener<Row>, maxRows = WINDOW_ROWS) {
+    this.#maxRows = maxRows;
+    this.#window = Math.min(maxRows, ROWS_PER_CALL);
     this.#engine = engine;
     this.#listener = listener;
   }
@@ -44,7 +47,7 @@ export class LoadQueue<Row extends { readonly key: Uint8Array }> {
         largestBytes = Math.max(largestBytes, values[i]?.length ?? 0);
         this.#listener.loaded(rows[i]!, values[i] ?? null);
       }
-      this.#window = Math.min(WINDOW_ROWS, 2 * this.#window, Math.ceil(WINDOW_BYTES / largestBytes));
+      this.#window = Math.min(this.#maxRows, 2 * this.#window, Math.ceil(WINDOW_BYTES / largestBytes));
     } catch (error) {
       for (const row of rows) this.#listener.failed(row, error);
     }

@@ -8,12 +8,13 @@
 import { asBuffer } from '../../byte-reader.js';
 import type { EngineOp, RowHold, RowLoader, StateEngine } from '../../ports.js';
 import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
-import { LoadQueue } from './load-queue.js';
+import { type LoadListener, LoadQueue } from './load-queue.js';
 import type { RowCache } from './row-cache.js';
 
 const PREFETCHED_ROWS_MAX = 8_192;
 /** Further values are not kept. They are read again when needed, by then from the operating system's cache. */
-const HELD_BYTES_MAX = 64 * 1024 * 1024;
+const HELD_BYTES_MAX = 16 * 1024 * 1024;
+const LARGE_ROWS_AT_ONCE = 4;
 /** Aborts a query. Shared, because capturing a stack costs more than the query. */
 const NOT_IN_MEMORY = new Error('a row is not in memory');
 
@@ -36,6 +37,9 @@ export class RowReader implements RowLoader {
   readonly #scope: number;
   readonly #buffered: (name: string) => EngineOp | undefined;
   readonly #loads: LoadQueue<HeldRow>;
+  /** The window of `#loads` adapts only after a load, which for 128 rows of 1 MiB is too late. */
+  readonly #largeLoads: LoadQueue<HeldRow>;
+  #isLarge = (_key: Uint8Array): boolean => false;
   #held = new Map<string, HeldRow>();
   #heldBytes = 0;
   /** Receives the keys that the running query lacks. Null outside of queries. */
@@ -51,12 +55,18 @@ export class RowReader implements RowLoader {
     this.#cache = cache;
     this.#scope = cache.newScope();
     this.#buffered = buffered;
-    this.#loads = new LoadQueue(engine, {
+    const listener: LoadListener<HeldRow> = {
       loaded: (row, value) => this.#loaded(row, value),
       failed: (row, error) => {
         for (const { reject } of this.#endLoad(row)) reject(asReadError(error));
       },
-    });
+    };
+    this.#loads = new LoadQueue(engine, listener);
+    this.#largeLoads = new LoadQueue(engine, listener, LARGE_ROWS_AT_ONCE);
+  }
+
+  expectLarge(isLarge: (key: Uint8Array) => boolean): void {
+    this.#isLarge = isLarge;
   }
 
   get(key: Uint8Array): Buffer | undefined {
@@ -163,7 +173,7 @@ export class RowReader implements RowLoader {
   #startLoad(row: HeldRow): void {
     row.holders++;
     row.waiters = [];
-    this.#loads.add(row);
+    (this.#isLarge(row.key) ? this.#largeLoads : this.#loads).add(row);
   }
 
   #loaded(row: HeldRow, value: Buffer | null): void {

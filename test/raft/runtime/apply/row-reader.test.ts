@@ -63,7 +63,14 @@ it('bounds the large rows in flight and in memory', async () => {
   await Promise.all([hold.add(keys(72)), finish()]);
   expect(getMany.mock.calls.map(([rows]) => rows.length)).toEqual([32, 8, 8, 8, 8, 8]);
   expect(hold.attempt(() => keys(72).map((key) => reader.peek(key)))).toBeNull();
-  expect(get).toHaveBeenCalledTimes(8);
+  expect(get).toHaveBeenCalledTimes(72 - 16);
+});
+
+it('loads rows that are expected to be large four at a time, without delaying the others', async () => {
+  const { reader, getMany, finish } = open(0, Buffer.alloc(MIB));
+  reader.expectLarge((key) => key !== A);
+  await Promise.all([reader.hold().add([...keys(10), A]), finish()]);
+  expect(getMany.mock.calls.map(([rows]) => rows.length)).toEqual([4, 1, 4, 2]);
 });
 
 it('reports a failed load to its holders, and caches nothing', async () => {

@@ -5,12 +5,13 @@
  *   meta row := version:u8=1 crc:u32 layout:u8 level:u8 revision:f64 clock_ms:f64
  */
 
+import { asBuffer } from '../../../../raft/byte-reader.js';
 import { type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
-import { FIRST_LEVEL, SlotState } from '../../../../shardctrl/index.js';
+import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.js';
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { digestText } from '../../../api/format/digest.js';
-import { LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
+import { keyOfRecord, LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
 import type { NotServing } from '../format/types.js';
 import { ChangeTable } from './change-table.js';
 import { DueHint } from './due-hint.js';
@@ -24,6 +25,8 @@ import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
 import { TxnTable } from './txn-table.js';
 import { UnownedRows } from './unowned-rows.js';
+
+const LARGE_RECORD_BYTES = 32 * 1024;
 
 const FORMAT = 1;
 const META_BYTES = 23;
@@ -67,6 +70,14 @@ export class StoreState {
     this.receipts = new Receipts(this.#migrationHash);
     this.splits = new MemoryTable(SPLIT_ROW, this.#migrationHash);
     this.handoffs = new Handoffs(this.#migrationHash);
+    rows.loader?.expectLarge((row) => this.#mayBeLarge(row));
+  }
+
+  /** Judges a record by its slot's totals, the only sizes that are in memory. */
+  #mayBeLarge(row: Uint8Array): boolean {
+    if (row[0] !== Table.Record) return false;
+    const slot = slotOfKey(keyOfRecord(asBuffer(row)));
+    return this.slots.bytes[slot]! > LARGE_RECORD_BYTES * Math.max(1, this.slots.keys[slot]!);
   }
 
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
