@@ -2,6 +2,7 @@
 
 import { DiskStalledError } from '../../cluster/peers/node-health.js';
 import type { NodeConfig } from '../../config/config.js';
+import { containerBytes } from '../../config/resources/process-limits.js';
 import { diskResponds } from '../../node/disk-probe.js';
 import { DATA_DIR_MODE } from '../../node/identity.js';
 import { startNode } from '../../node/index.js';
@@ -9,6 +10,7 @@ import { describeError } from '../common/errors.js';
 import { makeDirectory } from '../common/make-directory.js';
 import { info } from '../common/output.js';
 import { waitForSignal } from '../common/stop-signals.js';
+import { limitGarbage } from './garbage-limit.js';
 import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
 import { killProcess, startWatchdog } from './watchdog.js';
 
@@ -66,6 +68,7 @@ export async function runNode(config: NodeConfig): Promise<never> {
   const started = await Promise.race([start(config).catch(exitOnStartupError), stopRequested.then(() => null)]);
   if (started === null) process.exit(0);
   info(`node ${config.id} listening on ${started.http}`);
+  limitGarbage(Math.min(config.memoryBytes ?? Number.POSITIVE_INFINITY, containerBytes()));
   const { stallTimeoutMs } = config.disk;
   if (stallTimeoutMs > 0) startWatchdog(config.id, stallTimeoutMs);
   const end = await Promise.race([

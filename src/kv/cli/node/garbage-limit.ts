@@ -1,0 +1,57 @@
+/**
+ * Collects garbage early while the process is close to its `memory`. V8 lets 32 MiB of young and 64 MiB of old buffers
+ * die before it collects them, and the allocator keeps most of the peak. With large values, that alone would take a
+ * small node far beyond its setting.
+ */
+import { existsSync, readFileSync } from 'node:fs';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+const STATUS_FILE = '/proc/self/status';
+/** Below this share of the memory, V8 is left alone. */
+const ACTIVE_SHARE = 3 / 4;
+const GARBAGE_SHARE = 1 / 16;
+const POLL_MS = { active: 25, inactive: 250 } as const;
+/** After a full collection, the next one waits this many times as long as it took. */
+const REST_FACTOR = 8;
+
+const anonymousBytes = (): number => 1_024 * Number(/RssAnon:\s*(\d+)/.exec(readFileSync(STATUS_FILE, 'latin1'))?.[1]);
+
+/** Runs until the process ends. Does nothing outside Linux. */
+export function limitGarbage(memoryBytes: number): void {
+  if (!Number.isFinite(memoryBytes) || !existsSync(STATUS_FILE)) return;
+  setFlagsFromString('--expose-gc');
+  const collect: (options?: { type: 'minor' }) => void = runInNewContext('gc');
+  /** The least that buffers have taken since the last full collection. */
+  let floorBytes = 0;
+  let hasTriedMinor = false;
+  let restUntilMs = 0;
+
+  const collectIfGrown = (): void => {
+    const bytes = getHeapStatistics().external_memory;
+    floorBytes = Math.min(floorBytes, bytes);
+    const startMs = performance.now();
+    if (bytes - floorBytes < GARBAGE_SHARE * memoryBytes) {
+      hasTriedMinor = false;
+    } else if (!hasTriedMinor || startMs < restUntilMs) {
+      hasTriedMinor = true;
+      collect({ type: 'minor' });
+    } else {
+      collect();
+      floorBytes = bytes;
+      hasTriedMinor = false;
+      restUntilMs = performance.now() + REST_FACTOR * (performance.now() - startMs);
+    }
+  };
+  const check = (): void => {
+    let isActive = false;
+    try {
+      isActive = anonymousBytes() > ACTIVE_SHARE * memoryBytes;
+    } catch {
+      // The process is out of file descriptors.
+    }
+    if (isActive) collectIfGrown();
+    setTimeout(check, isActive ? POLL_MS.active : POLL_MS.inactive).unref();
+  };
+  check();
+}
