@@ -16,6 +16,15 @@ export interface Grant {
   readonly access: Access;
 }
 
+/** Each applies to every token of a role separately, and on each node separately. */
+export interface Limits {
+  /** Requests on keys. Every operation of a batch counts. */
+  readonly requests_per_second?: number;
+  /** The memory that the token's requests and unread responses may hold. */
+  readonly inflight_bytes?: number;
+  readonly watches?: number;
+}
+
 /** A permission, or access to a key or to all of a range. */
 export type Requirement = Permission | { readonly access: Access; readonly keys: Buffer | KeyRange };
 
@@ -33,6 +42,8 @@ export interface Principal {
   /** In cluster time. */
   readonly expiresMs: number | null;
   readonly grants: readonly Grant[];
+  /** The lowest of its roles' limits. */
+  readonly limits: Limits;
   allows(requirement: Requirement): boolean;
 }
 
@@ -43,6 +54,7 @@ export const ANONYMOUS: Principal = {
   roles: ['admin'],
   expiresMs: null,
   grants: [{ prefix: '', access: 'readwrite' }],
+  limits: {},
   allows: () => true,
 };
 

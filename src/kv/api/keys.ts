@@ -1,4 +1,5 @@
 /** Requests that read, write and list keys, and their outcomes. */
+import type { Allowance } from './allowance.js';
 import type { ApiError } from './result.js';
 import type { Span } from './tracing.js';
 
@@ -101,7 +102,7 @@ export interface Session {
 
 export interface RequestContext {
   /** The request completes within this time, with 503 or 504 if necessary. */
-  readonly timeoutMs: number;
+  timeoutMs: number;
   /** Set by `X-Quorate-No-Forward: 1`: fail with `wrong_shard` instead of forwarding to another node. */
   readonly noForward: boolean;
   readonly requestId: string;
@@ -109,6 +110,8 @@ export interface RequestContext {
   readonly session?: Session;
   /** Set if the request is traced. */
   span?: Span | undefined;
+  /** Absent for calls from within the process, which are not limited. */
+  allowance?: Allowance | undefined;
   /** True once the client has gone or has lost its access. Work that waits or retries polls it, and then fails. */
   isCancelled?: (() => boolean) | undefined;
 }

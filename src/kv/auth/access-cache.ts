@@ -56,7 +56,7 @@ export class AccessCache {
     if (!table) return false;
     if (table !== this.#table) {
       this.#table = table;
-      this.#roles = new Map(table.roles.map(({ name, grants }) => [name, new Role(grants)]));
+      this.#roles = new Map(table.roles.map(({ name, grants, limits }) => [name, new Role(grants, limits)]));
       this.#tokens = new Map(table.tokens.map((token) => [token.hash, { token }]));
     }
     this.#confirmed = began;

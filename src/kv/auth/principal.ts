@@ -1,5 +1,5 @@
 /** Decides what a set of roles allows. Keys are compared as decoded bytes, whatever their encoding in a request. */
-import type { Grant, Principal, Requirement } from '../api/access.js';
+import type { Grant, Limits, Principal, Requirement } from '../api/access.js';
 import type { KeyRange } from '../api/index.js';
 import { rangeOf } from '../api/key-range.js';
 
@@ -43,8 +43,10 @@ export class Role {
   readonly grants: readonly Grant[];
   readonly read: readonly KeyRange[];
   readonly readwrite: readonly KeyRange[];
+  readonly limits: Limits;
 
-  constructor(grants: readonly Grant[]) {
+  constructor(grants: readonly Grant[], limits: Limits = {}) {
+    this.limits = limits;
     this.grants = grants;
     this.read = outermost(grants.map(rangeOfGrant));
     this.readwrite = outermost(grants.filter(({ access }) => access === 'readwrite').map(rangeOfGrant));
@@ -53,7 +55,7 @@ export class Role {
 
 /** @param stored the roles other than the built-in ones */
 export function createPrincipal(
-  identity: Omit<Principal, 'grants' | 'allows'>,
+  identity: Omit<Principal, 'grants' | 'limits' | 'allows'>,
   stored?: ReadonlyMap<string, Role>,
 ): Principal {
   const roles = identity.roles.map((name) => stored?.get(name) ?? new Role(BUILT_IN_ROLES.get(name) ?? []));
@@ -67,11 +69,21 @@ export function createPrincipal(
   return {
     ...identity,
     grants: roles.flatMap(({ grants }) => grants),
+    limits: lowestLimits(roles),
     allows: (required: Requirement) =>
       typeof required === 'string'
         ? permissions[required]
         : roles.some((role) => anyContains(role[required.access], required.keys)),
   };
+}
+
+/** The lowest value applies, so that a role without grants can be added to a token to limit it. */
+function lowestLimits(roles: readonly Role[]): Limits {
+  const lowest: Record<string, number> = {};
+  for (const [name, value] of roles.flatMap(({ limits }) => Object.entries(limits))) {
+    lowest[name] = Math.min(value, lowest[name] ?? value);
+  }
+  return lowest;
 }
 
 /** Explains an unmet requirement. Mentions only what the caller has sent. */

@@ -1,7 +1,7 @@
 /** Package entry point: the TypeScript client. See docs/client.md. */
 /// <reference types="node" preserve="true" />
 
-export type { Grant } from '../api/access.js';
+export type { Grant, Limits } from '../api/access.js';
 export type {
   AccessSnapshot,
   BalanceLine,

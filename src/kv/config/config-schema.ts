@@ -106,7 +106,7 @@ export const configSchema = z.strictObject({
   limits: z
     .strictObject({
       value_bytes: size('1B', '16MiB').default(1_048_576),
-      inflight_bytes: size('64KiB', '64GiB').default(67_108_864),
+      inflight_bytes: size('64KiB', '64GiB').optional(),
       watchers: integer(0, 1_000_000).default(4_096),
     })
     .prefault({}),
@@ -251,7 +251,7 @@ export function checkCombinations(
   if (config.raft.heartbeat_ms * 2 >= config.raft.election_timeout_ms) {
     return 'raft.heartbeat_ms: must be less than election_timeout_ms / 2';
   }
-  if (config.limits.inflight_bytes < config.limits.value_bytes * 2) {
+  if ((config.limits.inflight_bytes ?? Number.POSITIVE_INFINITY) < config.limits.value_bytes * 2) {
     return 'limits.inflight_bytes: must be at least twice limits.value_bytes';
   }
   if ((config.tls?.api_cert_file === undefined) !== (config.tls?.api_key_file === undefined)) {

@@ -55,7 +55,7 @@ export const SETTINGS: readonly Setting[] = [
     describe: 'Exit after the disk has stalled this long; 0 for never',
   },
   { path: 'limits.value_bytes', kind: 'text', describe: 'Maximum value size' },
-  { path: 'limits.inflight_bytes', kind: 'text', describe: 'Maximum bytes in flight before requests get 429' },
+  { path: 'limits.inflight_bytes', kind: 'text', describe: 'Memory for requests and unread responses' },
   { path: 'limits.watchers', kind: 'integer', describe: 'Maximum open watches before new ones get 429' },
   { path: 'auth.root_token_file', kind: 'text', describe: 'File with the root token; enables authentication' },
   { path: 'auth.monitor_token_file', kind: 'text', describe: 'File with a token for metrics and cluster status' },

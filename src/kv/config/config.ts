@@ -62,7 +62,12 @@ export interface NodeConfig {
   };
   /** A timeout of 0 lets a node with a stalled disk run on. */
   readonly disk: { readonly stallTimeoutMs: number };
-  readonly limits: { readonly valueBytes: number; readonly inflightBytes: number; readonly watchers: number };
+  /** `inflightBytes` is absent if it follows the memory. */
+  readonly limits: {
+    readonly valueBytes: number;
+    readonly inflightBytes: number | undefined;
+    readonly watchers: number;
+  };
   readonly http: { readonly allowedHosts: readonly string[] };
   /** Null if requests need no token. */
   readonly auth: AuthConfig | null;

@@ -55,8 +55,7 @@ export async function listenHttp(
     auth: node.auth,
     config: {
       valueBytes: config.limits.valueBytes,
-      inflightBytes: config.limits.inflightBytes,
-      responseBytes: budget.responseBytes,
+      inflightBytes: config.limits.inflightBytes ?? budget.inflightBytes,
       cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
       hosts: allowedHosts(config, address),
       secure: config.tls !== null || config.auth !== null,

@@ -16,6 +16,7 @@ import { Usage } from '../config/resources/usage.js';
 import { CredentialStore } from '../config/tls/credential-store.js';
 import { openLevelEngines, writeBufferBytesFor } from '../storage/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
+import { admissionMetrics } from '../telemetry/metrics/admission.js';
 import { memoryMetrics } from '../telemetry/metrics/memory.js';
 import { nodeMetrics } from '../telemetry/metrics/node.js';
 import { processMetrics } from '../telemetry/metrics/process.js';
@@ -130,7 +131,7 @@ async function openNode(
 
   const disk = new DiskProbe(config.dataDir, logDirectory, clock);
   lifecycle.onStop(() => disk.close());
-  const raft = raftSettingsOf(config, memory);
+  const raft = raftSettingsOf(config, memory, budget);
   const node = await ClusterNode.start(
     { ...setupOf(config, identity, raft, budget), fences, auth },
     {
@@ -205,6 +206,7 @@ async function openNode(
   maps.onChange(() => usage.update());
   telemetry.register(processMetrics(clock, budget, usage));
   telemetry.register(memoryMetrics(node, memory, () => engines.compressionRatio()));
+  if (http !== null) telemetry.register(admissionMetrics(http.clients));
   const monitor = setInterval(() => {
     usage.update();
     const sizes = host.groups().map((group) => host.get(group)?.logBytes ?? 0);
@@ -226,7 +228,11 @@ function openEngines({ dataDir }: NodeConfig, memory: MemoryPlan): ReturnType<ty
 }
 
 /** The caller lowers `snapshotLogBytes` while the logs are short of memory. */
-function raftSettingsOf(config: NodeConfig, memory: MemoryPlan): RaftSettings & { snapshotLogBytes: number } {
+function raftSettingsOf(
+  config: NodeConfig,
+  memory: MemoryPlan,
+  budget: Budget,
+): RaftSettings & { snapshotLogBytes: number } {
   return {
     heartbeatMs: config.raft.heartbeatMs,
     electionTimeoutMs: config.raft.electionTimeoutMs,
@@ -235,7 +241,10 @@ function raftSettingsOf(config: NodeConfig, memory: MemoryPlan): RaftSettings & 
     maxInflightMessages: 256,
     maxInflightBytes: 16 * MIB,
     maxMessageBytes: 1 * MIB,
-    maxUncommittedBytes: Math.max(config.limits.inflightBytes, 16 * MIB),
+    maxUncommittedBytes: Math.max(
+      config.limits.inflightBytes ?? Math.min(budget.inflightBytes / 3, 64 * MIB),
+      16 * MIB,
+    ),
     rowCacheBytes: memory.rowCacheBytes,
   };
 }
@@ -264,7 +273,7 @@ function setupOf(
     stallTimeoutMs: config.disk.stallTimeoutMs,
     budget,
     maxOperations: MAX_OPERATIONS,
-    inflightBytes: config.limits.inflightBytes,
+    inflightBytes: config.limits.inflightBytes ?? budget.inflightBytes,
     maxWatchers: config.limits.watchers,
     watch: config.watch,
     throttle: config.throttle,

@@ -14,7 +14,14 @@ const grantSchema = z.object({
   access: z.enum(['read', 'readwrite']),
 });
 
-export const roleSchema = z.object({ name, grants: z.array(grantSchema).readonly() });
+const limit = z.int().nonnegative().exactOptional();
+const limitsSchema = z.object({ requests_per_second: limit, inflight_bytes: limit, watches: limit });
+
+export const roleSchema = z.object({
+  name,
+  grants: z.array(grantSchema).readonly(),
+  limits: limitsSchema.exactOptional(),
+});
 
 export const tokenSchema = z.object({
   /** SHA-256 of the secret. */

@@ -39,7 +39,7 @@ function apiServer(): Server {
     auth: { authenticate: () => TRUSTED_CALLER, identify: () => TRUSTED_CALLER },
     kv: constantKv(),
     admin: new FakeAdmin().service,
-    config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, responseBytes: 2 ** 32, cors: null, hosts: [] },
+    config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, cors: null, hosts: [] },
     log: { isLevelEnabled: () => false, debug: quiet, info: quiet, error: quiet },
     metrics: new RequestCounters(),
   }).server;

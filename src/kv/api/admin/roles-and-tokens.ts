@@ -24,7 +24,20 @@ const grant = z
   });
 const grants = boundedArray(grant, 256);
 
-const role = component('Role', { name: z.string(), grants, built_in: z.boolean() });
+const limits = z
+  .strictObject({
+    requests_per_second: integerIn(1, 1e9)
+      .exactOptional()
+      .describe('Requests on keys; each operation of a batch counts'),
+    inflight_bytes: integerIn(65_536, 2 ** 40)
+      .exactOptional()
+      .describe('Memory for requests and unread responses'),
+    watches: integerIn(0, 1e6).exactOptional().describe('Open watches'),
+  })
+  .exactOptional()
+  .describe("For each token on each node. The lowest value among a token's roles applies.");
+
+const role = component('Role', { name: z.string(), grants, limits, built_in: z.boolean() });
 
 const token = component('Token', {
   id: z.string(),
@@ -44,7 +57,7 @@ const ttl = z
 const unixMs = integerIn(0, Date.UTC(9999, 0));
 
 const snapshot = component('AccessSnapshot', {
-  roles: boundedArray(z.strictObject({ name: roleName, grants })),
+  roles: boundedArray(z.strictObject({ name: roleName, grants, limits })),
   tokens: boundedArray(
     z.strictObject({
       hash: z.string().regex(/^[0-9a-f]{64}$/, 'must be a SHA-256 hash in lower-case hexadecimal'),
@@ -63,6 +76,7 @@ const identity = component('Identity', {
   roles: strings,
   expires: timestamp.nullable(),
   grants: z.array(grant).describe('The grants of all roles'),
+  limits,
   admin: z.boolean(),
   monitor: z.boolean().describe('May read the cluster state and metrics'),
 });
@@ -89,10 +103,10 @@ export const accessRoutes = {
   putRole: {
     method: 'PUT',
     ...oneRole,
-    summary: 'Create a role, or replace its grants',
+    summary: 'Create a role, or replace its grants and limits',
     permission: 'admin',
     audit: 'body',
-    body: z.strictObject({ grants }),
+    body: z.strictObject({ grants, limits }),
     response: role,
   },
   deleteRole: {

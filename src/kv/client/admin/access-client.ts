@@ -1,5 +1,5 @@
 /** The client's methods for roles and tokens. All but `whoami` need the admin role. */
-import type { Grant } from '../../api/access.js';
+import type { Grant, Limits } from '../../api/access.js';
 import type { AccessSnapshot, IdentityView, NewTokenView, RoleView, TokenView } from '../../api/index.js';
 import { checkOptions, DURATION, type Duration, type OptionTypes, STRING, ttlMsOf } from '../arguments.js';
 import type { CallOptions } from '../types.js';
@@ -45,12 +45,18 @@ export class AccessClient extends AdminClient {
   }
 
   /**
-   * Creates a role or replaces its grants, also for existing tokens.
+   * Creates a role or replaces its grants and limits, also for existing tokens.
+   * @param options `limits` apply to each token of the role on each node; requests beyond them get `overloaded`
    * @throws QuorateError `conflict` for a built-in role
-   * @example await client.putRole('app', [{ prefix: 'app/', access: 'readwrite' }]);
+   * @example await client.putRole('app', [{ prefix: 'app/', access: 'readwrite' }], { limits: { watches: 100 } });
    */
-  async putRole(name: string, grants: readonly Grant[], options: CallOptions = {}): Promise<RoleView> {
-    return this.request('PUT /v1/admin/roles/{name}', { name, grants }, options);
+  async putRole(
+    name: string,
+    grants: readonly Grant[],
+    options: CallOptions & { readonly limits?: Limits } = {},
+  ): Promise<RoleView> {
+    const { limits, ...call } = options;
+    return this.request('PUT /v1/admin/roles/{name}', { name, grants, ...(limits && { limits }) }, call);
   }
 
   /**

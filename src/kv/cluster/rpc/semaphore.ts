@@ -1,6 +1,6 @@
 /**
- * FIFO concurrency limiter. Without a limit, overload slows all tasks equally until every one times out and is retried;
- * with one, the tasks that start still finish.
+ * Limits concurrency. Without a limit, overload slows all tasks equally until every one times out and is retried; with
+ * one, the tasks that start still finish. Clients take turns, and each one's tasks start in order.
  */
 import type { Clock } from '../../../raft/index.js';
 
@@ -12,7 +12,8 @@ interface Waiter {
 export class Semaphore {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #max: number;
-  readonly #queue: Waiter[] = [];
+  /** Non-empty, and in the order in which the clients are served. */
+  readonly #queues = new Map<string, Waiter[]>();
   #active = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, max: number) {
@@ -21,14 +22,16 @@ export class Semaphore {
   }
 
   /** Runs `work` when a permit is free. Resolves to null, without running it, if that took longer than `maxWaitMs`. */
-  run<T>(maxWaitMs: number, work: (waited: boolean) => Promise<T>): Promise<T | null> {
+  run<T>(client: string, maxWaitMs: number, work: (waited: boolean) => Promise<T>): Promise<T | null> {
     if (this.#active < this.#max) {
       this.#active++;
       return this.#releaseAfter(work(false));
     }
     const deadlineMs = this.#clock.monotonicMs() + maxWaitMs;
     return new Promise((resolve) => {
-      this.#queue.push({ deadlineMs, resume: (inTime) => resolve(inTime ? this.#releaseAfter(work(true)) : null) });
+      const queue = this.#queues.get(client) ?? [];
+      this.#queues.set(client, queue);
+      queue.push({ deadlineMs, resume: (inTime) => resolve(inTime ? this.#releaseAfter(work(true)) : null) });
     });
   }
 
@@ -40,7 +43,10 @@ export class Semaphore {
 
   #release(): void {
     const nowMs = this.#clock.monotonicMs();
-    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
+    for (const [client, queue] of this.#queues) {
+      const next = queue.shift()!;
+      this.#queues.delete(client);
+      if (queue.length > 0) this.#queues.set(client, queue);
       const inTime = next.deadlineMs >= nowMs;
       next.resume(inTime);
       if (inTime) return;

@@ -16,6 +16,7 @@ const REPLICA_FILES = 2 * ENGINE_FILES;
 const REPLICA_BYTES = 8 * MIB;
 /** The maximum size of request headers. */
 const CONNECTION_BYTES = 32 * 1024;
+const INFLIGHT_BYTES_MAX = 512 * MIB;
 const HANDSHAKES_MAX = 1_024;
 
 /** The limits of a process. Sent in heartbeats with these property names. */
@@ -59,9 +60,9 @@ export class Budget {
     return Math.ceil(this.handshakes / 4);
   }
 
-  /** Memory for responses that clients have not read yet. */
-  get responseBytes(): number {
-    return this.memoryBytes / 8;
+  /** The default of `limits.inflight_bytes`. More than the maximum would only make requests wait longer. */
+  get inflightBytes(): number {
+    return Math.min(INFLIGHT_BYTES_MAX, Math.floor(this.memoryBytes * (3 / 16)));
   }
 
   /** The limit on client connections, which get the descriptors that `replicas` replicas leave. */

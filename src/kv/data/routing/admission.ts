@@ -1,5 +1,6 @@
 /**
- * Limits the number of in-flight requests on this node and the total size of their values.
+ * Limits the number of one client's in-flight requests on this node and the total size of their values. The limits are
+ * per client, so that none can get another's requests rejected. The node's byte budget bounds their sum.
  *
  * Requests to an unavailable shard wait until their deadline and must not starve the other shards. With several shards,
  * each may therefore use only as much as remains free (the dynamic threshold of Choudhury and Hahne, 1998): one stalled
@@ -18,11 +19,17 @@ interface Usage {
   bytes: number;
 }
 
+interface ClientUsage extends Usage {
+  readonly byShard: Map<GroupId, Usage>;
+}
+
+/** Idle clients are forgotten beyond this number. */
+const CLIENTS_KEPT = 256;
+
 export class Admission {
   readonly #limits: AdmissionLimits;
   readonly #shardCount: () => number;
-  readonly #byShard = new Map<GroupId, Usage>();
-  readonly #total: Usage = { operations: 0, bytes: 0 };
+  readonly #clients = new Map<string, ClientUsage>();
   /** Total number of requests admitted. */
   admitted = 0;
 
@@ -32,9 +39,9 @@ export class Admission {
   }
 
   /** Returns the rejection reason, or null if admitted. Call `leave` exactly once per admitted request. */
-  enter(shard: GroupId, bytes: number): string | null {
-    const total = this.#total;
-    const usage = this.#byShard.get(shard) ?? { operations: 0, bytes: 0 };
+  enter(client: string, shard: GroupId, bytes: number): string | null {
+    const total = this.#clients.get(client) ?? { operations: 0, bytes: 0, byShard: new Map<GroupId, Usage>() };
+    const usage = total.byShard.get(shard) ?? { operations: 0, bytes: 0 };
     const freeOperations = this.#limits.operations - total.operations;
     const freeBytes = this.#limits.bytes - total.bytes;
     if (freeOperations <= 0) return `${total.operations} requests are in flight on this node`;
@@ -47,24 +54,26 @@ export class Admission {
       }
     }
     if (bytes > freeBytes) return `writes of ${total.bytes} bytes are in flight on this node`;
-    this.#byShard.set(shard, usage);
+    if (total.operations === 0) this.#clients.set(client, total);
+    if (usage.operations === 0) total.byShard.set(shard, usage);
     add(usage, 1, bytes);
     add(total, 1, bytes);
     this.admitted++;
     return null;
   }
 
-  leave(shard: GroupId, bytes: number): void {
-    const usage = this.#byShard.get(shard);
-    if (usage === undefined || usage.operations <= 0)
+  leave(client: string, shard: GroupId, bytes: number): void {
+    const total = this.#clients.get(client);
+    const usage = total?.byShard.get(shard);
+    if (total === undefined || usage === undefined || usage.operations <= 0)
       throw new Error(`invariant: no admitted request for shard ${shard}`);
     add(usage, -1, -bytes);
-    add(this.#total, -1, -bytes);
+    add(total, -1, -bytes);
+    if (total.operations === 0 && this.#clients.size > CLIENTS_KEPT) this.#clients.delete(client);
   }
 
   clear(): void {
-    this.#byShard.clear();
-    this.#total.operations = this.#total.bytes = 0;
+    this.#clients.clear();
   }
 }
 

@@ -3,6 +3,7 @@
  * Operations on one key run one after another; all others start together and share messages and log writes.
  */
 import type { Clock } from '../../../raft/index.js';
+import { OVER_BUDGET, UNLIMITED } from '../../api/allowance.js';
 import { ERRORS } from '../../api/errors.js';
 import type { KvOutcome, KvRequest, RequestContext } from '../../api/index.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
@@ -56,12 +57,17 @@ export async function runBatch(
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
   const batch: SharedBatch = { bundler: new Bundler(rpc, context.span), overflow: null };
+  const values = (context.allowance ?? UNLIMITED).hold('batch values');
   let readBytes = 0;
 
   function withinLimit(outcome: KvOutcome): KvOutcome {
     if (outcome.kind !== 'found') return outcome;
     if (batch.overflow !== null) return batch.overflow;
     readBytes += outcome.value.length;
+    if (!values.trySet(readBytes)) {
+      batch.overflow = { kind: 'failed', error: OVER_BUDGET };
+      return batch.overflow;
+    }
     if (readBytes >= BATCH_READ_BYTES) batch.overflow = OVERFLOW;
     return outcome;
   }

@@ -28,13 +28,22 @@ export interface MergedPage<Item = ListItem> {
   readonly next: Buffer | null;
 }
 
+const bytesOf = (items: readonly ListItem[]): number =>
+  items.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+
 export class ListCoverage<Item extends ListItem = ListItem> {
-  readonly #pages: ShardPage<Item>[] = [];
+  #pages: ShardPage<Item>[] = [];
+  #bytes = 0;
   #missing: SlotRanges = ALL_SLOTS;
 
   /** Slots that no page has covered so far. */
   get missing(): SlotRanges {
     return this.#missing;
+  }
+
+  /** The size of the keys and values held. */
+  get bytes(): number {
+    return this.#bytes;
   }
 
   get complete(): boolean {
@@ -47,6 +56,14 @@ export class ListCoverage<Item extends ListItem = ListItem> {
     if (slots.length === 0) return;
     this.#missing = subtractSlots(this.#missing, slots);
     this.#pages.push({ page, slots: equalSlots(slots, page.served) ? null : slots });
+    this.#bytes += bytesOf(page.items);
+  }
+
+  /** Drops the items that cannot be part of the result of `merge` with these arguments, whatever pages follow. */
+  prune(limit: number, maxBytes: number): void {
+    const merged = this.merge(limit, maxBytes);
+    this.#pages = [{ page: { ...merged, served: [] }, slots: null }];
+    this.#bytes = bytesOf(merged.items);
   }
 
   /**

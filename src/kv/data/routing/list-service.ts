@@ -5,7 +5,8 @@
 
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
-import { countSlots, intersectSlots, shardName } from '../../../shardctrl/index.js';
+import { ALL_SLOTS, countSlots, intersectSlots, type SlotRanges, shardName } from '../../../shardctrl/index.js';
+import { type Hold, OVER_BUDGET, UNLIMITED } from '../../api/allowance.js';
 import type { ApiError, ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
@@ -39,8 +40,14 @@ const RETRY: RetryPolicy = {
   maxDelayMs: 250,
   attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2),
 };
-/** Limit on concurrent lists, each of which holds several pages in memory. */
-const MAX_LISTS = 256;
+/**
+ * A list reserves what its client's recent lists have needed, within these bounds. The largest has room for the pages
+ * of all shards, and the smallest limits the number of concurrent lists.
+ */
+const RESERVED_BYTES = { min: 512 * 1024, max: (OVERFETCH.bytes + 1) * PAGE_BYTES } as const;
+/** A slower list counts as one of the largest, so that few run at once: it may have read much that it did not return. */
+const SLOW_MS = 500;
+const ESTIMATES_MAX = 4_096;
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;
 
@@ -57,6 +64,8 @@ export interface ListServiceOptions {
 /** Sent to peers with these property names. */
 interface PageRequest {
   readonly shard: number;
+  /** Clients take turns at reading pages. */
+  readonly client: string;
   readonly request: ListRequest;
   /** Null for a linearizable or session read. */
   readonly maxStalenessMs: number | null;
@@ -78,6 +87,7 @@ export const bytes = z
 
 const requestSchema: z.ZodType<PageRequest> = z.object({
   shard: z.number(),
+  client: z.string(),
   request: z.object({
     start: bytes,
     end: bytes.nullable(),
@@ -120,12 +130,17 @@ interface Listing {
   readonly retry: Retry;
   /** The first shard whose page made no progress, because a transaction holds the first key of the range. */
   lockedOn?: GroupId;
+  /** Null once the pages have outgrown the memory that was available. */
+  coverage: ListCoverage<TimedItem> | null;
+  readonly memory: Hold;
+  reservedBytes: number;
 }
 
 export class ListService {
   readonly #options: ListServiceOptions;
   readonly #reads: Semaphore;
-  #inflight = 0;
+  /** The bytes to reserve, by client. */
+  readonly #estimates = new Map<string, number>();
 
   constructor(options: ListServiceOptions) {
     this.#options = options;
@@ -134,48 +149,72 @@ export class ListService {
   }
 
   async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
-    if (this.#inflight >= MAX_LISTS) {
-      return {
-        kind: 'failed',
-        error: { code: 'overloaded', detail: `${this.#inflight} lists are in flight on this node` },
-      };
-    }
-    this.#inflight++;
-    try {
-      return await this.#list(request, context);
-    } finally {
-      this.#inflight--;
-    }
-  }
-
-  async #list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
     const { clock, maps } = this.#options;
+    const allowance = context.allowance ?? UNLIMITED;
     const deadline = new Deadline(clock, context.timeoutMs, context.isCancelled);
-    const listing: Listing = { context, deadline, retry: new Retry(this.#options, deadline, RETRY, context.span) };
-    let coverage = new ListCoverage<TimedItem>();
+    const listing: Listing = {
+      context,
+      deadline,
+      retry: new Retry(this.#options, deadline, RETRY, context.span),
+      coverage: null,
+      memory: allowance.hold('list'),
+      reservedBytes: this.#estimates.get(allowance.client) ?? RESERVED_BYTES.max,
+    };
     let restore = maps.map?.restore;
     let failedShards: readonly GroupId[];
-    do {
-      failedShards = await this.#runRound(request, coverage, listing);
-      // Pages from before and after a restore would together show only part of it.
-      if (restore?.id !== maps.map?.restore?.id || restore?.phase !== maps.map?.restore?.phase) {
-        coverage = new ListCoverage<TimedItem>();
-        restore = maps.map?.restore;
-      }
-      if (coverage.complete) return { kind: 'page', ...coverage.merge(request.limit, PAGE_BYTES) };
-      if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
-    } while (await listing.retry.again());
+    let startMs = 0;
+    try {
+      do {
+        if (listing.coverage === null) {
+          const hasMemory = await listing.memory.reserve(listing.reservedBytes, deadline.remainingMs / 2);
+          if (!hasMemory) return { kind: 'failed', error: OVER_BUDGET };
+          listing.coverage = new ListCoverage<TimedItem>();
+          startMs = clock.monotonicMs();
+        }
+        failedShards = await this.#runRound(request, listing.coverage.missing, listing);
+        // Pages from before and after a restore would together show only part of it.
+        if (restore?.id !== maps.map?.restore?.id || restore?.phase !== maps.map?.restore?.phase) {
+          listing.coverage = null;
+          restore = maps.map?.restore;
+        }
+        if (listing.coverage?.complete) {
+          const isSlow = clock.monotonicMs() - startMs > SLOW_MS;
+          this.#estimate(allowance.client, isSlow ? RESERVED_BYTES.max : 2 * listing.coverage.bytes);
+          return { kind: 'page', ...listing.coverage.merge(request.limit, PAGE_BYTES) };
+        }
+        if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
+      } while (await listing.retry.again());
+    } finally {
+      listing.memory.set(0);
+    }
     if (listing.lockedOn !== undefined)
       return { kind: 'failed', error: lockedError(listing.lockedOn, context.timeoutMs) };
-    return { kind: 'failed', error: this.#timeoutError(coverage, failedShards, context) };
+    const missing = listing.coverage?.missing ?? ALL_SLOTS;
+    return { kind: 'failed', error: this.#timeoutError(missing, failedShards, context) };
+  }
+
+  /** An estimate rises at once, and halves with each smaller list. */
+  #estimate(client: string, bytes: number): void {
+    const halvedBytes = (this.#estimates.get(client) ?? RESERVED_BYTES.max) / 2;
+    if (this.#estimates.size >= ESTIMATES_MAX) this.#estimates.clear();
+    this.#estimates.set(client, Math.min(RESERVED_BYTES.max, Math.max(RESERVED_BYTES.min, halvedBytes, bytes)));
+  }
+
+  /** Keeps the page if there is memory for it. Otherwise the list drops all its pages, and starts over with more. */
+  #addPage(page: PageResponse, limit: number, listing: Listing): void {
+    const { coverage, memory, context } = listing;
+    if (coverage === null) return;
+    coverage.add({ ...page, items: this.#withTimeLeft(page.items) });
+    // Each shard returns at least one value, however many shards there are.
+    if (coverage.bytes > OVERFETCH.bytes * PAGE_BYTES) coverage.prune(limit, PAGE_BYTES);
+    if (Math.min(coverage.bytes, RESERVED_BYTES.max) <= listing.reservedBytes) return;
+    listing.reservedBytes = RESERVED_BYTES.max;
+    this.#estimate((context.allowance ?? UNLIMITED).client, RESERVED_BYTES.max);
+    if (!memory.trySet(RESERVED_BYTES.max)) listing.coverage = null;
   }
 
   /** Reads a page from every shard that owns missing slots. Returns the shards that returned none. */
-  async #runRound(
-    request: ListRangeRequest,
-    coverage: ListCoverage<TimedItem>,
-    listing: Listing,
-  ): Promise<readonly GroupId[]> {
+  async #runRound(request: ListRangeRequest, missing: SlotRanges, listing: Listing): Promise<readonly GroupId[]> {
     const { map } = this.#options.maps;
     if (map === null || listing.deadline.remainingMs === 0) return [];
     const { start, end, limit, keysOnly } = request;
@@ -189,18 +228,20 @@ export class ListService {
       keysOnly,
     };
     const failedShards: GroupId[] = [];
-    const hinted = this.#options.maps.hintedOwners(coverage.missing);
-    const owners = map.shards.filter(
-      ({ id, slots }) => hinted.has(id) || intersectSlots(slots, coverage.missing).length > 0,
-    );
+    const { client } = listing.context.allowance ?? UNLIMITED;
+    const hinted = this.#options.maps.hintedOwners(missing);
+    const owners = map.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, missing).length > 0);
     await Promise.all(
       owners.map(async ({ id }) => {
         const sessionIndex = sessionIndexOf(request, listing.context, id) ?? undefined;
-        const page = await this.#fetchPage({ shard: id, request: range, maxStalenessMs, sessionIndex }, listing);
+        const page = await this.#fetchPage(
+          { shard: id, client, request: range, maxStalenessMs, sessionIndex },
+          listing,
+        );
         if (page !== null) listing.context.session?.observe(page.position);
         if (page === null) failedShards.push(id);
         else if (page.next?.equals(start)) listing.lockedOn ??= id;
-        else coverage.add({ ...page, items: this.#withTimeLeft(page.items) });
+        else this.#addPage(page, limit, listing);
       }),
     );
     return failedShards;
@@ -260,7 +301,7 @@ export class ListService {
       await replica.settled();
       if (replica.failure !== null) return null;
       // Queue for at most half of the timeout, leaving the rest for the read.
-      return this.#reads.run(list.timeoutMs / 2, async (waited) => {
+      return this.#reads.run(list.client, list.timeoutMs / 2, async (waited) => {
         const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
         if (tooOld) return null;
         // The page ends before a key that stays locked.
@@ -277,14 +318,14 @@ export class ListService {
     return replica.isLeader && !needsBarrier ? this.#readLocalPage({ ...list, sessionIndex: undefined }) : null;
   }
 
-  #timeoutError(coverage: ListCoverage, failedShards: readonly GroupId[], context: RequestContext): ApiError {
+  #timeoutError(missing: SlotRanges, failedShards: readonly GroupId[], context: RequestContext): ApiError {
     const { maps, leaders } = this.#options;
     const { epoch } = maps;
     if (maps.map === null) {
       return { code: 'unavailable', detail: 'this node has no shard map: the controller is unreachable', epoch };
     }
     if (failedShards.length === 0) {
-      const count = countSlots(coverage.missing);
+      const count = countSlots(missing);
       return {
         code: 'slot_moving',
         detail: `${count} slots were still migrating after ${context.timeoutMs} ms`,

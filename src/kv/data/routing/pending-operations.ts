@@ -1,5 +1,6 @@
 /** Holds the router's operations from admission to their outcome. One timer drives all retries and timeouts. */
 import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
+import { UNLIMITED } from '../../api/allowance.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Admission } from './admission.js';
@@ -26,7 +27,7 @@ export interface PendingOperationsOptions {
   readonly leaders: LeaderCache;
   /** How long to wait for an attempt before retrying an idempotent operation. */
   readonly attemptMs: number;
-  /** Limit on in-flight operations. Further ones fail with `overloaded`. */
+  /** Limit on one client's in-flight operations. Further ones fail with `overloaded`. */
   readonly maxOperations: number;
   /** Limit on the total size of their values. */
   readonly inflightBytes: number;
@@ -35,6 +36,8 @@ export interface PendingOperationsOptions {
   /** Describes the shard's unhealthy members for error messages; empty if there are none. */
   readonly describeUnhealthy: (shard: GroupId) => string;
 }
+
+const clientOf = ({ context }: Operation): string => (context.allowance ?? UNLIMITED).client;
 
 export class PendingOperations {
   readonly #options: PendingOperationsOptions;
@@ -68,7 +71,7 @@ export class PendingOperations {
   add(operation: Operation): void {
     if (this.#closed) return operation.fail({ code: 'unavailable', detail: 'this node is shutting down' });
     operation.admittedShard = this.#options.maps.ownerOf(operation.slot);
-    const rejection = this.#admission.enter(operation.admittedShard, operation.valueBytes);
+    const rejection = this.#admission.enter(clientOf(operation), operation.admittedShard, operation.valueBytes);
     if (rejection !== null) return operation.fail({ code: 'overloaded', detail: rejection });
     this.#active.add(operation);
     operation.onFinish = this.#release;
@@ -97,7 +100,8 @@ export class PendingOperations {
   }
 
   readonly #release = (operation: Operation): void => {
-    if (this.#active.delete(operation)) this.#admission.leave(operation.admittedShard, operation.valueBytes);
+    if (this.#active.delete(operation))
+      this.#admission.leave(clientOf(operation), operation.admittedShard, operation.valueBytes);
     this.#waiting.delete(operation);
   };
 

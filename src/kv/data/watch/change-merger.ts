@@ -6,6 +6,7 @@
  */
 import type { GroupId } from '../../../raft/index.js';
 import type { LogPosition } from '../../../shardctrl/index.js';
+import type { Hold } from '../../api/allowance.js';
 import type { ApiError, WatchFilter } from '../../api/index.js';
 import { Signal } from '../../api/signal.js';
 import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch-cursor.js';
@@ -18,6 +19,8 @@ import { alignWithMap, historyEndOf } from './start-point.js';
 
 /** The largest page that a watcher keeps in memory while it waits for its client. */
 const HELD_PAGE_BYTES = 128 * 1024;
+/** The memory of a decoded page, relative to its size. */
+const PAGE_EXPANSION = 4;
 
 export type KeyEvent = Extract<HistoryEvent, { readonly key: Buffer }>;
 
@@ -27,6 +30,8 @@ interface ChangeMergerOptions {
   readonly pacer: Pacer;
   readonly filter: WatchFilter;
   readonly queue: Pick<EventQueue, 'isFull' | 'hasWaitingProducers' | 'waitForSpace'>;
+  /** For the page that waits for the client. */
+  readonly memory: Hold;
   /** Called when `cursor` has just passed the event. */
   readonly emit: (event: KeyEvent) => void;
   /** Both must close the merger. `crashed` receives unexpected exceptions. */
@@ -135,7 +140,7 @@ export class ChangeMerger {
   }
 
   async #deliver(source: Source, { changes, through, pageBytes }: Delivery): Promise<void> {
-    const { queue, pacer, emit } = this.#options;
+    const { queue, pacer, memory, emit } = this.#options;
     const { reader } = source;
     for (const { event, position } of changes) {
       // Pages begin at the start of a row and are shared between readers, so they can repeat events that were sent.
@@ -147,8 +152,10 @@ export class ChangeMerger {
         }
         // Waiting here keeps the page in memory. A slow watcher of many shards would hold one page per shard, so only
         // one small page may wait. The others are dropped, and read again from the reader's position.
-        if (queue.hasWaitingProducers || pageBytes > HELD_PAGE_BYTES) return;
+        if (queue.hasWaitingProducers || pageBytes > HELD_PAGE_BYTES || !memory.trySet(PAGE_EXPANSION * pageBytes))
+          return;
         await queue.waitForSpace();
+        memory.set(0);
       }
       if (event.kind === 'arrived') await this.#waitForSource(source, event.index, event.freeze);
       if (!this.#isOpen(source)) return;

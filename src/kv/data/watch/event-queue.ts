@@ -1,21 +1,29 @@
 /** Buffers a watcher's encoded events until its connection takes them. Producers pause while it is full. */
+import type { Hold } from '../../api/allowance.js';
 import type { WatchEvent } from '../../api/index.js';
 import { Signal } from '../../api/signal.js';
 import type { Pacer } from './pacer.js';
 
 const FULL_CHARS = 64 * 1024;
+/** Memory is held in steps of this size, so that most events need no accounting. */
+const STEP_BYTES = 16_384;
 
 export class EventQueue {
   readonly #encode: (event: WatchEvent) => string;
   readonly #pacer: Pick<Pacer, 'charge'>;
+  readonly #memory: Hold;
   readonly #filled = new Signal();
   readonly #emptied = new Signal();
   #text = '';
+  #heldBytes = 0;
+  /** True if the client's share has no room for more than is queued. */
+  #isShort = false;
   #ended = false;
 
-  constructor(encode: (event: WatchEvent) => string, pacer: Pick<Pacer, 'charge'>) {
+  constructor(encode: (event: WatchEvent) => string, pacer: Pick<Pacer, 'charge'>, memory: Hold) {
     this.#encode = encode;
     this.#pacer = pacer;
+    this.#memory = memory;
   }
 
   get isEnded(): boolean {
@@ -23,7 +31,7 @@ export class EventQueue {
   }
 
   get isFull(): boolean {
-    return this.#text.length >= FULL_CHARS && !this.#ended;
+    return (this.#text.length >= FULL_CHARS || this.#isShort) && !this.#ended;
   }
 
   get hasWaitingProducers(): boolean {
@@ -40,6 +48,12 @@ export class EventQueue {
     const text = this.#encode(event);
     this.#pacer.charge(text.length, this.#text === '');
     this.#text += text;
+    // A string takes up to two bytes per character.
+    if (2 * this.#text.length > this.#heldBytes) {
+      this.#heldBytes = Math.ceil((2 * this.#text.length) / STEP_BYTES) * STEP_BYTES;
+      this.#isShort = !this.#memory.trySet(this.#heldBytes);
+      if (this.#isShort) this.#memory.set(this.#heldBytes);
+    }
     this.#filled.notifyAll();
   }
 
@@ -48,6 +62,9 @@ export class EventQueue {
     while (this.#text === '' && !this.#ended) await this.#filled.wait();
     const text = this.#text;
     this.#text = '';
+    this.#heldBytes = 0;
+    this.#isShort = false;
+    this.#memory.set(0);
     this.#emptied.notifyAll();
     return text === '' ? null : text;
   }

@@ -1,4 +1,6 @@
 /** Admits and tracks the watches that clients open on this node. See docs/design/watch.md. */
+import { type Allowance, UNLIMITED } from '../../api/allowance.js';
+import { FairSet } from '../../api/fair-set.js';
 import type { ApiError, RequestContext, WatchEvent, WatchRequest, WatchStream } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { CursorCodec } from '../../api/watch-cursor.js';
@@ -13,6 +15,10 @@ const MAP_READ_GAP_MS = 100;
 const MAP_READ_TIMEOUT_MS = 1_000;
 
 const SHUTTING_DOWN: ApiError = { code: 'unavailable', detail: 'this node is shutting down; resume on another one' };
+const DISPLACED: ApiError = {
+  code: 'overloaded',
+  detail: 'this node has too many watches, and this client has the most',
+};
 
 interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'pacer' | 'refreshMap' | 'onClose'> {
   readonly controller: Pick<ControllerClient, 'map'>;
@@ -25,7 +31,7 @@ export class WatchService {
   /** Counts the events sent since the node started, by kind. */
   readonly eventCounts = { put: 0, delete: 0, expire: 0, synced: 0, reset: 0, progress: 0, error: 0 };
   readonly #options: WatchServiceOptions & WatcherOptions;
-  readonly #watchers = new Set<Watcher>();
+  readonly #watchers = new FairSet<Watcher>();
   /** The numbers of shards and retired shards. Most maps only move slots, and need not visit every watcher. */
   #shardCounts = '';
   #closed = false;
@@ -46,7 +52,7 @@ export class WatchService {
   }
 
   async watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>> {
-    const { maps, maxWatchers, maxStreams } = this.#options;
+    const { maps } = this.#options;
     const rejection = this.#closed ? SHUTTING_DOWN : maps.noMapError;
     if (rejection !== null) return { ok: false, error: rejection };
     const codec = new CursorCodec(maps.map!.clusterId, request.filter);
@@ -57,21 +63,33 @@ export class WatchService {
         'cursor (or Last-Event-ID) is malformed, or is for another key, prefix or cluster',
       );
     }
-    if (this.#watchers.size >= maxWatchers)
-      return fail('overloaded', `this node has reached limits.watchers (${maxWatchers})`);
-    if (this.#watchers.size >= maxStreams())
-      return fail('overloaded', "too many watches; raise the node's open file limit (ulimit -n) or memory");
+    const allowance = context.allowance ?? UNLIMITED;
+    const overload = this.#makeRoom(allowance);
+    if (overload !== null) return fail('overloaded', overload);
 
     const encode = (event: WatchEvent): string => {
       this.eventCounts[event.kind]++;
       return request.encode(event);
     };
     const watcher = new Watcher(this.#options, { ...request, encode }, codec, context);
-    this.#watchers.add(watcher);
+    this.#watchers.add(watcher, allowance.client);
     const error = await watcher.start(cursor);
     if (error === null) return ok(watcher);
     watcher.close();
     return { ok: false, error };
+  }
+
+  /** Returns why there is no room for another watch, or null. At the limit, the client with the most loses one. */
+  #makeRoom({ client, maxWatches }: Allowance): string | null {
+    const { maxWatchers, maxStreams } = this.#options;
+    if (this.#watchers.countOf(client) >= maxWatches) return `the token's role allows ${maxWatches} watches per node`;
+    if (this.#watchers.size < Math.min(maxWatchers, maxStreams())) return null;
+    const victim = this.#watchers.victimFor(client);
+    victim?.end(DISPLACED);
+    if (victim !== undefined) return null;
+    return this.#watchers.size >= maxWatchers
+      ? `this node has reached limits.watchers (${maxWatchers})`
+      : "too many watches; raise the node's open file limit (ulimit -n) or memory";
   }
 
   /** Ends the watches of shards from which this node is cut off, so that their clients resume on another node. */

@@ -1,6 +1,7 @@
 /** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
 import type { Timer } from '../../../raft/index.js';
-import type { ApiError, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
+import { type Hold, OVER_BUDGET, UNLIMITED } from '../../api/allowance.js';
+import type { ApiError, KeyRange, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
 import { rangeOf } from '../../api/key-range.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch-cursor.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
@@ -11,10 +12,15 @@ import type { Pacer } from './pacer.js';
 import type { ShardFeeds } from './shard-feed.js';
 import { StartLease } from './start-lease.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
-import type { ViewPage } from './watch-methods.js';
 
 const PROGRESS_MS = 5_000;
 const PROGRESS_RETRY_MS = 500;
+/** The memory for reading one shard. */
+const READER_BYTES = 1_024;
+/** More than a pinned view takes, so that one client cannot reach a node's limit on views. */
+const VIEW_BYTES = 64 * 1024;
+/** A page of the initial state holds at least one value, which is copied twice on its way to the queue. */
+const pageBytesFor = (valueBytes = 0): number => 3 * (valueBytes + 64 * 1024);
 
 export interface WatcherOptions extends StartOptions {
   readonly feeds: ShardFeeds;
@@ -33,6 +39,7 @@ export class Watcher implements WatchStream {
   readonly #codec: CursorCodec;
   readonly #context: RequestContext;
   readonly #queue: EventQueue;
+  readonly #memory: Readonly<Record<'readers' | 'views' | 'page', Hold>>;
   /** Null until the initial state is complete. */
   #merger: ChangeMerger | null = null;
   #progressTimer: Timer | null = null;
@@ -44,7 +51,14 @@ export class Watcher implements WatchStream {
     this.#request = request;
     this.#codec = codec;
     this.#context = context;
-    this.#queue = new EventQueue(request.encode, options.pacer);
+    const allowance = context.allowance ?? UNLIMITED;
+    // Pages, queued events and unread output share a lane, so that clients that do not read hold up further pages.
+    this.#queue = new EventQueue(request.encode, options.pacer, allowance.hold('watch'));
+    this.#memory = {
+      readers: allowance.hold('watch readers'),
+      views: allowance.hold('watch views'),
+      page: allowance.hold('watch'),
+    };
   }
 
   /** Resolves to null once the watch is established, or to the reason why it cannot be. */
@@ -56,15 +70,29 @@ export class Watcher implements WatchStream {
       timeoutMs,
       () => this.#queue.isEnded || isCancelled?.() === true,
     );
+    const hasInitialState = cursor === UNSYNCED || (cursor === null && initial);
+    if (!(await this.#reserve(hasInitialState, deadline))) return OVER_BUDGET;
     const start =
       cursor === null || cursor === UNSYNCED
-        ? await startNow(this.#options, filter, initial || cursor === UNSYNCED, deadline)
+        ? await startNow(this.#options, filter, hasInitialState, deadline)
         : await startAtCursor(this.#options, filter, cursor, deadline);
     if (!start.ok) return start.error;
     if (cursor === UNSYNCED) this.#send('reset');
     if (this.#progressTimer === null && !this.#queue.isEnded) this.#scheduleProgress();
     this.#run(start.value).catch(this.#crashed);
     return null;
+  }
+
+  async #reserve(hasInitialState: boolean, deadline: Deadline): Promise<boolean> {
+    const { readers, views, page } = this.#memory;
+    const { filter, valueBytes } = this.#request;
+    const shards = filter.kind === 'key' ? 1 : this.#options.maps.map!.shards.length;
+    const reserve = (hold: Hold, bytes: number): Promise<boolean> => hold.reserve(bytes, deadline.remainingMs / 2);
+    if (!hasInitialState) return reserve(readers, shards * READER_BYTES);
+    // Once the stream has begun, it waits for each page's memory indefinitely. Refuse it now if that line is too slow.
+    if (!(await reserve(page, pageBytesFor(valueBytes)))) return false;
+    page.set(0);
+    return (await reserve(readers, shards * READER_BYTES)) && reserve(views, shards * VIEW_BYTES);
   }
 
   next(): Promise<string | null> {
@@ -96,6 +124,8 @@ export class Watcher implements WatchStream {
 
   async #run({ cursor, pinned }: StartPoint): Promise<void> {
     const isComplete = await this.#sendInitialState(pinned);
+    this.#memory.page.set(0);
+    this.#memory.views.set(0);
     const queue = this.#queue;
     if (queue.isEnded) return;
     // A lost view cannot be pinned again at the same index, so the client must discard what it has and start over.
@@ -108,7 +138,7 @@ export class Watcher implements WatchStream {
     const { filter } = this.#request;
     const emit = (event: KeyEvent): void => this.#sendChange(event);
     this.#merger = new ChangeMerger(
-      { maps, feeds, pacer, filter, queue, emit, end: this.end, crashed: this.#crashed },
+      { maps, feeds, pacer, filter, queue, memory: this.#memory.page, emit, end: this.end, crashed: this.#crashed },
       cursor,
     );
     this.#send('synced');
@@ -117,7 +147,7 @@ export class Watcher implements WatchStream {
   /** Sends the pinned records. Returns false if a view was lost. */
   async #sendInitialState(pinned: readonly ShardSample[]): Promise<boolean> {
     if (pinned.length === 0) return true;
-    const { clock, client, pacer } = this.#options;
+    const { clock, client } = this.#options;
     const range = rangeOf(this.#request.filter);
     const lagging = () => (this.#queue.isFull ? (this.#merger?.cursor.positions ?? []).map(([shard]) => shard) : []);
     const lease = new StartLease(clock, client, pinned, lagging);
@@ -126,20 +156,33 @@ export class Watcher implements WatchStream {
     for (const sample of pinned) {
       for (let start: Buffer | null = range.start; start !== null; ) {
         await this.#queue.waitForSpace();
-        const page: ViewPage | null = this.#queue.isEnded ? null : await client.page(sample, { ...range, start });
-        if (page === null) {
+        const next: Buffer | null | 'lost' = await this.#sendPage(sample, { ...range, start });
+        if (next === 'lost') {
           lease.close();
           client.release(lease.unread);
           return false;
         }
         lease.hasProgressed = true;
-        if (pacer.isSpent) await pacer.nextTurn();
-        for (const item of page.items) this.#sendPut(item, false);
-        start = page.next;
+        start = next;
       }
       lease.unread.delete(sample);
     }
     return true;
+  }
+
+  /** Returns the start of the next page. A method of its own, so that the page is not retained while the client reads. */
+  async #sendPage(sample: ShardSample, range: KeyRange): Promise<Buffer | null | 'lost'> {
+    const { client, pacer } = this.#options;
+    const memory = this.#memory.page;
+    const hasMemory = await memory.reserve(pageBytesFor(this.#request.valueBytes), Number.POSITIVE_INFINITY);
+    // The wait fails only if the request has ended.
+    if (!hasMemory) this.close();
+    const page = this.#queue.isEnded ? null : await client.page(sample, range);
+    if (page === null) return 'lost';
+    if (pacer.isSpent) await pacer.nextTurn();
+    memory.set(0);
+    for (const item of page.items) this.#sendPut(item, false);
+    return page.next;
   }
 
   #scheduleProgress(delayMs = PROGRESS_MS): void {

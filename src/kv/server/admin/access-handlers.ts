@@ -100,7 +100,7 @@ const tokenView = ({ hash, name, roles, created_ms, expires_ms }: StoredToken): 
 });
 
 function identityView(principal: Principal): IdentityView {
-  const { id, name, roles, expiresMs, grants } = principal;
+  const { id, name, roles, expiresMs, grants, limits } = principal;
   return {
     auth_enabled: principal !== ANONYMOUS,
     id,
@@ -108,6 +108,7 @@ function identityView(principal: Principal): IdentityView {
     roles,
     expires: expiresMs === null ? null : timeText(expiresMs),
     grants,
+    ...(Object.keys(limits).length > 0 && { limits }),
     admin: principal.allows('admin'),
     monitor: principal.allows('monitor'),
   };

@@ -3,10 +3,13 @@
  * hot path; all others go to Express. The caller starts listening.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
 import type { AuthService, Caller } from '../../api/access.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../api/allowance.js';
 import type { AdminService, ApiError, KvService } from '../../api/index.js';
 import type { ApiMetrics, RequestLog } from '../../api/request-observers.js';
 import type { Tracer } from '../../api/tracing.js';
+import { Clients } from '../admission/clients.js';
 import { auditRejections } from './admin/audit-rejection.js';
 import { createExpressApp } from './admin/express-app.js';
 import { resourceOf } from './data/dispatch.js';
@@ -14,17 +17,16 @@ import { DataListener } from './data/listener.js';
 import { AnonymousConnections } from './server/anonymous-connections.js';
 import { BrowserGuard } from './server/browser-guard.js';
 import { handleClientError, rawResponse, rejectConnect } from './server/client-error.js';
+import { Connection, connectionOf } from './server/connection.js';
 import { ConnectionLimit } from './server/connection-limit.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
 import { type ApiCertificate, createHttpsServer } from './server/https-server.js';
-import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
 import { originForm } from './server/query.js';
 import { checkCluster, headerText, requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
 import { type Call, Responder } from './server/responder.js';
 import { problemResponse } from './server/response.js';
-import { UnreadResponses } from './server/unread-responses.js';
 
 export interface HttpApiOptions {
   readonly kv: KvService;
@@ -33,10 +35,8 @@ export interface HttpApiOptions {
   readonly config: {
     /** Maximum size of a value. */
     readonly valueBytes: number;
-    /** Maximum total size of the bodies of writes in flight. */
+    /** The memory that requests on keys may hold together. */
     readonly inflightBytes: number;
-    /** Maximum total size of the responses that clients have not read. */
-    readonly responseBytes: number;
     readonly cors: { readonly origins: readonly string[] } | null;
     /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
     readonly hosts: readonly string[] | null;
@@ -58,8 +58,7 @@ export interface HttpApi {
   readonly connections: Pick<ConnectionLimit, 'open' | 'setLimit'>;
   /** Applies to later connections. */
   setCertificate(certificate: ApiCertificate): void;
-  /** Returns the total size of the bodies of writes in flight. */
-  inflightBytes(): number;
+  readonly clients: Pick<Clients, 'pools' | 'rateLimited'>;
   /**
    * Stops accepting connections and lets requests in flight finish. Connections still open after `graceMs` are
    * destroyed. Resolves when all are closed.
@@ -77,6 +76,10 @@ const SOCKET_TIMEOUT_MS = 120_000;
 /** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
 const HEADER_BYTES_MAX = 32_768;
 const GRACE_MS = 10_000;
+/** Charged for a TLS handshake, whose time is spent in native code. */
+const HANDSHAKE_MS = 0.7;
+/** The memory of a parsed header's name or value, beyond its text. */
+const HEADER_PART_BYTES = 64;
 const SERVER_OPTIONS = {
   keepAliveTimeout: KEEP_ALIVE_MS,
   headersTimeout: HEADERS_MS,
@@ -96,9 +99,9 @@ const TOO_MANY_CONNECTIONS: ApiError = {
   code: 'overloaded',
   detail: "too many client connections; use fewer, or raise the node's open file limit (ulimit -n) or memory",
 };
-const TOO_MANY_RESPONSES: ApiError = {
+const TOO_MANY_REQUESTS: ApiError = {
   code: 'overloaded',
-  detail: 'responses that clients have not read yet exhaust the memory reserved for them; retry later',
+  detail: "the token has exceeded its role's requests_per_second on this node; retry later",
 };
 
 /** A server property missing from `@types/node`. */
@@ -110,8 +113,8 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const { kv, config, certificate } = options;
   const cors = config.cors && new CorsPolicy(config.cors.origins);
   const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
-  const unread = new UnreadResponses(config.responseBytes);
-  const responder = new Responder(options.log, options.metrics, cors, unread, () => kv.clusterId());
+  const clients = new Clients(config.inflightBytes);
+  const responder = new Responder(options.log, options.metrics, cors, () => kv.clusterId());
   responder.onRejection = auditRejections(options.auth);
   const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
@@ -120,7 +123,13 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     responder.nameCluster(response.headers);
     return rawResponse(response);
   };
-  const https = certificate && createHttpsServer({ ...SERVER_OPTIONS, ...certificate }, () => rawProblem(TLS_REQUIRED));
+  const scheduleHandshake = (socket: Socket, begin: () => void): void => {
+    limit.markStarted(socket);
+    clients.scheduler.anonymous.run(begin, HANDSHAKE_MS);
+  };
+  const https =
+    certificate &&
+    createHttpsServer({ ...SERVER_OPTIONS, ...certificate }, scheduleHandshake, () => rawProblem(TLS_REQUIRED));
   const server = https ?? createServer(SERVER_OPTIONS);
   // Limit headers by size only. Node.js silently drops those beyond its default count.
   server.maxHeadersCount = 0;
@@ -135,10 +144,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const anonymous = config.secure ? new AnonymousConnections() : null;
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
-    if (!isFirstInPipeline(res)) {
-      queueRequest(req, res, () => route(req, res));
-      return;
-    }
+    if (!connectionOf(req.socket)!.begin(req, res)) return;
     if (req.headers.host === undefined && req.httpVersion === '1.1') {
       rejectRequest(req, res, 'Host is missing');
       return;
@@ -174,12 +180,13 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     else serve(req, res, target, caller);
   };
   const serve = (req: IncomingMessage, res: ServerResponse, target: string, caller: Caller): void => {
-    const overload = checkCapacity(req, res, caller);
-    if (overload !== null && !PROBE.test(target)) {
+    const resource = resourceOf(target);
+    const isProbe = resource === undefined && PROBE.test(target);
+    const overload = admit(req, res, caller, resource === undefined, isProbe);
+    if (overload !== null && !isProbe) {
       rejectUnread(req, res, overload);
       return;
     }
-    const resource = resourceOf(target);
     if (resource !== undefined) {
       listener.serve(req, res, resource, target, caller);
     } else {
@@ -187,17 +194,32 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       app(req, res, caller);
     }
   };
-  const checkCapacity = (req: IncomingMessage, res: ServerResponse, { principal }: Caller): ApiError | null => {
+  const admit = (
+    req: IncomingMessage,
+    res: ServerResponse,
+    { principal }: Caller,
+    isAdminRoute: boolean,
+    isProbe: boolean,
+  ): ApiError | null => {
+    const { socket, rawHeaders } = req;
+    const client = clients.of(principal, socket.remoteAddress, isAdminRoute);
+    const claim = connectionOf(socket)!.assign(client);
+    const kind = client.pool === clients.pools.admin ? 'admin' : 'data';
     if (principal === null) {
       // Never admitted, so that it cannot take the place of a client that has a token.
       res.shouldKeepAlive = false;
-    } else if (limit.admit(req.socket)) {
-      anonymous?.release(req.socket);
+    } else if (limit.admit(socket, client.name, isProbe ? 'probe' : kind)) {
+      anonymous?.release(socket);
     } else {
       res.shouldKeepAlive = false;
       return TOO_MANY_CONNECTIONS;
     }
-    return unread.isFull() ? TOO_MANY_RESPONSES : null;
+    if (!isAdminRoute && !client.tryCount()) {
+      clients.rateLimited++;
+      return TOO_MANY_REQUESTS;
+    }
+    const headerBytes = HEADER_PART_BYTES * rawHeaders.length;
+    return headerBytes <= UNCOUNTED_BYTES || claim.hold('headers').trySet(headerBytes) ? null : OVER_BUDGET;
   };
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
@@ -209,10 +231,15 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   server.on('connection', (socket) => anonymous?.add(socket));
   server.on('connection', (socket) => limit.add(socket));
   https?.on('secureConnection', (socket) => limit.add(socket));
+  server.on(https ? 'secureConnection' : 'connection', (socket: Socket) => {
+    new Connection(socket, clients.of(null, socket.remoteAddress, false));
+  });
   server.on('request', route);
   // The code that reads the body decides whether to send `100 Continue`.
   server.on('checkContinue', route);
-  server.on('checkExpectation', (req, res) => rejectRequest(req, res, 'Expect must be 100-continue'));
+  server.on('checkExpectation', (req, res) => {
+    if (connectionOf(req.socket)!.begin(req, res)) rejectRequest(req, res, 'Expect must be 100-continue');
+  });
   server.on('connect', (req, socket) => rejectConnect(req, socket, () => kv.epoch()));
   server.on('clientError', (error, socket) => handleClientError(error, socket, () => kv.epoch()));
 
@@ -220,7 +247,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     server,
     connections: limit,
     setCertificate: (next) => https?.setSecureContext(next),
-    inflightBytes: () => listener.inflightBytes,
+    clients,
     close: (graceMs = GRACE_MS) => {
       responder.beginClosing();
       return connections.close(graceMs);

@@ -62,6 +62,16 @@ describe('ListCoverage', () => {
     expect([texts(byBytes.items), String(byBytes.next)]).toEqual([[String(KEYS[0])], String(KEYS[1])]);
   });
 
+  it('returns the same page if it prunes after every shard', () => {
+    const [whole, pruned] = [new ListCoverage(), new ListCoverage()];
+    for (let first = 0; first < 16_384; first += 2_048) {
+      for (const coverage of [whole, pruned]) coverage.add(pageOf([[first, first + 2_047]], START, 100));
+      pruned.prune(100, 20);
+      expect(pruned.bytes).toBeLessThanOrEqual(20);
+    }
+    expect(pruned.merge(100, 20)).toEqual(whole.merge(100, 20));
+  });
+
   it('returns every key exactly once, however the pages overlap', { tags: 'slow' }, () => {
     const slots = [...new Set(KEYS.map((key) => slotOfKey(key)))];
     const spread = fc.array(fc.subarray(slots), { minLength: 0, maxLength: 4 });

@@ -1,5 +1,6 @@
 /** Runs a prefix watcher's merger and real feeds on scripted histories. */
 import { expect, it } from 'vitest';
+import { UNLIMITED } from '../../../../src/kv/api/allowance.js';
 import { ByteWriter } from '../../../../src/kv/api/format/byte-writer.js';
 import { ok } from '../../../../src/kv/api/result.js';
 import { endOfEntry } from '../../../../src/kv/api/watch-cursor.js';
@@ -31,13 +32,14 @@ function setup(logs: (NewEvent | null)[][], slow = false) {
     return ok({ events: writer.done(), through: log.length, more: false, stalenessMs: 0 });
   };
   const pacer = new Pacer(clock);
-  const queue = new EventQueue(() => ' '.repeat(slow ? 100_000 : 1), pacer);
+  const queue = new EventQueue(() => ' '.repeat(slow ? 100_000 : 1), pacer, UNLIMITED.hold('watch'));
   const merger = new ChangeMerger(
     {
       maps: new ShardMapCache(),
       feeds: new ShardFeeds({ clock, client: { read }, failed }),
       filter: { kind: 'prefix', bytes: Buffer.alloc(0) },
       pacer,
+      memory: UNLIMITED.hold('watch'),
       queue,
       emit: ({ key }) => {
         seen.push(key.toString());

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
-import { type AuthService, TRUSTED_CALLER } from '../../../../src/kv/api/access.js';
+import { ANONYMOUS, type AuthService, type Limits, TRUSTED_CALLER } from '../../../../src/kv/api/access.js';
 import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../../src/kv/server/http/http-api.js';
 import { FakeAdmin, FakeKv } from './fake-services.js';
 
@@ -52,7 +52,6 @@ export class ApiFixture {
       config: {
         valueBytes: VALUE_BYTES,
         inflightBytes: 64 * VALUE_BYTES,
-        responseBytes: 2 ** 32,
         cors: null,
         hosts: null,
         ...config,
@@ -124,6 +123,12 @@ export class ApiFixture {
     const text = await socket.untilClosed();
     return parseRaw(text);
   }
+}
+
+/** Takes `Authorization` as the id of a token that may do everything. */
+export function authByToken(limits: Readonly<Record<string, Limits>> = {}): AuthService {
+  const identify = (id = '') => ({ ...TRUSTED_CALLER, principal: { ...ANONYMOUS, id, limits: limits[id] ?? {} } });
+  return { authenticate: identify, identify };
 }
 
 export interface RawReply {

@@ -1,8 +1,8 @@
 /** `quorate roles`: lists, stores and deletes roles. */
 import type { Argv } from 'yargs';
-import type { Grant } from '../../../client/index.js';
+import type { Grant, Limits } from '../../../client/index.js';
 import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
+import { parseByteSize, parseInteger, parseKey } from '../../args/values.js';
 import { UsageError, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { renderRoles } from '../../render/access.js';
@@ -21,6 +21,18 @@ function parseGrants(access: Grant['access'], prefixes: string | undefined, enc:
     const { key: prefix, key_encoding: encoding } = keyFields(parseKey(text, enc));
     return encoding === 'utf8' ? { prefix, access } : { prefix, prefix_encoding: 'base64', access };
   });
+}
+
+function parseLimits(
+  args: Readonly<Record<'maxRate' | 'maxInflight' | 'maxWatches', string | undefined>>,
+): Limits | undefined {
+  const { maxRate, maxInflight, maxWatches } = args;
+  const limits = {
+    ...(maxRate !== undefined && { requests_per_second: parseInteger('--max-rate', maxRate, 1, 1e9) }),
+    ...(maxInflight !== undefined && { inflight_bytes: parseByteSize('--max-inflight', maxInflight) }),
+    ...(maxWatches !== undefined && { watches: parseInteger('--max-watches', maxWatches, 0, 1e6) }),
+  };
+  return Object.keys(limits).length === 0 ? undefined : limits;
 }
 
 const listCommand = (yargs: Argv<GlobalOptions>) =>
@@ -48,7 +60,7 @@ const getCommand = (yargs: Argv<GlobalOptions>) =>
 const putCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'put <name>',
-    'Create a role, or replace its grants',
+    'Create a role, or replace its grants and limits',
     (command) =>
       command
         .positional('name', NAME)
@@ -56,12 +68,19 @@ const putCommand = (yargs: Argv<GlobalOptions>) =>
         .option('readwrite', valueOption('Comma-separated prefixes that the role may read and write'))
         .option('all', { choices: ACCESS, requiresArg: true, describe: 'Grant this access to all keys' })
         .option('enc', ENC_OPTION)
+        .option('max-rate', valueOption('Requests per second, for each token on each node'))
+        .option('max-inflight', valueOption('Memory for requests and unread responses, such as 16MiB; likewise'))
+        .option('max-watches', valueOption('Open watches; likewise'))
         .example('$0 roles put app --readwrite app/ --read shared/', 'A role for one application'),
     async (args) => {
       const grants = ACCESS.flatMap((access) => parseGrants(access, args[access], args.enc));
       if (args.all !== undefined) grants.push({ prefix: '', access: args.all });
-      if (grants.length === 0) throw new UsageError('roles put: give --read, --readwrite or --all');
-      const role = await withClient(args, (client) => withHints(HINTS, () => client.putRole(args.name, grants)));
+      const limits = parseLimits(args);
+      if (grants.length === 0 && limits === undefined)
+        throw new UsageError('roles put: give --read, --readwrite, --all or a limit');
+      const role = await withClient(args, (client) =>
+        withHints(HINTS, () => client.putRole(args.name, grants, { ...(limits && { limits }) })),
+      );
       await print(args.output, role, (colors) => renderRoles(colors, [role]));
     },
   );

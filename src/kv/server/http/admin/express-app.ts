@@ -11,12 +11,14 @@ import express, {
   type Response,
 } from 'express';
 import type { Caller, Permission } from '../../../api/access.js';
+import { OVER_BUDGET } from '../../../api/allowance.js';
 import type { AdminService, KvService } from '../../../api/index.js';
 import type { ApiOperation } from '../../../api/request-observers.js';
 import { fail, ok } from '../../../api/result.js';
 import { CONSOLE_PATHS, consoleResponse } from '../console-page.js';
-import { BodyBudget, declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
+import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { isClientGone } from '../server/client-presence.js';
+import { claimOf } from '../server/connection.js';
 import { parseJson } from '../server/json-input.js';
 import { parseQuery, pathEnd } from '../server/query.js';
 import { requestIdOf } from '../server/request-headers.js';
@@ -32,8 +34,8 @@ interface ExpressAppOptions {
 }
 
 const JSON_BYTES_MAX = 65_536;
-/** Limits the partly received bodies of one route. */
-const INFLIGHT_BYTES_MAX = 64 * 1024 * 1024;
+/** How long a body may wait for memory. */
+const WAIT_MS = 3_000;
 
 type App = (req: IncomingMessage, res: ServerResponse, caller: Caller) => void;
 
@@ -115,9 +117,8 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
  */
 function readInput({ upload, bodyLimits }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
   const maxBytes = upload?.maxBytes ?? bodyLimits?.bytes ?? JSON_BYTES_MAX;
-  const budget = new BodyBudget(INFLIGHT_BYTES_MAX);
   const tooLarge = fail('invalid_body', `the body is larger than ${maxBytes} bytes`);
-  const overloaded = fail('overloaded', 'too many request bodies are in flight');
+  const overloaded = fail(OVER_BUDGET.code, OVER_BUDGET.detail);
   return (req, res, next) => {
     const declaredBytes = declaredLength(req);
     if (declaredBytes !== null && declaredBytes > maxBytes) {
@@ -125,9 +126,9 @@ function readInput({ upload, bodyLimits }: Endpoint, { kv, responder }: ExpressA
       return;
     }
     if (expectsContinue(req)) res.writeContinue();
-    readBody(req, declaredBytes, { valueBytes: maxBytes, budget, shard: null }, (result) => {
+    const options = { maxBytes, isJson: !upload, claim: claimOf(req), lane: () => 'admin body', maxWaitMs: WAIT_MS };
+    readBody(req, declaredBytes, options, (result) => {
       if (result.kind === 'whole') {
-        budget.release(result.body.length, null);
         const parsed = upload ? ok(result.body) : parseJson(result.body, bodyLimits?.values);
         if (!parsed.ok) {
           responder.send(callOf(res, req), rejectionResponse(parsed, kv.epoch()));

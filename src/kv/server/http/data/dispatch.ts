@@ -79,6 +79,7 @@ export function accept(
     requestId: requestIdOf(headers),
     session: session.value,
     span: undefined,
+    allowance: undefined,
     isCancelled: undefined,
   };
   const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope: caller.idempotencyScope };
@@ -90,9 +91,8 @@ export function accept(
   return early ?? { ok: true, route, caller, head, input: input.value };
 }
 
-/** A JSON body beyond the node's budget for all bodies would never fit, so it is too large rather than retryable. */
-export const bodyBytesMax = ({ route, head }: Accepted, budgetBytes = JSON_BODY_BYTES_MAX): number =>
-  route.body === 'value' ? head.valueBytes : Math.min(JSON_BODY_BYTES_MAX, budgetBytes);
+export const bodyBytesMax = ({ route, head }: Accepted): number =>
+  route.body === 'value' ? head.valueBytes : JSON_BODY_BYTES_MAX;
 
 export const bodyTooLarge = ({ route }: Accepted, maxBytes: number): Rejection =>
   fail('value_too_large', `the ${route.body === 'value' ? 'value' : 'body'} must be at most ${maxBytes} bytes`);
@@ -111,7 +111,7 @@ export function dispatch(
   const requirements = route.permission(input.value);
   const denial = caller.check(requirements);
   if (denial !== null) return respond(rejectionResponse(denial, kv.epoch()));
-  const { context } = request.head;
+  const { context, valueBytes } = request.head;
   const cancellation = new Cancellation(caller, requirements, isClientGone);
   context.isCancelled = cancellation.isCancelled;
   const respondWithToken = (response: HttpResponse): void => {
@@ -124,7 +124,7 @@ export function dispatch(
     if (token) response.headers.push('X-Quorate-Session', token);
     respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);
   };
-  const running = route.run(kv, input.value, { caller, context, value: body, respond: respondWithToken });
+  const running = route.run(kv, input.value, { caller, context, value: body, valueBytes, respond: respondWithToken });
   return running?.catch((error: unknown) => {
     cancellation.end();
     throw error;

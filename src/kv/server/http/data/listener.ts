@@ -5,10 +5,12 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Caller } from '../../../api/access.js';
+import { OVER_BUDGET } from '../../../api/allowance.js';
 import type { KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
-import { BodyBudget, declaredLength, expectsContinue, readBody, type Shard } from '../server/body-reader.js';
+import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { isClientGone } from '../server/client-presence.js';
+import { claimOf } from '../server/connection.js';
 import { requestIdOf } from '../server/request-headers.js';
 import { spanOf } from '../server/request-span.js';
 import type { Call, Responder } from '../server/responder.js';
@@ -19,17 +21,11 @@ export class DataListener {
   readonly #kv: KvService;
   readonly #responder: Responder;
   readonly #valueBytes: number;
-  readonly #budget: BodyBudget;
 
-  constructor(kv: KvService, responder: Responder, config: { valueBytes: number; inflightBytes: number }) {
+  constructor(kv: KvService, responder: Responder, config: { valueBytes: number }) {
     this.#kv = kv;
     this.#responder = responder;
     this.#valueBytes = config.valueBytes;
-    this.#budget = new BodyBudget(config.inflightBytes);
-  }
-
-  get inflightBytes(): number {
-    return this.#budget.inflightBytes;
   }
 
   serve(req: IncomingMessage, res: ServerResponse, resource: Resource, target: string, caller: Caller): void {
@@ -40,8 +36,9 @@ export class DataListener {
       return;
     }
     request.head.context.span = spanOf(req);
+    request.head.context.allowance = claimOf(req);
     const call: Call = { req, res, operation: request.route.name, requestId: request.head.context.requestId, startMs };
-    if (request.route.body === undefined) this.#run(call, request, EMPTY_BODY, null);
+    if (request.route.body === undefined) this.#run(call, request, EMPTY_BODY);
     else this.#readAndRun(call, request);
   }
 
@@ -50,17 +47,22 @@ export class DataListener {
   }
 
   #readAndRun(call: Call, request: Accepted): void {
-    const budget = this.#budget;
-    const maxBytes = bodyBytesMax(request, budget.limitBytes);
-    const key = request.route.keyOf?.(request.input);
-    const shard = key === undefined ? null : this.#kv.shardOf(key);
+    const { route, head, input } = request;
+    const maxBytes = bodyBytesMax(request);
     const declaredBytes = declaredLength(call.req);
     if (declaredBytes !== null && declaredBytes > maxBytes) return this.#reject(call, bodyTooLarge(request, maxBytes));
-    if (declaredBytes !== null && !budget.fits(declaredBytes, shard)) return this.#reject(call, OVERLOADED);
     if (expectsContinue(call.req)) call.res.writeContinue();
-    readBody(call.req, declaredBytes, { valueBytes: maxBytes, budget, shard }, (result) => {
+    const options = {
+      maxBytes,
+      isJson: route.body !== 'value',
+      claim: claimOf(call.req),
+      lane: () => (route.keyOf === undefined ? route.name : `${route.name} ${this.#kv.shardOf(route.keyOf(input))}`),
+      maxWaitMs: head.context.timeoutMs / 2,
+    };
+    readBody(call.req, declaredBytes, options, (result) => {
       if (result.kind === 'whole') {
-        this.#run(call, request, result.body, shard);
+        head.context.timeoutMs -= Math.floor(Math.min(result.waitedMs, options.maxWaitMs));
+        this.#run(call, request, result.body);
       } else if (result.kind !== 'aborted') {
         const rejections = { too_large: bodyTooLarge(request, maxBytes), overloaded: OVERLOADED, stalled: STALLED };
         this.#responder.sendAndLinger(call, rejectionResponse(rejections[result.kind], this.#kv.epoch()));
@@ -68,12 +70,11 @@ export class DataListener {
     });
   }
 
-  #run(call: Call, request: Accepted, body: Buffer, shard: Shard): void {
+  #run(call: Call, request: Accepted, body: Buffer): void {
     let responded = false;
     const respond = (response: HttpResponse): void => {
       if (responded) throw new Error('invariant: a request got two responses');
       responded = true;
-      if (body.length > 0) this.#budget.release(body.length, shard);
       try {
         this.#responder.send(call, response);
       } catch (error) {
@@ -98,7 +99,7 @@ export class DataListener {
   }
 }
 
-const OVERLOADED = fail('overloaded', 'limits.inflight_bytes is exhausted for this node or shard; retry later');
+const OVERLOADED = fail(OVER_BUDGET.code, OVER_BUDGET.detail);
 
 const STALLED = fail(
   'overloaded',

@@ -29,6 +29,8 @@ export interface RouteCall {
   readonly context: RequestContext;
   /** The request body if the route declares `body: 'value'`. The route may keep it. */
   readonly value: Buffer;
+  /** The maximum size of a value on this node. */
+  readonly valueBytes: number;
   /** Must be called exactly once, unless `run` throws or rejects. A callback avoids a promise on the hot path. */
   readonly respond: (response: HttpResponse) => void;
 }

@@ -41,6 +41,7 @@ export const batchRoute = defineRoute({
   // Operations are independent, so `run` checks each one and a denial becomes its result.
   permission: () => ['keys'],
   async run(kv, { requests, tags }, { caller, context, respond }) {
+    context.allowance?.countOperations(Math.max(0, requests.length - 1));
     const denials = requests.map((request) => caller.check([toRun(request)]));
     const allowed = requests.filter((_, i) => denials[i] === null);
     const executed = await kv.batch(allowed, context);

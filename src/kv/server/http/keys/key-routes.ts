@@ -2,8 +2,9 @@
 import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
 import { component } from '../../../api/admin/schemas.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../../api/allowance.js';
 import { INT64_PATTERN } from '../../../api/counter.js';
-import type { KvRequest, KvService, KvWrite } from '../../../api/index.js';
+import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
 import { itemSchema, revision } from '../../../api/ops.js';
 import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.js';
 import { duration, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
@@ -42,9 +43,28 @@ const WRITE_ERRORS = [...KEY_ERRORS, 'precondition_failed', 'conflict', 'outcome
 
 const tagged = (response: object): object => ({ ...response, headers: responseHeaders(ETAG) });
 
-function execute(kv: KvService, request: KvRequest, call: RouteCall, ifNoneMatch?: string): void {
-  kv.execute(request, call.context, (outcome) => {
-    call.respond(renderKvOutcome(request.key, outcome, kv.epoch(), ifNoneMatch));
+function execute(kv: KvService, request: KvRequest, call: RouteCall): void {
+  kv.execute(request, call.context, (outcome) => call.respond(renderKvOutcome(request.key, outcome, kv.epoch())));
+}
+
+/**
+ * The size of a value is unknown until it has been read, and reserving the maximum would leave room for few reads. A
+ * value that does not fit is therefore dropped, and read again once there is memory for it.
+ */
+function read(kv: KvService, request: KvRequest, { context, respond }: RouteCall, ifNoneMatch?: string): void {
+  const startMs = performance.now();
+  const send = (outcome: KvOutcome): void => respond(renderKvOutcome(request.key, outcome, kv.epoch(), ifNoneMatch));
+  const leftMs = (): number => Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
+  const readAgain = (hasMemory: boolean): void => {
+    if (hasMemory) kv.execute(request, { ...context, timeoutMs: leftMs() }, send);
+    else send({ kind: 'failed', error: OVER_BUDGET });
+  };
+  kv.execute(request, context, (outcome) => {
+    const bytes = outcome.kind === 'found' ? outcome.value.length : 0;
+    if (bytes <= UNCOUNTED_BYTES) return send(outcome);
+    const hold = (context.allowance ?? UNLIMITED).hold('get');
+    if (hold.trySet(bytes)) send(outcome);
+    else void hold.reserve(bytes, leftMs() / 2).then(readAgain);
   });
 }
 
@@ -65,7 +85,7 @@ const get = defineRoute({
   errors: [...KEY_ERRORS, 'key_not_found'],
   parse: parseRead,
   permission: ({ request }) => [toRead(request.key)],
-  run: (kv, { request, ifNoneMatch }, call) => execute(kv, request, call, ifNoneMatch),
+  run: (kv, { request, ifNoneMatch }, call) => read(kv, request, call, ifNoneMatch),
 });
 
 const head: DataRoute = { ...get, name: 'head', method: 'HEAD', summary: "Read a key's metadata" };

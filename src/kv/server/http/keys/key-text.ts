@@ -11,6 +11,8 @@ import type { Rejection } from '../server/response.js';
 /** The successor of the longest key is one byte longer and a legal bound of a range. */
 export const BOUND_BYTES_MAX = KEY_BYTES_MAX + 1;
 
+const SHORT_VALUE_BYTES = 1_024;
+
 export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
 
 /** Percent-decodes `text[from..to)`, then base64url-decodes it if requested. `what` names the input in errors. */
@@ -51,8 +53,20 @@ export function keyMembers(key: Buffer): string {
 
 /** Returns `"value":…,"encoding":…` without braces. */
 function valueMembers(value: Buffer): string {
-  if (isUtf8(value)) return `"value":${JSON.stringify(value.toString('utf8'))},"encoding":"utf8"`;
+  if (isText(value)) return `"value":${JSON.stringify(value.toString('utf8'))},"encoding":"utf8"`;
   return `"value":"${value.toString('base64')}","encoding":"base64"`;
+}
+
+/** JSON takes six bytes for a control character. As text, 4 MiB of zeros would make a response of 24 MiB. */
+function isText(value: Buffer): boolean {
+  if (!isUtf8(value)) return false;
+  if (value.length <= SHORT_VALUE_BYTES) return true;
+  let controls = 0;
+  for (let i = 0; i < value.length; i++) {
+    const byte = value[i]!;
+    if (byte < 0x20 && byte !== 0x09 && byte !== 0x0a && byte !== 0x0d) controls++;
+  }
+  return controls <= value.length / 8;
 }
 
 export const revisionMembers = ({ revision, version }: Pick<ListedItem, 'revision' | 'version'>): string =>

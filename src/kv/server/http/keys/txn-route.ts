@@ -2,7 +2,14 @@
 import * as z from 'zod';
 import { type Caller, toRead, toRun, toWrite } from '../../../api/access.js';
 import { boundedArray, component, components } from '../../../api/admin/schemas.js';
-import { IDEMPOTENCY_KEY, TXN_KEYS_MAX, TXN_LIST_MAX } from '../../../api/cluster-limits.js';
+import { OVER_BUDGET, UNLIMITED } from '../../../api/allowance.js';
+import {
+  IDEMPOTENCY_KEY,
+  TXN_KEYS_MAX,
+  TXN_LIST_MAX,
+  TXN_RECORDED_BYTES_MAX,
+  TXN_RESULT_BYTES_MAX,
+} from '../../../api/cluster-limits.js';
 import type { Compare, KvRequest, Op, TxnRequest } from '../../../api/index.js';
 import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
 import { fail, ok, type Result } from '../../../api/result.js';
@@ -72,16 +79,29 @@ export const txnRoute = defineRoute({
     ...compare.map(({ key }) => toRead(key)),
     ...[...success, ...failure].map(toRun),
   ],
-  async run(kv, txn, { caller, context, respond }) {
+  async run(kv, txn, { caller, context, valueBytes, respond }) {
     // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
     const mayRecord = writesOrCould(txn, caller);
-    const outcome = await kv.transact(mayRecord ? txn : { ...txn, idempotency: null }, context);
+    const request = mayRecord ? txn : { ...txn, idempotency: null };
+    const startMs = performance.now();
+    // A result cannot be dropped once the transaction has committed, so the largest possible one is reserved.
+    const hold = (context.allowance ?? UNLIMITED).hold('txn results');
+    if (!(await hold.reserve(resultBytesMax(request, valueBytes), context.timeoutMs / 2))) {
+      return respond(problemResponse(OVER_BUDGET, kv.epoch()));
+    }
+    context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
+    const outcome = await kv.transact(request, context);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
     const ops = outcome.succeeded ? txn.success : txn.failure;
     const results = outcome.results.map((result, i) => renderResult(ops[i]!.key, result));
     respond(jsonResponse(200, `{"succeeded":${outcome.succeeded},"results":[${results.join(',')}]}`, kv.epoch()));
   },
 });
+
+function resultBytesMax({ success, failure, idempotency }: TxnRequest, valueBytes: number): number {
+  const gets = Math.max(...[success, failure].map((ops) => ops.filter(({ kind }) => kind === 'get').length));
+  return Math.min(gets * valueBytes, idempotency === null ? TXN_RESULT_BYTES_MAX : TXN_RECORDED_BYTES_MAX);
+}
 
 /** A write has just been authorized, possibly by a grant that is newer than `principal`. */
 function writesOrCould({ compare, success, failure }: TxnRequest, { principal }: Caller): boolean {

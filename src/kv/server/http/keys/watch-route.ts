@@ -36,7 +36,7 @@ export const watchRoute = defineRoute<WatchRequest>({
     ),
   }),
   errors: ['invalid_key', 'key_too_large', 'cursor_expired', 'upgrade_required'],
-  parse({ query, headers }) {
+  parse({ query, headers, valueBytes }) {
     const filter = parseFilter(query);
     if (!filter.ok) return filter;
     const initial = flagParameter(query, 'initial');
@@ -45,7 +45,7 @@ export const watchRoute = defineRoute<WatchRequest>({
     if (!parameter.ok) return parameter;
     // EventSource reconnects with its original URL, so the header is the newer of the two.
     const cursor = headerText(headers, 'last-event-id') || parameter.value || null;
-    return ok({ filter: filter.value, initial: initial.value, cursor, encode });
+    return ok({ filter: filter.value, initial: initial.value, valueBytes, cursor, encode });
   },
   permission: ({ filter }) => [toRead(rangeOf(filter))],
   streamError: (error) => encode({ kind: 'error', error }),

@@ -1,121 +1,42 @@
 /**
- * Reads a request body into one buffer, limited both per body and across all bodies in flight. A body counts against
- * the budget until its response is sent. When the budget is exhausted, stalled uploads are evicted.
+ * Reads a request body into one buffer, and reserves the memory that it needs until the request ends. A body that
+ * must wait for memory is left in the kernel's buffers.
  *
  * A body completes as soon as `Content-Length` bytes have arrived, one event loop iteration before the `end` event.
  */
 import type { IncomingMessage } from 'node:http';
+import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
+import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import type { Claim, PoolHold } from '../../admission/byte-pool.js';
 import { EMPTY_BODY } from './response.js';
 
-/**
- * A transfer is stalled if it advances by less than `PROGRESS_BYTES` in this time. Without eviction, a few dozen dead
- * or slow clients could block all writes on this node until `requestTimeout`.
- */
-export const STALLED_MS = 5_000;
-export const PROGRESS_BYTES = 16_384;
-
-/** The shard that a body is charged to, or null if there is no per-shard limit. */
-export type Shard = number | null;
-
-/** A partly received body. */
-interface Upload {
-  /** `performance.now()` at its last progress. */
-  readonly lastProgressMs: number;
-  readonly shard: Shard;
-  /** Received so far. */
-  readonly bytes: number;
-  evict(): void;
-}
-
-/**
- * Limits the bytes of bodies in flight. A shard may hold at most as much as remains free, so that large writes to an
- * unresponsive shard cannot starve the others. The router's admission control applies the same rule, but only to
- * complete requests.
- */
-export class BodyBudget {
-  readonly limitBytes: number;
-  #inflightBytes = 0;
-  readonly #byShard = new Map<Shard, number>();
-  /** Ordered by last progress, oldest first. */
-  readonly #uploads = new Set<Upload>();
-
-  constructor(limitBytes: number) {
-    this.limitBytes = limitBytes;
-  }
-
-  get inflightBytes(): number {
-    return this.#inflightBytes;
-  }
-
-  /** Returns whether `bytes` more fit, evicting stalled uploads if that makes them fit. */
-  fits(bytes: number, shard: Shard): boolean {
-    const missingBytes = this.#usedBy(shard) + bytes - (this.limitBytes - this.#inflightBytes);
-    if (missingBytes <= 0) return true;
-    const stalled = this.#selectVictims(missingBytes, shard);
-    for (const body of stalled) body.evict();
-    return stalled.length > 0;
-  }
-
-  #usedBy(shard: Shard): number {
-    return shard === null ? 0 : (this.#byShard.get(shard) ?? 0);
-  }
-
-  /**
-   * Selects stalled uploads that together free `missingBytes`, or none if that is impossible. Never evicts in favour of
-   * a shard that already holds more than the victim's shard.
-   */
-  #selectVictims(missingBytes: number, shard: Shard): Upload[] {
-    const stalled: Upload[] = [];
-    const latestMs = performance.now() - STALLED_MS;
-    let leftBytes = missingBytes;
-    for (const body of this.#uploads) {
-      if (body.lastProgressMs > latestMs) break;
-      if (body.shard !== null && this.#usedBy(body.shard) < this.#usedBy(shard)) continue;
-      stalled.push(body);
-      // An upload to the same shard counts twice: it frees budget and lowers the shard's usage.
-      leftBytes -= shard !== null && body.shard === shard ? 2 * body.bytes : body.bytes;
-      if (leftBytes <= 0) return stalled;
-    }
-    return [];
-  }
-
-  recordProgress(body: Upload): void {
-    this.#uploads.delete(body);
-    this.#uploads.add(body);
-  }
-
-  /** Stops tracking an upload that completed or failed. */
-  untrack(body: Upload): void {
-    this.#uploads.delete(body);
-  }
-
-  acquire(bytes: number, shard: Shard): void {
-    this.#inflightBytes += bytes;
-    if (shard !== null) this.#byShard.set(shard, (this.#byShard.get(shard) ?? 0) + bytes);
-  }
-
-  release(bytes: number, shard: Shard): void {
-    this.acquire(-bytes, shard);
-    if (this.#inflightBytes < 0) throw new Error('invariant: released more body bytes than were acquired');
-  }
-}
-
+/** An upload has made progress when this much more has arrived. */
+const PROGRESS_BYTES = 16_384;
 /** Each chunk costs about 400 bytes of overhead, so every run of this many is concatenated. */
-const CHUNKS_MAX = 1_024;
+const CHUNKS_MAX = 64;
+/** The size assumed for a chunked body until it turns out to be larger. */
+const CHUNKED_BYTES = 1_048_576;
+/** The memory of an operation in flight, and the length of the shortest one in JSON. */
+const OPERATION_BYTES = 2_048;
+const OPERATION_CHARS = 22;
 
 type BodyResult =
-  | { readonly kind: 'whole'; readonly body: Buffer }
+  | { readonly kind: 'whole'; readonly body: Buffer; readonly waitedMs: number }
   | { readonly kind: 'too_large' }
   | { readonly kind: 'overloaded' }
-  /** Evicted to free budget for other uploads. */
+  /** Ended to free its memory for other requests. */
   | { readonly kind: 'stalled' }
   /** The client disconnected; no response can be sent. */
   | { readonly kind: 'aborted' };
 
-interface BodyLimits {
-  readonly valueBytes: number;
-  readonly budget: BodyBudget;
-  readonly shard: Shard;
+interface BodyOptions {
+  readonly maxBytes: number;
+  readonly isJson: boolean;
+  readonly claim: Claim;
+  /** Called only for a body that is large enough to count. */
+  readonly lane: () => string;
+  /** How long the body may wait for memory. */
+  readonly maxWaitMs: number;
 }
 
 /** Returns `Content-Length`, or null for a chunked body. Node.js has already rejected malformed values. */
@@ -130,108 +51,153 @@ export function expectsContinue(req: IncomingMessage): boolean {
   return req.headers.expect !== undefined && req.httpVersion === '1.1';
 }
 
-/**
- * Reads the body and calls `done` exactly once. After `whole`, the caller must release the body's bytes from the
- * budget; other results hold none.
- */
+/** Reads the body and calls `done` exactly once. */
 export function readBody(
   req: IncomingMessage,
   declaredBytes: number | null,
-  limits: BodyLimits,
+  options: BodyOptions,
   done: (result: BodyResult) => void,
 ): void {
-  if (declaredBytes === 0) {
-    done({ kind: 'whole', body: EMPTY_BODY });
-    return;
-  }
-  new BodyReader(req, declaredBytes, limits, done).listen();
+  if (declaredBytes === 0) done({ kind: 'whole', body: EMPTY_BODY, waitedMs: 0 });
+  else new BodyReader(req, declaredBytes, options, done).listen();
 }
 
-class BodyReader implements Upload {
+/** Returns an upper bound on the operations in a JSON body, each of which is an object. */
+function countOperations(body: Buffer): number {
+  const max = operationsIn(body.length);
+  let count = 0;
+  for (let at = body.indexOf(0x7b); at >= 0 && count < max; at = body.indexOf(0x7b, at + 1)) count++;
+  return count;
+}
+
+const operationsIn = (bytes: number): number => Math.min(BATCH_OPS_MAX, Math.ceil(bytes / OPERATION_CHARS));
+
+class BodyReader {
   readonly #req: IncomingMessage;
   readonly #declaredBytes: number | null;
-  readonly #limits: BodyLimits;
+  readonly #options: BodyOptions;
   readonly #done: (result: BodyResult) => void;
   readonly #chunks: Buffer[] = [];
   /** Number of leading `#chunks` that are already concatenated runs. */
   #joined = 0;
-  bytes = 0;
+  #bytes = 0;
   /** The size at which progress is next recorded. */
   #nextProgressBytes = 0;
-  #finished = false;
-  lastProgressMs = 0;
+  /** The size that the body may reach without more memory. */
+  #reservedBytes = UNCOUNTED_BYTES;
+  #hold: PoolHold | null = null;
+  #waitedMs = 0;
+  #state: 'reading' | 'waiting' | 'whole' | 'done' = 'reading';
+  #hasEnded = false;
 
   constructor(
     req: IncomingMessage,
     declaredBytes: number | null,
-    limits: BodyLimits,
+    options: BodyOptions,
     done: (result: BodyResult) => void,
   ) {
     this.#req = req;
     this.#declaredBytes = declaredBytes;
-    this.#limits = limits;
+    this.#options = options;
     this.#done = done;
-  }
-
-  get shard(): Shard {
-    return this.#limits.shard;
   }
 
   listen(): void {
     this.#req.on('data', (chunk: Buffer) => this.#onChunk(chunk));
-    if (this.#declaredBytes === null) this.#req.on('end', () => this.#finishWhole());
-    this.#req.on('close', () => this.#fail('aborted'));
+    if (this.#declaredBytes === null) {
+      this.#req.on('end', () => {
+        this.#hasEnded = true;
+        if (this.#state === 'reading') this.#finishWhole();
+      });
+    }
+    this.#req.on('close', () => {
+      if (!this.#hasEnded && this.#state !== 'whole') this.#fail('aborted');
+    });
+  }
+
+  /** A value is copied into a command. JSON is also held as parsed strings. */
+  #memoryFor(bytes: number, operations = operationsIn(bytes)): number {
+    return this.#options.isJson ? 3 * bytes + operations * OPERATION_BYTES : 2 * bytes;
   }
 
   #onChunk(chunk: Buffer): void {
-    if (this.#finished) return;
-    if (this.bytes + chunk.length > this.#limits.valueBytes) {
-      this.#fail('too_large');
-    } else if (!this.#limits.budget.fits(chunk.length, this.#limits.shard)) {
-      this.#fail('overloaded');
-    } else if (!this.#finished) {
-      // `fits` may have evicted this upload, hence the second check.
-      this.#append(chunk);
-    }
-  }
-
-  #append(chunk: Buffer): void {
-    this.#limits.budget.acquire(chunk.length, this.#limits.shard);
-    this.bytes += chunk.length;
+    if (this.#state === 'done') return;
+    this.#bytes += chunk.length;
+    if (this.#bytes > this.#options.maxBytes) return this.#fail('too_large');
     this.#chunks.push(chunk);
     if (this.#chunks.length - this.#joined === CHUNKS_MAX) {
       this.#chunks.push(Buffer.concat(this.#chunks.splice(this.#joined)));
       this.#joined++;
     }
-    if (this.bytes === this.#declaredBytes) this.#finishWhole();
-    else if (this.bytes >= this.#nextProgressBytes) this.#recordProgress();
+    if (this.#bytes === this.#declaredBytes) this.#finishWhole();
+    else if (this.#bytes > this.#reservedBytes) this.#reserveRest();
+    else if (this.#bytes >= this.#nextProgressBytes) this.#recordProgress();
+  }
+
+  /** Not done for the declared length alone, so that clients that send next to nothing hold nothing. */
+  #reserveRest(): void {
+    this.#reservedBytes =
+      this.#declaredBytes ?? Math.min(this.#options.maxBytes, Math.max(CHUNKED_BYTES, 2 * this.#bytes));
+    const memoryBytes = this.#memoryFor(this.#reservedBytes);
+    if (this.#hold !== null) {
+      if (!this.#hold.trySet(memoryBytes)) this.#fail('overloaded');
+      return;
+    }
+    this.#state = 'waiting';
+    this.#req.pause();
+    this.#reserve(memoryBytes, () => {
+      this.#state = 'reading';
+      this.#options.claim.evict = () => this.#fail('stalled');
+      this.#recordProgress();
+      if (this.#hasEnded) this.#finishWhole();
+      else this.#req.resume();
+    });
+  }
+
+  #reserve(memoryBytes: number, proceed: () => void): void {
+    const { claim, lane, maxWaitMs } = this.#options;
+    const startMs = performance.now();
+    this.#hold = claim.hold(lane());
+    this.#hold.whenReserved(memoryBytes, maxWaitMs, (granted) => {
+      this.#waitedMs = performance.now() - startMs;
+      if (!granted) this.#fail('overloaded');
+      else if (this.#state !== 'done') proceed();
+    });
   }
 
   #recordProgress(): void {
-    this.#nextProgressBytes = this.bytes + PROGRESS_BYTES;
-    this.lastProgressMs = performance.now();
-    this.#limits.budget.recordProgress(this);
-  }
-
-  evict(): void {
-    this.#fail('stalled');
+    this.#nextProgressBytes = this.#bytes + PROGRESS_BYTES;
+    if (this.#hold !== null) this.#options.claim.blockedSinceMs = performance.now();
   }
 
   #finishWhole(): void {
-    if (this.#finished) return;
-    this.#finished = true;
-    this.#limits.budget.untrack(this);
-    const body = this.#chunks.length === 1 ? this.#chunks[0]! : Buffer.concat(this.#chunks, this.bytes);
+    this.#state = 'whole';
+    const { claim, isJson } = this.#options;
+    const body = this.#chunks.length === 1 ? this.#chunks[0]! : Buffer.concat(this.#chunks, this.#bytes);
     this.#chunks.length = 0;
-    this.#done({ kind: 'whole', body });
+    const memoryBytes = this.#memoryFor(body.length, isJson ? countOperations(body) : 0);
+    const finish = (): void => {
+      this.#state = 'done';
+      this.#done({ kind: 'whole', body, waitedMs: this.#waitedMs });
+    };
+    if (this.#hold !== null) {
+      claim.evict = null;
+      claim.blockedSinceMs = Number.POSITIVE_INFINITY;
+      this.#hold.set(memoryBytes);
+      claim.share.turns.run(finish);
+    } else if (memoryBytes > UNCOUNTED_BYTES) {
+      this.#reserve(memoryBytes, finish);
+    } else {
+      finish();
+    }
   }
 
   #fail(kind: 'too_large' | 'overloaded' | 'stalled' | 'aborted'): void {
-    if (this.#finished) return;
-    this.#finished = true;
-    this.#limits.budget.untrack(this);
+    if (this.#state === 'done') return;
+    this.#state = 'done';
     this.#chunks.length = 0;
-    this.#limits.budget.release(this.bytes, this.#limits.shard);
+    this.#options.claim.release();
+    this.#req.resume();
     this.#done({ kind });
   }
 }

@@ -1,9 +1,8 @@
 /** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
-import type { Duplex } from 'node:stream';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { connectionOf } from './connection.js';
 import type { ServerSocket } from './connections.js';
-import { hasQueuedRequests } from './pipeline.js';
 import {
   type HttpResponse,
   methodNotAllowed,
@@ -18,19 +17,13 @@ interface ParserError extends Error {
   readonly rawPacket?: Buffer;
 }
 
-/** Connections whose error is already being handled. */
-const broken = new WeakSet<Duplex>();
-
 export function handleClientError(error: ParserError, socket: ServerSocket, epoch: () => number): void {
   if (error.code === 'ECONNRESET') {
     socket.destroy();
     return;
   }
   if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT' && !isLate(socket)) return;
-  // Node.js emits another error, holding a copy of the data, for every further read. Keep only the first.
-  if (broken.has(socket)) return;
-  broken.add(socket);
-  afterEarlierResponses(socket, () => respondAndClose(socket, responseTo(error, epoch())));
+  respondAndClose(socket, responseTo(error, connectionOf(socket)?.longHead ?? error.rawPacket, epoch()));
 }
 
 /**
@@ -39,7 +32,7 @@ export function handleClientError(error: ParserError, socket: ServerSocket, epoc
  */
 function isLate(socket: ServerSocket): boolean {
   // On a paused socket, the rest of the request may have arrived without being read.
-  return socket.bytesRead !== 0 && !hasQueuedRequests(socket);
+  return socket.bytesRead !== 0 && connectionOf(socket)?.hasUnparsedInput !== true;
 }
 
 /** Rejects CONNECT, for which Node.js provides only the raw socket. */
@@ -48,17 +41,11 @@ export function rejectConnect(req: IncomingMessage, socket: ServerSocket, epoch:
   socket.on('error', () => socket.destroy());
   socket.on('timeout', () => socket.destroy());
   const rejection = methodNotAllowed(req.method ?? '', 'GET, HEAD, PUT, POST, DELETE');
-  afterEarlierResponses(socket, () => respondAndClose(socket, rejectionResponse(rejection, epoch())));
-}
-
-/** Waits for the responses to earlier pipelined requests, so that the error is not mistaken for one of them. */
-function afterEarlierResponses(socket: ServerSocket, respond: () => void): void {
-  const pending = socket._httpMessage;
-  if (pending?.req.complete === true) pending.once('close', () => afterEarlierResponses(socket, respond));
-  else respond();
+  respondAndClose(socket, rejectionResponse(rejection, epoch()));
 }
 
 function respondAndClose(socket: ServerSocket, response: HttpResponse): void {
+  connectionOf(socket)?.stop();
   if (!socket.writable || socket._httpMessage?.headersSent === true) {
     socket.destroy();
     return;
@@ -68,12 +55,13 @@ function respondAndClose(socket: ServerSocket, response: HttpResponse): void {
   socket.once('finish', () => socket.destroy());
 }
 
-function responseTo(error: ParserError, epoch: number): HttpResponse {
+/** @param packet the start of the request, if it is known */
+function responseTo(error: ParserError, packet: Buffer | undefined, epoch: number): HttpResponse {
   const problem = (detail: string, options: ProblemOptions = {}): HttpResponse =>
     problemResponse({ code: 'invalid_argument', detail }, epoch, options);
   switch (error.code) {
     case 'HPE_HEADER_OVERFLOW':
-      if (isOverlongKey(error.rawPacket)) {
+      if (isOverlongKey(packet)) {
         return problemResponse(
           { code: 'key_too_large', detail: `the key is longer than ${KEY_BYTES_MAX} bytes` },
           epoch,
@@ -86,10 +74,7 @@ function responseTo(error: ParserError, epoch: number): HttpResponse {
     case 'HPE_INVALID_URL': {
       // Node.js rejects bytes above 0x7f (RFC 3986), and curl does not escape them.
       const detail = 'the path or query has a byte that must be percent-encoded, such as é as %C3%A9';
-      return problemResponse(
-        { code: isKeyRequest(error.rawPacket) ? 'invalid_key' : 'invalid_argument', detail },
-        epoch,
-      );
+      return problemResponse({ code: isKeyRequest(packet) ? 'invalid_key' : 'invalid_argument', detail }, epoch);
     }
     case 'ERR_HTTP_REQUEST_TIMEOUT':
       return problem('the request did not arrive in time', { status: 408, title: 'Request timeout' });

@@ -1,11 +1,13 @@
 /**
- * Bounds the number of client connections without letting silent ones lock others out.
+ * Bounds the number of client connections without letting silent ones, or one client, lock others out.
  *
- * A connection is pending until its first request is admitted. At the limit, a new connection displaces the oldest
- * pending one. Admitted connections never take the whole limit, so a new client can always be given a response: it
- * replaces an idle or stalled connection, or else gets 429.
+ * A connection is pending until its first request is admitted. At the limit, a new connection displaces a pending one.
+ * Admitted connections never take the whole limit, so a new client can always be given a response: it replaces an idle
+ * or stalled connection, or one of the client that has the most, or else gets 429.
  */
-import { STALLED_MS } from './body-reader.js';
+import { FairSet } from '../../../api/fair-set.js';
+import { STALLED_MS } from '../../admission/byte-pool.js';
+import { connectionOf } from './connection.js';
 import { type ServerSocket, tcpSocketOf } from './connections.js';
 
 const ADMITTED_SHARE = 7 / 8;
@@ -16,10 +18,14 @@ const IDLE_MS = 1_000;
 /** Bounds the work for one rejected request. */
 const SEARCH_MAX = 1_024;
 
+/** An admin can always get one connection. A probe is served without being admitted, so it displaces no busy one. */
+type RequestKind = 'data' | 'admin' | 'probe';
+
 export class ConnectionLimit {
   readonly #reject: (socket: ServerSocket) => void;
-  /** Oldest first. */
-  readonly #pending = new Set<ServerSocket>();
+  /** By address, and by whether they have sent anything. A flood of either kind displaces only its own kind. */
+  readonly #pending = new FairSet<ServerSocket>();
+  readonly #clients = new FairSet<ServerSocket>();
   /** `performance.now()` at each connection's latest request. */
   readonly #admitted = new Map<ServerSocket, number>();
   #limit = Number.POSITIVE_INFINITY;
@@ -38,31 +44,47 @@ export class ConnectionLimit {
     if (limit === this.#limit) return;
     this.#limit = limit;
     const keep = this.#admitted.size < this.#admittedMax ? this.#admittedMax : limit * KEPT_SHARE;
-    while (this.#admitted.size > keep) this.#close(this.#findUnused() ?? this.#admitted.keys().next().value!);
+    while (this.#admitted.size > keep) this.#close(this.#findUnused(() => true) ?? oldestOf(this.#clients));
     this.#trimPending();
   }
 
   /** Call again with the TLS socket, which then takes the place of its TCP socket. */
   add(socket: ServerSocket): void {
     this.#pending.delete(tcpSocketOf(socket));
-    this.#pending.add(socket);
+    this.#pending.add(socket, `${socket.remoteAddress}${socket === tcpSocketOf(socket) ? '' : ' started'}`);
     socket.once('close', () => this.#forget(socket));
     this.#trimPending();
   }
 
+  /** Call when a TLS handshake begins. */
+  markStarted(socket: ServerSocket): void {
+    if (this.#pending.clientOf(socket) !== undefined) this.#pending.add(socket, `${socket.remoteAddress} started`);
+  }
+
   /** Call for each request. If it returns false, the response must close the connection. */
-  admit(socket: ServerSocket): boolean {
+  admit(socket: ServerSocket, client: string, kind: RequestKind): boolean {
     if (!this.#admitted.has(socket)) {
       if (socket.destroyed) return false;
       if (this.#admitted.size >= this.#admittedMax) {
-        const unused = this.#findUnused();
-        if (unused === null) return false;
-        this.#close(unused);
+        const victim = this.#findVictim(client, kind);
+        if (victim === undefined) return false;
+        this.#close(victim);
       }
       this.#pending.delete(socket);
     }
     this.#admitted.set(socket, performance.now());
+    if (this.#clients.clientOf(socket) !== client) this.#clients.add(socket, client);
     return true;
+  }
+
+  /** Closing even an idle connection can fail a request in transit, so a client never does that to a smaller one. */
+  #findVictim(client: string, kind: RequestKind): ServerSocket | undefined {
+    const clients = this.#clients;
+    const own = clients.countOf(client);
+    const minimum = Math.min(own + 1, clients.largest().size);
+    const unused = this.#findUnused((socket) => clients.countOf(clients.clientOf(socket)!) >= minimum);
+    if (unused !== undefined || kind === 'probe' || clients.size === 0) return unused;
+    return kind === 'admin' && own === 0 ? oldestOf(clients) : clients.victimFor(client);
   }
 
   get #admittedMax(): number {
@@ -70,24 +92,24 @@ export class ConnectionLimit {
   }
 
   #trimPending(): void {
-    for (const socket of this.#pending) {
-      if (this.open <= this.#limit) return;
+    while (this.open > this.#limit && this.#pending.size > 0) {
+      const socket = oldestOf(this.#pending);
       if (socket.writable && !socket._httpMessage) this.#reject(socket);
       this.#close(socket);
     }
   }
 
   /** Moves connections in use to the end, so that successive searches cover all of them. */
-  #findUnused(): ServerSocket | null {
+  #findUnused(isEligible: (socket: ServerSocket) => boolean): ServerSocket | undefined {
     const nowMs = performance.now();
     let left = Math.min(this.#admitted.size, SEARCH_MAX);
     for (const [socket, requestMs] of this.#admitted) {
       if (left-- === 0) break;
-      if (isUnused(socket, nowMs - requestMs)) return socket;
+      if (isUnused(socket, requestMs, nowMs) && isEligible(socket)) return socket;
       this.#admitted.delete(socket);
       this.#admitted.set(socket, requestMs);
     }
-    return null;
+    return undefined;
   }
 
   #close(socket: ServerSocket): void {
@@ -98,12 +120,18 @@ export class ConnectionLimit {
   #forget(socket: ServerSocket): void {
     this.#pending.delete(socket);
     this.#admitted.delete(socket);
+    this.#clients.delete(socket);
   }
 }
 
-/** True if the node is waiting for the client. A request being executed, or a stream, is in use at any age. */
-function isUnused({ _httpMessage: response, readableEnded }: ServerSocket, sinceRequestMs: number): boolean {
+const oldestOf = (sockets: FairSet<ServerSocket>): ServerSocket => sockets.largest().values().next().value!;
+
+/** True if the node is waiting for the client. A request being executed, or a stream that is read, is in use at any age. */
+function isUnused(socket: ServerSocket, requestMs: number, nowMs: number): boolean {
+  const { _httpMessage: response, readableEnded } = socket;
   // A client that abandons a long poll leaves a half-closed connection behind.
-  if (!response || readableEnded) return sinceRequestMs >= IDLE_MS;
-  return sinceRequestMs >= STALLED_MS && (!response.req.complete || response.writableEnded);
+  if (!response || readableEnded) return nowMs - requestMs >= IDLE_MS;
+  const sinceMs =
+    !response.req.complete || response.writableEnded ? requestMs : connectionOf(socket)!.claim.blockedSinceMs;
+  return nowMs - sinceMs >= STALLED_MS;
 }

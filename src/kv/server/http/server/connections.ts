@@ -10,8 +10,7 @@ import type { Duplex } from 'node:stream';
 export interface ServerSocket extends Duplex {
   readonly _httpMessage?: ServerResponse | null;
   readonly bytesRead?: number;
-  /** `writeQueueSize`: bytes written but not yet accepted by the kernel. */
-  readonly _handle?: { readonly writeQueueSize: number } | null;
+  readonly remoteAddress?: string | undefined;
   /** Set on a TLS socket. */
   readonly _parent?: ServerSocket | null;
 }
@@ -61,7 +60,7 @@ export class Connections {
 
   #closeIdle(): void {
     for (const { _httpMessage: response } of this.#open) {
-      if (response?.writableEnded !== true) continue;
+      if (response?.headersSent !== true) continue;
       response.once('close', () => this.#closeIdle());
       return;
     }

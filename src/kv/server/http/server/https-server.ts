@@ -11,19 +11,32 @@ export interface ApiCertificate {
 
 /** The first byte of a TLS connection (RFC 8446 section 5.1). */
 const HANDSHAKE_RECORD = 22;
+const RECORD_HEADER_BYTES = 5;
 
-/** @param rejection returns the whole response for a client without TLS */
-export function createHttpsServer(options: ServerOptions & ApiCertificate, rejection: () => string): Server {
+/**
+ * @param schedule decides when a handshake begins
+ * @param rejection returns the whole response for a client without TLS
+ */
+export function createHttpsServer(
+  options: ServerOptions & ApiCertificate,
+  schedule: (socket: Socket, begin: () => void) => void,
+  rejection: () => string,
+): Server {
   const server = createServer(options);
   const [startTls] = server.listeners('connection');
   server.removeAllListeners('connection');
   server.on('connection', (socket: Socket) => {
     socket.on('error', () => socket.destroy());
-    // Waiting also keeps a silent connection from costing the memory of a TLS session.
-    socket.once('data', (chunk) => {
-      if (chunk[0] !== HANDSHAKE_RECORD) return void socket.end(rejection());
-      socket.pause().unshift(chunk);
-      startTls!.call(server, socket);
+    let hello: Buffer = Buffer.alloc(0);
+    // Waiting for the whole first record also keeps a silent connection from costing the memory of a TLS session.
+    socket.on('data', function collect(chunk) {
+      hello = hello.length === 0 ? chunk : Buffer.concat([hello, chunk]);
+      const isTls = hello[0] === HANDSHAKE_RECORD;
+      if (isTls && (hello.length < RECORD_HEADER_BYTES || hello.length < recordBytes(hello))) return;
+      socket.off('data', collect);
+      if (!isTls) return void socket.end(rejection());
+      socket.pause().unshift(hello);
+      schedule(socket, () => socket.destroyed || startTls!.call(server, socket));
     });
   });
   // The default listener treats a failed handshake as a malformed request, to which no response can be sent.
@@ -35,3 +48,5 @@ export function createHttpsServer(options: ServerOptions & ApiCertificate, rejec
   });
   return server;
 }
+
+const recordBytes = (record: Buffer): number => RECORD_HEADER_BYTES + Math.min(record.readUInt16BE(3), 2 ** 14);

@@ -5,16 +5,17 @@
  * of the cluster and would flood the log during an outage, so only one slow request a minute is logged at info.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
 import type { ErrorCode } from '../../../api/errors.js';
 import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/request-observers.js';
 import { withoutTokens } from '../../../api/token.js';
 import { declaredLength, expectsContinue } from './body-reader.js';
+import { claimOf } from './connection.js';
 import type { CorsPolicy } from './cors.js';
 import { requestIdOf } from './request-headers.js';
 import { traceIdOf } from './request-span.js';
 import type { HttpResponse, ResponseStream } from './response.js';
-import { writeStream } from './response-stream.js';
-import { LARGE_BYTES, type UnreadResponses } from './unread-responses.js';
+import { BodyWriter } from './response-stream.js';
 
 const SLOW_MS = 1_000;
 const SLOW_LOG_INTERVAL_MS = 60_000;
@@ -44,23 +45,15 @@ export class Responder {
   readonly #log: RequestLog;
   readonly #metrics: ApiMetrics;
   readonly #cors: CorsPolicy | null;
-  readonly #unread: UnreadResponses;
   readonly #clusterId: () => string | null;
   readonly #streams = new Set<ResponseStream>();
   #closing = false;
   #slowLoggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    log: RequestLog,
-    metrics: ApiMetrics,
-    cors: CorsPolicy | null,
-    unread: UnreadResponses,
-    clusterId: () => string | null,
-  ) {
+  constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null, clusterId: () => string | null) {
     this.#log = log;
     this.#metrics = metrics;
     this.#cors = cors;
-    this.#unread = unread;
     this.#clusterId = clusterId;
   }
 
@@ -88,18 +81,17 @@ export class Responder {
   }
 
   send(call: Call, response: HttpResponse): void {
-    const { res } = call;
+    const { req, res } = call;
     const { body, stream } = response;
     this.#writeHead(call, response, this.#closing || stream !== undefined);
     if (stream !== undefined) {
       this.#startStream(call, stream);
-    } else if (body.length < LARGE_BYTES) {
+    } else if (body.length <= UNCOUNTED_BYTES || req.method === 'HEAD') {
       res.end(body);
     } else {
       // Node.js would keep both the string, on the limited JavaScript heap, and an encoded copy.
       const bytes = typeof body === 'string' ? Buffer.from(body) : body;
-      res.end(bytes);
-      this.#unread.add(res, bytes.length);
+      void new BodyWriter(res, claimOf(req), call.operation).end(bytes, call.longPoll === true);
     }
     this.#account(call, response.status);
   }
@@ -126,6 +118,8 @@ export class Responder {
    */
   sendAndLinger(call: Call, response: HttpResponse): void {
     const { req, res } = call;
+    // The rest of the body may have arrived while the request waited for memory.
+    if (req.complete) return this.send(call, response);
     this.#writeHead(call, response, true);
     res.write(response.body);
     let droppedBytes = 0;
@@ -151,6 +145,7 @@ export class Responder {
     this.#cors?.decorate(call.req, headers);
     if (this.#closing) headers.push('Connection', 'close');
     for (let i = 0; i < headers.length; i += 2) call.res.setHeader(headers[i]!, headers[i + 1]!);
+    claimOf(call.req).release();
     call.res.once('close', () => this.#account(call, call.res.statusCode));
   }
 
@@ -170,7 +165,8 @@ export class Responder {
   #startStream(call: Call, stream: ResponseStream): void {
     if (this.#closing) stream.close();
     this.#streams.add(stream);
-    writeStream(call.res, stream)
+    new BodyWriter(call.res, claimOf(call.req), call.operation)
+      .pipe(stream)
       .catch((error: unknown) => this.logFailure(call, error))
       .finally(() => this.#streams.delete(stream));
   }
@@ -178,6 +174,7 @@ export class Responder {
   #writeHead(call: Call, response: HttpResponse, close: boolean): void {
     const { headers, code } = response;
     if (code !== undefined) this.onRejection?.(call, response.status, code);
+    if (response.stream === undefined) claimOf(call.req).release();
     this.nameCluster(headers);
     // Without this, a caching proxy may reuse a 200 or 404 for minutes (RFC 9111 section 4.2.2).
     headers.push('Cache-Control', 'no-cache');

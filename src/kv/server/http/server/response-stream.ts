@@ -1,35 +1,85 @@
-/** Writes a streamed response body to a socket. */
+/** Writes large and streamed response bodies at the pace of the client, and accounts for what it has not read. */
 import type { ServerResponse } from 'node:http';
+import type { Hold } from '../../../api/allowance.js';
+import type { Claim } from '../../admission/byte-pool.js';
 import { probeStream } from './client-presence.js';
 import type { ResponseStream } from './response.js';
 
-/**
- * Resolves when the stream has ended or the client has disconnected, and rejects if the stream fails. The next chunk is
- * requested only once the socket has room, so a slow client holds one chunk beyond the socket's buffer.
- */
-export async function writeStream(res: ServerResponse, stream: ResponseStream): Promise<void> {
-  let resume = (): void => {};
-  res.on('drain', () => resume());
-  res.once('close', () => {
-    stream.close();
-    resume();
-  });
-  // A slow reader can take minutes to drain the socket's buffers, which looks like inactivity. TCP still detects a
-  // peer that is gone, because there is always unacknowledged data or a periodic event.
-  res.setTimeout(0);
-  res.flushHeaders();
-  probeStream(res);
-  try {
-    while (!res.destroyed) {
-      const chunk = await stream.next();
-      if (chunk === null || res.destroyed) return;
-      if (res.write(chunk)) continue;
-      await new Promise<void>((resolve) => {
-        resume = resolve;
-      });
+/** TLS keeps an encrypted copy of all that it is given, and progress shows only when a write completes. */
+const SLICE_BYTES = 65_536;
+
+/** One response. It may be evicted at any time, and its claim is released when it closes. */
+export class BodyWriter {
+  readonly #res: ServerResponse;
+  readonly #claim: Claim;
+  readonly #hold: Hold;
+  #resume = (): void => {};
+
+  constructor(res: ServerResponse, claim: Claim, lane: string) {
+    this.#res = res;
+    this.#claim = claim;
+    this.#hold = claim.hold(lane);
+    claim.evict = () => res.req.socket.destroy();
+    res.on('drain', () => this.#resume());
+    res.once('close', () => {
+      claim.release();
+      this.#resume();
+    });
+    if (res.destroyed) claim.release();
+  }
+
+  /** @param isShared true if many responses send the same buffer, so that only the part being written counts */
+  async end(body: Buffer, isShared: boolean): Promise<void> {
+    this.#hold.set(isShared ? SLICE_BYTES : body.length);
+    const lastAt = Math.max(0, body.length - SLICE_BYTES);
+    if (lastAt > 0) await this.#write(body.subarray(0, lastAt));
+    this.#claim.blockedSinceMs = performance.now();
+    this.#res.end(body.subarray(lastAt));
+  }
+
+  /**
+   * Resolves when the stream has ended or the client has disconnected, and rejects if the stream fails. The next chunk
+   * is requested only once the socket has room, so a slow client holds one chunk beyond the socket's buffer.
+   */
+  async pipe(stream: ResponseStream): Promise<void> {
+    const res = this.#res;
+    res.once('close', () => stream.close());
+    // A slow reader can take minutes to drain the socket's buffers, which looks like inactivity. TCP still detects a
+    // peer that is gone, because there is always unacknowledged data or a periodic event.
+    res.setTimeout(0);
+    res.flushHeaders();
+    probeStream(res);
+    try {
+      while (!res.destroyed && (await this.#writeNext(stream)));
+    } finally {
+      stream.close();
+      // The stream may have ended because its token was revoked. Its client must not keep the connection by not reading.
+      this.#claim.blockedSinceMs = performance.now();
+      res.end();
     }
-  } finally {
-    stream.close();
-    res.end();
+  }
+
+  /** Returns false at the end. A function of its own, so that a chunk is not retained while the next one is awaited. */
+  #writeNext(stream: ResponseStream): Promise<boolean> {
+    return stream.next().then((chunk) => {
+      if (chunk === null) return false;
+      const bytes = Buffer.from(chunk);
+      this.#hold.set(bytes.length);
+      return this.#write(bytes).then(() => {
+        this.#hold.set(0);
+        return true;
+      });
+    });
+  }
+
+  async #write(bytes: Buffer): Promise<void> {
+    for (let at = 0; at < bytes.length && !this.#res.destroyed; at += SLICE_BYTES) {
+      if (this.#res.write(bytes.subarray(at, at + SLICE_BYTES))) continue;
+      this.#claim.blockedSinceMs = performance.now();
+      await new Promise<void>((resolve) => {
+        this.#resume = resolve;
+      });
+      this.#claim.blockedSinceMs = Number.POSITIVE_INFINITY;
+    }
   }
 }

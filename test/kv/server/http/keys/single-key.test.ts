@@ -378,6 +378,7 @@ describe('request context', () => {
       timeoutMs: 8_000,
       noForward: true,
       isCancelled: expect.any(Function),
+      allowance: expect.objectContaining({ client: 'address 127.0.0.1' }),
       requestId: 'abc-1',
       session: expect.any(Object),
     });

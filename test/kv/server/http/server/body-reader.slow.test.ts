@@ -17,10 +17,12 @@ it('bounds the memory of a body sent in one-byte chunks', async () => {
   const pieces = Buffer.from('1\r\nx\r\n'.repeat(BURST));
   collectGarbage();
   const before = process.memoryUsage().heapUsed;
+  let receivedBytes = 0;
+  api.api.server.on('request', (req) => req.on('data', (chunk) => (receivedBytes += chunk.length)));
   socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n');
   for (let i = 1; i <= BURSTS; i++) {
     socket.write(pieces);
-    await until('all pieces to be counted', 10_000, async () => api.api.inflightBytes() === i * BURST);
+    await until('all pieces to be counted', 10_000, async () => receivedBytes === i * BURST);
   }
   collectGarbage();
   // Keeping every chunk separately would take about 48 MiB.

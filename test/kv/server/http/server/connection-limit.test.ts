@@ -1,14 +1,13 @@
 /** Tests which connections and requests an overloaded server gives up. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { ApiFixture, parseRaw, type RawSocket } from '../api-fixture.js';
+import { ApiFixture, authByToken, parseRaw, type RawSocket } from '../api-fixture.js';
 
 const GET = 'GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n';
-const MIB = 1_048_576;
 let api: ApiFixture;
 
 beforeEach(async () => {
   vi.useFakeTimers({ toFake: ['performance'] });
-  api = await new ApiFixture({ valueBytes: 16 * MIB, responseBytes: 8 * MIB }).start();
+  api = await new ApiFixture().start();
   // Admits seven connections.
   api.api.connections.setLimit(8);
 });
@@ -93,17 +92,26 @@ it('closes idle connections before busy ones when the limit is lowered', async (
   expect(api.api.connections.open).toBe(1);
 });
 
-it('rejects requests while unread responses exceed their memory, until the reader counts as stalled', {
-  tags: 'slow',
-}, async () => {
-  await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(16 * MIB) });
-  const reader = await api.socket();
-  reader.socket.pause().write(GET);
-  await vi.waitFor(() => expect(api.kv.requests).toHaveLength(2));
-  expect(await status('/v1/kv/b')).toBe(429);
-  await vi.waitFor(async () => {
-    vi.advanceTimersByTime(5_000);
-    expect(await status('/v1/kv/b')).toBe(404);
-  });
-  reader.socket.destroy();
+it('takes a connection from the client that has the most, and never from a smaller one', async () => {
+  api.auth = authByToken();
+  const from = (token: string) => `GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nAuthorization: ${token}\r\n\r\n`;
+  await connect(1, from('small'));
+  api.kv.held = [];
+  await connect(6, from('large'));
+  api.kv.held = null;
+  vi.advanceTimersByTime(2_000);
+  const statusOf = async (token: string) =>
+    (await api.call('GET', '/v1/kv/a', { headers: { Authorization: token } })).status;
+  expect(await statusOf('large')).toBe(429);
+  expect(await statusOf('small')).toBe(404);
+  expect(destroyed().slice(0, 7)).toEqual([false, true, false, false, false, false, false]);
+});
+
+it('makes room for an admin request among clients that have one connection each', async () => {
+  api.auth = authByToken();
+  api.kv.held = [];
+  for (let i = 0; i < 7; i++) await connect(1, `GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nAuthorization: t${i}\r\n\r\n`);
+  const headers = { Authorization: 'admin' };
+  expect((await api.call('GET', '/v1/kv/a', { headers })).status).toBe(429);
+  expect((await api.call('GET', '/v1/admin/tokens', { headers })).status).toBe(200);
 });

@@ -1,9 +1,8 @@
 /** Tests the HTTP server at the socket level: body limits, pipelining, malformed messages and shutdown. */
 import { once } from 'node:events';
-import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { afterEach, describe, expect, it, vi } from 'vitest';
-import { ApiFixture, parseRaw, VALUE_BYTES } from '../api-fixture.js';
+import { afterEach, describe, expect, it } from 'vitest';
+import { ApiFixture, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.js';
 
 let api: ApiFixture;
 afterEach(() => api.stop());
@@ -14,6 +13,12 @@ async function start(...args: ConstructorParameters<typeof ApiFixture>): Promise
 
 async function eventually(holds: () => boolean): Promise<void> {
   while (!holds()) await new Promise((resolve) => setImmediate(resolve));
+}
+
+/** Resolves once the server has read the text from its latest connection. */
+async function sendPart(socket: RawSocket, text: string): Promise<void> {
+  socket.write(text);
+  await eventually(() => api.connections.at(-1)?.bytesRead === socket.socket.bytesWritten);
 }
 
 function chunk(bytes: number): string {
@@ -44,7 +49,7 @@ describe('value size limit', () => {
     const reply = await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(VALUE_BYTES + 1), chunked });
     expect([reply.status, reply.json()['code']]).toEqual([413, 'value_too_large']);
     expect(api.kv.requests).toEqual([]);
-    expect(api.api.inflightBytes()).toBe(0);
+    expect(api.api.clients.pools.data.bytes).toBe(0);
     // The next request of the same client works.
     expect((await api.call('PUT', '/v1/kv/a', { body: 'x' })).status).toBe(201);
   });
@@ -68,19 +73,16 @@ describe('value size limit', () => {
   it('assembles a body that arrives in parts', async () => {
     await start();
     const socket = await api.socket();
-    socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 6\r\n\r\nab');
-    await eventually(() => api.api.inflightBytes() === 2);
-    socket.write('cd');
-    await eventually(() => api.api.inflightBytes() === 4);
+    await sendPart(socket, 'PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 6\r\n\r\nab');
+    await sendPart(socket, 'cd');
     socket.write('ef');
     await socket.until((text) => text.includes('201 Created'));
-    socket.write('PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n');
-    await eventually(() => api.api.inflightBytes() === 3);
+    await sendPart(socket, 'PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n');
     socket.write('3\r\ndef\r\n0\r\n\r\n');
     await socket.until((text) => text.split('201 Created').length === 3);
     expect((await api.call('GET', '/v1/kv/a')).text).toBe('abcdef');
     expect((await api.call('GET', '/v1/kv/b')).text).toBe('abcdef');
-    expect(api.api.inflightBytes()).toBe(0);
+    expect(api.api.clients.pools.data.bytes).toBe(0);
     socket.socket.destroy();
   });
 });
@@ -142,123 +144,6 @@ describe('Expect: 100-continue', () => {
     await start();
     const reply = await api.call('GET', '/v1/kv/a', { headers: { Expect: 'wonders' } });
     expect([reply.status, reply.json()['code']]).toEqual([400, 'invalid_argument']);
-  });
-});
-
-describe('body budget', () => {
-  it('returns 429 when exhausted, and is released by responses', async () => {
-    await start({ inflightBytes: 10 });
-    api.kv.held = [];
-    const first = api.call('PUT', '/v1/kv/a', { body: '12345678' });
-    await eventually(() => api.kv.requests.length === 1);
-    for (const chunked of [false, true]) {
-      const rejected = await api.call('PUT', '/v1/kv/b', { body: '123', chunked });
-      expect([rejected.status, rejected.json()]).toMatchObject([429, { code: 'overloaded', retryable: true }]);
-    }
-    expect(api.kv.requests).toHaveLength(1);
-    expect(api.api.inflightBytes()).toBe(8);
-    for (const release of api.kv.held.splice(0)) release();
-    expect((await first).status).toBe(201);
-    expect(api.api.inflightBytes()).toBe(0);
-    api.kv.held = null;
-    expect((await api.call('PUT', '/v1/kv/b', { body: '123' })).status).toBe(201);
-  });
-
-  it.each([false, true])('does not let one shard starve the others, chunked: %s', async (chunked) => {
-    await start({ inflightBytes: 40 });
-    api.kv.sharded = true;
-    const sockets = await Promise.all(Array.from({ length: 10 }, () => api.socket()));
-    const framing = chunked ? 'Transfer-Encoding: chunked' : 'Content-Length: 9';
-    const part = chunked ? chunk(8) : '12345678';
-    for (const socket of sockets) socket.write(`PUT /v1/kv/dead HTTP/1.1\r\nHost: x\r\n${framing}\r\n\r\n${part}`);
-    await eventually(() => api.recorded.length === (chunked ? 7 : 8));
-    expect(api.api.inflightBytes()).toBe(chunked ? 24 : 16);
-    expect((await api.call('PUT', '/v1/kv/well', { body: 'x'.repeat(10), chunked })).status).toBe(201);
-    for (const socket of sockets) socket.socket.destroy();
-    await eventually(() => api.api.inflightBytes() === 0);
-    expect((await api.call('PUT', '/v1/kv/dead', { body: 'x'.repeat(20), chunked })).status).toBe(201);
-  });
-
-  it('evicts stalled uploads only when exhausted', async () => {
-    await start({ inflightBytes: 10 });
-    const stalled = await api.socket();
-    stalled.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n12345678');
-    await eventually(() => api.api.inflightBytes() === 8);
-    expect((await api.call('PUT', '/v1/kv/b', { body: '123' })).status).toBe(429);
-    const now = performance.now();
-    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now + 6_000);
-    expect((await api.call('PUT', '/v1/kv/b', { body: '12' })).status).toBe(201);
-    expect(api.api.inflightBytes()).toBe(8);
-    for (const chunked of [false, true]) {
-      expect((await api.call('PUT', `/v1/kv/c-${chunked}`, { body: '123', chunked })).status).toBe(201);
-    }
-    clock.mockRestore();
-    const reply = parseRaw(await stalled.until((text) => text.includes('request body stalled')));
-    expect(reply.status).toBe(429);
-    expect(api.api.inflightBytes()).toBe(0);
-    stalled.socket.destroy();
-  });
-
-  it.each([
-    ['if the new body still would not fit', 'new', 30],
-    ['for a shard that holds more than theirs', 'dead', 5],
-  ])('does not evict stalled uploads %s', async (_, key, length) => {
-    await start({ inflightBytes: 40 });
-    api.kv.sharded = true;
-    const slow = await api.socket();
-    slow.write('PUT /v1/kv/well HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1234');
-    await eventually(() => api.api.inflightBytes() === 4);
-    api.kv.held = [];
-    const waiting = api.call('PUT', '/v1/kv/dead', { body: 'x'.repeat(16) });
-    await eventually(() => api.kv.held?.length === 1);
-    const [release] = api.kv.held;
-    api.kv.held = null;
-    const now = performance.now();
-    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now + 6_000);
-    expect((await api.call('PUT', `/v1/kv/${key}`, { body: 'x'.repeat(length) })).status).toBe(429);
-    clock.mockRestore();
-    slow.write('56789');
-    expect(parseRaw(await slow.until((text) => text.includes('}'))).status).toBe(201);
-    release!();
-    expect((await waiting).status).toBe(201);
-    expect(api.api.inflightBytes()).toBe(0);
-    slow.socket.destroy();
-  });
-
-  it('releases an upload that evicts itself exactly once', async () => {
-    await start({ inflightBytes: 10 });
-    const socket = await api.socket();
-    socket.write(`PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n${chunk(8)}`);
-    await eventually(() => api.api.inflightBytes() === 8);
-    const now = performance.now();
-    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now + 6_000);
-    socket.write(chunk(3));
-    expect(parseRaw(await socket.until((text) => text.includes('request body stalled'))).status).toBe(429);
-    clock.mockRestore();
-    expect(api.api.inflightBytes()).toBe(0);
-    socket.socket.destroy();
-  });
-
-  it('releases and discards an aborted upload', async () => {
-    await start();
-    const socket = await api.socket();
-    socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 6\r\n\r\nab');
-    await eventually(() => api.api.inflightBytes() === 2);
-    socket.socket.destroy();
-    await eventually(() => api.api.inflightBytes() === 0);
-    expect(api.kv.requests).toEqual([]);
-  });
-
-  it('releases a complete body whose client has disconnected', async () => {
-    await start();
-    api.kv.held = [];
-    const socket = await api.socket();
-    socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nab');
-    await eventually(() => api.kv.held?.length === 1);
-    socket.socket.destroy();
-    for (const release of api.kv.held.splice(0)) release();
-    expect(api.api.inflightBytes()).toBe(0);
-    expect(api.kv.records.size).toBe(1);
   });
 });
 
@@ -436,7 +321,10 @@ describe('connections', () => {
     api.kv.held = [];
     const socket = await api.socket();
     socket.write(`${get('/v1/kv/a')}${put('a', '1')}GET /livez HTTP/1.1\r\nHo`);
-    await once(api.api.server, 'clientError');
+    // A later connection times out, so the check has run since.
+    const later = await api.socket();
+    later.write('GET /livez HTTP/1.1\r\nHo');
+    expect(statusesIn(await later.untilClosed())).toEqual([408]);
     socket.write('st: x\r\n\r\n');
     for (let begun = 1; begun <= 2; begun++) {
       await eventually(() => api.kv.held?.length === 1);
@@ -461,61 +349,34 @@ describe('connections', () => {
     expect(statusesIn(await socket.untilClosed())).toEqual([201, 408]);
   });
 
-  it('handles a stream of malformed data only once', async () => {
+  it('parses a request only after the previous response, wherever the input is split', { tags: 'slow' }, async () => {
     await start();
-    api.kv.held = [];
-    const responses: ServerResponse[] = [];
-    api.api.server.on('request', (_, res) => responses.push(res));
-    const socket = await api.socket();
-    socket.write(get('/v1/kv/a'));
-    await eventually(() => api.kv.held?.length === 1);
-    const garbage = 'garbage '.repeat(1_000);
-    const read = async (): Promise<void> => {
-      const before = api.connections[0]!.bytesRead;
-      socket.write(garbage);
-      await eventually(() => api.connections[0]!.bytesRead === before + garbage.length);
-      await turns(2);
-    };
-    await read();
-    const listeners = responses[0]!.listenerCount('close');
-    for (let i = 0; i < 20; i++) await read();
-    expect(responses[0]!.listenerCount('close')).toBe(listeners);
-    api.kv.held.pop()!();
-    expect(statusesIn(await socket.untilClosed())).toEqual([404, 400]);
-  });
-});
-
-describe('unread large responses', { tags: 'slow' }, () => {
-  it('evicts stalled readers when over the limit', async () => {
-    await start();
-    // Five such responses exceed the limit.
-    const value = Buffer.alloc(64 * 1_048_576, 'v');
-    const found = { kind: 'found', value, contentType: 'text/plain', revision: 1, version: 1 } as const;
-    api.kv.scripted = { ...found, expiresInMs: null, shard: 's1' };
-    const clients = [];
-    for (let i = 0; i < 4; i++) {
-      const client = await api.socket();
-      client.socket.pause();
-      client.write(get('/v1/kv/a'));
-      await eventually(() => (api.connections[i]?.writableLength ?? 0) > 0);
-      clients.push(client);
+    const chunked = `PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n\r\n\r\n\r\n0\r\nA: b\r\n\r\n`;
+    const input = `\r\n${put('a', '\r\n\r\n\r')}${get('/v1/kv/a')}${chunked}\r\n${get('/v1/kv/b')}`;
+    for (let at = 1; at < input.length; at++) {
+      api.kv.records.clear();
+      const socket = await api.socket();
+      await sendPart(socket, input.slice(0, at));
+      socket.socket.end(input.slice(at));
+      expect(statusesIn(await socket.untilClosed()), `split at ${at}`).toEqual([201, 200, 201, 200]);
     }
-    const ended = () => api.connections.slice(0, 4).map(({ destroyed }) => destroyed);
-    expect((await api.call('GET', '/v1/kv/a')).body.length).toBe(value.length);
-    expect(ended()).toEqual([false, false, false, false]);
+  });
 
-    const [slow] = clients;
-    slow!.socket.resume();
-    await slow!.until((received) => received.length > 16 * 1_048_576);
-    slow!.socket.pause();
-    const now = performance.now();
-    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now + 6_000);
-    expect((await api.call('GET', '/v1/kv/a')).body.length).toBe(value.length);
-    clock.mockRestore();
-    expect(ended()).toEqual([false, true, false, false]);
-    slow!.socket.resume();
-    expect(parseRaw(await slow!.until((received) => received.length > value.length)).body.length).toBe(value.length);
-    for (const { socket } of clients) socket.destroy();
+  it('holds no more input however many pipelined requests it has served', async () => {
+    await start();
+    const socket = await api.socket();
+    const request = get('/v1/kv/a');
+    socket.write(request.repeat(200_000));
+    await eventually(() => api.kv.requests.length >= 200);
+    expect(api.connections[0]!.bytesRead - api.kv.requests.length * request.length).toBeLessThan(262_144);
+    socket.socket.destroy();
+  });
+
+  it('closes a connection that sends only empty lines', async () => {
+    await start();
+    const socket = await api.socket();
+    socket.write('\r\n'.repeat(40_000));
+    expect(await socket.untilClosed()).toBe('');
   });
 });
 

@@ -63,8 +63,9 @@ describe('anonymous connections', () => {
 
   it('are closed after too many bytes', async () => {
     vi.useFakeTimers({ toFake: ['setTimeout'] });
-    // The HTTP parser skips any number of empty lines.
-    (await open(true)).write('\r\n'.repeat(ANONYMOUS_LIMITS.bytes));
+    const socket = await open(true);
+    socket.write(`PUT /v1/kv/k HTTP/1.1\r\nHost: kv\r\nContent-Length: ${2 * ANONYMOUS_LIMITS.bytes}\r\n\r\n`);
+    socket.write(Buffer.alloc(ANONYMOUS_LIMITS.bytes));
     while (api.connections[0]!.bytesRead <= ANONYMOUS_LIMITS.bytes) await new Promise(setImmediate);
     vi.advanceTimersByTime(100);
     expect(closed()).toEqual([true]);

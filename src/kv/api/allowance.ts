@@ -1,0 +1,45 @@
+/** How a request accounts for the memory that it holds. See docs/design/overload.md. */
+import type { ApiError } from './result.js';
+
+/** A hold up to this size is free. A connection runs one request at a time, so the connection limit bounds their sum. */
+export const UNCOUNTED_BYTES = 16_384;
+
+/** Memory that a request holds for one purpose. It is released when the request ends, after which calls do nothing. */
+export interface Hold {
+  /** Records memory that is already in use, whether or not it fits. */
+  set(bytes: number): void;
+  /** Returns false, and changes nothing, if the size does not fit. */
+  trySet(bytes: number): boolean;
+  /**
+   * Waits in line until the size fits. Resolves to false if the request has ended, or should fail with `OVER_BUDGET`.
+   * @param maxWaitMs a finite wait ends sooner if the line moves too slowly
+   */
+  reserve(bytes: number, maxWaitMs: number): Promise<boolean>;
+}
+
+/** One request's access to its client's share of the node. */
+export interface Allowance {
+  /** Identifies the client: a token, or an address if the node does not authenticate. */
+  readonly client: string;
+  /** How many watches the client's roles allow on this node. */
+  readonly maxWatches: number;
+  /** @param lane holds of one lane wait for each other, and together leave part of the share to the other lanes */
+  hold(lane: string): Hold;
+  /** Counts further operations of the request against the rate limit. */
+  countOperations(count: number): void;
+}
+
+const FREE_HOLD: Hold = { set() {}, trySet: () => true, reserve: async () => true };
+
+/** For calls from within the process. */
+export const UNLIMITED: Allowance = {
+  client: '',
+  maxWatches: Number.POSITIVE_INFINITY,
+  hold: () => FREE_HOLD,
+  countOperations() {},
+};
+
+export const OVER_BUDGET: ApiError = {
+  code: 'overloaded',
+  detail: "this client's requests and unread responses exhaust its share of limits.inflight_bytes; retry later",
+};

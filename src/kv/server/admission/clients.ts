@@ -1,0 +1,120 @@
+/** Keeps each client's share of a node's memory and time, and enforces the limits of its roles. */
+import { ANONYMOUS, type Limits, type Principal } from '../../api/access.js';
+import type { Allowance } from '../../api/allowance.js';
+import { BytePool, Claim, Share } from './byte-pool.js';
+import { TurnScheduler, Turns } from './turns.js';
+
+const MIB = 1_048_576;
+const NO_LIMITS: Limits = {};
+const SWEEP_MS = 10_000;
+
+export class Client extends Share {
+  readonly name: string;
+  /** The open connections whose latest request was this client's. */
+  connections = 0;
+  #limits = NO_LIMITS;
+  /** When the requests so far will have been paid for (the generic cell rate algorithm, ITU-T I.371). */
+  #paidAtMs = 0;
+
+  constructor(name: string, pool: BytePool, turns: Turns) {
+    super(pool, turns);
+    this.name = name;
+  }
+
+  get limits(): Limits {
+    return this.#limits;
+  }
+
+  set limits(limits: Limits) {
+    if (limits === this.#limits) return;
+    if (limits.requests_per_second !== this.#limits.requests_per_second) this.#paidAtMs = 0;
+    this.#limits = limits;
+    this.limitBytes = limits.inflight_bytes ?? Number.POSITIVE_INFINITY;
+  }
+
+  get isIdle(): boolean {
+    return this.connections === 0 && this.lanes.size === 0 && this.#paidAtMs <= performance.now();
+  }
+
+  /** Counts a request, unless it exceeds the rate limit. A second's worth of requests may arrive at once. */
+  tryCount(): boolean {
+    if (this.#limits.requests_per_second === undefined) return true;
+    if (this.#paidAtMs - performance.now() > 1_000 - 1_000 / this.#limits.requests_per_second) return false;
+    this.count(1);
+    return true;
+  }
+
+  /** Counts further operations of a request that has been admitted. Later requests pay for them. */
+  count(operations: number): void {
+    const rate = this.#limits.requests_per_second;
+    if (rate !== undefined) this.#paidAtMs = Math.max(this.#paidAtMs, performance.now()) + (operations * 1_000) / rate;
+  }
+}
+
+/** One request of a client. */
+export class RequestClaim extends Claim implements Allowance {
+  declare readonly share: Client;
+
+  get client(): string {
+    return this.share.name;
+  }
+
+  get maxWatches(): number {
+    return this.share.limits.watches ?? Number.POSITIVE_INFINITY;
+  }
+
+  countOperations(count: number): void {
+    this.share.count(count);
+  }
+}
+
+export class Clients {
+  readonly scheduler = new TurnScheduler();
+  /** Admin requests and clients without a token have reserves, which the others cannot use up, and vice versa. */
+  readonly pools: Readonly<Record<'data' | 'admin' | 'anonymous', BytePool>>;
+  /** Counts the requests that a role's rate limit has rejected. */
+  rateLimited = 0;
+  readonly #byName = new Map<string, Client>();
+  #sweptMs = 0;
+
+  /** @param limitBytes for requests on keys. The reserves add a third. */
+  constructor(limitBytes: number) {
+    this.pools = {
+      data: new BytePool(limitBytes),
+      admin: new BytePool(Math.max(MIB, limitBytes / 4)),
+      anonymous: new BytePool(Math.max(MIB, limitBytes / 12)),
+    };
+  }
+
+  /**
+   * Returns the client that a request belongs to. The caller must count itself in `connections` before it yields.
+   * @param principal null without a valid token
+   * @param isAdminRoute false for requests on keys
+   */
+  of(principal: Principal | null, address: string | undefined, isAdminRoute: boolean): Client {
+    if (principal === null) return this.#get(`anonymous ${address}`, this.pools.anonymous);
+    const name = principal === ANONYMOUS ? `address ${address}` : (principal.id ?? principal.name);
+    if (isAdminRoute && principal.allows('monitor')) return this.#get(`admin ${name}`, this.pools.admin);
+    const client = this.#get(name, this.pools.data);
+    client.limits = principal.limits;
+    return client;
+  }
+
+  #get(name: string, pool: BytePool): Client {
+    let client = this.#byName.get(name);
+    if (client === undefined) {
+      this.#forgetIdle();
+      const { scheduler } = this;
+      client = new Client(name, pool, pool === this.pools.anonymous ? scheduler.anonymous : new Turns(scheduler));
+      this.#byName.set(name, client);
+    }
+    return client;
+  }
+
+  #forgetIdle(): void {
+    const nowMs = performance.now();
+    if (nowMs - this.#sweptMs < SWEEP_MS) return;
+    this.#sweptMs = nowMs;
+    for (const [name, client] of this.#byName) if (client.isIdle) this.#byName.delete(name);
+  }
+}

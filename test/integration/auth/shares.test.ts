@@ -1,0 +1,77 @@
+/** Tests the limits of roles, and what lists and watches do when their client is short of memory or places. */
+import { expect, it } from 'vitest';
+import { type Allowance, type Hold, UNLIMITED } from '../../../src/kv/api/allowance.js';
+import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
+import { SimCluster } from '../../support/sim-cluster.js';
+import { APP_GRANTS, secureCluster } from './secure-cluster.js';
+
+const KIB = 1_024;
+const ALL_KEYS = {
+  kind: 'list',
+  start: Buffer.alloc(0),
+  end: null,
+  limit: 1_000,
+  keysOnly: false,
+  consistency: 'linearizable',
+  maxStalenessMs: null,
+} as const;
+
+const contextOf = (allowance: Partial<Allowance>) => ({
+  timeoutMs: 8_000,
+  noForward: false,
+  requestId: 'test',
+  allowance: { ...UNLIMITED, ...allowance },
+});
+
+/** A hold that never grows without waiting, and records what it has waited for. */
+function tightHold(grants: boolean): Hold & { readonly reserved: number[] } {
+  const reserved: number[] = [];
+  return { reserved, set() {}, trySet: () => false, reserve: async (bytes) => reserved.push(bytes) > 0 && grants };
+}
+
+function watch({ kv }: ClusterNode, allowance: Partial<Allowance>, initial = false) {
+  const filter = { kind: 'prefix', bytes: Buffer.alloc(0) } as const;
+  return kv.watch({ filter, initial, cursor: null, encode: ({ kind }) => `${kind} ` }, contextOf(allowance));
+}
+
+it("applies the lowest limits of a token's roles, and keeps them in exports", async () => {
+  const { asRoot, call } = await secureCluster();
+  const limits = { requests_per_second: 10, watches: 5 };
+  expect((await asRoot('PUT /v1/admin/roles/app', { grants: APP_GRANTS, limits })).json()).toMatchObject({ limits });
+  await asRoot('PUT /v1/admin/roles/slow', { grants: [], limits: { requests_per_second: 99, watches: 0 } });
+  const { token } = (await asRoot('POST /v1/admin/tokens', { name: 't', roles: ['app', 'slow'] })).json();
+  expect((await call(token, 'GET /v1/whoami')).json().limits).toEqual({ requests_per_second: 10, watches: 0 });
+  expect((await asRoot('GET /v1/admin/access')).json().roles[0]).toMatchObject({ name: 'app', limits });
+  for (const invalid of [{ requests_per_second: 0 }, { watches: -1 }, { inflight_bytes: 1 }, { rate: 1 }]) {
+    expect((await asRoot('PUT /v1/admin/roles/app', { grants: [], limits: invalid })).status).toBe(400);
+  }
+});
+
+it('limits the watches of a role, and at the limit of the node ends one of the client that has the most', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  const open = (client: string, maxWatches = 9_999) =>
+    cluster.settle(watch(cluster.node('n1'), { client, maxWatches }));
+  const first = await open('large');
+  expect(await open('large', 1)).toMatchObject({ error: { detail: expect.stringContaining('role allows 1') } });
+  const more = Array.from({ length: 1_000 }, () => watch(cluster.node('n1'), { client: 'large' }));
+  expect((await cluster.settle(Promise.all(more))).filter(({ ok }) => ok)).toHaveLength(999);
+  expect([(await open('small')).ok, (await open('large')).ok]).toEqual([true, false]);
+  expect(first.ok && (await first.value.next())).toBe('synced error ');
+});
+
+it('refuses a list and an initial state for which there is no memory, before reading anything', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  const [node, short] = [cluster.node('n1'), { hold: () => tightHold(false) }];
+  expect(await node.kv.list(ALL_KEYS, contextOf(short))).toMatchObject({ error: { code: 'overloaded' } });
+  expect(await watch(node, short, true)).toMatchObject({ error: { code: 'overloaded' } });
+});
+
+it('reserves less for small lists, and starts a list over with more if it outgrows that', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  const hold = tightHold(true);
+  const list = () => cluster.settle(cluster.node('n1').kv.list(ALL_KEYS, contextOf({ hold: () => hold })));
+  for (let i = 0; i < 6; i++) await list();
+  for (const key of 'abc') await cluster.put('n1', key, 'x'.repeat(200 * KIB));
+  expect(await list()).toMatchObject({ items: { length: 3 }, next: null });
+  expect(hold.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 6_144, 3_072, 1_536, 768, 512, 512, 12_288]);
+});

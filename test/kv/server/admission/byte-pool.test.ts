@@ -1,0 +1,138 @@
+import fc from 'fast-check';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { BytePool, Claim, Share, STALLED_MS } from '../../../../src/kv/server/admission/byte-pool.js';
+import { TurnScheduler, Turns } from '../../../../src/kv/server/admission/turns.js';
+
+const MIB = 1_048_576;
+const FOREVER = Number.POSITIVE_INFINITY;
+
+let pool: BytePool;
+beforeEach(() => {
+  vi.useFakeTimers();
+  pool = new BytePool(64 * MIB);
+});
+afterEach(() => void vi.useRealTimers());
+
+const newShare = (): Share => new Share(pool, new Turns(new TurnScheduler()));
+
+/** A request that waits for memory. */
+function request(share: Share, mib: number, lane = 'lane', maxWaitMs = 8_000) {
+  const claim = new Claim(share);
+  const result = { claim, state: 'waiting' };
+  claim.hold(lane).whenReserved(mib * MIB, maxWaitMs, (granted) => {
+    result.state = granted ? 'granted' : 'refused';
+  });
+  return result;
+}
+
+/** Takes all that the share can get, as responses that are being sent. */
+function fill(share: Share, lanes: number): Claim[] {
+  const claims: Claim[] = [];
+  for (let i = 0; i < 100 * lanes; i++) {
+    const claim = new Claim(share);
+    if (!claim.hold(`lane ${i % lanes}`).trySet(MIB)) continue;
+    claim.evict = () => {};
+    claim.blockedSinceMs = performance.now();
+    claims.push(claim);
+  }
+  return claims;
+}
+
+const countIn = (requests: readonly { state: string }[], state: string): number =>
+  requests.filter((each) => each.state === state).length;
+
+it.each([
+  { lanes: 1, mib: 32 },
+  { lanes: 100, mib: 48 },
+])('gives a client with $lanes lanes $mib of 64 MiB, and the next one room at once', ({ lanes, mib }) => {
+  expect(fill(newShare(), lanes)).toHaveLength(mib);
+  expect(request(newShare(), 16).state).toBe('granted');
+});
+
+it("stops at the limit of the client's role, but runs a larger request alone", () => {
+  const share = Object.assign(newShare(), { limitBytes: 4 * MIB });
+  const claims = fill(share, 3);
+  expect(claims).toHaveLength(4);
+  const large = request(share, 10);
+  for (const claim of claims) claim.release();
+  vi.advanceTimersByTime(100);
+  expect([large.state, request(share, 1, 'other').state]).toEqual(['granted', 'waiting']);
+});
+
+it('takes memory from the largest of several clients for one that has none', () => {
+  const shares = Array.from({ length: 4 }, newShare);
+  for (const share of shares) fill(share, 100);
+  const before = shares.map(({ bytes }) => bytes / MIB);
+  const newcomer = request(newShare(), 12);
+  expect(newcomer.state).toBe('waiting');
+  vi.advanceTimersByTime(200);
+  expect(newcomer.state).toBe('granted');
+  expect(shares.map(({ bytes }) => bytes / MIB)).toEqual([before[0]! - 12, ...before.slice(1)]);
+});
+
+it('ends the stalled transfers of a client that is short of memory, and of no other', () => {
+  const [idle, busy] = [newShare(), newShare()];
+  const slow = new Claim(idle);
+  slow.hold('lane').set(MIB);
+  Object.assign(slow, { evict: () => {}, blockedSinceMs: 0 });
+  const [moving] = fill(busy, 1);
+  const stream = request(busy, 1, 'lane 0', FOREVER);
+  vi.advanceTimersByTime(STALLED_MS - 100);
+  moving!.blockedSinceMs = performance.now();
+  expect([stream.state, pool.counts.evicted]).toEqual(['waiting', 0]);
+  vi.advanceTimersByTime(300);
+  expect([stream.state, busy.bytes, idle.bytes]).toEqual(['granted', 2 * MIB, MIB]);
+});
+
+it('evicts until the pool is within its limit again', () => {
+  const share = newShare();
+  for (let i = 0; i < 10; i++)
+    Object.assign(new Claim(share), { evict: () => {} })
+      .hold('lane')
+      .set(10 * MIB);
+  vi.advanceTimersByTime(100);
+  expect(pool.bytes).toBe(60 * MIB);
+});
+
+it('refuses most of a line that does not move within half a second, and then newcomers at once', () => {
+  const share = newShare();
+  const requests = Array.from({ length: 200 }, () => request(share, 16));
+  vi.advanceTimersByTime(500);
+  expect(['granted', 'waiting', 'refused'].map((state) => countIn(requests, state))).toEqual([2, 4, 194]);
+  expect(request(share, 16).state).toBe('refused');
+  vi.advanceTimersByTime(3_000);
+  expect([countIn(requests, 'waiting'), pool.counts.refused]).toEqual([0, 199]);
+});
+
+it('serves all of a line that moves fast enough, in order', () => {
+  const share = newShare();
+  const requests = Array.from({ length: 100 }, () => request(share, 16));
+  for (const each of requests) {
+    vi.advanceTimersByTime(15);
+    expect(each.state).toBe('granted');
+    each.claim.release();
+  }
+});
+
+it('answers every request once and ends empty, in any order of events', () => {
+  const step = fc.record({ share: fc.nat(2), lane: fc.nat(2), mib: fc.nat(40), action: fc.nat(4), pick: fc.nat() });
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 80, size: 'max' }), (steps) => {
+      pool = new BytePool(64 * MIB);
+      const shares = Array.from({ length: 3 }, newShare);
+      const requests: ReturnType<typeof request>[] = [];
+      for (const { share, lane, mib, action, pick } of steps) {
+        if (action < 3) requests.push(request(shares[share]!, mib, `${lane}`, action === 0 ? FOREVER : 1_000));
+        else if (action === 3) requests[pick % requests.length]?.claim.release();
+        else vi.advanceTimersByTime(pick % 600);
+        expect(pool.bytes).toBeLessThanOrEqual(pool.limitBytes);
+      }
+      for (let i = 0; i <= requests.length; i++) {
+        for (const { claim, state } of requests) if (state === 'granted') claim.release();
+        vi.advanceTimersByTime(60);
+      }
+      expect([countIn(requests, 'waiting'), pool.bytes]).toEqual([0, 0]);
+      expect(shares.map(({ lanes, claims }) => lanes.size + claims.size)).toEqual([0, 0, 0]);
+    }),
+  );
+});

@@ -1,0 +1,55 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { TurnScheduler, Turns } from '../../../../src/kv/server/admission/turns.js';
+
+let scheduler: TurnScheduler;
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ['performance'] });
+  scheduler = new TurnScheduler();
+});
+afterEach(() => void vi.useRealTimers());
+
+const nextTurn = () => new Promise(setImmediate);
+
+/** Submits tasks that take `ms` each, and counts those that have run. */
+function submit(turns: Turns, tasks: number, ms: number): { done: number } {
+  const progress = { done: 0 };
+  for (let i = 0; i < tasks; i++) turns.run(() => progress.done++, ms);
+  return progress;
+}
+
+it('spreads a burst over turns of 10 ms', async () => {
+  const burst = submit(new Turns(scheduler), 100, 1);
+  expect(burst.done).toBe(10);
+  await nextTurn();
+  expect(burst.done).toBe(20);
+});
+
+it('gives clients equal time, whatever the number and cost of their requests', async () => {
+  const [cheap, costly] = [submit(new Turns(scheduler), 10_000, 0.25), submit(new Turns(scheduler), 100, 20)];
+  for (let i = 0; i < 400; i++) await nextTurn();
+  expect(Math.abs(cheap.done * 0.25 - costly.done * 20)).toBeLessThanOrEqual(30);
+  expect(costly.done).toBeGreaterThan(5);
+});
+
+it('runs a light client at once, and keeps turns short only while it is active', async () => {
+  const heavy = submit(new Turns(scheduler), 1_000, 0.25);
+  expect(submit(new Turns(scheduler), 1, 0.25).done).toBe(1);
+  const donePerTurn = async (): Promise<number> => {
+    const before = heavy.done;
+    await nextTurn();
+    return heavy.done - before;
+  };
+  while ((await donePerTurn()) === 0);
+  expect(await donePerTurn()).toBe(2);
+  vi.advanceTimersByTime(100);
+  await nextTurn();
+  expect(await donePerTurn()).toBe(40);
+});
+
+it('serves connections without a token in every turn, from a quantum of their own', async () => {
+  const flood = submit(scheduler.anonymous, 100, 50);
+  expect(submit(new Turns(scheduler), 10, 0.5).done).toBe(10);
+  await nextTurn();
+  await nextTurn();
+  expect(flood.done).toBe(3);
+});
