@@ -90,6 +90,8 @@ export interface RecoveredGroup {
 export interface LogStorage {
   /** True while writes are blocked on disk space. */
   readonly full: boolean;
+  /** True while the log cannot grow, and uses up the space that it has preallocated for elections and deletions. */
+  readonly starved: boolean;
   /** True if no log existed at open: a first start or a wiped directory. */
   readonly fresh: boolean;
   /** Returns the groups found at open. Call it once; the log releases them afterwards. */
@@ -221,6 +223,8 @@ export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
  * corrupt. No other error implies corruption.
  */
 export interface StateEngine {
+  /** True while the disk is too full for the engine. Writes then stay in memory or wait, and flushes reject. */
+  readonly full?: boolean;
   /** The writes completed since the engine was opened. Snapshots taken at the same count have the same rows. */
   readonly writeCount: number;
   /** Sees every write whose promise has resolved. Blocks on the disk. */
@@ -236,7 +240,7 @@ export interface StateEngine {
   flush(): Promise<void>;
   /** Like `flush`, and faster after few writes, but the next open or checkpoint has to replay them. */
   sync(): Promise<void>;
-  /** False if the disk is too full for a flush, which would then fail the engine. */
+  /** False if the disk is too full for a flush. */
   canFlush(): Promise<boolean>;
   /** Sees exactly the writes that had resolved before the call. */
   snapshot(): EngineSnapshot;
@@ -253,9 +257,11 @@ export interface StateEngine {
 }
 
 export interface StateEngines {
+  /** True while any engine is `full`, and shortly afterwards. */
+  readonly full?: boolean;
   /**
    * Opens or creates an engine. Rejects with code `ENGINE_CORRUPT` if replaying the log cannot repair it. Other errors
-   * (no space, too many open files) do not imply corruption.
+   * (such as too many open files) do not imply corruption.
    */
   open(name: string): Promise<StateEngine>;
   /**

@@ -103,6 +103,10 @@ export class SimLog implements LogStorage {
     return this.#latencyMinMs + random.next() * (this.#latencyMaxMs - this.#latencyMinMs);
   }
 
+  get starved(): boolean {
+    return this.#log.starved;
+  }
+
   get full(): boolean {
     return this.#log.full;
   }

@@ -2,10 +2,13 @@
  * Locks the log directory against other processes. Only a kernel lock is released on a crash and immune to pid reuse.
  * Node has no API for one, so this opens an empty LevelDB database, which takes an fcntl lock.
  */
-import { join } from 'node:path';
+import { mkdtemp, rm, symlink } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
 import { Level } from 'level';
 import { LogLockedError } from './segments/log-error.js';
+import { isDiskFull } from './segments/log-files.js';
 
 export interface DirectoryLock {
   release(): Promise<void>;
@@ -21,6 +24,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     return await open(path);
   } catch (error) {
     throwIfLocked(directory, error);
+    if (isDiskFull(error)) return lockFromElsewhere(directory, path, error);
   }
   try {
     // On Node, `Level` is `ClassicLevel`, but its portable type omits `destroy`.
@@ -30,6 +34,26 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     throwIfLocked(directory, error);
     throw new Error(`cannot lock the log in ${directory}: ${causeOf(error)}`, { cause: error });
   }
+}
+
+/**
+ * Opening a database writes a few small files. On a full disk they go to a temporary directory instead, whose lock file
+ * is a link to the real one. An idle database needs none of its files, so they are deleted at once.
+ */
+async function lockFromElsewhere(directory: string, path: string, cause: unknown): Promise<DirectoryLock> {
+  for (const parent of [tmpdir(), '/dev/shm']) {
+    const temporary = await mkdtemp(join(parent, 'quorate-lock-')).catch(() => null);
+    if (temporary === null) continue;
+    try {
+      await symlink(resolve(path, 'LOCK'), join(temporary, 'LOCK'));
+      return await open(temporary);
+    } catch (error) {
+      throwIfLocked(directory, error);
+    } finally {
+      await rm(temporary, { recursive: true, force: true });
+    }
+  }
+  throw new Error(`cannot lock the log in ${directory}: ${causeOf(cause)}`, { cause });
 }
 
 async function open(path: string): Promise<DirectoryLock> {

@@ -62,6 +62,10 @@ class InProcessLogStorage implements LogStorage {
     return this.#full;
   }
 
+  get starved(): boolean {
+    return this.#log.starved;
+  }
+
   recovered(): ReadonlyMap<GroupId, RecoveredGroup> {
     const recovered = this.#recovered;
     this.#recovered = new Map();

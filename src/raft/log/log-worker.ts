@@ -4,7 +4,8 @@
  */
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { NodeLogFiles } from './node-log-files.js';
-import { asError } from './segments/log-error.js';
+import { asError, LogClosedError } from './segments/log-error.js';
+import { isDiskFull } from './segments/log-files.js';
 import { SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.js';
 import type { StoredGroup } from './segments/stored-group.js';
 import { type Frame, FrameKind, RingReader, SharedControl } from './shared-ring.js';
@@ -48,6 +49,7 @@ function main(): void {
     const ring = new RingReader(control, data.ring, receiveRing);
     const files = new NodeLogFiles(data.directory, control.syncDurations, data.endMarkFile);
     const log = openLog(files, data, control, port);
+    files.retryOverwrites((overwrite) => retryUntilWritten(control, overwrite));
     try {
       serve(log, files, control, ring, post);
     } catch (error) {
@@ -57,8 +59,9 @@ function main(): void {
     log.close();
     post({ kind: 'closed' });
   } catch (thrown) {
+    if (thrown instanceof LogClosedError) return post({ kind: 'closed' });
     const error = asError(thrown);
-    const code = (error as { code?: unknown }).code;
+    const code = isDiskFull(error) ? 'ENOSPC' : (error as { code?: unknown }).code;
     post({ kind: 'failed', name: error.name, message: error.message, code: typeof code === 'string' ? code : null });
   }
 }
@@ -68,6 +71,7 @@ function openLog(files: NodeLogFiles, data: LogWorkerData, control: SharedContro
   const { log, recovered, fresh } = SegmentedLog.open(files, {
     segmentBytes: data.segmentBytes,
     zeroAheadBytes: data.zeroAheadBytes,
+    headroomBytes: data.headroomBytes ?? 0,
     salt: Buffer.from(data.salt),
   });
   shareStats(log, control);
@@ -92,8 +96,9 @@ function serve(
     const frames = ring.take(SYNC_BYTES_MAX);
     if (frames.length === 0) {
       log.sync();
-      if (log.maintain(MAINTENANCE_BYTES)) shareStats(log, control);
-      else sleep(log, control, ring.position);
+      const hasMore = log.maintain(MAINTENANCE_BYTES);
+      shareStats(log, control);
+      if (!hasMore) sleep(log, control, ring.position);
       continue;
     }
     const batches = batchesOf(frames);
@@ -122,7 +127,7 @@ const batchesOf = (frames: readonly Frame[]): Buffer[] =>
 function sleep(log: SegmentedLog, control: SharedControl, seen: number): void {
   if (control.writtenWithin(seen, SYNC_MARKER_DELAY_MS)) return;
   log.writeSyncMarker();
-  control.writtenWithin(seen, CHECK_INTERVAL_MS);
+  control.writtenWithin(seen, log.starved ? RETRY_FULL_MS : CHECK_INTERVAL_MS);
 }
 
 const isClosing = (frames: readonly Frame[]): boolean => frames.some((frame) => frame.kind === FrameKind.Close);
@@ -154,9 +159,20 @@ function waitForSpace(
   return extraFrames;
 }
 
+/** Blocks until `overwrite` returns true. Throws `LogClosedError` if the log is closed first. */
+function retryUntilWritten(control: SharedControl, overwrite: () => boolean): void {
+  const wasFull = control.full;
+  control.full = true;
+  do {
+    if (control.stoppedWithin(RETRY_FULL_MS)) throw new LogClosedError('the log was closed while its disk was full');
+  } while (!overwrite());
+  control.full = wasFull;
+}
+
 function shareStats(log: SegmentedLog, control: SharedControl): void {
   const { segments, bytes, syncs, records } = log.stats();
   control.writeStats([segments, bytes, syncs, records]);
+  control.starved = log.starved;
 }
 
 main();

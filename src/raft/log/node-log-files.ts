@@ -21,9 +21,14 @@ import { join } from 'node:path';
 import { DurationHistogram } from '../duration-histogram.js';
 import { freeBuffer } from './free-buffer.js';
 import { LogCorruptError } from './segments/log-error.js';
-import type { LogFile, LogFiles } from './segments/log-files.js';
+import { isDiskFull, type LogFile, type LogFiles } from './segments/log-files.js';
 
 const MIB = 1024 * 1024;
+/** With fewer inodes left, no database can be opened. */
+const FREE_INODES_MIN = 8;
+
+/** Calls `overwrite` until it returns true, or throws. */
+type Retry = (overwrite: () => boolean) => void;
 
 /** Disk space left to the state engines: 5% of the disk, but enough for a compaction unless the disk is tiny. */
 const reservedBytes = (diskBytes: number): number =>
@@ -34,8 +39,9 @@ export interface DiskSpace {
   readonly freeBytes: number;
 }
 
-export function spaceOf({ bavail, blocks, bsize }: StatsFs): DiskSpace {
-  return { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
+/** A file system without free inodes has no usable space. Those that do not limit inodes report a total of 0. */
+export function spaceOf({ bavail, blocks, bsize, files, ffree }: StatsFs): DiskSpace {
+  return { totalBytes: blocks * bsize, freeBytes: files > 0 && ffree < FREE_INODES_MIN ? 0 : bavail * bsize };
 }
 
 /** Returns the size and the available space of the file system that holds `directory`. Blocks on the disk. */
@@ -44,8 +50,11 @@ export const diskSpace = (directory: string): DiskSpace => spaceOf(statfsSync(di
 /** Free space as a multiple of the reserved space. Log writes block below 1. */
 const freeSpaceRatio = ({ totalBytes, freeBytes }: DiskSpace): number => freeBytes / reservedBytes(totalBytes);
 
+/** How much can be written before the disk is nearly full. Negative if it is. */
+export const spareBytes = ({ totalBytes, freeBytes }: DiskSpace): number => freeBytes - 2 * reservedBytes(totalBytes);
+
 /** True if client writes should be rejected, leaving the remaining log space for elections and deletions. */
-export const isNearlyFull = (space: DiskSpace): boolean => freeSpaceRatio(space) < 2;
+export const isNearlyFull = (space: DiskSpace): boolean => spareBytes(space) < 0;
 
 /** True if space should be reclaimed urgently, so that the disk does not become nearly full. */
 export const isShortOfSpace = (space: DiskSpace): boolean => freeSpaceRatio(space) < 4;
@@ -128,11 +137,19 @@ class SegmentFile extends NodeLogFile {
   readonly #fd: number;
   readonly #path: string;
   readonly #open: Set<SegmentFile>;
+  readonly #retry: () => Retry | null;
   #leastBytes: number;
 
   /** The file is a member of `open` until it is closed. */
-  constructor(fd: number, syncDurations: DurationHistogram, path: string, open: Set<SegmentFile>) {
+  constructor(
+    fd: number,
+    syncDurations: DurationHistogram,
+    path: string,
+    open: Set<SegmentFile>,
+    retry: () => Retry | null,
+  ) {
     super(fd, syncDurations);
+    this.#retry = retry;
     this.#fd = fd;
     this.#path = path;
     this.#leastBytes = this.sizeBytes();
@@ -142,14 +159,30 @@ class SegmentFile extends NodeLogFile {
   override write(buffers: readonly Uint8Array[], offset: number): void {
     // Extending the file would hide that it was shortened.
     const end = buffers.reduce((sum, buffer) => sum + buffer.length, offset);
-    if (end > this.#leastBytes) this.check();
+    if (end <= this.#leastBytes) return this.#inPlace(() => super.write(buffers, offset));
+    this.check();
     super.write(buffers, offset);
-    this.#leastBytes = Math.max(this.#leastBytes, end);
+    this.#leastBytes = end;
+  }
+
+  /** On a copy-on-write file system, even a change that does not extend the file needs space. The log cannot undo it. */
+  #inPlace(change: () => void): void {
+    const retry = this.#retry();
+    const attempt = (): boolean => {
+      try {
+        change();
+        return true;
+      } catch (error) {
+        if (retry === null || !isDiskFull(error)) throw error;
+        return false;
+      }
+    };
+    if (!attempt()) retry!(attempt);
   }
 
   override truncate(length: number): void {
     this.check();
-    super.truncate(length);
+    this.#inPlace(() => super.truncate(length));
     this.#leastBytes = length;
   }
 
@@ -175,6 +208,7 @@ export class NodeLogFiles implements LogFiles {
   readonly directory: string;
   readonly #endMarkFile: string;
   readonly #segments = new Set<SegmentFile>();
+  #retry: Retry | null = null;
   readonly #syncDurations: DurationHistogram;
 
   /** Creates the directory if it does not exist. */
@@ -199,7 +233,12 @@ export class NodeLogFiles implements LogFiles {
 
   #openSegment(name: string, flags: number): LogFile {
     const path = this.#path(name);
-    return new SegmentFile(openSync(path, flags, 0o644), this.#syncDurations, path, this.#segments);
+    return new SegmentFile(openSync(path, flags, 0o644), this.#syncDurations, path, this.#segments, () => this.#retry);
+  }
+
+  /** From now on, a segment that has no space to be overwritten or truncated calls `retry` instead of throwing. */
+  retryOverwrites(retry: Retry): void {
+    this.#retry = retry;
   }
 
   openEndMark(): LogFile {
@@ -227,6 +266,10 @@ export class NodeLogFiles implements LogFiles {
 
   isLowOnSpace(reserveShare: number): boolean {
     return freeSpaceRatio(diskSpace(this.directory)) < reserveShare;
+  }
+
+  freeBytes(): number {
+    return diskSpace(this.directory).freeBytes;
   }
 
   #path(name: string): string {

@@ -12,7 +12,7 @@ const CONTROL_WORDS = 8;
 const STATS_WORDS = 4;
 const HISTOGRAM_OFFSET = CONTROL_WORDS * 4 + STATS_WORDS * 8;
 
-const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5 } as const;
+const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5, Starved: 6 } as const;
 
 export const FrameKind = { Batch: 1, Close: 2, Skip: 3, Shrink: 4 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
@@ -70,6 +70,14 @@ export class SharedControl {
 
   set full(full: boolean) {
     Atomics.store(this.#words, Word.Full, full ? 1 : 0);
+  }
+
+  get starved(): boolean {
+    return Atomics.load(this.#words, Word.Starved) !== 0;
+  }
+
+  set starved(starved: boolean) {
+    Atomics.store(this.#words, Word.Starved, starved ? 1 : 0);
   }
 
   /** Tells the worker to stop waiting for disk space. */

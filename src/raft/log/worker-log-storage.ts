@@ -25,6 +25,8 @@ interface OpenLogOptions {
   readonly segmentBytes?: number;
   /** Zeros to preallocate after the tail, which makes syncs cheaper. Default 256 KiB. */
   readonly zeroAheadBytes?: number;
+  /** See `SegmentedLogOptions`. Default 0. */
+  readonly headroomBytes?: number;
   /** The script of the worker thread. Default: `log-worker.js` beside this file. */
   readonly workerUrl?: URL;
 }
@@ -43,6 +45,7 @@ export async function openLogStorage(options: OpenLogOptions): Promise<LogStorag
     endMarkFile: options.endMarkFile,
     segmentBytes: options.segmentBytes ?? DEFAULT_SEGMENT_BYTES,
     zeroAheadBytes: options.zeroAheadBytes ?? DEFAULT_ZERO_AHEAD_BYTES,
+    headroomBytes: options.headroomBytes ?? 0,
     salt: randomBytes(8),
     control: control.memory,
     ring,
@@ -131,6 +134,10 @@ class WorkerLogStorage implements LogStorage {
 
   get full(): boolean {
     return this.#control.full;
+  }
+
+  get starved(): boolean {
+    return this.#control.starved;
   }
 
   recovered(): ReadonlyMap<GroupId, RecoveredGroup> {

@@ -20,7 +20,7 @@ interface Waiting {
 
 export class DiskMonitor {
   readonly #log: Pick<LogStorage, 'full'>;
-  readonly #engines: Pick<StateEngines, 'activity'>;
+  readonly #engines: Pick<StateEngines, 'activity' | 'full'>;
   readonly #waiting: Readonly<Record<DiskOperation, Waiting>> = {
     log: { operations: new Set(), progressMs: 0 },
     state: { operations: new Set(), progressMs: 0 },
@@ -29,7 +29,7 @@ export class DiskMonitor {
   #activity: number | null = null;
   #isPolling = false;
 
-  constructor(log: Pick<LogStorage, 'full'>, engines: Pick<StateEngines, 'activity'>) {
+  constructor(log: Pick<LogStorage, 'full'>, engines: Pick<StateEngines, 'activity' | 'full'>) {
     this.#log = log;
     this.#engines = engines;
   }
@@ -52,6 +52,7 @@ export class DiskMonitor {
     this.#nowMs += periodMs;
     // Writes that wait for free space are not a stall, and a restart would not help them.
     if (this.#log.full) this.#waiting.log.progressMs = this.#nowMs;
+    if (this.#engines.full) this.#waiting.state.progressMs = this.#nowMs;
     if (this.waitMs('state') >= BACKLOG_MS) this.#pollActivity();
   }
 

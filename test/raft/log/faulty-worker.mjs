@@ -1,6 +1,7 @@
 /**
  * Starts the log worker with the faults in `faults.json` in the log directory, since a worker URL loses its query.
- * `syncMs` is the minimum sync latency. Writes beyond `capacityBytes` fail with ENOSPC.
+ * `syncMs` is the minimum sync latency. Writes beyond `capacityBytes` fail with ENOSPC. While the file
+ * `copy-on-write` exists, so do all others.
  */
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
@@ -24,7 +25,8 @@ function usedBytes() {
 
 function checkCapacity(fd, length, position) {
   const growth = Math.max(0, position + length - fs.fstatSync(fd).size);
-  if (growth > 0 && usedBytes() + growth > capacityBytes) {
+  const isCopied = fs.existsSync(join(workerData.directory, 'copy-on-write'));
+  if (isCopied || (growth > 0 && usedBytes() + growth > capacityBytes)) {
     throw Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' });
   }
 }

@@ -5,6 +5,7 @@ import { GroupTable } from '../../../src/raft/log/segments/group-table.js';
 import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.js';
 import { encodePreamble } from '../../../src/raft/log/segments/segment-preamble.js';
 import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
+import { WriteBatcher } from '../../../src/raft/log/write-batcher.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
@@ -399,5 +400,43 @@ describe('a long-lived log', () => {
       ),
     ).toBeGreaterThan(segment + 3);
     expect(failures).toEqual([]);
+  });
+});
+
+describe('headroom', () => {
+  const HEADROOM_BYTES = 4096;
+  const options = { ...OPTIONS, segmentBytes: 65_536, headroomBytes: HEADROOM_BYTES, salt: Buffer.alloc(8) };
+
+  /** Appends small entries to group 1 until the log blocks, and returns how many bytes it took. */
+  function fill(disk: SimDisk, whileWriting: (log: SegmentedLog) => void = () => {}): number {
+    const { log, recovered } = SegmentedLog.open(disk, options);
+    const [batcher, before] = [new WriteBatcher(recovered), log.stats().bytes];
+    for (let at = recovered[0]!.last + 1; ; at++) {
+      void batcher.append({ group: 1, hardState: null, snapshot: null, entries: [entry(at, 5, 'x')] });
+      if (log.append([batcher.take()!.bytes]) === 'full') return log.stats().bytes - before;
+      log.sync();
+      whileWriting(log);
+    }
+  }
+
+  it('takes writes after a restart on a disk without free space', () => {
+    const disk = new SimDisk({ random: new SimRandom(1) });
+    newLog(disk, options).log.close();
+    disk.limitTo(0);
+    let wasStarved = false;
+    const bytes = fill(disk, (log) => {
+      wasStarved ||= log.starved;
+    });
+    expect(bytes).toBeGreaterThan(HEADROOM_BYTES - 200);
+    expect(wasStarved).toBe(true);
+  });
+
+  it("takes only a bounded part of the engines' reserve", () => {
+    const disk = new SimDisk({ random: new SimRandom(1) });
+    newLog(disk, options).log.close();
+    disk.lowOnSpaceWhile(() => true);
+    const bytes = fill(disk);
+    expect(bytes).toBeGreaterThan(3 * HEADROOM_BYTES);
+    expect(bytes).toBeLessThan(5 * HEADROOM_BYTES);
   });
 });

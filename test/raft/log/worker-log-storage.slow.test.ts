@@ -50,6 +50,25 @@ describe('LogStorage disk use', () => {
     return peak;
   }
 
+  it('waits for space if overwriting preallocated zeros needs some, and can be closed meanwhile', async () => {
+    log = await openFaulty(0, 1024 * KIB);
+    const marker = join(directory, 'copy-on-write');
+    await create(1);
+    await writeFile(marker, '');
+    const written = write(1, 1, 100);
+    await expect.poll(() => log.full, { timeout: 10_000 }).toBe(true);
+    await rm(marker);
+    await written;
+    await writeFile(marker, '');
+    const dropped = write(1, 2, 100).catch((error: Error) => error.name);
+    await expect.poll(() => log.full, { timeout: 10_000 }).toBe(true);
+    await log.close();
+    expect(await dropped).toBe('LogClosed');
+    await rm(marker);
+    log = await openFaulty(0, 1024 * KIB);
+    expect(log.recovered().get(1)).toMatchObject({ corruption: null, entries: { length: 1 } });
+  });
+
   it('reclaims segments under continuous load', async () => {
     log = await openFaulty(3, 1024 * 1024 * KIB);
     const peak = await busy(120);

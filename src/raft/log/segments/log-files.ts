@@ -1,4 +1,6 @@
 /** The log's synchronous file interface, implemented by node-log-files.ts and by the simulated disk. */
+import { LogFullError } from './log-error.js';
+
 export interface LogFile {
   sizeBytes(): number;
   /** Up to `length` bytes from `offset`; fewer at the end of the file. */
@@ -26,12 +28,19 @@ export interface LogFiles {
   syncDirectory(): void;
   /** True if less than this share of the state engines' reserve is free. They cannot wait for space as the log can. */
   isLowOnSpace?(reserveShare: number): boolean;
+  freeBytes?(): number;
 }
 
-/** True for the only I/O errors that the log recovers from. */
+/** Linux's number for EDQUOT, which Node.js 20 has no code for. */
+const EDQUOT_ERRNO = -122;
+
+/** True for the only I/O errors that a node recovers from: no blocks, inodes or quota are left. */
 export function isDiskFull(error: unknown): boolean {
-  const code = (error as { code?: unknown } | null)?.code;
-  return code === 'ENOSPC' || code === 'EDQUOT';
+  if (!(error instanceof Error)) return false;
+  const { code, errno, message, cause } = error as NodeJS.ErrnoException;
+  if (code === 'ENOSPC' || code === 'EDQUOT' || errno === EDQUOT_ERRNO || error instanceof LogFullError) return true;
+  // LevelDB reports only the text of the system's error.
+  return /^IO error: .*(no space left on device|quota exceeded)/i.test(message) || isDiskFull(cause);
 }
 
 const ZEROS = Buffer.alloc(256 * 1024);

@@ -30,6 +30,11 @@ export interface SegmentedLogOptions {
   readonly segmentBytes: number;
   /** Zeros to preallocate after the tail, so that most syncs need not update the file size. 0 disables it. */
   readonly zeroAheadBytes: number;
+  /**
+   * Further zeros that are written over only when the log cannot grow. No other program can take this space, so
+   * elections and deletions continue on a full disk. Default 0.
+   */
+  readonly headroomBytes?: number;
   /** Eight random bytes; used when the log is new. */
   readonly salt: Buffer;
 }
@@ -43,6 +48,11 @@ const FULL_COPY_BYTES = 1024 * 1024;
  * out of an old segment frees more than it takes, so it continues until only this share of the reserve is left.
  */
 const COPY_RESERVE_SHARE = 1 / 2;
+/**
+ * How far the log may grow into the engines' reserve, as a multiple of its headroom. If another program has taken that
+ * reserve, stopping at once would block the deletions that free space.
+ */
+const OVERDRAFT_HEADROOMS = 3;
 
 export interface OpenedLog {
   readonly log: SegmentedLog;
@@ -68,6 +78,9 @@ export class SegmentedLog {
   /** The segments before this one are being emptied. */
   #shrinkBefore = 0;
   readonly #blocked = new BlockedWrites();
+  /** The size of the log when free space became low. Null while it is not. */
+  #lowAtBytes: number | null = null;
+  #starved = false;
   #syncs = 0;
   #records = 0;
 
@@ -134,6 +147,11 @@ export class SegmentedLog {
     files.syncDirectory();
     head.file.sync();
     this.#synced = head.lengthBytes;
+  }
+
+  /** See `LogStorage.starved`. */
+  get starved(): boolean {
+    return this.#starved;
   }
 
   get #head(): OpenSegment {
@@ -211,15 +229,37 @@ export class SegmentedLog {
 
   /** Returns false if there is no space. */
   #tryToWrite(batches: readonly Buffer[], reserveShare = 1): boolean {
-    // Near a full disk the log leaves the remaining space to the engines. A write that lets an engine be deleted is
-    // exempt, because waiting would keep that engine's space from ever being freed.
-    if (!this.#blocked.freesEngine && this.#files.isLowOnSpace?.(reserveShare) === true) return false;
     let bytes = 0;
     for (const batch of batches) bytes += batch.length;
-    if (this.#mustRoll(bytes) && this.#roll(bytes) === 'full') return false;
-    if (!this.#allocate(bytes)) return false;
+    const hasGrown = this.#grow(bytes, reserveShare);
+    // Only new records may use the headroom, not copies.
+    if (reserveShare === 1) this.#starved = !hasGrown && this.#headroom > 0;
+    const fits = this.#head.lengthBytes + bytes + this.#reserve <= this.#allocated;
+    if (!hasGrown && !(fits && this.#starved && reserveShare === 1)) return false;
     this.#put(batches, bytes);
     return true;
+  }
+
+  /** Makes room for `bytes` in addition to the headroom. Returns false if there is no space. */
+  #grow(bytes: number, reserveShare: number): boolean {
+    // Near a full disk the log leaves the remaining space to the engines. A write that lets an engine be deleted is
+    // exempt, because waiting would keep that engine's space from ever being freed.
+    if (!this.#blocked.freesEngine && !this.#mayGrow(bytes, reserveShare)) return false;
+    if (bytes > 0 && this.#mustRoll(bytes) && this.#roll(bytes) === 'full') return false;
+    return this.#allocate(bytes, this.#reserve + this.#headroom);
+  }
+
+  #mayGrow(bytes: number, reserveShare: number): boolean {
+    const isLow = this.#files.isLowOnSpace?.(reserveShare) === true;
+    if (!isLow && reserveShare === 1) this.#lowAtBytes = null;
+    if (!isLow || this.#headroom === 0) return !isLow;
+    const logBytes = this.stats().bytes;
+    this.#lowAtBytes ??= logBytes;
+    return logBytes + bytes <= this.#lowAtBytes + OVERDRAFT_HEADROOMS * this.#headroom;
+  }
+
+  get #headroom(): number {
+    return this.#options.headroomBytes ?? 0;
   }
 
   /**
@@ -270,10 +310,12 @@ export class SegmentedLog {
   }
 
   /**
-   * Deletes the oldest segment or copies about `budgetBytes` of its live entries. Returns true if there may be more to
-   * do. The caller syncs before and after.
+   * Restores the headroom, and deletes the oldest segment or copies about `budgetBytes` of its live entries. Returns
+   * true if there may be more to do. The caller syncs before and after.
    */
   maintain(budgetBytes: number): boolean {
+    const lacksHeadroom = this.#head.lengthBytes + this.#headroom > this.#allocated;
+    if (this.#blocked.empty && (this.#starved || lacksHeadroom)) this.#starved = !this.#grow(0, 1);
     if (!this.#blocked.empty || this.#segments.length < 2 || this.#synced !== this.#head.lengthBytes) return false;
     if (this.#hasDeadSegment()) {
       this.#removeOldest();
@@ -388,7 +430,7 @@ export class SegmentedLog {
     const head = this.#head;
     const need = head.lengthBytes + bytes + reserve;
     if (need <= this.#allocated) return true;
-    const ahead = head.lengthBytes + bytes + this.#options.zeroAheadBytes;
+    const ahead = head.lengthBytes + bytes + this.#options.zeroAheadBytes + (reserve > 0 ? this.#headroom : 0);
     const wanted = Math.max(need, Math.min(ahead, this.#options.segmentBytes + reserve));
     for (const target of wanted > need ? [wanted, need] : [need]) {
       try {
@@ -407,6 +449,8 @@ export class SegmentedLog {
   #roll(bytes: number): 'ok' | 'full' {
     const head = this.#segments.at(-1);
     if (head !== undefined) {
+      // Sealing gives up the headroom, which another program could take. A blocked log has no use for it anyway.
+      if (this.#blocked.empty && (this.#files.freeBytes?.() ?? Infinity) < this.#headroom) return 'full';
       this.sync();
       this.writeSyncMarker();
       head.file.truncate(head.lengthBytes);

@@ -3,6 +3,7 @@
  * are durable are discarded. A leader retains more for followers that are catching up.
  */
 import type { Index, RaftCore } from '../../core/index.js';
+import { isDiskFull } from '../../log/index.js';
 import type { Applier } from '../apply/applier.js';
 import { asError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
@@ -47,6 +48,8 @@ export class LogCompaction {
       if (!isCurrent() || rows.written.index < target) return;
       await environment.disk.track('state', rows.engine.flush());
     } catch (error) {
+      // The entries stay in the log until the engine has space again.
+      if (isDiskFull(error)) return;
       return this.#applier.engineFailed(rows.engine, asError(error));
     } finally {
       this.#running = false;

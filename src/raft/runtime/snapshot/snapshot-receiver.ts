@@ -171,6 +171,8 @@ export class SnapshotReceiver {
   async #writeFrame(stream: Stream, frame: SnapshotFrame): Promise<string | null> {
     if (frame.kind === 'begin') return 'unexpected begin frame';
     stream.engine ??= await this.#options.engines.open(stream.engineName);
+    // The partial snapshot is deleted at once, because the other replicas need its space.
+    if (stream.engine.full) return 'the disk is full';
     if (frame.kind === 'rows') {
       const ops = frame.rows.map(([key, value]) => ({ key, value }));
       stream.crc = crcOfRows(frame.rows, stream.crc);
