@@ -6,7 +6,7 @@
  * does after syncing the tables and the MANIFEST.
  */
 
-import { readdir, stat, statfs } from 'node:fs/promises';
+import { readdir, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Level } from 'level';
@@ -40,6 +40,7 @@ const BOUNDARY_DELETES: readonly EngineOp[] = [
 ];
 const PUT_SENTINEL: readonly EngineOp[] = [{ key: SENTINEL_KEY, value: Buffer.alloc(0) }];
 const POLL_MS = 100;
+const FLUSH_ATTEMPTS = 3;
 /** A snapshot open this long may have pinned many obsolete tables. */
 const LONG_READ_MS = 10_000;
 /** Enough for a table and a new log file. */
@@ -63,12 +64,23 @@ interface SharedParts {
   readonly writeBuffers: WriteBuffers;
 }
 
-export class LevelEngine implements StateEngine {
+export async function bytesOfFiles(directory: string, names: readonly string[]): Promise<number> {
+  let sum = 0;
+  for (const name of names) {
+    // A compaction may remove a table at any moment.
+    sum += await stat(join(directory, name)).then(
+      (file) => file.size,
+      () => 0,
+    );
+  }
+  return sum;
+}
+
+export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   readonly #name: string;
   readonly #directory: string;
   readonly #db: Db;
   readonly #shared: SharedParts;
-  readonly #onClosed: () => void;
   readonly #reclaimer: Reclaimer;
   readonly #batches: BatchPool;
   /** `getMany` holds a native snapshot while it runs, so it must not overlap a write. */
@@ -87,13 +99,12 @@ export class LevelEngine implements StateEngine {
   #isEvicting = false;
   #closing: Promise<void> | null = null;
 
-  private constructor(name: string, directory: string, db: Db, shared: SharedParts, onClosed: () => void) {
+  private constructor(name: string, directory: string, db: Db, shared: SharedParts) {
     this.#name = name;
     this.#directory = directory;
     this.#db = db;
     this.#batches = new BatchPool(db);
     this.#shared = shared;
-    this.#onClosed = onClosed;
     this.#reclaimer = new Reclaimer({
       name,
       directory,
@@ -101,7 +112,7 @@ export class LevelEngine implements StateEngine {
       snapshots: this.#views,
       getMany: (keys) => this.getMany(keys),
       flush: () => this.flush(),
-      unflushedBytes: async () => this.#bytesOf(await this.#logs()),
+      unflushedBytes: async () => bytesOfFiles(directory, await this.#logs()),
       spanAllKeys: () => this.#spanAllKeys(),
     });
   }
@@ -112,7 +123,6 @@ export class LevelEngine implements StateEngine {
     directory: string,
     options: LevelEngineOptions,
     shared: SharedParts,
-    onClosed: () => void,
   ): Promise<LevelEngine> {
     const db = new Level<Uint8Array, Buffer>(directory, {
       keyEncoding: 'buffer',
@@ -121,7 +131,7 @@ export class LevelEngine implements StateEngine {
       writeBufferSize: options.writeBufferBytes,
     }) as Db;
     await db.open();
-    return new LevelEngine(name, directory, db, shared, onClosed);
+    return new LevelEngine(name, directory, db, shared);
   }
 
   get writeCount(): number {
@@ -238,27 +248,11 @@ export class LevelEngine implements StateEngine {
 
   /**
    * Releases the tables that a long-lived snapshot pinned. If they filled the disk, writes are rejected and no flush
-   * would ever occur. Skipped when space is nearly exhausted, because a failed flush is fatal to the node.
+   * would ever occur. Skipped when space is nearly exhausted, because LevelDB must be reopened after a failed flush.
    */
   async #releaseTablesAfterRead(): Promise<void> {
     const { bavail, bsize } = await statfs(this.#directory);
     if (bavail * bsize >= FLUSH_FREE_BYTES) await this.#flushMemtable([]);
-  }
-
-  async sizeBytes(): Promise<number> {
-    return this.#bytesOf(await readdir(this.#directory));
-  }
-
-  async #bytesOf(files: readonly string[]): Promise<number> {
-    let sum = 0;
-    for (const name of files) {
-      // A compaction may remove a table at any moment.
-      sum += await stat(join(this.#directory, name)).then(
-        (file) => file.size,
-        () => 0,
-      );
-    }
-    return sum;
   }
 
   close(): Promise<void> {
@@ -270,7 +264,6 @@ export class LevelEngine implements StateEngine {
     this.#shared.writeBuffers.release(this);
     await this.#lastWrite.catch(() => undefined);
     await this.#lock.write(() => this.#db.close());
-    this.#onClosed();
   }
 
   #closeView(view: LevelView): Promise<void> {
@@ -306,11 +299,14 @@ export class LevelEngine implements StateEngine {
     if (!this.#hasSentinel) await this.write(PUT_SENTINEL);
     this.#hasSentinel = true;
     const logs = await this.#logs();
-    if (!(await this.#flushMemtable(logs))) {
+    for (let attempt = 1, isDone = await this.#flushMemtable(logs); !isDone; attempt++) {
       // Under load LevelDB can absorb the flush request into a delayed write. Retry with writes paused.
       await this.#enqueue(async () => void (await this.#flushMemtable(logs)));
       const remaining = await this.#firstRemaining(logs);
-      if (remaining !== undefined) throw await this.#flushError(remaining);
+      isDone = remaining === undefined;
+      const error = remaining === undefined ? null : await this.#flushError(remaining);
+      // Without a cause, the disk may have been full only for a moment.
+      if (error !== null && (error.cause !== undefined || attempt === FLUSH_ATTEMPTS)) throw error;
     }
     this.#writesFlushed = covered;
     this.#reclaimer.flushed();
@@ -344,9 +340,15 @@ export class LevelEngine implements StateEngine {
     return logs.find((name) => present.has(name));
   }
 
-  /** Finds the cause of a failed flush: LevelDB returns its background error on the next write. */
+  /**
+   * Finds the cause of a failed flush. LevelDB returns its background error on the next write, but forgets that it
+   * could not create a file.
+   */
   async #flushError(log: string): Promise<Error> {
-    const cause = await this.write(BOUNDARY_DELETES).catch((error: unknown) => error);
+    const probe = join(this.#directory, 'PROBE');
+    const cause = await this.write(BOUNDARY_DELETES)
+      .then(() => writeFile(probe, '\n').finally(() => rm(probe, { force: true })))
+      .catch((error: unknown) => error);
     if (cause instanceof EngineCorruptError) return cause;
     return new Error(`engine ${this.#name}: LevelDB could not flush ${log}`, { cause });
   }

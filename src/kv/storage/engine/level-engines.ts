@@ -5,17 +5,19 @@
  * A database is renamed before it is deleted, so a crash cannot leave a partial one. The trash directory is created in
  * advance, because a full disk may have no block for another directory entry.
  */
-import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, rm, statfs, writeFile } from 'node:fs/promises';
 import { join, sep } from 'node:path';
-import { freeBuffer, isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
+import { freeBuffer, isDiskFull, type StateEngine, type StateEngines, spaceOf } from '../../../raft/index.js';
 import { compressionRatio } from './compression-ratio.js';
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
+import { FullDiskEngine } from './full-disk-engine.js';
 import { disableInfoLog } from './level-binding.js';
-import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
+import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engine.js';
+import { LevelReader, listFiles } from './level-reader.js';
 import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
 import { syncPath } from './recovery/file-sync.js';
-import { type LogRepair, repairLevelLogs } from './recovery/log-repair.js';
-import { readManifest } from './recovery/manifest.js';
+import { type LogRepair, logNumber, repairLevelLogs } from './recovery/log-repair.js';
+import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
 import { checkTables } from './recovery/table-check.js';
 import { SerialQueue } from './serial-queue.js';
@@ -32,6 +34,12 @@ const TRASH = '.trash';
 /** A text file in the database's directory, which LevelDB ignores. */
 const STOP_NOTE = 'STOPPED';
 const CACHE_BYTES = 256 * 1024;
+/** Rows that all engines together keep in memory while the disk is full. Further writes wait. */
+const BUFFERED_BYTES_MAX = 32 * 1024 * 1024;
+/** Opening a database writes its logs as a table, and a few small files. */
+const OPEN_EXTRA_BYTES = 256 * 1024;
+/** An engine that receives a snapshot is deleted as soon as it is full, which health checks must not miss. */
+const FULL_AT_LEAST_MS = 1_000;
 
 export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   /** Created if missing. The caller must hold the lock on the node's data directory. */
@@ -40,6 +48,8 @@ export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   readonly memtableBytes?: (engines: number) => number;
   /** Whether to verify all tables when an engine is opened. True by default. */
   readonly checkTables?: boolean;
+  /** Called when an engine runs out of disk space. */
+  readonly onFull?: () => void;
   /** Called when recovery truncates or removes a log. */
   readonly repaired?: (engine: string, repair: LogRepair) => void;
 }
@@ -52,7 +62,8 @@ class LevelEngines implements StateEngines {
   readonly #flushCalls = Array.from({ length: FLUSH_THREADS }, () => new SerialQueue());
   readonly #sizes: LevelEngineOptions;
   /** Null while an engine is opening. */
-  readonly #open = new Map<string, LevelEngine | null>();
+  readonly #open = new Map<string, FullDiskEngine | null>();
+  #fullUntilMs = 0;
   #opened = 0;
   #trash = 0;
 
@@ -63,39 +74,99 @@ class LevelEngines implements StateEngines {
     this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
   }
 
+  get full(): boolean {
+    for (const engine of this.#open.values()) if (engine?.full) return true;
+    return this.#fullUntilMs > 0 && performance.now() < this.#fullUntilMs;
+  }
+
   /** Rejects with `EngineCorruptError` if the files are corrupt, and with other errors if they cannot be read. */
   open(name: string): Promise<StateEngine> {
-    return this.#openAfter(name, (directory) => this.#recover(name, directory));
+    return this.#register(name, () => this.#openOrRead(name, this.#options.checkTables ?? true));
   }
 
   /** Does not verify the tables: the source is already serving from them, and it would take time for every byte. */
   async checkpoint(source: StateEngine, name: string): Promise<StateEngine> {
-    await (source as LevelEngine).checkpoint(this.#path(name));
-    return this.#openAfter(name);
+    await (source as FullDiskEngine).checkpoint(this.#path(name));
+    return this.#register(name, () => this.#openLevel(name));
   }
 
-  async #openAfter(name: string, recover?: (directory: string) => Promise<void>): Promise<StateEngine> {
+  async #register(name: string, open: () => Promise<LevelEngine | LevelReader>): Promise<StateEngine> {
     const directory = this.#path(name);
     if (this.#open.has(name)) throw new Error(`engine ${name} is already open`);
     this.#open.set(name, null);
+    const rethrow = (error: unknown) => Promise.reject(asOpenError(name, error));
     try {
-      await mkdir(directory, { recursive: true });
-      await recover?.(directory);
-      disableInfoLog(directory);
-      const number = this.#opened++;
-      const shared = {
-        flushes: this.#flushes[number % CONCURRENT_FLUSHES]!,
-        flushCalls: this.#flushCalls[number % FLUSH_THREADS]!,
-        reclaims: this.#reclaims,
-        writeBuffers: this.#writeBuffers,
-      };
-      const engine = await LevelEngine.open(name, directory, this.#sizes, shared, () => this.#open.delete(name));
+      const engine = new FullDiskEngine(await open(), {
+        name,
+        reopen: () => this.#openOrRead(name, false).catch(rethrow),
+        read: () =>
+          this.#repair(name, false)
+            .then(() => LevelReader.open(name, directory))
+            .catch(rethrow),
+        // If the files cannot be examined, the attempt reports why.
+        hasSpaceFor: (bytes) => this.#canReopen(directory, bytes).catch(() => true),
+        sizeBytes: async () => bytesOfFiles(directory, await listFiles(directory)),
+        mayBuffer: () => this.#engines().reduce((sum, each) => sum + each.bufferedBytes, 0) < BUFFERED_BYTES_MAX,
+        onFull: () => {
+          this.#fullUntilMs = performance.now() + FULL_AT_LEAST_MS;
+          this.#options.onFull?.();
+        },
+        onClosed: () => this.#open.delete(name),
+      });
       this.#open.set(name, engine);
-      return await this.#syncAfterOpen(engine, directory);
+      return engine;
     } catch (error) {
       this.#open.delete(name);
       throw asOpenError(name, error);
     }
+  }
+
+  #engines(): FullDiskEngine[] {
+    return [...this.#open.values()].filter((engine) => engine !== null);
+  }
+
+  async #openOrRead(name: string, verifiesTables: boolean): Promise<LevelEngine | LevelReader> {
+    const directory = this.#path(name);
+    const manifest = await this.#repair(name, verifiesTables);
+    try {
+      await makeDirectory(directory);
+      if (manifest !== null) await rewriteLargeManifest(directory, manifest);
+      return await this.#openLevel(name);
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+      await this.#repair(name, false);
+      return LevelReader.open(name, directory);
+    }
+  }
+
+  async #openLevel(name: string): Promise<LevelEngine> {
+    const directory = this.#path(name);
+    disableInfoLog(directory);
+    const number = this.#opened++;
+    const shared = {
+      flushes: this.#flushes[number % CONCURRENT_FLUSHES]!,
+      flushCalls: this.#flushCalls[number % FLUSH_THREADS]!,
+      reclaims: this.#reclaims,
+      writeBuffers: this.#writeBuffers,
+    };
+    return this.#syncAfterOpen(await LevelEngine.open(name, directory, this.#sizes, shared), directory);
+  }
+
+  async #canReopen(directory: string, bytes: number): Promise<boolean> {
+    const names = await listFiles(directory);
+    const logs = names.filter((file) => logNumber(file) !== null);
+    const neededBytes = bytes + (await bytesOfFiles(directory, logs)) + OPEN_EXTRA_BYTES;
+    const { freeBytes } = spaceOf(await statfs(this.#options.directory));
+    if (freeBytes >= neededBytes) return true;
+    const manifest = await readManifest(directory, names);
+    return manifest !== null && freeBytes + (await bytesOfFiles(directory, deadTables(names, manifest))) >= neededBytes;
+  }
+
+  /** The size of all open engines on disk. */
+  async sizeBytes(): Promise<number> {
+    let sum = 0;
+    for (const engine of this.#engines()) sum += await engine.sizeBytes();
+    return sum;
   }
 
   /** Sums the numbers of the table files. A flush or a compaction creates one for every few megabytes. */
@@ -110,7 +181,7 @@ class LevelEngines implements StateEngines {
 
   /** Samples the tables of all open engines. */
   compressionRatio(): Promise<number> {
-    return compressionRatio([...this.#open.values()].flatMap((engine) => engine?.tables() ?? []));
+    return compressionRatio(this.#engines().flatMap((engine) => engine.tables()));
   }
 
   /** At open, LevelDB replaces CURRENT and deletes the old MANIFEST without syncing the directory. */
@@ -176,28 +247,32 @@ class LevelEngines implements StateEngines {
     for (const name of await readdir(trash)) await rm(join(trash, name), { recursive: true, force: true });
   }
 
-  /**
-   * Ensures that the trash directory exists. Returns false if the disk is too full to create it. Avoids `recursive`,
-   * which reports a full disk as ENOENT.
-   */
+  /** Ensures that the trash directory exists. Returns false if the disk is too full to create it. */
   async #makeTrash(): Promise<boolean> {
     try {
-      await mkdir(join(this.#options.directory, TRASH));
+      await makeDirectory(join(this.#options.directory, TRASH));
+      return true;
     } catch (error) {
       if (isDiskFull(error)) return false;
-      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
+      throw error;
     }
-    return true;
   }
 
-  async #recover(name: string, directory: string): Promise<void> {
-    const names = await readdir(directory);
+  /** Needs no free space. Returns null if there is no database yet. */
+  async #repair(name: string, verifiesTables: boolean): Promise<LevelManifest | null> {
+    const directory = this.#path(name);
+    const names = await listFiles(directory);
     const manifest = await readManifest(directory, names);
-    if (manifest === null) return;
-    if (this.#options.checkTables ?? true) await checkTables(directory, names, manifest);
+    if (manifest === null) return null;
+    if (verifiesTables) await checkTables(directory, names, manifest);
     const repair = await repairLevelLogs(directory, names, manifest);
-    await rewriteLargeManifest(directory, manifest);
     if (repair.cut !== null || repair.removed.length > 0) this.#options.repaired?.(name, repair);
+    // LevelDB deletes these only after it has opened, for which it may need their space. After a process crash, the
+    // edit that replaced them may not be durable yet.
+    const dead = deadTables(names, manifest);
+    if (dead.length > 0) await Promise.all([syncPath(join(directory, manifest.file)), syncPath(directory)]);
+    for (const table of dead) await rm(join(directory, table), { force: true });
+    return manifest;
   }
 
   #path(name: string): string {
@@ -205,6 +280,14 @@ class LevelEngines implements StateEngines {
     return join(this.#options.directory, name);
   }
 }
+
+/** The tables that compactions have replaced or left unfinished. */
+const deadTables = (names: readonly string[], { tables }: LevelManifest): string[] =>
+  names.filter((name) => /^\d+\.ldb$/.test(name) && !tables.has(Number.parseInt(name, 10)));
+
+/** Avoids `recursive`, which reports a full disk as ENOENT. */
+const makeDirectory = (path: string): Promise<void> =>
+  mkdir(path).catch((error: NodeJS.ErrnoException) => (error.code === 'EEXIST' ? undefined : Promise.reject(error)));
 
 /** Unwraps LevelDB's error from the binding's generic "not open" error. */
 function asOpenError(name: string, error: unknown): unknown {

@@ -19,7 +19,7 @@ import { syncPath } from './file-sync.js';
 import type { LevelManifest } from './manifest.js';
 import { walkRecords } from './record-format.js';
 
-const BATCH_HEADER_BYTES = 12;
+export const BATCH_HEADER_BYTES = 12;
 
 export interface LogRepair {
   /** The truncation, or null if there was none. */

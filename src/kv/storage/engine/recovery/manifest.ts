@@ -31,8 +31,11 @@ const TORN_BYTES_MAX = 64 * 1024;
 /** The file is read in chunks because it may not fit in memory. */
 const CHUNK_BYTES = 32 * BLOCK_BYTES;
 
-interface LevelTable {
+export interface LevelTable {
   readonly sizeBytes: number;
+  /** Internal keys, which end with a type and a sequence number. */
+  readonly firstKey: Buffer;
+  readonly lastKey: Buffer;
   /** The encoded edit field that added the table. */
   readonly field: Buffer;
 }
@@ -83,9 +86,9 @@ function applyEdit(draft: Draft, record: Buffer): void {
       edit.varint('level');
       const number = edit.varint('table number');
       const sizeBytes = edit.varint('table size');
-      readString('first key');
-      readString('last key');
-      draft.tables.set(number, { sizeBytes, field: Buffer.from(record.subarray(from, edit.offset)) });
+      const [firstKey, lastKey] = [Buffer.from(readString('first key')), Buffer.from(readString('last key'))];
+      const field = Buffer.from(record.subarray(from, edit.offset));
+      draft.tables.set(number, { sizeBytes, firstKey, lastKey, field });
     } else throw new RangeError(`has the unknown field ${tag}`);
   }
 }

@@ -40,7 +40,7 @@ export function tableNames(number: number): [string, string] {
   return [`${stem}.ldb`, `${stem}.sst`];
 }
 
-function readHandle(reader: ByteReader, tableBytes: number): Handle {
+export function readHandle(reader: ByteReader, tableBytes: number): Handle {
   const offset = reader.varint('block offset');
   const end = offset + reader.varint('block size') + TRAILER_BYTES;
   if (end > tableBytes - FOOTER_BYTES) throw new RangeError('a block lies outside the file');

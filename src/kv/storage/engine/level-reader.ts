@@ -1,0 +1,185 @@
+/**
+ * Reads a closed LevelDB database without writing anything. LevelDB cannot do that: opening a database creates a table,
+ * a log and a MANIFEST. This reader blocks the event loop and is much slower, so it serves only while the disk is full.
+ */
+import { closeSync, openSync, readSync } from 'node:fs';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { ByteReader } from '../../../raft/byte-reader.js';
+import type { EngineOp, EngineRange, EngineRow } from '../../../raft/index.js';
+import { EngineCorruptError } from './errors.js';
+import { firstAtLeast, MemoryRows, type Row, takeRange } from './memory-rows.js';
+import { KEY_TRAILER_BYTES } from './reclaim/table-sample.js';
+import { BATCH_HEADER_BYTES, liveLogs } from './recovery/log-repair.js';
+import { type LevelTable, readManifest } from './recovery/manifest.js';
+import { walkRecords } from './recovery/record-format.js';
+import { entriesIn, FOOTER_BYTES, type Handle, readFooter, readHandle, tableNames } from './recovery/table-format.js';
+
+const CACHED_INDEXES = 64;
+
+interface Table {
+  readonly name: string;
+  readonly sizeBytes: number;
+  readonly firstKey: Buffer;
+  readonly lastKey: Buffer;
+}
+
+/** One version of a row. The highest sequence number is the current one. */
+interface Version extends Row {
+  readonly sequence: number;
+}
+
+interface Cursor {
+  row: Version;
+  readonly rest: Iterator<Version, void>;
+}
+
+const userKey = (key: Buffer): Buffer => key.subarray(0, -KEY_TRAILER_BYTES);
+
+const tableOf = ([number, { sizeBytes, firstKey, lastKey }]: [number, LevelTable]): Table => ({
+  name: tableNames(number)[0],
+  sizeBytes,
+  firstKey: userKey(firstKey),
+  lastKey: userKey(lastKey),
+});
+
+/** Decodes a write batch from a log (db/write_batch.cc). */
+function opsOf(batch: Buffer): EngineOp[] {
+  const reader = new ByteReader(batch.subarray(BATCH_HEADER_BYTES));
+  const bytes = (): Buffer => reader.raw(reader.varint('length'), 'bytes');
+  const ops: EngineOp[] = [];
+  while (reader.remaining > 0) {
+    const isPut = reader.varint('type') !== 0;
+    ops.push({ key: bytes(), value: isPut ? bytes() : null });
+  }
+  return ops;
+}
+
+function versionsIn(block: Buffer, handle: Handle): Version[] {
+  let key: Buffer = Buffer.alloc(0);
+  return entriesIn(block, handle).map(({ shared, keyRest, value }) => {
+    key = Buffer.concat([key.subarray(0, shared), keyRest]);
+    const trailer = key.subarray(-KEY_TRAILER_BYTES);
+    const sequence = trailer.readUIntLE(1, 6) + trailer[7]! * 2 ** 48;
+    return { key: userKey(key), value: trailer[0] === 0 ? null : value, sequence };
+  });
+}
+
+export class LevelReader {
+  readonly #name: string;
+  readonly #directory: string;
+  /** Ascending by first key. */
+  readonly #tables: readonly Table[];
+  readonly #logged: MemoryRows;
+  readonly #indexes = new Map<Table, readonly Version[]>();
+
+  private constructor(name: string, directory: string, tables: Table[], logged: MemoryRows) {
+    this.#name = name;
+    this.#directory = directory;
+    this.#tables = tables.sort((a, b) => a.firstKey.compare(b.firstKey));
+    this.#logged = logged;
+  }
+
+  /** The logs must have been repaired. A directory without a database, or none at all, has no rows. */
+  static async open(name: string, directory: string): Promise<LevelReader> {
+    const names = await listFiles(directory);
+    const manifest = await readManifest(directory, names);
+    const logged = new MemoryRows();
+    for (const log of manifest === null ? [] : liveLogs(names, manifest)) {
+      walkRecords(await readFile(join(directory, log.name)), (batch) => {
+        logged.write(opsOf(batch));
+        return null;
+      });
+    }
+    return new LevelReader(name, directory, Array.from(manifest?.tables ?? [], tableOf), logged);
+  }
+
+  get(key: Uint8Array): Buffer | undefined {
+    return this.#range({ gte: key, lt: Buffer.concat([key, Buffer.of(0)]), limit: 1 })[0]?.value;
+  }
+
+  async getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
+    return keys.map((key) => this.get(key));
+  }
+
+  async range(range: EngineRange): Promise<EngineRow[]> {
+    return this.#range(range);
+  }
+
+  #range(range: EngineRange): EngineRow[] {
+    try {
+      return takeRange(this.#merge(range), range);
+    } catch (error) {
+      throw error instanceof RangeError ? new EngineCorruptError(this.#name, error.message, { cause: error }) : error;
+    }
+  }
+
+  /** Yields the current version of each row in order. A table is read only once the scan reaches its first key. */
+  *#merge({ gte, lt }: EngineRange): Generator<Row> {
+    const ahead = this.#tables.filter(({ firstKey, lastKey }) => lastKey.compare(gte) >= 0 && firstKey.compare(lt) < 0);
+    const cursors: Cursor[] = [];
+    const add = (rest: Cursor['rest']): void => {
+      const { value: row } = rest.next();
+      if (row === undefined || row.key.compare(lt) >= 0) return;
+      cursors.push({ row, rest });
+      cursors.sort((a, b) => a.row.key.compare(b.row.key) || b.row.sequence - a.row.sequence);
+    };
+    add(this.#scanLogs(gte));
+    for (let next = 0, previous: Buffer | null = null; ; ) {
+      while (
+        next < ahead.length &&
+        (cursors[0] === undefined || ahead[next]!.firstKey.compare(cursors[0].row.key) <= 0)
+      )
+        add(this.#scanTable(ahead[next++]!, gte));
+      const cursor = cursors.shift();
+      if (cursor === undefined) return;
+      if (previous?.equals(cursor.row.key) !== true) yield cursor.row;
+      previous = cursor.row.key;
+      add(cursor.rest);
+    }
+  }
+
+  *#scanLogs(gte: Uint8Array): Generator<Version, void> {
+    const rows = this.#logged.sorted();
+    for (let i = firstAtLeast(rows, gte); i < rows.length; i++) yield { ...rows[i]!, sequence: Number.MAX_VALUE };
+  }
+
+  *#scanTable(table: Table, gte: Uint8Array): Generator<Version, void> {
+    // The key of an index entry is at least that of its block's last row.
+    const index = this.#indexOf(table);
+    for (let i = firstAtLeast(index, gte); i < index.length; i++) {
+      const handle = readHandle(new ByteReader(index[i]!.value!), table.sizeBytes);
+      const rows = versionsIn(this.#read(table, handle), handle);
+      yield* rows.slice(firstAtLeast(rows, gte));
+    }
+  }
+
+  #indexOf(table: Table): readonly Version[] {
+    const cached = this.#indexes.get(table);
+    if (cached !== undefined) return cached;
+    const { sizeBytes } = table;
+    const handle = readFooter(this.#read(table, { offset: sizeBytes - FOOTER_BYTES, end: sizeBytes }), sizeBytes).index;
+    const block = this.#read(table, handle);
+    // An entry that copies the key of a deletion still has a value.
+    const entries = entriesIn(block, handle);
+    const index = versionsIn(block, handle).map((version, i) => ({ ...version, value: entries[i]!.value }));
+    if (this.#indexes.size >= CACHED_INDEXES) this.#indexes.delete(this.#indexes.keys().next().value!);
+    this.#indexes.set(table, index);
+    return index;
+  }
+
+  #read({ name }: Table, { offset, end }: Handle): Buffer {
+    const fd = openSync(join(this.#directory, name), 'r');
+    try {
+      const bytes = Buffer.alloc(end - offset);
+      readSync(fd, bytes, 0, bytes.length, offset);
+      return bytes;
+    } finally {
+      closeSync(fd);
+    }
+  }
+}
+
+/** Empty if the disk was too full to create the directory. */
+export const listFiles = (directory: string): Promise<string[]> =>
+  readdir(directory).catch((error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : Promise.reject(error)));
