@@ -140,6 +140,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} has too little disk space for new data."
           runbook_url: docs/runbooks/alerts.md#quoratediskfull
+      - alert: QuorateReplicaAwaitsSpace
+        expr: quorate_replicas_awaiting_space > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.node }} has given up {{ $value }} replicas that do not fit on its disk."
+          runbook_url: docs/runbooks/alerts.md#quoratereplicaawaitsspace
       - alert: QuorateSlowDisk
         expr: |-
           histogram_quantile(0.99, sum by (job, namespace, node, le) (

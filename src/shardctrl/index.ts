@@ -5,7 +5,7 @@ export * from './balance/balance-driver.js';
 export type { Resource } from './balance/overload.js';
 export { type DriverOptions, IGNORE_STALLS, LeaderScope } from './leader-scope.js';
 export * from './membership/demand.js';
-export type { CorruptReplica } from './membership/member-context.js';
+export type { CorruptReplica, UnfitReplica } from './membership/member-context.js';
 export { MemberDriver } from './membership/member-driver.js';
 export { lostReplicas, type RebuildStatus, rebuildView } from './membership/rebuild.js';
 export * from './membership/surviving-majority.js';

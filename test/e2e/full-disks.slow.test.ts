@@ -1,41 +1,44 @@
 /** Real nodes with full disks reject writes, keep serving reads, and recover when data is removed. */
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { randomBytes, randomUUID } from 'node:crypto';
-import { statfsSync, writeFileSync } from 'node:fs';
+import { rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it } from 'vitest';
 import { LocalCluster, until } from './support/local-cluster.js';
-import { MAY_MOUNT } from './support/mounts.js';
+import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.js';
+import { PROGRAM } from './support/program.js';
 import { logMeasurement } from './support/report.js';
 
-let holder: ChildProcess | null = null;
+const disks = new PrivateMounts();
 let cluster: LocalCluster | null = null;
 afterEach(async () => {
   await cluster?.close();
-  holder?.kill('SIGKILL');
-  holder = null;
+  disks.close();
 });
 
-/** Starts nodes on tmpfs mounts, in a mount namespace that a helper process keeps alive. */
-function onSmallDisks(sizeMib: number): Promise<LocalCluster> {
-  const directories: string[] = [];
-  return LocalCluster.start({
+/** `sizeMib` applies to all nodes, unless `n3Mib` is given. */
+const onSmallDisks = (sizeMib: number, n3Mib = sizeMib): Promise<LocalCluster> =>
+  LocalCluster.start({
     nodes: 3,
     shards: 2,
-    prepare: ({ dataDir }) => void directories.push(dataDir),
-    launch: () => {
-      const mounted = `${directories[0]}/../mounted`;
-      const mounts = directories
-        .map((directory) => `mount -t tmpfs -o size=${sizeMib}m disk ${directory}`)
-        .join(' && ');
-      holder ??= spawn('unshare', ['-m', 'sh', '-c', `${mounts} && touch ${mounted} && exec sleep 1000`]);
-      const enter = `until [ -e ${mounted} ]; do sleep 0.05; done; exec nsenter -m -t ${holder.pid} "$@"`;
-      return { prefix: ['sh', '-c', enter, 'sh'] };
-    },
+    prepare: ({ id, dataDir }) => disks.mount(dataDir, `size=${id === 'n3' ? n3Mib : sizeMib}m`),
+    launch: () => ({ prefix: disks.prefix }),
   });
+
+const diskOf = (dataDir: string): string => disks.pathOf(dataDir);
+
+async function send(method: string, key: string, body: Buffer | null = null): Promise<number> {
+  const response = await fetch(`${cluster!.endpoints[0]}/v1/kv/${key}`, { method, body });
+  await response.arrayBuffer();
+  return response.status;
 }
 
-/** The path of a node's disk from outside the namespace. */
-const diskOf = (dataDir: string): string => `/proc/${holder!.pid}/root${dataDir}`;
+function expectCleanVerification(): void {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, 'verify', '--watch', '--mib-per-s=200'], {
+    env: cluster!.environment,
+    encoding: 'utf8',
+  });
+  expect(status, stdout + stderr).toBe(0);
+}
 
 it.skipIf(!MAY_MOUNT)(
   'serves reads and survives restarts when all disks are full',
@@ -79,12 +82,6 @@ const DISK_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 256);
 describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 800 * DISK_MIB }, () => {
   const VALUE_BYTES = 256 * 1024;
 
-  async function send(method: string, key: string, body: Buffer | null = null): Promise<number> {
-    const response = await fetch(`${cluster!.endpoints[0]}/v1/kv/${key}`, { method, body });
-    await response.arrayBuffer();
-    return response.status;
-  }
-
   const usedMib = (): number[] =>
     cluster!.nodes.map(({ dataDir }) => {
       const { blocks, bavail, bsize } = statfsSync(diskOf(dataDir));
@@ -113,3 +110,101 @@ describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 800 * D
     logMeasurement('MiB on full disks', { count, full, after: usedMib(), resumedMs, emptyMs });
   });
 });
+
+const SMALL_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 64);
+
+it.skipIf(!MAY_MOUNT)(
+  'stays up, restarts, reads and deletes while another program takes every free byte',
+  { timeout: 120_000 },
+  async () => {
+    cluster = await onSmallDisks(SMALL_MIB);
+    const { nodes } = cluster;
+    const value = randomBytes(100_000);
+    const stored: string[] = [];
+    const write = async (key: string): Promise<number> => {
+      const status = await send('PUT', key, value);
+      if (status === 201) stored.push(key);
+      return status;
+    };
+    const expectStored = async (): Promise<void> => {
+      for (const [i, key] of stored.entries()) {
+        const response = await fetch(`${nodes[i % 3]!.http}/v1/kv/${key}`);
+        expect([key, response.status, value.equals(Buffer.from(await response.arrayBuffer()))]).toEqual([
+          key,
+          200,
+          true,
+        ]);
+      }
+    };
+    for (let i = 0; i < 100; i++) expect(await write(`k${i}`)).toBe(201);
+
+    const ballasts = nodes.map(({ dataDir }) => `${diskOf(dataDir)}/other`);
+    const fill = (): void => ballasts.forEach(fillDisk);
+    fill();
+    const filling = setInterval(fill, 5);
+    try {
+      await until('a rejected write', 10_000, async () => (await write(randomUUID())) === 503);
+      for (const key of stored.splice(0, 10)) expect(await send('DELETE', key)).toBe(200);
+      await expectStored();
+      expect(cluster.running).toHaveLength(3);
+
+      await Promise.all(nodes.map((node, i) => cluster!.kill(node, i === 0 ? 'SIGTERM' : 'SIGKILL')));
+      for (const node of nodes) cluster.startNode(node);
+      for (const { http } of nodes)
+        await until('a read', 30_000, async () => (await fetch(`${http}/v1/kv/k0`)).status === 404);
+      await expectStored();
+      for (const key of stored.splice(0, 10)) expect(await send('DELETE', key)).toBe(200);
+      const startMs = performance.now();
+      const rejected = await fetch(`${nodes[1]!.http}/v1/kv/more`, { method: 'PUT', body: 'x' });
+      expect(await rejected.json()).toMatchObject({ status: 503, code: 'unavailable', reason: 'disk_full' });
+      expect(performance.now() - startMs).toBeLessThan(4_000);
+    } finally {
+      clearInterval(filling);
+    }
+
+    const pids = nodes.map(({ process }) => process!.pid);
+    for (const ballast of ballasts) rmSync(ballast);
+    await until('a write', 30_000, async () => (await write('after')) === 201);
+    await cluster.whenHealthy();
+    await expectStored();
+    expectCleanVerification();
+    expect(nodes.map(({ process }) => process?.pid)).toEqual(pids);
+    for (const { dataDir } of nodes)
+      await until('the reserve', 10_000, async () => statSync(`${diskOf(dataDir)}/reserve/space`).blocks >= 8192);
+  },
+);
+
+it.skipIf(!MAY_MOUNT)(
+  'gives up a replica that outgrows its disk, and gets a new one once the data is deleted',
+  { timeout: 3_000 * SMALL_MIB },
+  async () => {
+    cluster = await onSmallDisks(8 * SMALL_MIB, SMALL_MIB);
+    const n3 = cluster.node('n3');
+    const { pid } = n3.process!;
+    const keys = Array.from({ length: Math.round(SMALL_MIB * 4.7) }, (_, i) => `k${i}`);
+    expect(await send('PUT', 'kept', Buffer.from('x'))).toBe(201);
+    for (const key of keys) {
+      // The outcome of a write is unknown if n3 led its shard when its disk filled up.
+      await until('a write', 30_000, async () => (await send('PUT', key, randomBytes(256 * 1024))) < 300);
+    }
+    await until('a replica that is given up', 30_000, async () => {
+      const { health, shards } = await cluster!.clusterView();
+      return /n3 has given up its replica/.test(health) && shards.some(({ members }) => members.length === 2);
+    });
+    await until('n3 to report it', 10_000, async () =>
+      /rebuilding: n3 ran out of disk space/.test(await (await fetch(`${n3.http}/readyz?verbose`)).text()),
+    );
+
+    for (const key of keys) expect(await send('DELETE', key)).toBe(200);
+    const deletedMs = performance.now();
+    await until('three replicas of each shard', 120_000, async () => {
+      const { shards, rebuilds } = await cluster!.clusterView();
+      return rebuilds.length === 0 && shards.every(({ members }) => members.length === 3);
+    });
+    logMeasurement('a replica returns to a small disk', { ms: Math.round(performance.now() - deletedMs) });
+    await cluster.whenHealthy();
+    expectCleanVerification();
+    expect((await fetch(`${n3.http}/v1/kv/kept`)).status).toBe(200);
+    expect(n3.process?.pid).toBe(pid);
+  },
+);

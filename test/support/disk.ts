@@ -432,7 +432,7 @@ export class SimDisk implements LogFiles {
 
   /** An unlimited disk reports 1 TiB. */
   space(): { totalBytes: number; freeBytes: number } {
-    const totalBytes = Math.min(this.#capacityBytes, 2 ** 40);
+    const totalBytes = Math.min(Math.max(0, this.#capacityBytes), 2 ** 40);
     return { totalBytes, freeBytes: Math.max(0, totalBytes - this.usedBytes()) };
   }
 

@@ -70,6 +70,7 @@ export const problemSchema = component('Problem', {
   epoch: z.int().optional(),
   leader: z.string().optional(),
   phase: z.string().optional(),
+  reason: z.string().optional(),
 });
 
 export const itemSchema = component('Item', {

@@ -10,6 +10,8 @@ export interface ApiError {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
+  /** With `unavailable`: a cause that a prompt retry does not cure. */
+  readonly reason?: 'disk_full';
 }
 
 export interface Failure {

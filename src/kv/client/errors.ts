@@ -13,6 +13,8 @@ export interface Problem {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
+  /** With `unavailable`: `disk_full` if the shard has no disk space for the write. */
+  readonly reason?: string;
   /** With `precondition_failed`: the key's current revision, or null if it does not exist. */
   readonly revision?: string | null;
 }
@@ -98,7 +100,7 @@ export function readProblem(response: HttpResponse): Problem | null {
     return null;
   }
   if (!isFields(body) || !isCode(body['code'])) return null;
-  const { code, detail, title, retryable, shard, slot, epoch, leader, phase } = body;
+  const { code, detail, title, retryable, shard, slot, epoch, leader, phase, reason } = body;
   return {
     code,
     status: response.status,
@@ -109,6 +111,7 @@ export function readProblem(response: HttpResponse): Problem | null {
     ...(typeof epoch === 'number' ? { epoch } : {}),
     ...(typeof leader === 'string' ? { leader } : {}),
     ...(typeof phase === 'string' ? { phase } : {}),
+    ...(typeof reason === 'string' ? { reason } : {}),
     ...(code === 'precondition_failed' ? { revision: revisionOf(response) } : {}),
   };
 }

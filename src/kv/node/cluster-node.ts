@@ -24,6 +24,7 @@ import type { Transactions } from '../data/txn/transactions.js';
 import type { WatchService } from '../data/watch/watch-service.js';
 import { CutCoordinator } from '../maintenance/backup/cut-coordinator.js';
 import { Compactor } from '../maintenance/compaction/compactor.js';
+import { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { recover } from '../maintenance/recovery/coordinator.js';
 import { serveRecovery } from '../maintenance/recovery/survivor.js';
 import { serveRestores } from '../maintenance/restore/restore-driver.js';
@@ -178,7 +179,8 @@ export class ClusterNode {
       readiness: () => this.admin.readiness(),
       recentEvents: hooks.recentEvents,
     });
-    const splitSpace = new SplitSpace({ ...context, diskSpace: ports.diskSpace });
+    const diskUse = new DiskUse({ ...context, diskSpace: ports.diskSpace });
+    const splitSpace = new SplitSpace({ capacity, diskUse });
     const loads = new LoadService({ self, host, rpc, meter, down: isDown });
     this.#controllerTasks = new ControllerLeaderTasks({
       self: setup.self,
@@ -196,6 +198,8 @@ export class ClusterNode {
       liveness,
       health,
       capacity,
+      diskGuard,
+      diskUse,
       duplicates,
       losses,
       pauses: this.monitor.migrationPauses,

@@ -33,6 +33,7 @@ import {
 } from '../../shardctrl/index.js';
 import type { Tracer } from '../api/tracing.js';
 import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.js';
+import type { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/map/proposal-clock.js';
 import type { DuplicateNodeDetector } from '../cluster/peers/duplicate-node-detector.js';
 import type { InitialMembers } from '../cluster/peers/initial-members.js';
@@ -41,6 +42,7 @@ import type { NodeHealth } from '../cluster/peers/node-health.js';
 import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import { readBarrier } from '../cluster/rpc/waiting.js';
 import type { ClusterCapacity } from '../config/resources/cluster-capacity.js';
+import type { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { describeBalance } from '../reshard/load/balance-view.js';
 import type { BootstrapSpec } from './node-options.js';
 
@@ -61,6 +63,8 @@ interface ControllerLeaderTasksOptions {
   readonly liveness: NodeLiveness;
   readonly health: NodeHealth;
   readonly capacity: ClusterCapacity;
+  readonly diskGuard: DiskSpaceGuard;
+  readonly diskUse: DiskUse;
   readonly bootstrap: BootstrapSpec | null;
   readonly supportedLevel: number;
   readonly initialMembers: Pick<InitialMembers, 'incarnations'>;
@@ -229,6 +233,10 @@ export class ControllerLeaderTasks {
       steady,
       confirm,
       corruptReplicas: (node) => losses.corruptReplicas(node),
+      unfitReplicas: (node) => losses.unfitReplicas(node),
+      keepsUp: (node, group) =>
+        !this.#options.diskGuard.isNearlyFull(node) && this.#options.health.problemOf(node, group) === undefined,
+      fits: (map, group, node) => this.#options.diskUse.fits(map, group, node),
       claimants: (node) => losses.claimants(node),
       fullNodes: (map) => this.#options.capacity.fullNodes(map),
     });

@@ -6,17 +6,23 @@
 import { existsSync, mkdirSync, renameSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
+import { diskSpace, type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
 import { incarnationOf } from '../../shardctrl/index.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import type { NodeConfig } from '../config/config.js';
 import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.js';
 
 const QUARANTINE = 'quarantine';
+/** Enough for elections, the writes in flight when a disk fills up, and some ten thousand deletions. */
+const LOG_HEADROOM_BYTES = 2 * 1024 * 1024;
 
 /** The end mark lies outside `log/`, so that it also reveals a directory that was replaced by an older copy. */
 const openLog = (dataDir: string): Promise<LogStorage> =>
-  openLogStorage({ directory: join(dataDir, 'log'), endMarkFile: join(dataDir, 'log.end') });
+  openLogStorage({
+    directory: join(dataDir, 'log'),
+    endMarkFile: join(dataDir, 'log.end'),
+    headroomBytes: Math.min(LOG_HEADROOM_BYTES, Math.floor(diskSpace(dataDir).totalBytes / 64)),
+  });
 
 /** @throws if the directory is in use, belongs to another node or version, or leads to no cluster */
 export async function openDataDir(

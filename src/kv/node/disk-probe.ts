@@ -1,14 +1,17 @@
 /**
- * Keeps the free space of the data directory up to date, and tests the disk while the log is idle. Both run off the
- * event loop, which must be able to report a file system that hangs.
+ * Keeps the free space of the data directory and its reserve up to date, and tests the disk while the log is idle. All
+ * of it runs off the event loop, which must be able to report a file system that hangs.
  */
 import { constants } from 'node:fs';
 import { open, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Clock, type DiskSpace, diskSpace, type LogStorage, type ReplicaHost, spaceOf } from '../../raft/index.js';
+import type { DiskReserve } from './disk-reserve.js';
 
 const SPACE_INTERVAL_MS = 100;
 const SYNC_INTERVAL_MS = 2_000;
+/** Measuring the engines reads the size of every file, so it may take only this share of the time. */
+const MEASURE_SHARE = 1 / 100;
 const PROBE_FILE = 'disk-probe';
 
 async function writeAndSync(dataDir: string, flags: number): Promise<void> {
@@ -51,6 +54,25 @@ export class DiskProbe {
       if (isDue) await disk.track('log', writeAndSync(this.#dataDir, constants.O_CREAT));
       syncs = log.stats().syncs;
     });
+  }
+
+  /** @param outOfSpace true while the log or an engine cannot write */
+  maintain(reserve: DiskReserve, dataBytes: () => Promise<number>, outOfSpace: () => boolean): void {
+    let data = { bytes: 0, untilMs: 0 };
+    // The reserve is optional, so the other users of the disk report its errors.
+    this.#repeat(
+      SPACE_INTERVAL_MS,
+      () => undefined,
+      async () => {
+        const startMs = performance.now();
+        if (startMs >= data.untilMs) {
+          const bytes = await dataBytes();
+          const pauseMs = Math.min((performance.now() - startMs) / MEASURE_SHARE, 60_000);
+          data = { bytes, untilMs: startMs + Math.max(SYNC_INTERVAL_MS, pauseMs) };
+        }
+        await reserve.update(this.space, data.bytes, outOfSpace());
+      },
+    );
   }
 
   /** Resolves once the data directory is no longer in use. */

@@ -55,6 +55,7 @@ export class KeyServices {
       maxOperations,
       inflightBytes,
       recordLatency,
+      isFull: (shard) => !diskGuard.acceptsWrites(shard),
       describeUnhealthy: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
     });
     const lists = new ListService({ self, clock, clusterClock, host, rpc, maps, leaders });

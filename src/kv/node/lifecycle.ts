@@ -1,4 +1,5 @@
 /** Releases a node's resources exactly once: on request, after a fatal error, or when startup fails. */
+import { isDiskFull } from '../../raft/index.js';
 import { isOutOfDescriptors } from '../config/resources/process-limits.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 
@@ -49,6 +50,7 @@ export class Lifecycle {
     if (this.#failure !== null) return;
     this.#failure = error;
     if (isOutOfDescriptors(error)) this.#log.error({ err: error }, 'out of file descriptors; reopening the node');
+    else if (isDiskFull(error)) this.#log.error({ err: error }, 'disk full; reopening the node');
     else this.#log.fatal({ err: error }, 'fatal error; stopping the node');
     this.#rejectClosed(error);
     // Deferred, because the caller is one of the components that the hooks close.

@@ -127,10 +127,13 @@ export async function openNodeContext(
   clusterClock.start();
   const addressBook = createAddressBook(setup, maps);
   const liveness = new NodeLiveness({ clock, clusterClock, rpc, rateController, failed, certificateExpiresMs });
-  const health = new NodeHealth({
+  const isStarved = (): boolean => log.starved || engines.full === true;
+  const health: NodeHealth = new NodeHealth({
     self,
     clock,
-    log,
+    outOfSpace: () => log.full || isStarved(),
+    nearlyFull: () => diskGuard.isNearlyFull(self),
+    dataBytesOf: (replica) => kvMachineOf(replica).servedTotals().bytes + kvMachineOf(replica).history.bytes,
     host,
     maps,
     liveness,
@@ -148,12 +151,15 @@ export async function openNodeContext(
     isDegraded: (node, group) => health.problemOf(node, group) !== undefined,
     needsRelay: (node) => liveness.relaysTo(node).length > 0,
   });
-  const diskGuard = new DiskSpaceGuard({
+  const diskGuard: DiskSpaceGuard = new DiskSpaceGuard({
     self,
     clock,
     maps,
     event,
-    nearlyFull,
+    nearlyFull: () => nearlyFull() || isStarved(),
+    isStarved,
+    isOutOfSpace: (node) => health.problemsOf(node).some(({ cause }) => cause === 'disk_full'),
+    responds: (node) => liveness.responds(node),
     peerNearlyFull: (node) => liveness.lastHeartbeat(node)?.nearlyFull === true,
   });
   const capacity = new ClusterCapacity((node) => {

@@ -1,12 +1,14 @@
 /** Runs a node on real disks and sockets: opens its resources in order and releases them in reverse. */
 
 import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskSpace, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
 import { Fences } from '../cluster/peers/fences.js';
 import { logLimitBytes } from '../cluster/replica/log-memory.js';
+import { delay } from '../cluster/rpc/waiting.js';
 import type { NodeConfig } from '../config/config.js';
 import { Budget } from '../config/resources/budget.js';
 import { MemoryPlan } from '../config/resources/memory-plan.js';
@@ -27,6 +29,7 @@ import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { DiskProbe } from './disk-probe.js';
+import { DiskReserve } from './disk-reserve.js';
 import { loadFences, saveFence } from './fence-files.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
@@ -40,6 +43,7 @@ const MIB = 1024 * 1024;
 const SHUTDOWN_GRACE_MS = 5_000;
 const MAX_OPERATIONS = 20_000;
 const MONITOR_INTERVAL_MS = 250;
+const START_RETRY_MS = 500;
 
 export interface StartNodeOptions {
   /** Default: JSON lines on stdout at the configured level. */
@@ -67,13 +71,19 @@ export async function startNode(config: NodeConfig, options: StartNodeOptions = 
   const log = options.logger ?? createStdoutLogger(config.id, config.log.level);
   // Outlives a reopening of the node, at which the files may be invalid.
   const tls = config.tls && (await CredentialStore.open(config.id, config.tls));
+  const reserve = new DiskReserve(config.dataDir);
   const open = async (): Promise<RunningNode> => {
     const lifecycle = new Lifecycle(log);
-    const node = await lifecycle.start(() => openNode(config, options, log, lifecycle, tls));
+    const node = await lifecycle
+      .start(() => openNode(config, options, log, lifecycle, tls, reserve))
+      .catch((error: unknown) => {
+        if (isDiskFull(error)) reserve.release();
+        throw error;
+      });
     log.info({ http: node.http, peer: config.listen.peer }, 'node started');
     return { ...node, closed: lifecycle.closed, close: () => lifecycle.stop() };
   };
-  const supervisor = new Supervisor(await open(), open, systemClock, log);
+  const supervisor = new Supervisor(await openOnceItFits(open, config.dataDir, log), open, systemClock, log);
   return {
     http: supervisor.current.http,
     get kv() {
@@ -87,12 +97,31 @@ export async function startNode(config: NodeConfig, options: StartNodeOptions = 
   };
 }
 
+/** A node that has no identity yet fails instead: nothing depends on it, and its operator is watching. */
+async function openOnceItFits(
+  open: () => Promise<RunningNode>,
+  dataDir: string,
+  log: NodeLogger,
+): Promise<RunningNode> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await open();
+    } catch (error) {
+      if (!isDiskFull(error) || !existsSync(join(dataDir, 'node.json'))) throw error;
+      // The second attempt has the space of the reserve.
+      if (attempt === 2) log.warn({ err: error }, 'waiting for disk space');
+      if (attempt > 1) await delay(systemClock, START_RETRY_MS);
+    }
+  }
+}
+
 async function openNode(
   config: NodeConfig,
   options: StartNodeOptions,
   log: NodeLogger,
   lifecycle: Lifecycle,
   tls: CredentialStore | null,
+  reserve: DiskReserve,
 ) {
   const events = new EventLog(config.id, systemClock, (level, text, fields) => log[level](fields, text));
   const event = events.emit;
@@ -112,7 +141,7 @@ async function openNode(
   lifecycle.onStop(() => wal.close());
   wal.onFailure(fatal);
   if (identity.clusterId === null) checkNewNodeFits(config, budget);
-  const engines = await openEngines(config, memory);
+  const engines = await openEngines(config, memory, reserve);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
   const telemetry = startTelemetry(config.id, log);
   lifecycle.onStop(() => telemetry.close());
@@ -143,9 +172,9 @@ async function openNode(
       engines,
       busyMs: systemBusyMs,
       diskSpace: () => disk.space,
-      nearlyFull: () => isNearlyFull(disk.space),
+      nearlyFull: () => reserve.isSpent || isNearlyFull(disk.space),
       certificateExpiresMs: () => tls?.expiresMs,
-      shortOfSpace: () => isShortOfSpace(disk.space),
+      shortOfSpace: () => reserve.isSpent || isShortOfSpace(disk.space),
       tracer: tracing?.tracer,
     },
     {
@@ -156,10 +185,10 @@ async function openNode(
       beforeResume: (replicas) => checkReplicasCanOpen(config.id, replicas, budget),
       saveClusterId: (clusterId) => {
         identity = { ...identity, clusterId };
-        saveIdentity(config.dataDir, identity);
+        reserve.retrying(() => saveIdentity(config.dataDir, identity));
       },
       saveMinLevel: (minLevel) => {
-        saveIdentity(config.dataDir, { ...identity, minLevel });
+        reserve.retrying(() => saveIdentity(config.dataDir, { ...identity, minLevel }));
         identity = { ...identity, minLevel };
       },
       saveClockOffset: (clockOffsetMs) => {
@@ -180,11 +209,16 @@ async function openNode(
         });
         return isSaved;
       },
-      saveFence: (incarnation, kind) => saveFence(config.dataDir, incarnation, kind),
+      saveFence: (incarnation, kind) => reserve.retrying(() => saveFence(config.dataDir, incarnation, kind)),
     },
   );
   admitter = node;
   disk.start(node.host, wal, fatal);
+  disk.maintain(
+    reserve,
+    () => engines.sizeBytes(),
+    () => wal.full || wal.starved || engines.full,
+  );
   lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
   telemetry.register(nodeMetrics(config.id, node, wal));
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
@@ -218,12 +252,17 @@ async function openNode(
   return { http: http?.url ?? null, kv: node.kv, admin: node.admin };
 }
 
-function openEngines({ dataDir }: NodeConfig, memory: MemoryPlan): ReturnType<typeof openLevelEngines> {
+function openEngines(
+  { dataDir }: NodeConfig,
+  memory: MemoryPlan,
+  reserve: DiskReserve,
+): ReturnType<typeof openLevelEngines> {
   return openLevelEngines({
     directory: join(dataDir, 'state'),
     cacheBytes: memory.blockCacheBytes,
     writeBufferBytes: writeBufferBytesFor(memory.memtableBytes(1), diskSpace(dataDir).totalBytes),
     memtableBytes: (engines) => memory.memtableBytes(engines),
+    onFull: () => reserve.release(),
   });
 }
 

@@ -2,13 +2,17 @@
  * Reopens a node whose storage ran out of file descriptors, which other code in the process or on the host can cause
  * despite the budget. LevelDB rejects all writes after such an error until it is reopened, and the state machine may
  * have stopped in the middle of an entry, so the node recovers from its disk as it does after a crash.
+ *
+ * The same applies to a full disk, in the few places that cannot wait for space, such as a failed sync of the log.
  */
-import type { Clock } from '../../raft/index.js';
+import { type Clock, isDiskFull } from '../../raft/index.js';
 import { delay } from '../cluster/rpc/waiting.js';
 import { isOutOfDescriptors } from '../config/resources/process-limits.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 
 const RETRY_MS = 1_000;
+
+const isShortage = (error: unknown): error is Error => isOutOfDescriptors(error) || isDiskFull(error);
 
 interface Supervised {
   /** Rejects when the node fails. */
@@ -19,7 +23,7 @@ interface Supervised {
 export class Supervisor<Node extends Supervised> {
   /** The running node or, while it is being reopened, the stopped one. */
   current: Node;
-  /** Resolves after `close`. Rejects if the node fails for another reason than a lack of descriptors. */
+  /** Resolves after `close`. Rejects if the node fails for another reason than a lack of descriptors or space. */
   readonly closed: Promise<void>;
   readonly #open: () => Promise<Node>;
   readonly #clock: Clock;
@@ -48,7 +52,7 @@ export class Supervisor<Node extends Supervised> {
       try {
         return await this.current.closed;
       } catch (error) {
-        if (!isOutOfDescriptors(error)) throw error;
+        if (!isShortage(error)) throw error;
         this.#reopening = this.#reopen();
       }
     } while (await this.#reopening);
@@ -64,8 +68,9 @@ export class Supervisor<Node extends Supervised> {
         this.current = await this.#open();
         return true;
       } catch (error) {
-        if (!isOutOfDescriptors(error)) throw error;
-        if (error.message !== logged) this.#log.warn({ err: error }, 'waiting for file descriptors; raise ulimit -n');
+        if (!isShortage(error)) throw error;
+        const text = isDiskFull(error) ? 'waiting for disk space' : 'waiting for file descriptors; raise ulimit -n';
+        if (error.message !== logged) this.#log.warn({ err: error }, text);
         logged = error.message;
       }
     }

@@ -1,6 +1,6 @@
 /** Wires the services that keep, serve and stream the change history. */
 
-import { hasMajority, nodesOf } from '../../shardctrl/index.js';
+import { groupOf, hasMajority, nodesOf } from '../../shardctrl/index.js';
 import { PinnedViews } from '../cluster/replica/pinned-views.js';
 import { HistoryClient } from '../data/watch/history-client.js';
 import { serveHistory } from '../data/watch/history-service.js';
@@ -26,7 +26,10 @@ export class WatchServices {
       settings: watch,
       maps,
       nowMs,
-      isLowOnSpace: (shard) => [self, ...maps.membersOf(shard)].some((node) => diskGuard.isNearlyFull(node)),
+      isLowOnSpace: (shard) =>
+        [self, ...maps.membersOf(shard)].some((node) => diskGuard.isNearlyFull(node)) ||
+        // The history of deleted values would keep the shard too large for the node that has given it up.
+        (maps.map !== null && groupOf(maps.map, shard)?.rebuilds?.some(({ outOfSpace }) => outOfSpace) === true),
       isMajorityDown: () =>
         maps.map?.shards.some((shard) => !hasMajority(nodesOf(shard), (id) => !isDown(id))) === true,
     });

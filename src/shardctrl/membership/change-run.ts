@@ -26,6 +26,8 @@ export interface ChangeFailure {
   readonly avoidNodes: readonly NodeId[];
   /** True if a member is unresponsive on a healthy node, so that other changes of the group would fail too. */
   readonly avoidGroup?: boolean;
+  /** True if `avoidNodes` ran out of disk space. */
+  readonly outOfSpace?: boolean;
 }
 
 export class ChangeRun implements StallListener {
@@ -121,6 +123,15 @@ export class ChangeRun implements StallListener {
     if (draining.length > 0) return { reason: `${nodeList(draining)} is being drained`, avoidNodes: [] };
     const lost = learners.filter(({ node }) => isReplacing(controller.state().map()!, node));
     if (lost.length > 0) return { reason: `${nodeList(lost)} is being replaced`, avoidNodes: [] };
+    const unfit = learners.filter((one) =>
+      this.#options
+        .unfitReplicas(one.node)
+        .some(({ group, replica }) => group === change.group && replica === one.replica),
+    );
+    if (unfit.length > 0) {
+      const avoidNodes = unfit.map(({ node }) => node);
+      return { reason: `${nodeList(unfit)} ran out of disk space`, avoidNodes, outOfSpace: true };
+    }
     const working = await Promise.all(
       learners.map((one) => healthy(one.node) && shards.isReplicaHealthy(change.group, one, settings.callTimeoutMs)),
     );

@@ -1,9 +1,10 @@
 /**
- * Rebuilds replicas on their own node: those that are corrupt, and those of a node that is being replaced. A node hosts
- * one replica per group, so one membership change removes the old replica and a second adds the new one.
+ * Rebuilds replicas on their own node: those that are corrupt, those that the node has no disk space for, and those of
+ * a node that is being replaced. A node hosts one replica per group, so one membership change removes the old replica
+ * and a second adds the new one.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
 import type { LeaderScope } from '../leader-scope.js';
 import type { MemberProposal } from '../model/member-change.js';
 import {
@@ -20,19 +21,23 @@ import {
 } from '../model/shard-map.js';
 import type { CorruptReplica, MemberDriverOptions } from './member-context.js';
 import { desiredSize, placeReplica, type RepairView } from './member-repair.js';
+import type { SpaceBackoff } from './space-backoff.js';
 import { checkSurvivors } from './surviving-majority.js';
 
 interface Removal {
   readonly group: GroupId;
   readonly node: NodeId;
   readonly cause: string;
+  readonly outOfSpace?: true;
 }
 
 export class InPlaceRebuilder {
   readonly #scope: LeaderScope;
   readonly #options: MemberDriverOptions;
+  readonly #spaceBackoff: SpaceBackoff;
 
-  constructor(scope: LeaderScope, options: MemberDriverOptions) {
+  constructor(scope: LeaderScope, options: MemberDriverOptions, spaceBackoff: SpaceBackoff) {
+    this.#spaceBackoff = spaceBackoff;
     this.#scope = scope;
     this.#options = options;
   }
@@ -47,6 +52,21 @@ export class InPlaceRebuilder {
       busy.has(group) ? [] : this.#removals(map, group).slice(0, 1),
     );
     await Promise.all(removals.map((removal) => this.#start(map, removal)));
+    for (const { id } of map.nodes) await this.#makeRoom(map, busy, id);
+  }
+
+  /** Removes one replica from a node that is out of space. That may be enough for the others, so they wait. */
+  async #makeRoom(map: ShardMap, busy: ReadonlySet<GroupId>, node: NodeId): Promise<void> {
+    const unfit = this.#options.unfitReplicas(node);
+    const isLeaving = (group: GroupId, replica: ReplicaId): boolean =>
+      groupOf(map, group)?.members.some((member) => member.replica === replica) !== true ||
+      (busy.has(group) && groupOf(map, group)!.rebuilds?.some((rebuild) => rebuild.replica === replica) === true);
+    if (unfit.some(({ group, replica }) => isLeaving(group, replica))) return;
+    for (const { group } of unfit) {
+      const cause = `${node} ran out of disk space and gets a new replica once that fits`;
+      if (busy.has(group) || !(await this.#start(map, { group, node, cause, outOfSpace: true }))) continue;
+      return this.#spaceBackoff.fail(group, node);
+    }
   }
 
   /** The change that gives a node its new replica, or null if none is possible now. */
@@ -56,6 +76,7 @@ export class InPlaceRebuilder {
       if (busy.has(group) || !isVacant(map, group, node) || !hasMajority(nodesOf(groupOf(map, group)!), healthy))
         continue;
       if (!healthy(node) || isReplacing(map, node) || hasBetterNode(view, group, node)) continue;
+      if (this.#spaceBackoff.isWaiting(group, node)) continue;
       // The node must first delete the old replica. If its id is lost, it would be mistaken for the new one.
       if (this.#corruption(group, node) === undefined) return { group, add: [node], remove: [], cause };
     }
@@ -77,7 +98,7 @@ export class InPlaceRebuilder {
 
   #removals(map: ShardMap, group: GroupId): Removal[] {
     const { members, rebuilds = [] } = groupOf(map, group)!;
-    const isRebuilding = rebuilds.some(({ node }) => !isReplacing(map, node));
+    const isRebuilding = rebuilds.some(({ node, outOfSpace }) => !isReplacing(map, node) && !outOfSpace);
     return members.flatMap(({ node, replica }) => {
       if (isReplacing(map, node) && !this.#options.healthy(node))
         return { group, node, cause: `${node} lost its data` };
@@ -87,14 +108,22 @@ export class InPlaceRebuilder {
     });
   }
 
-  async #start(map: ShardMap, { group, node, cause }: Removal): Promise<void> {
+  /** Returns true if the removal has started. */
+  async #start(map: ShardMap, removal: Removal): Promise<boolean> {
     const { shards, event } = this.#scope;
-    const healthy = (other: NodeId) => this.#options.healthy(other) && this.#corruption(group, other) === undefined;
-    if ((await checkSurvivors({ map, shards, healthy }, group, node)) !== null) return;
+    const { group, node, cause, outOfSpace } = removal;
+    // A replica that only lacks space is intact and may still be needed, so more is required of the others.
+    const healthy = (other: NodeId) =>
+      this.#options.healthy(other) &&
+      this.#corruption(group, other) === undefined &&
+      (!outOfSpace || this.#options.keepsUp(other, group));
+    if ((await checkSurvivors({ map, shards, healthy }, group, node)) !== null) return false;
     const seen = groupOf(map, group)!.members.map(({ replica }) => replica);
-    const result = await this.#scope.propose({ kind: 'rebuild_replica', group, node, seen, cause });
-    if (result.kind === 'change_started')
-      event('warn', `rebuilding a replica of ${groupName(group)}: ${cause}`, { group, peer: node });
+    const result = await this.#scope.propose({ kind: 'rebuild_replica', ...removal, seen });
+    if (result.kind !== 'change_started') return false;
+    const action = outOfSpace ? 'giving up' : 'rebuilding';
+    event('warn', `${action} a replica of ${groupName(group)}: ${cause}`, { group, peer: node });
+    return true;
   }
 }
 

@@ -12,7 +12,19 @@ export interface CorruptReplica {
   readonly reason: string;
 }
 
+/** A replica that its node cannot keep up to date for lack of disk space. */
+export interface UnfitReplica {
+  readonly group: GroupId;
+  readonly replica: ReplicaId;
+}
+
 export interface MemberDriverOptions extends DriverOptions {
+  /** The replicas that the node currently offers to give up, in the order of its preference. */
+  readonly unfitReplicas: (node: NodeId) => readonly UnfitReplica[];
+  /** True if the node's replica of the group is up to date, and has the disk space to stay so. */
+  readonly keepsUp: (node: NodeId, group: GroupId) => boolean;
+  /** Whether the node has the disk space for a new replica of the group. Null if that cannot be determined now. */
+  readonly fits: (map: ShardMap, group: GroupId, node: NodeId) => Promise<boolean | null>;
   /** The corrupt replicas that the node currently reports. */
   readonly corruptReplicas: (node: NodeId) => readonly CorruptReplica[];
   /** The incarnations that some member has recently rejected under this node's id. */

@@ -6,7 +6,7 @@
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { LeaderScope } from '../leader-scope.js';
 import type { MemberChange, MemberProposal } from '../model/member-change.js';
-import { groupName, groupsOf, type ShardMap } from '../model/shard-map.js';
+import { CONTROLLER_GROUP, groupName, groupOf, groupsOf, type ShardMap } from '../model/shard-map.js';
 import { type ChangeFailure, ChangeRun } from './change-run.js';
 import { GroupChecker } from './group-checker.js';
 import { InPlaceRebuilder } from './in-place-rebuilder.js';
@@ -15,6 +15,10 @@ import { drainedNodes, nextRepair } from './member-repair.js';
 import { NodeReplacer } from './node-replacer.js';
 import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
 import { nextPlannedResize } from './resizing.js';
+import { SpaceBackoff } from './space-backoff.js';
+
+/** How long placement prefers other nodes to one that had no disk space for a replica. */
+const NO_SPACE_BACKOFF_MS = 30_000;
 
 export class MemberDriver {
   readonly #options: MemberDriverOptions;
@@ -43,6 +47,7 @@ class MemberReconciler {
   readonly #checker: GroupChecker;
   readonly #replacer: NodeReplacer;
   readonly #rebuilder: InPlaceRebuilder;
+  readonly #spaceBackoff: SpaceBackoff;
   readonly #runs = new Map<GroupId, ChangeRun>();
   /** Until when each node receives no replicas automatically. */
   readonly #nodeBackoffs = new Map<NodeId, number>();
@@ -55,7 +60,8 @@ class MemberReconciler {
     this.#options = options;
     this.#checker = new GroupChecker(scope, options);
     this.#replacer = new NodeReplacer(scope, options);
-    this.#rebuilder = new InPlaceRebuilder(scope, options);
+    this.#spaceBackoff = new SpaceBackoff(scope.clock);
+    this.#rebuilder = new InPlaceRebuilder(scope, options, this.#spaceBackoff);
   }
 
   start(): void {
@@ -74,9 +80,10 @@ class MemberReconciler {
     this.#wake();
   }
 
-  #backOff(group: GroupId, { avoidNodes, avoidGroup }: ChangeFailure): void {
+  #backOff(group: GroupId, { avoidNodes, avoidGroup, outOfSpace }: ChangeFailure): void {
     const untilMs = this.#scope.clock.monotonicMs() + this.#scope.settings.placementBackoffMs;
     for (const node of avoidNodes) this.#nodeBackoffs.set(node, untilMs);
+    for (const node of outOfSpace === true ? avoidNodes : []) this.#spaceBackoff.fail(group, node);
     if (avoidGroup === true) this.#groupBackoffs.set(group, untilMs);
   }
 
@@ -107,8 +114,28 @@ class MemberReconciler {
       return run === undefined || (!run.isStalled && run.laggingNodes.length === 0);
     });
     const proposal = this.#nextProposal(view, active);
-    if (proposal !== null) await proposeChange(this.#scope, view.map, proposal);
+    if (proposal !== null && (await this.#fits(view.map, proposal)))
+      await proposeChange(this.#scope, view.map, proposal);
     else if (active.length === 0) await this.#checker.checkIfDue(view);
+  }
+
+  /**
+   * Checks the disk space for a new replica. Drains and other rebuilds are worth a try in any case: a cluster whose
+   * disks are all nearly full would otherwise never regain its redundancy.
+   */
+  async #fits(map: ShardMap, { group, add, remove, rebuild, replicas }: MemberProposal): Promise<boolean> {
+    const [node] = add;
+    if (node === undefined || group === CONTROLLER_GROUP || rebuild || replicas !== undefined) return true;
+    const inPlace = groupOf(map, group)!.rebuilds?.find((each) => each.node === node);
+    if (inPlace === undefined ? remove.some((each) => map.draining.includes(each)) : !inPlace.outOfSpace) return true;
+    const fits = await this.#options.fits(map, group, node);
+    this.#scope.throwIfEnded();
+    if (fits === null) return inPlace === undefined;
+    if (fits) return true;
+    this.#spaceBackoff.postpone(group, node);
+    const untilMs = this.#scope.clock.monotonicMs() + NO_SPACE_BACKOFF_MS;
+    this.#nodeBackoffs.set(node, Math.max(untilMs, this.#nodeBackoffs.get(node) ?? 0));
+    return false;
   }
 
   /**

@@ -13,7 +13,9 @@ const groupMembers = {
   hasInitialMembers: z.boolean(),
   pinned: z.boolean(),
   avoids: z.array(z.string()),
-  rebuilds: z.array(z.object({ node: z.string(), replica: count, cause: z.string() })).optional(),
+  rebuilds: z
+    .array(z.object({ node: z.string(), replica: count, cause: z.string(), outOfSpace: z.literal(true).optional() }))
+    .optional(),
 };
 
 export const shardMapSchema: z.ZodType<ShardMap> = z.object({

@@ -36,9 +36,11 @@ export interface GroupMembers {
   readonly splitFrom?: GroupId | undefined;
 }
 
-/** A lost or corrupt `replica` that is removed from its group, after which its node gets a new one. */
+/** A lost, corrupt or oversized `replica` that is removed from its group, after which its node gets a new one. */
 export interface InPlaceRebuild extends ShardMember {
   readonly cause: string;
+  /** Present if the replica did not fit on the node's disk. The new one is added only once it does. */
+  readonly outOfSpace?: true | undefined;
 }
 
 export interface ShardEntry extends GroupMembers {

@@ -62,6 +62,8 @@ function retryAfterMs(response: HttpResponse): number {
 }
 
 function classifyProblem(problem: Problem, response: HttpResponse): FailedAttempt {
+  // Every node would respond the same until an operator frees space.
+  if (problem.reason === 'disk_full') return ended('rejected', problem);
   switch (problem.code) {
     case 'no_leader':
     case 'slot_moving':

@@ -15,6 +15,11 @@ export interface DiskSpaceGuardOptions {
   readonly nearlyFull: () => boolean;
   /** The state from the peer's last heartbeat; false if there was none. */
   readonly peerNearlyFull: (node: NodeId) => boolean;
+  /** True while this node lives on the space and memory that it keeps for elections and deletions. */
+  readonly isStarved: () => boolean;
+  /** True if the node is degraded because its disk is full. */
+  readonly isOutOfSpace: (node: NodeId) => boolean;
+  readonly responds: (node: NodeId) => boolean;
 }
 
 /** Free space often hovers around the limit, so changes are logged at most this often. */
@@ -50,9 +55,18 @@ export class DiskSpaceGuard {
 
   /** True if a majority of the shard's members has enough free space. */
   acceptsWrites(shard: GroupId): boolean {
-    const members = this.#options.maps.membersOf(shard);
+    const { maps, isOutOfSpace, responds } = this.#options;
+    const members = maps.membersOf(shard);
     let full = 0;
     for (const node of members) if (this.isNearlyFull(node)) full++;
-    return full === 0 || 2 * (members.length - full) > members.length;
+    if (full === 0) return true;
+    // A nearly full member can stand in for one that is down, but one that has run out of space cannot.
+    if (members.some(isOutOfSpace)) full = members.filter((node) => this.isNearlyFull(node) || !responds(node)).length;
+    return 2 * (members.length - full) > members.length;
+  }
+
+  /** True if this node, as the shard's leader, may append new data. It learns of its own full disk before its peers'. */
+  mayAppend(shard: GroupId): boolean {
+    return !this.#options.isStarved() && this.acceptsWrites(shard);
   }
 }

@@ -1,11 +1,13 @@
 /**
- * Tells the controller leader about lost data, through heartbeats: the corrupt replicas of each node, and the new
- * incarnations that claim the id of a member. A claimant cannot report itself, because its connections are rejected.
+ * Tells the controller leader about lost data, through heartbeats: the replicas of each node that are corrupt or do
+ * not fit on its disk, and the new incarnations that claim the id of a member. A claimant cannot report itself, because
+ * its connections are rejected.
  */
 import * as z from 'zod';
 import type { Clock, Identity, NodeId, ReplicaHost } from '../../../raft/index.js';
-import { type CorruptReplica, isIdTaken } from '../../../shardctrl/index.js';
+import { type CorruptReplica, isIdTaken, type UnfitReplica } from '../../../shardctrl/index.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { SpaceShortage } from './space-shortage.js';
 
 /** A rejected node dials again at least once a second. */
 const CLAIM_TTL_MS = 5_000;
@@ -14,6 +16,7 @@ const REASON_CHARS_MAX = 200;
 
 export const lossReportSchema = z.object({
   corrupt: z.array(z.object({ group: z.int(), replica: z.int().nullable(), reason: z.string().max(REASON_CHARS_MAX) })),
+  unfit: z.array(z.object({ group: z.int(), replica: z.int() })).readonly(),
   claims: z.array(z.object({ node: z.string(), incarnation: z.string() })).max(CLAIMS_MAX),
 });
 
@@ -24,6 +27,7 @@ interface LossReportsOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'corrupt'>;
   readonly maps: ShardMapCache;
+  readonly shortage: Pick<SpaceShortage, 'unfit'>;
   /** The report in the last heartbeat of a healthy peer. */
   readonly reportFrom: (peer: NodeId) => LossReport | undefined;
 }
@@ -54,12 +58,17 @@ export class LossReports {
       .map(({ group, id, reason }) => ({ group, replica: id, reason: reason.slice(0, REASON_CHARS_MAX) }));
     this.#claims = this.#claims.filter(({ expiresMs }) => expiresMs > clock.monotonicMs());
     const claims = this.#claims.map(({ node, incarnation }) => ({ node, incarnation }));
-    this.#local = corrupt.length + claims.length === 0 ? undefined : { corrupt, claims };
+    const { unfit } = this.#options.shortage;
+    this.#local = corrupt.length + unfit.length + claims.length === 0 ? undefined : { corrupt, unfit, claims };
     return this.#local;
   }
 
   corruptReplicas(node: NodeId): readonly CorruptReplica[] {
     return this.#reportOf(node)?.corrupt ?? [];
+  }
+
+  unfitReplicas(node: NodeId): readonly UnfitReplica[] {
+    return this.#reportOf(node)?.unfit ?? [];
   }
 
   /** The incarnations that any member has recently rejected under this node's id. */

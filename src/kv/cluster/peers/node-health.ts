@@ -4,20 +4,12 @@
  *
  * Durations are counted in polls, not read from a clock: a process pause or a clock jump must not look like a problem.
  */
-import type {
-  Clock,
-  EventSink,
-  GroupId,
-  LogStorage,
-  NodeId,
-  Replica,
-  ReplicaHost,
-  Timer,
-} from '../../../raft/index.js';
+import type { Clock, EventSink, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
 import { groupLabel, groupsOf } from '../../../shardctrl/index.js';
 import type { ProblemCause } from '../../api/admin/cluster.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { Heartbeat, NodeLiveness, Problem } from './node-liveness.js';
+import { SpaceShortage } from './space-shortage.js';
 
 const POLL_MS = 250;
 /** The limits below are multiples of the election timeout, or of this if the timeout is shorter. */
@@ -42,7 +34,7 @@ const NO_PROBLEMS: readonly Problem[] = [];
 const DESCRIPTIONS: Readonly<Record<ProblemCause, string>> = {
   disk_stalled: 'disk stalled (reads or writes do not complete)',
   disk_slow: 'disk slow (log syncs take a second or more)',
-  disk_full: 'disk full (log writes wait for space)',
+  disk_full: 'disk full (the log or the state cannot grow)',
   replica_failed: 'replica stopped',
   no_leader: 'replica has no contact with a leader',
   lagging: 'replica lags behind its leader',
@@ -58,7 +50,11 @@ export function describeProblem({ cause, groups }: Problem): string {
 interface NodeHealthOptions {
   readonly self: NodeId;
   readonly clock: Clock;
-  readonly log: Pick<LogStorage, 'full'>;
+  /** True while the log or an engine cannot get the disk space that it needs. */
+  readonly outOfSpace: () => boolean;
+  readonly nearlyFull: () => boolean;
+  /** The size of a shard replica's data. */
+  readonly dataBytesOf: (replica: Replica) => number;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly liveness: NodeLiveness;
@@ -83,6 +79,7 @@ export class DiskStalledError extends Error {
 }
 
 export class NodeHealth {
+  readonly shortage: SpaceShortage;
   readonly #options: NodeHealthOptions;
   readonly #unitMs: number;
   readonly #listeners: (() => void)[] = [];
@@ -96,11 +93,14 @@ export class NodeHealth {
   #slowSync = { startedMs: -1, seenMs: Number.NEGATIVE_INFINITY, isRepeated: false };
   #problems = NO_PROBLEMS;
   #leaderless: readonly GroupId[] = [];
+  #wasNearlyFull = false;
   #nowMs = 0;
   #timer: Timer | null = null;
 
   constructor(options: NodeHealthOptions) {
     this.#options = options;
+    const isLagging = (replica: Replica): boolean => this.#progress.get(replica)?.isLagging === true;
+    this.shortage = new SpaceShortage({ ...options, isLagging });
     this.#unitMs = Math.max(MIN_UNIT_MS, options.electionTimeoutMs);
     for (const group of options.host.groups()) this.#resuming.add(options.host.get(group)!);
   }
@@ -169,6 +169,12 @@ export class NodeHealth {
     this.#findLeaderless();
     this.#findMinorities();
     this.#publish(this.#findProblems());
+    this.shortage.advance(POLL_MS);
+    // Leaders stop and resume accepting data when they learn of this.
+    if (this.#wasNearlyFull !== this.#options.nearlyFull()) {
+      this.#wasNearlyFull = !this.#wasNearlyFull;
+      this.#sendHeartbeats();
+    }
     for (const { id } of maps.map?.nodes ?? []) {
       if (this.problemsOf(id).length > 0) this.#degradedAtMs.set(id, this.#nowMs);
     }
@@ -229,7 +235,7 @@ export class NodeHealth {
   }
 
   #diskCause(): ProblemCause | null {
-    const { host, log } = this.#options;
+    const { host, outOfSpace } = this.#options;
     const unitMs = this.#unitMs;
     const logMs = host.disk.waitMs('log');
     const isRecent = this.#nowMs - this.#slowSync.seenMs <= SLOW_WINDOW * unitMs;
@@ -239,7 +245,7 @@ export class NodeHealth {
       this.#slowSync = { startedMs, seenMs: this.#nowMs, isRepeated };
     }
     if (logMs >= STALLED_LOG * unitMs || host.disk.waitMs('state') >= STALLED_STATE * unitMs) return 'disk_stalled';
-    if (log.full) return 'disk_full';
+    if (outOfSpace()) return 'disk_full';
     return isRecent && this.#slowSync.isRepeated ? 'disk_slow' : null;
   }
 
@@ -283,7 +289,7 @@ export class NodeHealth {
   }
 
   #publish(problems: readonly Problem[]): void {
-    const { self, maps, liveness, event } = this.#options;
+    const { self, event } = this.#options;
     const causesOf = (list: readonly Problem[]): string => list.map(({ cause }) => cause).join(', ');
     const cause = causesOf(problems);
     const hasChanged = cause !== causesOf(this.#problems);
@@ -295,6 +301,11 @@ export class NodeHealth {
       event('warn', message, { event: 'node_degraded', cause });
     }
     // A script that has seen this node's readiness change may ask another node for the status at once.
+    this.#sendHeartbeats();
+  }
+
+  #sendHeartbeats(): void {
+    const { self, maps, liveness } = this.#options;
     for (const { id } of maps.map?.nodes ?? []) if (id !== self) liveness.sendHeartbeat(id);
   }
 }

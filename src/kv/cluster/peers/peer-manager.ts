@@ -110,7 +110,7 @@ export class PeerManager {
     this.duplicates = new DuplicateNodeDetector(clock, event);
     this.registrar = new JoinRegistrar({ controller, event, failed });
     const reportFrom = (peer: NodeId) => (liveness.isHealthy(peer) ? liveness.lastHeartbeat(peer)?.losses : undefined);
-    this.losses = new LossReports({ self: self.id, clock, host, maps, reportFrom });
+    this.losses = new LossReports({ self: self.id, clock, host, maps, shortage: options.health.shortage, reportFrom });
     this.readmission = new Readmission({
       self,
       clock,

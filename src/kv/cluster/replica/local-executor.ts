@@ -54,7 +54,7 @@ export interface RequestCounter {
 }
 
 export interface LocalExecutorOptions {
-  readonly diskGuard: Pick<DiskSpaceGuard, 'acceptsWrites'>;
+  readonly diskGuard: Pick<DiskSpaceGuard, 'mayAppend'>;
   readonly proposalClockOf: (shard: GroupId) => ProposalClock;
   readonly load: RequestCounter;
   readonly clock: Clock;
@@ -122,7 +122,7 @@ export class LocalExecutor {
     const machine = kvMachineOf(replica);
     // The router has checked the cluster's level, so this leader has yet to apply `set_level`.
     if (levelOf(command) > machine.level) return waiter.rejected('not_leader');
-    if (addsData(command) && !diskGuard.acceptsWrites(replica.group)) return waiter.rejected('disk_full');
+    if (addsData(command) && !diskGuard.mayAppend(replica.group)) return waiter.rejected('disk_full');
     const clock = proposalClockOf(replica.group);
     if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');
     const entry = buffer === 'owned' ? command : Buffer.from(command);

@@ -13,7 +13,7 @@ import type {
   TxnOutcome,
 } from '../../api/index.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import type { TxnPart } from '../../storage/store/index.js';
+import { addsData, type TxnPart } from '../../storage/store/index.js';
 import type { Bundler } from './bundle.js';
 
 /** A transaction, routed like a write to its anchor key. */
@@ -200,6 +200,15 @@ export class Operation {
     this.fail({ slot: this.slot, epoch, ...timeoutError(reason, this.slot, timeoutMs, unhealthy) });
   }
 
+  get addsData(): boolean {
+    return this.command !== null && addsData(this.command);
+  }
+
+  /** Fails a write that no attempt has applied, because `shard` is full. */
+  failForSpace(epoch: number, shard: GroupId): void {
+    this.fail({ slot: this.slot, epoch, ...timeoutError({ kind: 'disk_full', shard }, this.slot, 0, '') });
+  }
+
   /** Fails a no-forward request that belongs on another node. `leader` is null if unknown. */
   wrongShard(epoch: number, leader: NodeId | null): void {
     // `wrong_shard` promises that the write was not applied.
@@ -267,7 +276,7 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
     }
     case 'disk_full': {
       const detail = `shard ${shard} is out of disk space (leader full, or most members nearly full)`;
-      return { code: 'unavailable', detail, shard };
+      return { code: 'unavailable', detail, shard, reason: 'disk_full' };
     }
     case 'clock_unsynced': {
       const detail = `the leader of shard ${shard} has not synchronized its clock with a majority${members}`;

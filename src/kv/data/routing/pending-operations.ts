@@ -33,6 +33,8 @@ export interface PendingOperationsOptions {
   readonly inflightBytes: number;
   /** Omits retried operations, which waited for an election or a cutover rather than for a busy node. */
   readonly recordLatency: (latencyMs: number) => void;
+  /** True if the shard rejects new data for lack of disk space. */
+  readonly isFull: (shard: GroupId) => boolean;
   /** Describes the shard's unhealthy members for error messages; empty if there are none. */
   readonly describeUnhealthy: (shard: GroupId) => string;
 }
@@ -119,6 +121,10 @@ export class PendingOperations {
 
   /** Parks the operation until `wake` or its next retry. Polling covers events on other nodes, such as an unfreeze. */
   wait(operation: Operation, reason: WaitReason): void {
+    // Space does not return within a request's deadline. A leader that alone is full is replaced, so that is retried.
+    const mayBeFull = reason.kind === 'disk_full' || reason.kind === 'no_leader';
+    if (mayBeFull && operation.addsData && operation.maybeApplied === 0 && this.#options.isFull(reason.shard))
+      return operation.failForSpace(this.#options.maps.epoch, reason.shard);
     operation.waitReason = reason;
     const retryMs = operation.attempt > FAST_ATTEMPTS ? SLOW_RETRY_MS - SWEEP_MS : RETRY_MS;
     operation.retryAtMs = this.#options.clock.monotonicMs() + retryMs;

@@ -41,7 +41,10 @@ export const clusterMetrics = (
   ),
   gauge('quorate_map_epoch', 'Epoch of the newest known shard map', () => maps.epoch),
   gauge('quorate_replica_rebuilds', 'Lost or corrupt replicas of this node that are being rebuilt', () =>
-    maps.map === null ? 0 : rebuildsOf(maps.map).filter(({ node }) => node === self).length,
+    maps.map === null ? 0 : rebuildsOf(maps.map).filter(({ node, outOfSpace }) => node === self && !outOfSpace).length,
+  ),
+  gauge('quorate_replicas_awaiting_space', 'Replicas that this node has given up until they fit on its disk', () =>
+    maps.map === null ? 0 : rebuildsOf(maps.map).filter(({ node, outOfSpace }) => node === self && outOfSpace).length,
   ),
   gauge('quorate_recovering', '1 while a recovery from a lost majority is unfinished', () =>
     Number(isRecovering(maps.map)),

@@ -6,6 +6,7 @@ import {
   groupName,
   groupOf,
   hasAnyReplica,
+  type InPlaceRebuild,
   incarnationOf,
   isNewIncarnation,
   isReplacing,
@@ -22,21 +23,28 @@ const nothing = (detail: string): ControllerResult => ({ kind: 'nothing', detail
  */
 export const rebuildReplica = defineCommand(
   'rebuild_replica',
-  { group: field.count, node: field.name, seen: z.array(field.count).max(REPLICAS_MAX).readonly(), cause: field.text },
-  (state, { group, node, seen, cause }, entry) => {
+  {
+    group: field.count,
+    node: field.name,
+    seen: z.array(field.count).max(REPLICAS_MAX).readonly(),
+    cause: field.text,
+    outOfSpace: z.boolean().default(false),
+  },
+  (state, { group, node, seen, cause, outOfSpace }, entry) => {
     const map = state.requireMap();
     const current = groupOf(map, group);
     if (current === undefined) return { kind: 'unknown_group', group };
     const others = (current.rebuilds ?? []).filter((rebuild) => rebuild.node !== node);
-    // Replacements are exempt: their data is already lost, and the new node may never arrive.
-    const running = isReplacing(map, node) ? undefined : others.find((rebuild) => !isReplacing(map, rebuild.node));
+    // Replacements are exempt: their data is already lost, and the new node may never arrive. Nor may disk space.
+    const isRunning = (rebuild: InPlaceRebuild): boolean => !isReplacing(map, rebuild.node) && !rebuild.outOfSpace;
+    const running = isReplacing(map, node) ? undefined : others.find(isRunning);
     if (running !== undefined)
       return nothing(`${groupName(group)} is already rebuilding its replica on ${running.node}`);
     const removal = { group, add: [], remove: [node], replicas: null, rebuild: false, seen, cause };
     const result = changeMembers.apply(state, removal, entry);
     if (result.kind !== 'change_started') return result;
     const { replica } = current.members.find((member) => member.node === node)!;
-    const rebuilds = [...others, { node, replica, cause }];
+    const rebuilds = [...others, { node, replica, cause, ...(outOfSpace && { outOfSpace }) }];
     return { ...result, epoch: state.changeMap({ kind: 'rebuilds', group, rebuilds }) };
   },
 );

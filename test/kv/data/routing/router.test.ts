@@ -148,12 +148,13 @@ class Fixture {
         coordinate: (_home, _txn, waiter) => waiter.unknown(),
         load: this.load,
         proposalClockOf: () => proposalClock,
-        diskGuard: { acceptsWrites: () => true },
+        diskGuard: { mayAppend: () => true },
       }),
       attemptMs: 1_000,
       recordLatency: () => undefined,
       maxOperations: options.maxOperations ?? 100,
       inflightBytes: 1_000,
+      isFull: () => false,
       describeUnhealthy: () => this.unhealthy,
     });
     if (options.map !== null) this.maps.offer(options.map ?? mapOf(3), [], []);

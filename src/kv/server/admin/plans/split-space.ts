@@ -4,8 +4,7 @@
  * source, even if it then moves elsewhere. Copying needs neither.
  */
 
-import * as z from 'zod';
-import type { DiskSpace, GroupId, NodeId, ReplicaHost } from '../../../../raft/index.js';
+import type { GroupId } from '../../../../raft/index.js';
 import {
   draftReshard,
   groupOf,
@@ -17,28 +16,16 @@ import {
   type ShardMap,
   shardName,
 } from '../../../../shardctrl/index.js';
-import type { NodeLiveness } from '../../../cluster/peers/node-liveness.js';
-import type { Rpc } from '../../../cluster/rpc/rpc.js';
-import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
 import type { ClusterCapacity } from '../../../config/resources/cluster-capacity.js';
-import { stateBytesOf } from '../../../maintenance/compaction/compactor.js';
+import type { Disks, DiskUse } from '../../../maintenance/compaction/disk-use.js';
 
-/** A node that takes longer is assumed to have enough space. */
-const TIMEOUT_MS = 1_000;
 /** The share of a node's free space that splits may use. The rest is for clients and the write-ahead log. */
 const FREE_SHARE_MAX = 0.8;
 
-const diskUse = z.object({ freeBytes: z.number(), bytesByShard: z.array(z.tuple([z.int(), z.number()])) });
-const diskUseMethod = defineMethod(Method.DiskUse, z.object({}), diskUse);
-type Disks = ReadonlyMap<NodeId, z.infer<typeof diskUse>>;
-
 interface SplitSpaceOptions {
-  readonly self: NodeId;
-  readonly liveness: NodeLiveness;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
   readonly capacity: ClusterCapacity;
-  readonly diskSpace: () => DiskSpace;
+  /** A node that does not respond is assumed to have enough space. */
+  readonly diskUse: DiskUse;
 }
 
 export interface SplitSources {
@@ -53,19 +40,13 @@ export class SplitSpace {
   readonly #options: SplitSpaceOptions;
 
   constructor(options: SplitSpaceOptions) {
-    const { host, rpc, diskSpace } = options;
     this.#options = options;
-    const sized = async (group: GroupId): Promise<[GroupId, number]> => [group, await stateBytesOf(host, group)];
-    rpc.serve(diskUseMethod, async () => ({
-      freeBytes: diskSpace().freeBytes,
-      bytesByShard: await Promise.all(host.groups().map(sized)),
-    }));
   }
 
   /** Returns the shards that the reshard may split. `nextShard` is the lowest shard id never used. */
-  async sources(map: ShardMap, nextShard: GroupId, spec: ReshardSpec, timeoutMs = TIMEOUT_MS): Promise<SplitSources> {
+  async sources(map: ShardMap, nextShard: GroupId, spec: ReshardSpec, timeoutMs?: number): Promise<SplitSources> {
     if (spec.shards <= map.shards.length) return NO_SPLIT_SOURCES;
-    const disks = await this.#gather(map, Math.min(timeoutMs, TIMEOUT_MS));
+    const disks = await this.#options.diskUse.gather(map, timeoutMs);
     const warnings: string[] = [];
     // Without one source the planner may choose another, which has to be checked in turn.
     for (let splitSources = map.shards.map(({ id }) => id); ; ) {
@@ -78,13 +59,6 @@ export class SplitSpace {
     }
   }
 
-  async #gather(map: ShardMap, timeoutMs: number): Promise<Disks> {
-    const { self, liveness, rpc } = this.#options;
-    const nodes = map.nodes.map(({ id }) => id).filter((id) => id === self || liveness.isReachable(id));
-    const results = await Promise.all(nodes.map((node) => rpc.request(node, diskUseMethod, {}, timeoutMs)));
-    return new Map(results.flatMap((result, i) => (result.kind === 'reply' ? [[nodes[i]!, result.value]] : [])));
-  }
-
   /** Admits the draft's sources one by one, and returns the reason for each that does not fit. */
   #shortages(map: ShardMap, { newShards }: PlanDraft, disks: Disks): Map<GroupId, string> {
     const used = new Map([...hostedReplicas(map)].map(([node, replicas]) => [node, { replicas, bytes: 0 }]));
@@ -94,7 +68,7 @@ export class SplitSpace {
       const needs = nodesOf(groupOf(map, source)!).map((node) => {
         const [before, disk] = [used.get(node)!, disks.get(node)];
         const replicas = before.replicas + children.filter((child) => !nodesOf(child).includes(node)).length;
-        const sourceBytes = disk?.bytesByShard.find(([shard]) => shard === source)?.[1] ?? 0;
+        const sourceBytes = disk?.replicas.find(({ group }) => group === source)?.bytes ?? 0;
         const bytes = before.bytes + children.length * sourceBytes;
         if (disk !== undefined && bytes > disk.freeBytes * FREE_SHARE_MAX) {
           shortages.set(source, `${node} has too little free disk space`);

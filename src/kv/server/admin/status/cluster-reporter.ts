@@ -350,7 +350,10 @@ function healthOf(
     parts.push(`the controller has no leader: ${served}the map cannot change`);
   }
   for (const [node, state] of nodes) if (state !== 'healthy') parts.push(`${node} is ${state}`);
-  add([...new Set(rebuildsOf(map).map(({ node }) => node))], 'has replicas to rebuild', 'have replicas to rebuild');
+  const rebuilding = rebuildsOf(map).flatMap(({ node, outOfSpace }) => (outOfSpace ? [] : node));
+  add([...new Set(rebuilding)], 'has replicas to rebuild', 'have replicas to rebuild');
+  for (const { group, node, outOfSpace } of rebuildsOf(map))
+    if (outOfSpace) parts.push(`${node} has given up its replica of ${groupLabel(group)} for lack of disk space`);
   add(ofSize(1), 'has only one replica', 'have only one replica');
   add(ofSize(2), 'has two replicas: writes stop if one node fails', 'have two replicas: writes stop if one node fails');
   if (parts.length === 0) {

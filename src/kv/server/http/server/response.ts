@@ -86,6 +86,7 @@ export function problemJson(error: ApiError, options: ProblemOptions = {}): stri
     epoch: error.epoch,
     leader: error.leader,
     phase: error.phase,
+    reason: error.reason,
     ...options.extra,
   });
 }
