@@ -42,6 +42,7 @@ import { NoReplicaResurrection } from '../invariants/membership/no-replica-resur
 import { OneChangeAtATime } from '../invariants/membership/one-change-at-a-time.js';
 import { OutdatedReplicas } from '../invariants/membership/outdated-replicas.js';
 import { Promotions } from '../invariants/membership/promotions.js';
+import { RemovedBeforeDeleted } from '../invariants/membership/removed-before-deleted.js';
 import { ReplicaIds } from '../invariants/membership/replica-ids.js';
 import { ReplyRoute } from '../invariants/membership/reply-route.js';
 import { SettledMembers } from '../invariants/membership/settled-members.js';
@@ -160,6 +161,11 @@ export class Invariants {
       this.#fullDisk,
       this.rejections,
       new ConfChangeProgress(),
+      new RemovedBeforeDeleted({
+        isFull: (id) => this.cluster.node(id).full,
+        hostOf: (id) => this.cluster.node(id).node?.host,
+        isRetired: (group) => this.cluster.nodes.some(({ node }) => node?.maps.retired.includes(group)),
+      }),
       new OutdatedReplicas({
         mapOf: (id) => this.cluster.node(id).node?.maps.map ?? null,
         reaches: (from, to) => this.cluster.reaches(from, to),

@@ -6,6 +6,7 @@ import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
 import { crashDuringSegmentRoll } from './disk/crash-during-segment-roll.js';
 import { logSpaceReclaimed } from './disk/log-space-reclaimed.js';
 import { nearlyFullDisks } from './disk/nearly-full-disks.js';
+import { outgrownDisk } from './disk/outgrown-disk.js';
 import { stalledLeaderEngine } from './disk/stalled-leader-engine.js';
 import { truncatedBatch } from './disk/truncated-batch.js';
 import { verifiedWhileStalled } from './disk/verified-while-stalled.js';
@@ -76,6 +77,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   staleReadAfterSuspend,
   replicationFactor,
   stalledLeaderEngine,
+  outgrownDisk,
   wrongClocks,
   // These two leave the wall clocks far ahead, so no later scenario may restart a node.
   writeAfterSuspend,
