@@ -108,6 +108,17 @@ export interface LogStorage {
    * restart, and space is freed only when segments are deleted.
    */
   compact(group: GroupId, to: Index, toTerm: Term): void;
+  /**
+   * Keeps the durable entries in `(after, through]` on disk although they are compacted, and releases the group's
+   * earlier ones. An empty range releases all. Call it before `compact`. Retention ends with the process, or when the
+   * disk is short of space.
+   */
+  retain(group: GroupId, after: number, through: number): void;
+  /**
+   * Returns consecutive retained entries from `from` on, by reading about `maxBytes` of the log. Empty if that entry is
+   * not retained or is corrupt, or if the log has stopped. Never rejects.
+   */
+  readRetained(group: GroupId, from: Index, maxBytes: number): Promise<readonly Entry[]>;
   /** Starts freeing the space of discarded entries if they make up most of the log, even if no more writes arrive. */
   shrink(): void;
   /** Durably deletes the group. */
@@ -384,6 +395,8 @@ export interface StateMachine {
   forks?(): readonly Fork[];
   /** Returns a filter for one outgoing snapshot. It receives the intact rows in order, and rejects local ones. */
   snapshotFilter?(): (row: EngineRow) => boolean;
+  /** Approximate size of a snapshot. Absent if it is always small. */
+  sizeBytes?(): number;
   /** A cheap digest that is equal on all replicas at the same applied index. */
   stateHash(): string;
 }

@@ -249,6 +249,28 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(log.recovered().get(1)?.entries.length).toBe(1);
     });
 
+    it('reads back retained entries, without those that were replaced, until they are released', async () => {
+      await Promise.all([create(1), create(2)]);
+      const kept = Array.from({ length: 40 }, (_, i) => entry(i + 1, i < 2 ? 1 : 2, `${i}`.repeat(1000)));
+      await append(1, ...kept.slice(0, 2), entry(3, 1), entry(4, 1));
+      for (const next of kept.slice(2)) await Promise.all([append(1, next), append(2, entry(next.index - 2, 1))]);
+      for (const to of [20, 40]) {
+        log.retain(1, 1, to);
+        log.compact(1, index(to), term(2));
+      }
+      log.compact(2, index(38), term(1));
+      await append(2, entry(39, 1));
+      const read = async (from: number, maxBytes = 1e6) =>
+        plainEntries(...(await log.readRetained(1, index(from), maxBytes)));
+      expect(await read(2)).toEqual(plainEntries(...kept.slice(1)));
+      expect((await read(2, 1)).length).toBeLessThan(20);
+      expect([await read(1), await read(41)]).toEqual([[], []]);
+      log.retain(1, 30, 40);
+      expect([await read(2), await read(31)]).toEqual([[], plainEntries(...kept.slice(30))]);
+      expect(plain((await reopen()).get(1))).toMatchObject({ entries: [], corruption: null });
+      expect(await read(31)).toEqual([]);
+    });
+
     it('keeps the vote and entries of an idle group across many segments', { tags: 'slow' }, async () => {
       await log.append({
         group: 9,

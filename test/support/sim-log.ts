@@ -6,6 +6,7 @@
  */
 import type {
   Clock,
+  Entry,
   GroupId,
   Index,
   LogStats,
@@ -66,6 +67,8 @@ export class SimLog implements LogStorage {
   #latencyMaxMs: number;
   /** Delay between log steps, such as those that copy an old segment. */
   stepDelayMs = 0;
+  /** Loses the entries retained for followers, as on a disk that is short of space. They then need snapshots. */
+  losesRetained = false;
 
   /** Throws as `openInProcessLog` does. */
   constructor(options: SimLogOptions) {
@@ -140,6 +143,14 @@ export class SimLog implements LogStorage {
 
   compact(group: GroupId, to: Index, toTerm: Term): void {
     this.#log.compact(group, to, toTerm);
+  }
+
+  retain(group: GroupId, after: number, through: number): void {
+    this.#log.retain(group, after, through);
+  }
+
+  readRetained(group: GroupId, from: Index, maxBytes: number): Promise<readonly Entry[]> {
+    return this.losesRetained ? Promise.resolve([]) : this.#log.readRetained(group, from, maxBytes);
   }
 
   remove(group: GroupId): Promise<void> {

@@ -2,12 +2,12 @@
  * A `LogStorage` that runs on the caller's thread, with the same group commit as production. The caller schedules each
  * step, which lets the simulator model disk latency.
  */
-import type { GroupId, Index, Term } from '../core/index.js';
+import type { Entry, GroupId, Index, Term } from '../core/index.js';
 import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
 import { asError, LogClosedError } from './segments/log-error.js';
 import type { LogFiles } from './segments/log-files.js';
 import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.js';
-import { toRecovered } from './segments/stored-group.js';
+import { entriesOf, toRecovered } from './segments/stored-group.js';
 import { type BatchWaiters, WriteBatcher } from './write-batcher.js';
 
 /** When to run a step: `write` soon, `sync` after the disk's latency, `retry` after a delay on a full disk. */
@@ -90,6 +90,20 @@ class InProcessLogStorage implements LogStorage {
 
   compact(group: GroupId, to: Index, toTerm: Term): void {
     if (this.#closedError() === null) this.#batcher.compact(group, to, toTerm);
+  }
+
+  retain(group: GroupId, after: number, through: number): void {
+    if (this.#closedError() === null) this.#log.retain(group, after, through);
+  }
+
+  async readRetained(group: GroupId, from: Index, maxBytes: number): Promise<readonly Entry[]> {
+    await new Promise<void>((resolve) => this.#schedule('write', resolve));
+    try {
+      if (this.#closedError() === null) return entriesOf(this.#log.readRetained(group, from, maxBytes));
+    } catch (error) {
+      this.#fail(asError(error));
+    }
+    return [];
   }
 
   shrink(): void {

@@ -7,8 +7,8 @@ import { NodeLogFiles } from './node-log-files.js';
 import { asError, LogClosedError } from './segments/log-error.js';
 import { isDiskFull } from './segments/log-files.js';
 import { SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.js';
-import type { StoredGroup } from './segments/stored-group.js';
-import { type Frame, FrameKind, RingReader, SharedControl } from './shared-ring.js';
+import type { StoredGroup, StoredRun } from './segments/stored-group.js';
+import { decodeArguments, type Frame, FrameKind, RingReader, SharedControl } from './shared-ring.js';
 
 export interface LogWorkerData extends Omit<SegmentedLogOptions, 'salt'> {
   readonly directory: string;
@@ -23,7 +23,10 @@ export type LogWorkerMessage =
   | null
   | { readonly kind: 'opened'; readonly groups: StoredGroup[]; readonly fresh: boolean }
   | { readonly kind: 'failed'; readonly name: string; readonly message: string; readonly code: string | null }
+  | { readonly kind: 'read'; readonly runs: StoredRun[] }
   | { readonly kind: 'closed' };
+
+type Post = (message: LogWorkerMessage, transfer?: ArrayBuffer[]) => void;
 
 /** Target size of one write and sync. Batches are never split. */
 const SYNC_BYTES_MAX = 4 * 1024 * 1024;
@@ -37,7 +40,7 @@ const NO_FRAMES: readonly Frame[] = [];
 function main(): void {
   const port = parentPort;
   if (port === null) throw new Error('invariant: the log worker runs in a worker thread only');
-  const post = (message: LogWorkerMessage): void => port.postMessage(message);
+  const post: Post = (message, transfer) => port.postMessage(message, transfer);
   try {
     const data = workerData as LogWorkerData;
     const control = new SharedControl(data.control);
@@ -80,13 +83,7 @@ function openLog(files: NodeLogFiles, data: LogWorkerData, control: SharedContro
   return log;
 }
 
-function serve(
-  log: SegmentedLog,
-  files: NodeLogFiles,
-  control: SharedControl,
-  ring: RingReader,
-  post: (message: null) => void,
-): void {
+function serve(log: SegmentedLog, files: NodeLogFiles, control: SharedControl, ring: RingReader, post: Post): void {
   let checkedMs = performance.now();
   for (let closing = false; !closing; ) {
     if (performance.now() - checkedMs >= CHECK_INTERVAL_MS) {
@@ -101,6 +98,7 @@ function serve(
       if (!hasMore) sleep(log, control, ring.position);
       continue;
     }
+    serveRetention(log, frames, post);
     const batches = batchesOf(frames);
     const bytes = batches.reduce((sum, batch) => sum + batch.length, 0);
     let extraFrames: readonly Frame[] | null = NO_FRAMES;
@@ -120,6 +118,16 @@ function serve(
   }
 }
 
+/** Handles the Retain and Read frames. They go ahead of the batches, which may compact the entries to retain. */
+function serveRetention(log: SegmentedLog, frames: readonly Frame[], post: Post): void {
+  for (const { kind, bytes } of frames) {
+    if (kind === FrameKind.Retain) log.retain(...decodeArguments(bytes));
+    if (kind !== FrameKind.Read) continue;
+    const runs = log.readRetained(...decodeArguments(bytes));
+    post({ kind: 'read', runs }, [...new Set(runs.map(({ body }) => body.buffer as ArrayBuffer))]);
+  }
+}
+
 const batchesOf = (frames: readonly Frame[]): Buffer[] =>
   frames.filter((frame) => frame.kind === FrameKind.Batch).map((frame) => frame.bytes);
 
@@ -136,12 +144,7 @@ const isClosing = (frames: readonly Frame[]): boolean => frames.some((frame) => 
  * Retries until the blocked writes succeed. Keeps consuming frames, since one may hold a compaction that frees space.
  * Returns those frames, whose bytes are no longer valid, or null if the log was closed.
  */
-function waitForSpace(
-  log: SegmentedLog,
-  control: SharedControl,
-  ring: RingReader,
-  post: (message: null) => void,
-): Frame[] | null {
+function waitForSpace(log: SegmentedLog, control: SharedControl, ring: RingReader, post: Post): Frame[] | null {
   const extraFrames: Frame[] = [];
   control.full = true;
   for (let result = 'full'; result === 'full'; ) {
@@ -152,6 +155,7 @@ function waitForSpace(
     if (control.stoppedWithin(RETRY_FULL_MS)) return null;
     const more = ring.take(SYNC_BYTES_MAX);
     extraFrames.push(...more);
+    serveRetention(log, more, post);
     result = log.append(batchesOf(more));
     shareStats(log, control);
   }

@@ -14,7 +14,7 @@ const HISTOGRAM_OFFSET = CONTROL_WORDS * 4 + STATS_WORDS * 8;
 
 const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5, Starved: 6 } as const;
 
-export const FrameKind = { Batch: 1, Close: 2, Skip: 3, Shrink: 4 } as const;
+export const FrameKind = { Batch: 1, Close: 2, Skip: 3, Shrink: 4, Retain: 5, Read: 6 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
 
 const FRAME_HEADER_BYTES = 8;
@@ -24,6 +24,17 @@ export interface Frame {
   readonly kind: FrameKind;
   readonly bytes: Buffer;
 }
+
+/** The body of a Retain or Read frame: the arguments of the `LogStorage` method. */
+type FrameArguments = readonly [group: number, index: number, limit: number];
+
+export const encodeArguments = (values: FrameArguments): Buffer => Buffer.from(Float64Array.from(values).buffer);
+
+export const decodeArguments = (bytes: Buffer): FrameArguments => [
+  bytes.readDoubleLE(0),
+  bytes.readDoubleLE(8),
+  bytes.readDoubleLE(16),
+];
 
 /** Ring positions, status flags and statistics shared by both threads. */
 export class SharedControl {

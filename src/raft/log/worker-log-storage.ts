@@ -5,15 +5,15 @@
 
 import { randomBytes } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
-import type { GroupId, Index, Term } from '../core/index.js';
+import type { Entry, GroupId, Index, Term } from '../core/index.js';
 import type { DurationHistogram } from '../duration-histogram.js';
 import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
 import { type DirectoryLock, lockDirectory } from './directory-lock.js';
 import type { LogWorkerData, LogWorkerMessage } from './log-worker.js';
 import { asError, LogClosedError, reviveError } from './segments/log-error.js';
 import { DEFAULT_SEGMENT_BYTES, DEFAULT_ZERO_AHEAD_BYTES } from './segments/segmented-log.js';
-import { type StoredGroup, toRecovered } from './segments/stored-group.js';
-import { FrameKind, RingWriter, SharedControl } from './shared-ring.js';
+import { entriesOf, type StoredGroup, toRecovered } from './segments/stored-group.js';
+import { encodeArguments, type Frame, FrameKind, RingWriter, SharedControl } from './shared-ring.js';
 import { type BatchWaiters, type ReadyBatch, WriteBatcher } from './write-batcher.js';
 
 interface OpenLogOptions {
@@ -97,6 +97,10 @@ class WorkerLogStorage implements LogStorage {
   #inFlight: (BatchWaiters | null)[] = [];
   /** A batch that is waiting for space in the ring. */
   #held: ReadyBatch | null = null;
+  /** Retain and Read frames that are waiting for space in the ring. No batch may overtake them. */
+  readonly #requests: Frame[] = [];
+  /** Callers of `readRetained`, in order. */
+  readonly #readers: ((entries: readonly Entry[]) => void)[] = [];
   #publishing = false;
   #durable = 0;
   /** Once set, all calls reject with this error. */
@@ -167,6 +171,19 @@ class WorkerLogStorage implements LogStorage {
     if (this.full) this.#publishSoon();
   }
 
+  retain(group: GroupId, after: number, through: number): void {
+    if (this.#error !== null) return;
+    this.#requests.push({ kind: FrameKind.Retain, bytes: encodeArguments([group, after, through]) });
+    this.#publishSoon();
+  }
+
+  readRetained(group: GroupId, from: Index, maxBytes: number): Promise<readonly Entry[]> {
+    if (this.#error !== null) return Promise.resolve([]);
+    this.#requests.push({ kind: FrameKind.Read, bytes: encodeArguments([group, from, maxBytes]) });
+    this.#publishSoon();
+    return new Promise((resolve) => this.#readers.push(resolve));
+  }
+
   shrink(): void {
     if (this.#error !== null) return;
     this.#publish();
@@ -208,7 +225,7 @@ class WorkerLogStorage implements LogStorage {
   }
 
   #sendClose(): void {
-    if (this.#closeSent || this.#held !== null) return;
+    if (this.#closeSent || this.#held !== null || this.#requests.length > 0) return;
     this.#closeSent = this.#ring.push(FrameKind.Close);
   }
 
@@ -223,8 +240,11 @@ class WorkerLogStorage implements LogStorage {
     this.#publish();
   };
 
-  /** Moves batches into the ring until it is full. */
+  /** Moves requests and batches into the ring until it is full. */
   #publish(): void {
+    for (; this.#requests.length > 0; this.#requests.shift()) {
+      if (!this.#ring.push(this.#requests[0]!.kind, this.#requests[0]!.bytes)) return;
+    }
     for (;;) {
       this.#held ??= this.#batcher.take();
       if (this.#held === null || !this.#ring.push(FrameKind.Batch, this.#held.bytes)) return;
@@ -236,6 +256,7 @@ class WorkerLogStorage implements LogStorage {
   #onMessage(message: LogWorkerMessage): void {
     if (message !== null) {
       if (message.kind === 'closed') this.#closedCleanly = true;
+      else if (message.kind === 'read') this.#readers.shift()?.(entriesOf(message.runs));
       else this.#fail(errorOf(message));
       return;
     }
@@ -248,7 +269,7 @@ class WorkerLogStorage implements LogStorage {
       return;
     }
     for (const waiters of this.#inFlight.splice(0, batches)) waiters?.resolve();
-    if (this.#held !== null || this.full) this.#publish();
+    if (this.#held !== null || this.#requests.length > 0 || this.full) this.#publish();
     if (this.#closing !== null && this.#failure === null) this.#sendClose();
   }
 
@@ -271,5 +292,6 @@ class WorkerLogStorage implements LogStorage {
     this.#inFlight = [];
     this.#held = null;
     this.#batcher.fail(error);
+    for (const resolve of this.#readers.splice(0)) resolve([]);
   }
 }

@@ -29,7 +29,7 @@ export function truncateAfter(extents: Extent[], last: number, dead: (extent: Ex
 }
 
 /** Position of the first extent that ends at or after `index`. */
-export function findExtent(extents: readonly Extent[], index: number): number {
+export function findExtent(extents: readonly Pick<Extent, 'last'>[], index: number): number {
   let low = 0;
   let high = extents.length;
   while (low < high) {

@@ -236,6 +236,21 @@ export function* recordsOf(batch: Buffer): Generator<RecordView, void> {
   }
 }
 
+/** Iterates over the records in a part of a segment that starts with one. Throws like `readRecord`. */
+export function* recordsAcrossBatches(bytes: Buffer): Generator<RecordView, void> {
+  for (let at = 0; at < bytes.length; ) {
+    // A record's first byte is its type, which is neither padding nor the start of a batch header.
+    if (bytes[at] === 0) at++;
+    else if (bytes[at] === BATCH_MAGIC_BYTES[0]) at += BATCH_HEADER_BYTES;
+    else {
+      const record = readRecord(bytes, at, bytes.length);
+      if (record === null) return;
+      at += RECORD_HEADER_BYTES + record.body.length;
+      yield record;
+    }
+  }
+}
+
 /** Returns a view of the record, including its header. */
 export const recordBytes = (record: RecordView, batch: Buffer): Buffer =>
   batch.subarray(record.at, record.at + RECORD_HEADER_BYTES + record.body.length);

@@ -22,9 +22,10 @@ import {
   segmentName,
 } from './record-codec.js';
 import { FIRST_SEGMENT, type OpenSegment, recover } from './recovery.js';
+import { RetainedEntries } from './retained-entries.js';
 import { SegmentCleaner } from './segment-cleaner.js';
 import { encodePreamble } from './segment-preamble.js';
-import { type StoredGroup, takeStoredGroups } from './stored-group.js';
+import { type StoredGroup, type StoredRun, takeStoredGroups } from './stored-group.js';
 
 export interface SegmentedLogOptions {
   readonly segmentBytes: number;
@@ -53,6 +54,8 @@ const COPY_RESERVE_SHARE = 1 / 2;
  * reserve, stopping at once would block the deletions that free space.
  */
 const OVERDRAFT_HEADROOMS = 3;
+/** Retained entries give up their space at this multiple of the reserve, before clients' writes are rejected at 2. */
+const RETAIN_RESERVE_SHARE = 2.5;
 
 export interface OpenedLog {
   readonly log: SegmentedLog;
@@ -70,6 +73,7 @@ export class SegmentedLog {
   readonly #segments: OpenSegment[];
   readonly #cleaner: SegmentCleaner;
   readonly #copies = new BatchEncoder();
+  readonly #retained = new RetainedEntries();
   /** End of the preallocated zeros in the last segment. */
   #allocated = 0;
   #synced = 0;
@@ -204,6 +208,7 @@ export class SegmentedLog {
    * the last one when it began, or it would copy its own copies forever.
    */
   #reclaimAll(): void {
+    this.#retained.clear();
     for (const before = this.#head.segment; ; ) {
       this.sync();
       if (this.#hasDeadSegment()) this.#removeOldest();
@@ -317,11 +322,25 @@ export class SegmentedLog {
     const lacksHeadroom = this.#head.lengthBytes + this.#headroom > this.#allocated;
     if (this.#blocked.empty && (this.#starved || lacksHeadroom)) this.#starved = !this.#grow(0, 1);
     if (!this.#blocked.empty || this.#segments.length < 2 || this.#synced !== this.#head.lengthBytes) return false;
+    if (this.#retained.isIn(this.#segments[0]!.segment)) {
+      if (this.#files.isLowOnSpace?.(RETAIN_RESERVE_SHARE) !== true) return false;
+      this.#retained.clear();
+    }
     if (this.#hasDeadSegment()) {
       this.#removeOldest();
       return true;
     }
     return this.#isCleaningDue() && this.#tryToWrite([this.#copiesOfOldest(budgetBytes)], COPY_RESERVE_SHARE);
+  }
+
+  /** See `LogStorage.retain`. Call it before appending the record that compacts the entries. */
+  retain(group: number, after: number, through: number): void {
+    this.#retained.set(group, after, through, this.#table.groups.get(group)?.extents ?? []);
+  }
+
+  /** See `LogStorage.readRetained`. Throws on an I/O error. */
+  readRetained(group: number, from: number, maxBytes: number): StoredRun[] {
+    return this.#retained.read(group, from, maxBytes, this.#segments);
   }
 
   /** If three quarters of the log are garbage, starts a segment, marks the others for cleaning and returns true. */

@@ -14,10 +14,10 @@ export interface StoredGroup {
   readonly runs: readonly StoredRun[];
 }
 
-interface StoredRun {
+export interface StoredRun {
   readonly first: number;
   readonly last: number;
-  /** Body of an Entries record. Its ArrayBuffer holds only such bodies and is safe to transfer. */
+  /** Body of an Entries record. Its ArrayBuffer is safe to transfer. */
   readonly body: Uint8Array;
 }
 
@@ -37,13 +37,17 @@ export function takeStoredGroups(table: GroupTable): StoredGroup[] {
   return groups;
 }
 
-export function toRecovered(stored: StoredGroup): RecoveredGroup {
+export function entriesOf(runs: readonly StoredRun[]): Entry[] {
   const entries: Entry[] = [];
-  for (const run of stored.runs) {
+  for (const run of runs) {
     const { buffer, byteOffset, byteLength } = run.body;
     readEntries(Buffer.from(buffer, byteOffset, byteLength), run.first, run.last, entries);
   }
+  return entries;
+}
+
+export function toRecovered(stored: StoredGroup): RecoveredGroup {
   const { group, hardState, snapshot, corruption } = stored;
   const compacted = { index: index(stored.compacted.index), term: stored.compacted.term };
-  return { group, hardState, snapshot, compacted, entries, corruption };
+  return { group, hardState, snapshot, compacted, entries: entriesOf(stored.runs), corruption };
 }
