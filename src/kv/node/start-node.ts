@@ -276,7 +276,7 @@ function raftSettingsOf(
     heartbeatMs: config.raft.heartbeatMs,
     electionTimeoutMs: config.raft.electionTimeoutMs,
     snapshotLogBytes: config.raft.snapshotLogBytes,
-    catchUpLogBytes: Math.min(8 * config.raft.snapshotLogBytes, memory.catchUpBytes),
+    catchUpLogBytes: 32 * MIB,
     maxInflightMessages: 256,
     maxInflightBytes: 16 * MIB,
     maxMessageBytes: 1 * MIB,

@@ -2,10 +2,12 @@
 import { MemberProgress } from './progress.js';
 import { committedIndex, quorumHolds } from './quorum.js';
 import { ReadRounds } from './read-rounds.js';
+import { RetainedRange } from './retained-range.js';
 import { type ConfState, type CoreOptions, type Member, NO_REPLICA, type ReplicaId } from './types.js';
 
 export class Leadership {
   readonly reads = new ReadRounds();
+  readonly retained = new RetainedRange();
   /** Index of the no-op that starts this term. */
   readonly firstOwn: number;
   /** Sorted by id. Includes the leader while it is a member. */

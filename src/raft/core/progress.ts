@@ -4,7 +4,7 @@
  * - `probe`: the last matching entry is unknown. One Append is sent per heartbeat. Entries are not resent until
  *   they are known to be lost, because heartbeats can overtake them.
  * - `replicate`: Appends are pipelined, up to the in-flight limits.
- * - `snapshot`: the entries it needs are compacted, so no Appends are sent.
+ * - `snapshot`: the entries it needs are compacted and not retained, so no Appends are sent.
  *
  * Invariant: match < next, and the entries strictly between them are in flight.
  */
@@ -98,12 +98,13 @@ export class MemberProgress {
   /**
    * True if there are entries or a newer commit index to send, or if a heartbeat response arrived while entries are
    * unacknowledged. In that case an empty Append checks whether they were lost.
+   * @param inMemory false if the next entries have to be read from disk first
    */
-  wantsAppend(lastIndex: number, commit: number): boolean {
+  wantsAppend(lastIndex: number, commit: number, inMemory: boolean): boolean {
     if (this.state === 'probe') return !this.paused;
     if (this.state === 'snapshot') return false;
     if (this.canAdvanceCommit(commit)) return true;
-    return this.match < lastIndex && (!this.paused || this.canSendEntries(lastIndex));
+    return this.match < lastIndex && (!this.paused || (inMemory && this.canSendEntries(lastIndex)));
   }
 
   /**

@@ -10,12 +10,14 @@ import { ENTRY_OVERHEAD_BYTES } from './log-view.js';
 import { appliedTo, isSettled, maybeFinishChange, proposeConfChange } from './membership.js';
 import { hasReadsDue, requestRead, retryForwardedRead, startReads } from './reads.js';
 import {
+  firstRetained,
   hasAppends,
   ownLogPersisted,
   reportSnapshot,
   reportUnreachable,
   sendAppends,
   sendHeartbeats,
+  sendRetained,
   takeSnapshotsDue,
 } from './replication.js';
 import { checkSlowDisk } from './slow-disk.js';
@@ -83,6 +85,10 @@ export class RaftCore {
   }
   get firstIndex(): Index {
     return this.#core.log.first as Index;
+  }
+  /** On a leader, the entries from here to before `firstIndex` are only on disk. Otherwise equal to `firstIndex`. */
+  get firstRetainedIndex(): Index {
+    return firstRetained(this.#core) as Index;
   }
   get lastIndex(): Index {
     return this.#core.log.last as Index;
@@ -303,9 +309,22 @@ export class RaftCore {
     }
   }
 
-  /** Discards entries up to `to`, which must be applied. Followers that need them get a snapshot. */
-  compact(to: Index): void {
-    this.#core.log.compact(to);
+  /**
+   * Discards entries up to `to`, which must be applied. Followers that need them get a snapshot.
+   * @param retainAfter The driver can still read the entries after this index, and passes them to `sendRetained`.
+   */
+  compact(to: Index, retainAfter = to): void {
+    const { leading, log } = this.#core;
+    leading?.retained.set(log, retainAfter, to);
+    log.compact(to);
+  }
+
+  /**
+   * Sends consecutive entries that the driver has read from disk, until `windowBytes` are in flight. Does nothing unless
+   * the follower is in the `replicate` state and they start at its `next`.
+   */
+  sendRetained(to: ReplicaId, entries: readonly Entry[], windowBytes: number): void {
+    sendRetained(this.#core, to, entries, windowBytes);
   }
 
   // ---- Output

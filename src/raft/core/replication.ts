@@ -6,9 +6,10 @@ import type { CoreState } from './core-state.js';
 import { checksumAt } from './divergence.js';
 import { DivergedError } from './errors.js';
 import type { Leadership } from './leadership.js';
+import { entryBytes } from './log-view.js';
 import { message } from './messages.js';
 import type { MemberProgress } from './progress.js';
-import { index, type Message, MessageType, NO_ENTRIES, type ReplicaId, term } from './types.js';
+import { type Entry, index, type Message, MessageType, NO_ENTRIES, type ReplicaId, type Term, term } from './types.js';
 
 /**
  * Advances the commit index to the quorum's. Only entries of the current term are committed by counting replicas
@@ -27,12 +28,20 @@ export function ownLogPersisted(core: CoreState): void {
   if (self?.acknowledge(core.log.stable)) maybeCommit(core);
 }
 
+/** The first entry that can be sent, from memory or from disk. */
+export const firstRetained = (core: CoreState): number => (core.leading?.retained.base ?? core.log.base) + 1;
+
+const termAt = (core: CoreState, at: number): Term | null =>
+  at < core.log.base ? core.leadership.retained.termAt(at) : core.log.termAt(at);
+
 function needsSnapshot(core: CoreState, member: MemberProgress): boolean {
-  return member.next < core.log.first;
+  return member.next < firstRetained(core);
 }
 
 function wantsAppend(core: CoreState, member: MemberProgress): boolean {
-  if (!member.wantsAppend(core.log.last, core.log.commit)) return false;
+  const { log } = core;
+  const awaitsDisk = member.next < log.first && !needsSnapshot(core, member);
+  if (!member.wantsAppend(log.last, log.commit, !awaitsDisk)) return false;
   // A snapshot is expensive and holds back log compaction, so none is started for a member that appears to be down.
   return member.recentActive || !needsSnapshot(core, member);
 }
@@ -51,26 +60,47 @@ export function sendAppends(core: CoreState): void {
     if (member.id === core.id) continue;
     while (wantsAppend(core, member)) {
       if (needsSnapshot(core, member)) member.becomeSnapshot();
-      else sendAppend(core, member);
+      else sendFromMemory(core, member);
     }
   }
 }
 
-function sendAppend(core: CoreState, member: MemberProgress): void {
+function sendFromMemory(core: CoreState, member: MemberProgress): void {
   const { log, options } = core;
+  if (member.next < log.first || !member.canSendEntries(log.last)) return sendAppend(core, member, NO_ENTRIES, 0);
+  const limit = member.state === 'replicate' ? member.inflights.freeBytes : options.maxInflightBytes;
+  const entries = log.slice(member.next, Math.min(options.maxMessageBytes, limit));
+  sendAppend(core, member, entries, log.sliceBytes(entries));
+}
+
+/** See `RaftCore.sendRetained`. */
+export function sendRetained(core: CoreState, id: ReplicaId, entries: readonly Entry[], windowBytes: number): void {
+  const member = core.leading?.member(id);
+  if (member?.state !== 'replicate' || member.next !== entries[0]?.index || needsSnapshot(core, member)) return;
+  const { inflights } = member;
+  for (let to = 0; to < entries.length && !inflights.full && inflights.bytes < windowBytes; ) {
+    const from = to;
+    // Several messages per window keep the link busy while the follower writes the first.
+    const limit = Math.min(core.options.maxMessageBytes, inflights.freeBytes, windowBytes / 8);
+    let bytes = 0;
+    for (; to < entries.length && (to === from || bytes + entryBytes(entries[to]!) <= limit); to++) {
+      const entry = entries[to]!;
+      if (entry.index !== member.next + to - from || entry.term !== termAt(core, entry.index))
+        throw new Error(`invariant: entry ${entry.index} of term ${entry.term} was read back, but is not in the log`);
+      bytes += entryBytes(entry);
+    }
+    sendAppend(core, member, entries.slice(from, to), bytes);
+  }
+}
+
+function sendAppend(core: CoreState, member: MemberProgress, entries: readonly Entry[], bytes: number): void {
+  const { log } = core;
   const previous = member.next - 1;
-  const logTerm = log.termAt(previous);
+  const logTerm = termAt(core, previous);
   if (logTerm === null || previous < member.match)
     throw new Error(
       `invariant: replica ${member.id} has matched ${member.match}, and is sent what follows ${previous} in (${log.base}, ${log.last}]`,
     );
-  let entries = NO_ENTRIES;
-  let bytes = 0;
-  if (member.canSendEntries(log.last)) {
-    const limit = member.state === 'replicate' ? member.inflights.freeBytes : options.maxInflightBytes;
-    entries = log.slice(member.next, Math.min(options.maxMessageBytes, limit));
-    bytes = log.sliceBytes(entries);
-  }
   core.outbox.send(
     message(MessageType.Append, core.id, member.id, core.term, {
       index: index(previous),
@@ -143,7 +173,7 @@ export function handleAppendResponse(core: CoreState, response: Message): void {
     member.probeAccepted(empty);
   } else if (member.state === 'replicate') {
     member.inflights.freeTo(response.index);
-  } else if (member.match + 1 >= core.log.first) {
+  } else if (member.match + 1 >= firstRetained(core)) {
     // The follower has installed a snapshot and can continue from the log.
     member.becomeReplicate();
   }
@@ -193,7 +223,7 @@ export function reportSnapshot(core: CoreState, id: ReplicaId, ok: boolean, at: 
   const member = core.leading?.member(id);
   if (member?.state !== 'snapshot') return;
   member.becomeProbe();
-  member.next = Math.max(member.next, core.log.first, ok ? at + 1 : 0);
+  member.next = Math.max(member.next, firstRetained(core), ok ? at + 1 : 0);
   // After a failed transfer, an immediate probe would be rejected and start the next snapshot in a tight loop. The next
   // heartbeat response resumes the member.
   member.paused = true;

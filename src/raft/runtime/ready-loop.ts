@@ -12,6 +12,7 @@ import type { GroupPeers } from './group-peers.js';
 import type { LogWriter } from './log-writer.js';
 import type { ProposalInbox } from './proposal-inbox.js';
 import type { PendingReads } from './read/pending-reads.js';
+import type { CatchUpReader } from './snapshot/catch-up-reader.js';
 import type { LogCompaction } from './snapshot/log-compaction.js';
 import type { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import type { SnapshotSenders } from './snapshot/snapshot-senders.js';
@@ -26,6 +27,7 @@ interface ReadyLoopParts {
   readonly compaction: LogCompaction;
   readonly installer: SnapshotInstaller;
   readonly senders: SnapshotSenders;
+  readonly catchUpReader: CatchUpReader;
 }
 
 export class ReadyLoop {
@@ -50,6 +52,7 @@ export class ReadyLoop {
       this.#apply();
       // Applying a membership change can advance the commit index.
     } while (core.hasReady());
+    this.#parts.catchUpReader.run();
   }
 
   #takeProposals(): void {
@@ -106,11 +109,8 @@ export class ReadyLoop {
   }
 
   #startSnapshot(to: ReplicaId): void {
-    const { peers, logWriter, applier, senders, compaction } = this.#parts;
+    const { peers, logWriter, senders } = this.#parts;
     const node = peers.nodeOf(to);
-    if (node === undefined || logWriter.switching) return;
-    // `rows.written` is only a lower bound on the snapshot's index.
-    const { rows } = applier.state;
-    if (senders.start(to, node, rows.engine)) compaction.catchUps.begin(to, rows.written.index);
+    if (node !== undefined && !logWriter.switching) senders.start(to, node);
   }
 }

@@ -43,7 +43,6 @@ import { PeerOutbox } from './peer-outbox.js';
 import { PauseDetector } from './read/pause-detector.js';
 import { ReadBudget } from './read/read-budget.js';
 import { Replica, type SharedResources } from './replica.js';
-import { LogReserve } from './snapshot/log-reserve.js';
 import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
 import { readStopNote } from './stop-note.js';
 import { TurnLoop } from './turn-loop.js';
@@ -108,7 +107,8 @@ export class ReplicaHost {
     this.#engines = new GroupEngines(options.engines);
     this.#shared = {
       rowCache: new RowCache(options.settings.rowCacheBytes),
-      logReserve: new LogReserve(options.settings.catchUpLogBytes),
+      servedFromDisk: new Map(),
+      largeSnapshots: new Map(),
       pauseDetector: new PauseDetector(options.clock, options.settings.heartbeatMs),
       readBudget: new ReadBudget(options.clock),
     };
@@ -129,7 +129,7 @@ export class ReplicaHost {
       settings: options.settings,
       newMachine: options.newMachine,
       sendRaft: (to, group, message) => this.#outbox.add(to, group, message),
-      sendSnapshot: (to, frame) => options.transport.send(to, Channel.Snapshot, frame),
+      sendSnapshot: (to, frame, lane) => options.transport.send(to, Channel.Snapshot, frame, lane),
       newEngineName: (group) => this.#engines.newName(group),
       changed: (group) => options.changed(group),
       fatal: (error) => options.fatal(error),

@@ -44,8 +44,9 @@ import type { ReadBudget } from './read/read-budget.js';
 import { ReadyLoop } from './ready-loop.js';
 import { recoverCore, recoverMeta } from './resume.js';
 import { hasAppliedInTerm, RoleTracker } from './role-tracker.js';
+import { CatchUpReader } from './snapshot/catch-up-reader.js';
+import { CatchUpTracker } from './snapshot/catch-up-tracker.js';
 import { LogCompaction } from './snapshot/log-compaction.js';
-import type { LogReserve } from './snapshot/log-reserve.js';
 import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
 import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
@@ -54,7 +55,10 @@ import { StopNoteWriter } from './stop-note.js';
 /** Budgets and clocks that exist once per node. */
 export interface SharedResources {
   readonly rowCache: RowCache;
-  readonly logReserve: LogReserve;
+  /** See `CatchUpReader`. */
+  readonly servedFromDisk: Map<CatchUpReader, number>;
+  /** See `SnapshotSenders`. */
+  readonly largeSnapshots: Map<string, NodeId>;
   readonly pauseDetector: PauseDetector;
   readonly readBudget: ReadBudget;
 }
@@ -87,6 +91,8 @@ export class Replica {
   readonly #senders: SnapshotSenders;
   readonly #applier: Applier;
   readonly #compaction: LogCompaction;
+  readonly #catchUps: CatchUpTracker;
+  readonly #catchUpReader: CatchUpReader;
   readonly #installer: SnapshotInstaller;
   readonly #readyLoop: ReadyLoop;
   readonly #firstCampaign: FirstCampaign;
@@ -131,7 +137,12 @@ export class Replica {
     this.#peers = new GroupPeers(context, this.#leaderContact, shared.pauseDetector);
     const logWriter = new LogWriter(context, this.#peers);
     this.#applier = new Applier(context, this.#proposals, state);
-    this.#compaction = new LogCompaction(context, this.#applier, shared.logReserve);
+    this.#catchUps = new CatchUpTracker(context, {
+      stateBytes: () => this.machine.sizeBytes?.() ?? 0,
+      nodeOf: (id) => this.nodeOf(id),
+    });
+    this.#catchUpReader = new CatchUpReader(context, this.#catchUps, shared.servedFromDisk);
+    this.#compaction = new LogCompaction(context, this.#applier, this.#catchUps);
     this.#installer = new SnapshotInstaller(context, {
       logWriter,
       applier: this.#applier,
@@ -139,7 +150,7 @@ export class Replica {
       rowCache: shared.rowCache,
       step: (message) => this.#step(message),
     });
-    this.#senders = new SnapshotSenders(context, this.#applier, this.#compaction.catchUps);
+    this.#senders = new SnapshotSenders(context, this.#applier, this.#catchUps, shared.largeSnapshots);
     this.#readyLoop = new ReadyLoop(context, {
       inbox: this.#inbox,
       proposals: this.#proposals,
@@ -150,6 +161,7 @@ export class Replica {
       compaction: this.#compaction,
       installer: this.#installer,
       senders: this.#senders,
+      catchUpReader: this.#catchUpReader,
     });
   }
 
@@ -229,7 +241,12 @@ export class Replica {
     return this.#core.lastIndex;
   }
 
-  /** Size of the entries that the log retains. */
+  /** Size of the compacted entries that a leader retains on disk for followers that are catching up. */
+  get retainedBytes(): number {
+    return this.#catchUps.retainedBytes;
+  }
+
+  /** Size of the entries in memory. */
   get logBytes(): number {
     return this.#core.logBytes;
   }
@@ -388,13 +405,18 @@ export class Replica {
     if (message.type === MessageType.Append || message.type === MessageType.Heartbeat) {
       if (message.term >= this.#core.term) this.#leaderContact.seen();
       // Backpressure: dropping the Append slows the leader down and bounds memory when the engine is slow.
-      if (message.entries.length > 0 && this.#applier.overloaded) return;
+      if (message.entries.length > 0 && this.#isTooFarBehindFor(message)) return;
     }
     const { entries } = message;
     this.#step(entries.length === 0 ? message : { ...message, entries: this.#blocks.keepAll(entries) });
     if (message.term !== this.#core.term) return;
     if (message.type === MessageType.Heartbeat) this.#noteHeartbeat(message);
     else if (message.type === MessageType.HeartbeatResponse && this.isLeader) this.#peers.onHeartbeatResponse(message);
+  }
+
+  /** Entries that are already committed wait for nobody, so they are better left on the leader's disk. */
+  #isTooFarBehindFor({ index, entries, commit }: Message): boolean {
+    return this.#applier.overloaded || (commit >= index + entries.length && this.#applier.backlogged);
   }
 
   #noteHeartbeat(message: Message): void {
@@ -429,6 +451,7 @@ export class Replica {
     this.#firstCampaign.tick();
     try {
       this.#core.tick(beat);
+      this.#catchUps.tick();
     } catch (error) {
       this.#lifecycle.markFailed(asError(error));
       return;
@@ -505,8 +528,7 @@ export class Replica {
     // The election counts as quorum contact. The first heartbeat can precede the first tick.
     if (this.role === 'leader' && change === 'role') this.#leaderContact.noteConfirmed();
     if (this.role !== 'leader') {
-      this.#senders.abortAll();
-      this.#compaction.forgetFollowers();
+      this.#forgetFollowers();
       this.#inbox.rejectAll('not_leader');
     }
     this.#env.changed(this.group);
@@ -516,8 +538,13 @@ export class Replica {
     this.#inbox.rejectAll('not_leader');
     this.#proposals.abandonAll();
     this.#reads.abandonAll();
+    this.#forgetFollowers();
+  }
+
+  #forgetFollowers(): void {
     this.#senders.abortAll();
-    this.#compaction.forgetFollowers();
+    this.#catchUps.clear();
+    this.#catchUpReader.stop();
   }
 
   /** True once `stop` has been called. */

@@ -104,6 +104,7 @@ describe('a node that is out of disk space', () => {
     const n2 = world.nodes[1]!;
     n2.crash();
     await world.put(Array.from({ length: 60 }, (_, i) => `k${i}=${'x'.repeat(1000)}`));
+    await world.until(() => world.leader!.replica.retainedBytes === 0);
     const states = () => n2.engines.names().filter((name) => name.startsWith(`g${GROUP}-`)).length;
     n2.disk.lowOnSpaceWhile(() => states() > 1);
     n2.engineDelayMs = (operation) => (operation === 'flush' ? 500 : 0.2);

@@ -150,6 +150,8 @@ async function checkLogCompacted(
   };
   if (!(await until(isShort, RECOVERY_TIMEOUT_MS)))
     fail(`${node} keeps entries of ${sizes()} bytes for ${groupName(group)}; the limit is ${snapshotLogBytes}`);
+  if (!(await until(() => replica.retainedBytes === 0, RECOVERY_TIMEOUT_MS)))
+    fail(`${node} still retains ${replica.retainedBytes} bytes of ${groupName(group)} for its followers`);
 }
 
 async function checkReplicaRows(run: AuditContext, view: ReplicaView): Promise<void> {

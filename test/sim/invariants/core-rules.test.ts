@@ -124,7 +124,7 @@ describe('Raft core rules', () => {
     [8, 1_000, false, false],
   ])('AppendRetried: match %i of 9 after %i ticks, Append sent: %s, valid: %s', (match, logTerm, sent, valid) => {
     const progress = [{ id: 2, state: 'replicate', match, next: 10 }];
-    const state = { role: 'leader', firstIndex: 1, lastIndex: 9, status: () => ({ progress }) };
+    const state = { role: 'leader', firstRetainedIndex: 1, lastIndex: 9, status: () => ({ progress }) };
     const append = { type: MessageType.Append, to: 2, term: 5 };
     const turns: Turn[] = [
       [[], { messages: [append, { type: MessageType.Heartbeat, to: 2, term: 5, logTerm }] }],

@@ -65,7 +65,6 @@ import { CommittedLog } from '../invariants/replication/committed-log.js';
 import { EqualState } from '../invariants/replication/equal-state.js';
 import { LeaderAppendOnly } from '../invariants/replication/leader-append-only.js';
 import { LogMatching } from '../invariants/replication/log-matching.js';
-import { LogReserveLimit } from '../invariants/replication/log-reserve-limit.js';
 import { MatchIndexHeld } from '../invariants/replication/match-index-held.js';
 import { OwnTermCommits } from '../invariants/replication/own-term-commits.js';
 import { AtomicCommit } from '../invariants/txn/atomic-commit.js';
@@ -92,7 +91,7 @@ export interface InvariantsOptions {
   readonly network: SimNetwork;
   readonly nodes: readonly SimNode[];
   readonly faults: ReadonlySet<Fault>;
-  readonly limits: QueueLimits & { readonly catchUpLogBytes: number };
+  readonly limits: QueueLimits;
   readonly failed: (what: string) => void;
 }
 
@@ -238,7 +237,6 @@ export class Invariants {
       new ForwardedOutcome(failed),
       new ReplyRoute(failed),
       new NoReplicaResurrection(() => newestMap(this.#options.nodes), failed),
-      new LogReserveLimit(this.#options.limits.catchUpLogBytes, failed),
       new DowntimeBound(() => this.#options.scheduler.nowMs, failed),
       this.#ttls,
       this.rejections,

@@ -63,7 +63,7 @@ function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftS
     heartbeatMs: 100,
     electionTimeoutMs: 1_000,
     snapshotLogBytes: logBytes(random, faults, shortLogs),
-    // With 0, a follower may need one snapshot after another under load.
+    // With 0, leaders often give up on a follower that is catching up.
     catchUpLogBytes: shortLogs ? 0 : seed.fork('catch-up').pick([0, 20_000, 16 * MIB, 16 * MIB]),
     maxInflightMessages: random.pick(racing ? [16, 256] : [2, 16, 256]),
     maxInflightBytes: random.pick([20_000, MIB]),

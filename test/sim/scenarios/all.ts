@@ -34,6 +34,7 @@ import { outOfOrderBatches } from './migration/out-of-order-batches.js';
 import { resumedCopy } from './migration/resumed-copy.js';
 import { returningSlot } from './migration/returning-slot.js';
 import { shardWithoutSlots } from './migration/shard-without-slots.js';
+import { catchUpUnderWrites } from './raft/catch-up-under-writes.js';
 import { deposedLeaderHeartbeats } from './raft/deposed-leader-heartbeats.js';
 import { lostTimeoutNow } from './raft/lost-timeout-now.js';
 import { snapshotOverBacklog } from './raft/snapshot-over-backlog.js';
@@ -78,6 +79,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   replicationFactor,
   stalledLeaderEngine,
   outgrownDisk,
+  catchUpUnderWrites,
   wrongClocks,
   // These two leave the wall clocks far ahead, so no later scenario may restart a node.
   writeAfterSuspend,

@@ -39,9 +39,4 @@ export class MemoryPlan {
   logBytes(replicas: number): number {
     return this.totalBytes(replicas) * (3 / 32);
   }
-
-  /** For further entries while followers receive snapshots. That is rare, so it may use a host's memory. */
-  get catchUpBytes(): number {
-    return this.#memoryBytes / 4;
-  }
 }

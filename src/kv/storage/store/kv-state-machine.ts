@@ -154,6 +154,10 @@ export class KvStateMachine implements StateMachine {
     return replicatedRowFilter();
   }
 
+  sizeBytes(): number {
+    return this.#opened.slots.bytes.reduce((sum, bytes) => sum + bytes, 0);
+  }
+
   stateHash(): string {
     return this.#opened.stateHash();
   }

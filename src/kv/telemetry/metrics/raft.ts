@@ -5,7 +5,8 @@ import { byLabel, counter, gauge, histogram, type Metric, type Series } from './
 import { activeReplicas, type MetricSources, perReplica } from './sources.js';
 
 export function raftMetrics(node: MetricSources): Metric[] {
-  const { commits, applies, failedProposals, snapshots } = node.host.stats;
+  const { stats } = node.host;
+  const { commits, applies, failedProposals, snapshots } = stats;
   const ofReplicas = (name: string, help: string, read: (replica: Replica) => number | boolean) =>
     gauge(
       name,
@@ -31,6 +32,8 @@ export function raftMetrics(node: MetricSources): Metric[] {
     histogram('quorate_raft_commit_duration_seconds', 'Time to replicate a batch to a majority', () => commits),
     histogram('quorate_raft_apply_duration_seconds', 'Time to apply a batch of committed entries', () => applies),
     counter('quorate_raft_snapshots_total', 'Snapshot transfers', () => byLabel('outcome', snapshots)),
+    ofReplicas('quorate_raft_retained_bytes', 'Log kept on disk for followers', ({ retainedBytes }) => retainedBytes),
+    counter('quorate_raft_catch_ups_failed_total', 'Catch-ups that were given up', () => stats.failedCatchUps),
     gauge('quorate_raft_damaged', '1 if the replica is corrupt and has stopped', () => stopped(node, false)),
     gauge('quorate_raft_diverged', '1 if the replica disagrees with its group about committed entries', () =>
       diverged(node),

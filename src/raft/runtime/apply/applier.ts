@@ -13,6 +13,9 @@ import { type TermHistory, withEntry } from './term-history.js';
 
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
+/** Heap that an entry takes until it is applied, besides its payload. */
+const ENTRY_OBJECT_BYTES = 200;
+const BACKLOG_BYTES = { min: 1024 * 1024, max: 8 * 1024 * 1024 };
 const NO_FORKS: readonly Fork[] = [];
 
 export class Applier {
@@ -44,6 +47,13 @@ export class Applier {
   /** True if the backlog of committed entries exceeds its limit. */
   get overloaded(): boolean {
     return this.#queue.bytes > this.#context.environment.settings.maxUncommittedBytes;
+  }
+
+  /** True if enough is queued to keep the machine busy. The limit shrinks while the logs are short of memory. */
+  get backlogged(): boolean {
+    const { snapshotLogBytes } = this.#context.environment.settings;
+    const limitBytes = Math.max(BACKLOG_BYTES.min, Math.min(BACKLOG_BYTES.max, snapshotLogBytes));
+    return this.#queue.bytes + ENTRY_OBJECT_BYTES * this.#queue.length > limitBytes;
   }
 
   /** Loads the rows of new log entries while they are being synced and replicated. */

@@ -13,6 +13,10 @@ export class ApplyQueue {
     return this.#head === this.#entries.length;
   }
 
+  get length(): number {
+    return this.#entries.length - this.#head;
+  }
+
   /** Total payload size. */
   get bytes(): number {
     return this.#bytes;

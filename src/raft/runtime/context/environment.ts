@@ -10,7 +10,7 @@ export interface RaftSettings {
   readonly electionTimeoutMs: number;
   /** A group's log is compacted when its entries in memory exceed this. */
   readonly snapshotLogBytes: number;
-  /** Node-wide budget for entries retained beyond twice `snapshotLogBytes` while followers receive snapshots. */
+  /** What a leader retains on disk for a follower, beyond twice its state and twice `snapshotLogBytes`. */
   readonly catchUpLogBytes: number;
   readonly maxInflightMessages: number;
   readonly maxInflightBytes: number;
@@ -36,7 +36,8 @@ export interface ReplicaEnvironment {
   readonly settings: RaftSettings;
   readonly newMachine: (group: GroupId) => StateMachine;
   readonly sendRaft: (to: NodeId, group: GroupId, message: Message) => void;
-  readonly sendSnapshot: (to: NodeId, frame: Buffer) => boolean;
+  /** See `Transport.send`. */
+  readonly sendSnapshot: (to: NodeId, frame: Buffer, lane?: number) => boolean;
   readonly newEngineName: (group: GroupId) => string;
   /** Reports a fork that can be derived from the engine of the group `from`. */
   readonly offerFork: (from: GroupId, fork: Fork) => void;

@@ -9,4 +9,6 @@ export class RaftStats {
   /** By `ProposalRejection`, or `unknown` if the proposal may still be applied. */
   readonly failedProposals = { not_leader: 0, transferring: 0, overloaded: 0, disk_full: 0, superseded: 0, unknown: 0 };
   readonly snapshots = { sent: 0, failed: 0, installed: 0 };
+  /** Followers for which a leader stopped retaining entries, although they responded and had not caught up. */
+  failedCatchUps = 0;
 }

@@ -8,13 +8,13 @@ const REDUNDANT_VOTERS = 3;
 
 /** Returns null if the host has no throttle. */
 export function startSnapshotJob({ core, environment }: ReplicaContext, to: ReplicaId): ThrottledJob | null {
-  const { throttle, settings } = environment;
+  const { throttle } = environment;
   if (throttle === undefined) return null;
   const kind = isRepair(core, to) ? 'repair' : 'snapshot';
   const job = throttle.start(kind);
-  // A snapshot that writers outrun would exhaust the log reserve and start over, forever. A leader that has not
-  // committed yet may need this follower to serve at all.
-  const isUrgent = (): boolean => core.logBytes > 2 * settings.snapshotLogBytes || !core.hasCommittedInTerm();
+  // A snapshot that writers outrun would exceed the limit for retained entries and start over, forever. A leader that
+  // has not committed yet may need this follower to serve at all.
+  const isUrgent = (): boolean => core.firstRetainedIndex < core.firstIndex || !core.hasCommittedInTerm();
   return {
     get step() {
       return job.step;

@@ -43,6 +43,8 @@ interface SnapshotSenderOptions {
   readonly includes?: ((row: EngineRow) => boolean) | undefined;
   /** Called after `done` if a row is corrupt or unreadable. */
   readonly failed: (error: Error) => void;
+  /** Called with the size of each frame that the receiver acknowledges. */
+  readonly advanced: (bytes: number) => void;
   readonly done: (ok: boolean, reason: string) => void;
 }
 
@@ -161,7 +163,7 @@ export class SnapshotSender {
     this.#ackedAtMs = nowMs;
     let moved = false;
     while (this.#unacked.length > 0 && this.#unacked[0]!.seq <= frame.seq) {
-      this.#unacked.shift();
+      this.#options.advanced(this.#unacked.shift()!.frame.length);
       moved = true;
     }
     if (frame.early !== undefined) this.#sendMissing(frame.early);

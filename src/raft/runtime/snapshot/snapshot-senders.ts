@@ -26,6 +26,13 @@ const IMMEDIATE_ATTEMPTS = 2;
 const BACKOFF_MS = { first: 250, max: 5_000 };
 const BACKOFF_RESET_MS = 30_000;
 
+/**
+ * Large snapshots that a node sends to the voters on one peer at a time. More would share the same link, take longer
+ * each, time out behind each other, and retain their logs all the while. The controller limits those for learners.
+ */
+const LARGE_PER_PEER = 2;
+const LARGE_BYTES = 1024 * 1024;
+
 /** Stream ids grow with the term, so that a receiver can recognize the newest stream. */
 const STREAMS_PER_TERM = 2 ** 20;
 
@@ -35,22 +42,31 @@ export class SnapshotSenders {
   readonly #catchUps: CatchUpTracker;
   readonly #senders = new Map<ReplicaId, SnapshotSender>();
   readonly #starting = new Set<ReplicaId>();
+  readonly #large: Map<string, NodeId>;
   readonly #attempts = new Map<ReplicaId, RecentAttempts>();
   #lastStream = 0;
 
-  constructor(context: ReplicaContext, applier: Applier, catchUps: CatchUpTracker) {
+  /** @param large The destinations of the node's large snapshots, by group and follower. */
+  constructor(context: ReplicaContext, applier: Applier, catchUps: CatchUpTracker, large: Map<string, NodeId>) {
+    this.#large = large;
     this.#context = context;
     this.#applier = applier;
     this.#catchUps = catchUps;
   }
 
   /**
-   * Starts sending a snapshot. Returns false if one is in flight or the follower is in backoff. The index comes from
-   * the snapshot's own meta row, because the engine can be ahead of the last write that resolved.
+   * Starts sending a snapshot, unless one is in flight or the follower has to wait. The index comes from the snapshot's
+   * own meta row, because the engine can be ahead of the last write that resolved.
    */
-  start(to: ReplicaId, node: NodeId, engine: StateEngine): boolean {
-    if (this.#senders.has(to) || this.#starting.has(to) || !this.#mayStart(to)) return false;
+  start(to: ReplicaId, node: NodeId): void {
+    if (this.#senders.has(to) || this.#starting.has(to) || !this.#catchUps.isSnapshotUseful(to)) return;
+    const isQueued = [...this.#large.values()].filter((peer) => peer === node).length >= LARGE_PER_PEER;
+    const isLarge = this.#isLargeForVoter(to);
+    if ((isLarge && isQueued) || !this.#mayStart(to)) return;
+    const { engine, written } = this.#applier.state.rows;
     const snapshot = engine.snapshot();
+    if (isLarge) this.#large.set(this.#keyOf(to), node);
+    this.#catchUps.snapshotStarted(to, written.index);
     this.#starting.add(to);
     AppliedState.readMetaOf(snapshot)
       .then((meta) => {
@@ -69,8 +85,19 @@ export class SnapshotSenders {
         this.#starting.delete(to);
         snapshot.close().catch(() => undefined);
         this.#applier.engineFailed(engine, asError(error));
+      })
+      .finally(() => {
+        if (!this.#senders.has(to) && !this.#starting.has(to)) this.#large.delete(this.#keyOf(to));
       });
-    return true;
+  }
+
+  #keyOf(to: ReplicaId): string {
+    return `${this.#context.group}/${this.#context.id}/${to}`;
+  }
+
+  #isLargeForVoter(to: ReplicaId): boolean {
+    const isLearner = this.#context.core.conf.learners.some(({ id }) => id === to);
+    return !isLearner && (this.#applier.state.machine.sizeBytes?.() ?? 0) > LARGE_BYTES;
   }
 
   #mayStart(to: ReplicaId): boolean {
@@ -89,7 +116,7 @@ export class SnapshotSenders {
   #send(to: ReplicaId, node: NodeId, engine: StateEngine, outgoing: OutgoingSnapshot): void {
     const { group, id: from, environment, event } = this.#context;
     const { machine } = this.#applier.state;
-    this.#catchUps.setSnapshotIndex(to, outgoing.meta.index);
+    this.#catchUps.snapshotStarted(to, outgoing.meta.index);
     event('info', `sending a snapshot at index ${outgoing.meta.index} to ${node}`);
     const sender = new SnapshotSender({
       group,
@@ -99,11 +126,13 @@ export class SnapshotSenders {
       ...outgoing,
       job: startSnapshotJob(this.#context, to),
       clock: environment.clock,
-      send: environment.sendSnapshot,
+      send: (peer, frame) => environment.sendSnapshot(peer, frame, group),
       checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : machine.checkRow(key, value)),
       includes: machine.snapshotFilter?.(),
       failed: (error) => this.#applier.engineFailed(engine, error),
+      advanced: (bytes) => this.#catchUps.snapshotAdvanced(to, bytes),
       done: (ok, reason) => {
+        this.#large.delete(this.#keyOf(to));
         this.#senders.delete(to);
         this.#report(to, node, outgoing.meta.index, ok, reason);
       },
@@ -117,6 +146,7 @@ export class SnapshotSenders {
     if (!lifecycle.active) return;
     environment.stats.snapshots[ok ? 'sent' : 'failed']++;
     event(ok ? 'info' : 'warn', `snapshot to ${node}: ${reason}`);
+    if (!ok) this.#catchUps.snapshotFailed(to);
     core.reportSnapshot(to, ok, at);
     schedule();
   }

@@ -118,6 +118,7 @@ describe('a read', () => {
     await world.put(['x=0']);
     n3.crash();
     await world.put(Array.from({ length: 20 }, (_, i) => `x=${i}${' '.repeat(1000)}`));
+    await world.until(() => world.leader!.replica.retainedBytes === 0);
     n3.engineDelayMs = () => 2;
     await world.run(n3.start());
     let acknowledged = 19;

@@ -22,7 +22,7 @@ export async function withLaggard(
   await world.converged();
   n3.crash();
   await world.put(commands);
-  await world.until(() => world.leader!.replica.status().firstIndex > 10);
+  await world.until(() => world.leader!.replica.status().firstIndex > 10 && world.leader!.replica.retainedBytes === 0);
   return { world, n3 };
 }
 

@@ -1,6 +1,6 @@
 /** Tests snapshots under write load, crashes, packet loss and slow links. */
 import { describe, expect, it } from 'vitest';
-import { Channel, type RaftSettings } from '../../../../src/raft/index.js';
+import { Channel } from '../../../../src/raft/index.js';
 import { slowLink } from '../../../support/transport/slow-link.js';
 import { chainOf } from '../chain-machine.js';
 import { GROUP, World, type WorldNode } from '../world.js';
@@ -17,8 +17,8 @@ const logBytesOf = (node: WorldNode): number => {
  * n3 needs a 1 MB snapshot at 200 ms per page while clients write 250 kB/s. Without retention, the 20 kB log limit
  * would compact past the snapshot during every transfer.
  */
-async function withSteadyWrites(seed: string, settings: Partial<RaftSettings> = {}) {
-  const { world, n3 } = await withLaggard(seed, fat(100), settings);
+async function withSteadyWrites(seed: string) {
+  const { world, n3 } = await withLaggard(seed, fat(100));
   n3.engineDelayMs = (operation) => (operation === 'write' ? 200 : 0.2);
   await world.run(n3.start());
   let writes = 0;
@@ -71,35 +71,6 @@ describe('a replica that needs a snapshot under load', () => {
     expect([restoredBy(n3), caughtUp()]).toEqual([1, true]);
     stop();
     n3.engineDelayMs = () => 0.2;
-    await world.converged();
-    await world.end();
-  });
-
-  it('retains no more log than the reserve and catches up when writes stop', async () => {
-    const catchUpLogBytes = 60_000;
-    const { world, stop } = await withSteadyWrites('beyond the reserve', { catchUpLogBytes });
-    const leader = world.leader!;
-    let peak = 0;
-    for (let i = 0; i < 1_000; i++) {
-      await world.scheduler.runFor(10);
-      peak = Math.max(peak, logBytesOf(leader));
-    }
-    expect(leader.events.some((event) => event.startsWith('warn log reserve exhausted'))).toBe(true);
-    expect(peak).toBeGreaterThan(catchUpLogBytes);
-    // Plus the entries written during buffering and the flush.
-    expect(peak).toBeLessThan(2 * TINY.snapshotLogBytes + catchUpLogBytes + 40_000);
-    stop();
-    await world.converged();
-    await world.end();
-  });
-
-  it('stops retaining log once it is down', async () => {
-    const { world, n3, stop } = await withSteadyWrites('away for good');
-    await world.until(() => logBytesOf(world.leader!) > 5 * TINY.snapshotLogBytes);
-    n3.crash();
-    await world.scheduler.runFor(2_000);
-    expect(logBytesOf(world.leader!)).toBeLessThan(3 * TINY.snapshotLogBytes);
-    stop();
     await world.converged();
     await world.end();
   });
@@ -193,6 +164,7 @@ describe('a replica that needs a large snapshot', () => {
     // Exceed the in-flight limit, since messages in flight arrive after the partition heals.
     await world.put([...Array.from({ length: 3 }, (_, i) => `other${i}=${huge}`), 'huge11=gone', ...fat(30)]);
     await world.until(() => world.leader!.replica.status().firstIndex > n3.replica.lastIndex + 1);
+    await world.until(() => world.leader!.replica.retainedBytes === 0);
     world.network.heal();
     await world.until(() => restoredBy(n3) === 1, 15_000);
     await world.put(['after=1']);

@@ -2,8 +2,9 @@
  * The `snapshot_race` fault: delivers a snapshot to a follower whose log already extends beyond it.
  *
  * The follower receives entries but its syncs stall, so the leader compacts past its match index. Its connection then
- * breaks just as the commit index advances, and the leader falls back to a snapshot. After that the follower receives
- * nothing until it has acknowledged its earlier entries, so any that it wrongly discarded are not resent.
+ * breaks just as the commit index advances, and the leader, whose log loses the retained entries, falls back to a
+ * snapshot. After that the follower receives nothing until it has acknowledged its earlier entries, so any that it
+ * wrongly discarded are not resent.
  */
 import type { Progress, Replica } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
@@ -91,8 +92,9 @@ export class SnapshotRace {
     const compacted = seen !== undefined && seen.match + 1 < firstIndex;
     if (!compacted || seen.state !== 'replicate' || seen.next <= commit + 1) return;
     this.#cut = true;
-    const { network, scheduler, trace } = this.#options;
+    const { network, nodes, scheduler, trace } = this.#options;
     trace.add('nemesis', `snapshot_race: hiding commit ${commit} from ${race.follower}`);
+    nodes.find(({ id }) => id === race.leader)!.log!.losesRetained = true;
     network.partition(race.leader, race.follower, true);
     scheduler.after(ROWS_MS, () => {
       network.sever(race.leader, race.follower, SEVERED_MS);
@@ -134,13 +136,14 @@ export class SnapshotRace {
 
   #finish(race: Race): void {
     if (this.#race !== race) return;
-    this.#race = null;
+    this.end();
     if (this.#cut) this.#options.network.heal();
     for (const node of this.#options.nodes) node.setSyncLatency(null);
   }
 
   end(): void {
     this.#race = null;
+    for (const { log } of this.#options.nodes) if (log !== null) log.losesRetained = false;
   }
 }
 

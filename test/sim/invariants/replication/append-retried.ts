@@ -60,5 +60,6 @@ const lags = (core: RaftCore, id: number): boolean =>
   core
     .status()
     .progress.some(
-      (one) => one.id === id && one.state === 'replicate' && one.match < core.lastIndex && one.next >= core.firstIndex,
+      (one) =>
+        one.id === id && one.state === 'replicate' && one.match < core.lastIndex && one.next >= core.firstRetainedIndex,
     );

@@ -1,12 +1,10 @@
 /** Shows each replication invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
 import { EntryKind } from '../../../../src/raft/index.js';
-import { LogReserve } from '../../../../src/raft/runtime/snapshot/log-reserve.js';
 import type { ClusterState } from '../invariant.js';
 import { check, view } from '../stubs.js';
 import { BoundedQueues } from './bounded-queues.js';
 import { LeaderAppendOnly } from './leader-append-only.js';
-import { LogReserveLimit } from './log-reserve-limit.js';
 import { MatchIndexHeld } from './match-index-held.js';
 import { OwnTermCommits } from './own-term-commits.js';
 
@@ -174,27 +172,5 @@ describe('BoundedQueues', () => {
     expect(grow(15, 20)).toBeNull();
     expect(grow(15, 25)).toBeNull();
     expect(grow(15, 26)).toMatch(/uncommitted bytes grew from 1000 to 1100; the limit is 1000/);
-  });
-});
-
-describe('LogReserveLimit', () => {
-  /** Checks a reserve of `limitBytes` against an expected limit of 100. */
-  async function violationsOf(limitBytes: number): Promise<string[]> {
-    const failed: string[] = [];
-    await new LogReserveLimit(100, (what) => failed.push(what)).during(async () => {
-      const [reserve, one, other] = [new LogReserve(limitBytes), {}, {}];
-      reserve.take(one, 60);
-      reserve.take(one, 70);
-      reserve.take(other, 40);
-      reserve.release(one);
-      reserve.take(other, 100);
-    });
-    return failed;
-  }
-
-  it('detects a reserve that grants too much or too little', async () => {
-    expect(await violationsOf(100)).toEqual([]);
-    expect(await violationsOf(110)).toEqual([expect.stringContaining('granted 40 bytes, and others keep 70')]);
-    expect(await violationsOf(99)).toEqual([expect.stringContaining('denied 100 bytes, and others keep 0')]);
   });
 });

@@ -14,7 +14,7 @@ import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';
 
-/** A leader retains about twice its log limit, so this many writes of half the limit force a snapshot. */
+/** A leader keeps less than twice its log limit in memory, so this many writes of half the limit force a snapshot. */
 const WRITES_MAX = 10;
 const LOG_BYTES_MAX = 20_000;
 /** Disks may need 150 ms for each sync. */
@@ -35,7 +35,9 @@ export const snapshotOverBacklog: Scenario = {
     const follower = random.pick(followers);
     const { replica } = follower;
     const engine = replica.engine as SimEngine;
+    const log = cluster.node(leader.node).log!;
     engine.stall();
+    log.losesRetained = true;
     await withSpies(async () => {
       // Idempotency keys would hide a second application.
       for (let writes = random.int(1, 3); writes > 0; writes--)
@@ -45,6 +47,7 @@ export const snapshotOverBacklog: Scenario = {
       if (await leaveBehind(context, leader, follower, writer)) await until(() => replica.engine !== engine, STEP_MS);
     }, [saturate(engine)]);
     engine.resume();
+    log.losesRetained = false;
     await writer.put(leader.node, 'backlog', 10);
     const { commit } = leader.replica;
     if (!(await until(() => replica.applied >= commit, RECOVERY_TIMEOUT_MS)))

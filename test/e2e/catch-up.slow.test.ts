@@ -1,0 +1,76 @@
+/** A node that was down catches up over a slow link while clients keep writing. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { runCli } from '../kv/cli/run-cli.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { noise } from './support/noise.js';
+import { freePorts } from './support/ports.js';
+import { rawRequest } from './support/raw-http.js';
+import { SlowLink } from './support/slow-link.js';
+
+const MIB = 1024 * 1024;
+const VALUE_BYTES = 64 * 1024;
+/** 16 MiB take 4 s to send, in which clients write 32 times the log limit. */
+const KEYS = 256;
+const LINK_BYTES_PER_S = 4 * MIB;
+const WRITE_BYTES_PER_S = MIB;
+
+let link: SlowLink | undefined;
+let cluster: LocalCluster;
+let client: QuorateClient;
+beforeAll(async () => {
+  cluster = await LocalCluster.start({
+    shards: 1,
+    config: { memory: '256MiB', raft: { snapshot_log_bytes: '128KiB' } },
+    addresses: async (ids) => {
+      const ports = await freePorts(7);
+      await link?.close();
+      link = await SlowLink.open(ports[6]!, ports[5]!);
+      const at = (i: number): string => `127.0.0.1:${ports[i]}`;
+      return ids.map((id, i) => ({ http: at(i), peer: at(3 + i), advertisedPeer: at(id === 'n3' ? 6 : 3 + i) }));
+    },
+  });
+  client = new QuorateClient({ endpoints: cluster.endpoints.slice(0, 2), timeoutMs: 30_000 });
+}, 60_000);
+afterAll(async () => {
+  client.close();
+  await cluster.close();
+  await link?.close();
+});
+
+async function metric(node: LocalNode, name: string, label: string): Promise<number> {
+  const lines = String((await rawRequest(node.http, '/metrics')).body).split('\n');
+  return Number(lines.find((line) => line.startsWith(`${name}{`) && line.includes(label))?.split(' ')[1]);
+}
+
+it('needs one snapshot, and loses no write', { timeout: 90_000 }, async () => {
+  const [n1, n3] = [cluster.node('n1'), cluster.node('n3')];
+  const applied = (node: LocalNode): Promise<number> => metric(node, 'quorate_raft_applied_index', '"s1"');
+  let writes = 0;
+  const write = async (): Promise<void> => {
+    await client.put(`k${writes % KEYS}`, noise(writes, VALUE_BYTES));
+    writes++;
+  };
+  await cluster.kill(n3, 'SIGTERM');
+  while (writes < KEYS) await write();
+
+  link!.bytesPerS = LINK_BYTES_PER_S;
+  let isWriting = true;
+  const writing = (async () => {
+    while (isWriting) await Promise.all([write(), sleep((1000 * VALUE_BYTES) / WRITE_BYTES_PER_S)]);
+  })();
+  cluster.startNode(n3);
+  try {
+    await until('n3 to catch up', 40_000, async () => (await applied(n1)) <= (await applied(n3)));
+  } finally {
+    isWriting = false;
+    await writing;
+  }
+  expect(await metric(n3, 'quorate_raft_snapshots_total', '"installed"')).toBe(1);
+
+  link!.bytesPerS = Number.POSITIVE_INFINITY;
+  expect(await runCli(['verify', '--watch', '--endpoints', cluster.endpoints.join(',')])).toMatchObject({ exit: 0 });
+  for (let i = writes - KEYS; i < writes; i++)
+    expect(noise(i, VALUE_BYTES).equals((await client.get(`k${i % KEYS}`))!.value), `write ${i}`).toBe(true);
+});
