@@ -97,7 +97,8 @@ it('shows an abandoned restore in the status, and aborts it', async () => {
 
 it("restores keys, roles and tokens, and keeps the destination's id and admin token", async () => {
   const { cluster_id: id } = await destination.map();
-  expect(await succeed(destination, ['restore', backup, ...key])).toContain('restored 501 keys');
+  const listing = /restored 501 keys.*\napp +readwrite +users\/ +added\n.* app +app .* added\n/s;
+  expect(await succeed(destination, ['restore', backup, ...key])).toMatch(listing);
   expect(await contentsOf(destination)).toBe(await contentsOf(source));
   expect((await destination.map()).cluster_id).toBe(id);
   expect(await succeed(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toContain('user 7');
@@ -109,6 +110,22 @@ it("undoes a mistaken delete with the application's token", async () => {
   const args = ['restore', backup, ...key, '--prefix', 'users/', '--keep-existing'];
   expect(await succeed(destination, args, { QUORATE_TOKEN: appToken })).toMatch(/restored 111 keys.*kept 389/);
   expect(await contentsOf(destination)).toBe(await contentsOf(source));
+});
+
+it('does not revive a revoked token, and adds no role with --no-access', async () => {
+  const { tokens } = JSON.parse(await succeed(source, ['backup', 'verify', backup, ...key, '-o', 'json'])).access;
+  const client = new QuorateClient({ endpoints: destination.endpoints, ...destination.access });
+  onTestFinished(() => client.close());
+  await client.revokeToken(tokens[0].id);
+  await client.deleteRole('app');
+  async function restore(...flags: string[]) {
+    await Promise.all([client.deletePrefix('users/'), client.delete(Buffer.of(0xff))]);
+    return JSON.parse(await succeed(destination, ['restore', backup, ...key, ...flags, '-o', 'json']));
+  }
+  expect(await restore('--no-access')).toMatchObject({ keys: 501, access: null });
+  expect(await client.exportAccess()).toEqual({ roles: [], tokens: [] });
+  expect((await restore()).access.tokens).toEqual([{ ...tokens[0], outcome: 'revoked' }]);
+  expect(await run(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toMatchObject(failure('revoked'));
 });
 
 it('keeps a backup in S3-compatible storage', { timeout: 120_000 }, async ({ skip }) => {

@@ -3,6 +3,7 @@
 
 export type { Grant, Limits } from '../api/access.js';
 export type {
+  AccessChanges,
   AccessSnapshot,
   BalanceLine,
   BalanceSettingsView,

@@ -35,6 +35,9 @@ export const tokenSchema = z.object({
 export type StoredRole = z.output<typeof roleSchema>;
 export type StoredToken = z.output<typeof tokenSchema>;
 
+/** What an import does with a role or token. `kept` means that the cluster has a different one, and keeps that. */
+export type ImportOutcome = 'added' | 'unchanged' | 'replaced' | 'kept' | 'revoked' | 'expired';
+
 export interface AccessTable {
   /** A digest of the content. A counter could repeat after a recovery from lost quorum. */
   readonly version: string;

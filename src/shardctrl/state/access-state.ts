@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { type AccessTable, type StoredRole, type StoredToken, tokenId } from '../model/access.js';
 import { type DigestedRows, RowKind } from './controller-rows.js';
+import { hasRevocation, type RevocationRow, revocationPrefix, withRevocation } from './revocations.js';
 
 const sizeOf = (value: object | undefined): number => (value ? Buffer.byteLength(JSON.stringify(value)) : 0);
 
@@ -22,6 +23,10 @@ class NamedRows<T extends object> {
 
   has(name: string): boolean {
     return this.#values.has(name);
+  }
+
+  get(name: string): T | undefined {
+    return this.#values.get(name);
   }
 
   /** Sorted by name. Returns the same array until the next change. */
@@ -69,11 +74,25 @@ export class AccessState {
   readonly roles: NamedRows<StoredRole>;
   /** By id. */
   readonly tokens: NamedRows<StoredToken>;
+  readonly revocations: NamedRows<RevocationRow>;
   #table: AccessTable | null = null;
 
   constructor(rows: DigestedRows) {
     this.roles = new NamedRows<StoredRole>(rows, RowKind.Role, ({ name }) => name);
     this.tokens = new NamedRows<StoredToken>(rows, RowKind.Token, ({ hash }) => tokenId(hash));
+    this.revocations = new NamedRows<RevocationRow>(rows, RowKind.Revocations, ({ prefix }) => prefix);
+  }
+
+  /** Returns false if there is no such token. */
+  revoke(id: string): boolean {
+    if (!this.tokens.delete(id)) return false;
+    this.revocations.put(withRevocation(this.revocations.get(revocationPrefix(id)), id));
+    return true;
+  }
+
+  /** Never misses a revocation, but may be true for another token. */
+  wasRevoked(id: string): boolean {
+    return hasRevocation(this.revocations.get(revocationPrefix(id)), id);
   }
 
   table(): AccessTable {

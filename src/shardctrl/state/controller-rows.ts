@@ -12,6 +12,7 @@
  *          | 'C' group:u48                a membership change in flight
  *          | 'O' name                     a role
  *          | 'K' id                       a token's hash, roles and expiry
+ *          | 'X' prefix                   the revoked tokens whose ids have this prefix (revocations.ts)
  *          | 'U'                          the newest completed backup, if any
  *          | 'S'                          cluster settings, if ever changed
  *   value := version:u8 crc32c:u32 json   integers are big-endian; the checksum covers the JSON
@@ -39,6 +40,7 @@ export const RowKind = {
   Change: 0x43,
   Role: 0x4f,
   Token: 0x4b,
+  Revocations: 0x58,
   LastBackup: 0x55,
   Settings: 0x53,
   SlotStats: 0x46,

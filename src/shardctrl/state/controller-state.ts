@@ -36,6 +36,7 @@ import type { MoveId } from '../model/shard-port.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { AccessState } from './access-state.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
+import type { RevocationRow } from './revocations.js';
 
 /** Receipts or summaries deleted per command, to bound the time one apply blocks the event loop. */
 const SWEEP_BATCH = 256;
@@ -138,6 +139,9 @@ export class ControllerState {
         break;
       case RowKind.Token:
         this.access.tokens.load(value as StoredToken);
+        break;
+      case RowKind.Revocations:
+        this.access.revocations.load(value as RevocationRow);
         break;
       case RowKind.LastBackup:
         this.#lastBackup = value as LastBackup;

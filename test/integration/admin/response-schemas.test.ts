@@ -60,7 +60,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.role, { name: 'app' });
   await call(admin.tokens, {});
   await call(admin.token, { id: token.id });
-  await call(admin.importAccess, await call(admin.exportAccess, {}));
+  await call(admin.importAccess, { ...(await call(admin.exportAccess, {})), keep_used_roles: true, dry_run: false });
   await call(admin.revokeToken, { id: token.id });
   await call(admin.deleteRole, { name: 'app' });
 

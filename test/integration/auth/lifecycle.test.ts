@@ -115,7 +115,7 @@ it("imports another cluster's tokens and keeps its own", { tags: 'slow' }, async
   const snapshot = (await source.asRoot('GET /v1/admin/access')).json();
   const { asRoot, call, issue } = await secureCluster({ seed: 2 });
   const own = await issue('own');
-  expect((await asRoot('PUT /v1/admin/access', snapshot)).json()).toEqual({ roles: 1, tokens: 1 });
+  expect((await asRoot('PUT /v1/admin/access', snapshot)).json()).toMatchObject({ roles: 1, tokens: 1 });
   for (const { id, token } of [imported, own]) {
     expect((await call(token, 'GET /v1/whoami')).json()).toMatchObject({ id, grants: APP_GRANTS, admin: false });
   }

@@ -3,6 +3,7 @@
 import type { PageRecord } from '../../../src/kv/api/format/page-codec.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.js';
+import type { Manifest } from '../../../src/kv/tools/backup/archive/manifest.js';
 import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
 import { ALL_SLOTS } from '../../../src/shardctrl/index.js';
 import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
@@ -11,9 +12,13 @@ import { SimCluster } from '../../support/sim-cluster.js';
 
 export const INTERRUPTED = new Error('interrupted');
 
-export async function backupOf(records: readonly PageRecord[], shard = {}): Promise<BackupReader> {
+export async function backupOf(
+  records: readonly PageRecord[],
+  shard = {},
+  access: Manifest['access'] = null,
+): Promise<BackupReader> {
   const target = new MemoryTarget();
-  await writeBackup(target, records, null, shard);
+  await writeBackup(target, records, null, shard, access);
   return BackupReader.open(target, null);
 }
 

@@ -1,6 +1,7 @@
 /**
  * Creates and revokes tokens, and presents them to every node. A valid token must never be called invalid. A revoked
- * one must not be accepted after the cache time, or after 2 s once the faults have ended.
+ * one must not be accepted after the cache time, or after 2 s once the faults have ended, even though an export
+ * from before the revocation is imported.
  */
 import { type NewTokenView, QuorateError } from '../../../src/kv/client/index.js';
 import type { SimClock, SimScheduler } from '../../support/clock.js';
@@ -56,10 +57,12 @@ export class Tokens {
       await this.#sleep(PROBE_INTERVAL_MS);
       const token = this.#tracked.find(({ valid }) => valid);
       if (token === undefined) continue;
+      const exported = await this.#attempt(client.exportAccess());
       token.valid = false;
       if ((await this.#attempt(client.revokeToken(token.id))) === null) continue;
       const boundMs = last ? REVOCATION_MS : CACHE_MS;
       token.deadlines = new Map(nodes.map(({ clock }) => [clock, (clock?.monotonicMs() ?? 0) + boundMs]));
+      if (exported !== null) await this.#attempt(client.importAccess(exported));
     }
     // The margin covers clock drift.
     await this.#sleep(1.1 * REVOCATION_MS);

@@ -6,7 +6,7 @@ import { component, type Infer, integerIn } from './schemas.js';
 /** A page of records, and one more record with the largest value that any cluster allows. */
 const UPLOAD_BYTES_MAX = 17 * 1024 * 1024;
 /** Leaves room below 2^52, the highest revision with which slots can migrate. */
-const REVISION_MAX = 2 ** 52 - 2 ** 48;
+export const REVISION_MAX = 2 ** 52 - 2 ** 48;
 
 export const restore = component('Restore', {
   id: z.string(),

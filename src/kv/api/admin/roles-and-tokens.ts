@@ -3,6 +3,7 @@ import * as z from 'zod';
 import { decodeText } from '../base64.js';
 import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../cluster-limits.js';
 import { DURATION_PATTERN, parseDuration } from '../duration.js';
+import { idOfHash } from '../token.js';
 import type { Routes } from './route.js';
 import { boundedArray, component, type Infer, integerIn, keyEncoding, strings, timestamp } from './schemas.js';
 
@@ -56,8 +57,14 @@ const ttl = z
 
 const unixMs = integerIn(0, Date.UTC(9999, 0));
 
-const snapshot = component('AccessSnapshot', {
-  roles: boundedArray(z.strictObject({ name: roleName, grants, limits })),
+/** With two entries of one name, a listing could show one while the other takes effect. */
+const areDistinct = (names: readonly string[]): boolean => new Set(names).size === names.length;
+
+export const accessSnapshot = component('AccessSnapshot', {
+  roles: boundedArray(z.strictObject({ name: roleName, grants, limits })).refine(
+    (roles) => areDistinct(roles.map(({ name }) => name)),
+    'must have distinct names',
+  ),
   tokens: boundedArray(
     z.strictObject({
       hash: z.string().regex(/^[0-9a-f]{64}$/, 'must be a SHA-256 hash in lower-case hexadecimal'),
@@ -66,7 +73,20 @@ const snapshot = component('AccessSnapshot', {
       created_ms: unixMs,
       expires_ms: unixMs.nullable(),
     }),
-  ),
+  ).refine((tokens) => areDistinct(tokens.map((each) => idOfHash(each.hash))), 'must have distinct ids'),
+});
+
+const outcome = z
+  .enum(['added', 'unchanged', 'replaced', 'kept', 'revoked', 'expired'])
+  .describe('`kept`: the cluster has a different one, and keeps it. Revoked and expired tokens are skipped.');
+
+const imported = component('ImportedAccess', {
+  roles: z.int().describe('The number of roles that are now as in the request'),
+  tokens: z.int().describe('The number of tokens that are now as in the request'),
+  changes: z.object({
+    roles: z.array(z.object({ ...role.shape, outcome })),
+    tokens: z.array(z.object({ ...token.shape, outcome })),
+  }),
 });
 
 const identity = component('Identity', {
@@ -157,17 +177,21 @@ export const accessRoutes = {
     path: '/v1/admin/access',
     summary: 'Export the roles and token hashes',
     permission: 'admin',
-    response: snapshot,
+    response: accessSnapshot,
   },
   importAccess: {
     method: 'PUT',
     path: '/v1/admin/access',
-    summary: 'Add exported roles and tokens, replacing those with the same name or hash',
+    summary: 'Add exported roles and tokens, except revoked tokens; replace roles with the same name',
     permission: 'admin',
-    body: z.strictObject(snapshot.shape),
+    body: z.strictObject({
+      ...accessSnapshot.shape,
+      keep_used_roles: z.boolean().default(false).describe('Do not replace a role that a token of this cluster has'),
+      dry_run: z.boolean().default(false).describe('Only report what would change'),
+    }),
     // Fits the 2 MiB of roles and tokens that the controller can store.
     bodyLimits: { bytes: 4 * 1024 * 1024, values: 500_000 },
-    response: component('ImportedAccess', { roles: z.int(), tokens: z.int() }),
+    response: imported,
   },
 } as const satisfies Routes;
 
@@ -175,4 +199,5 @@ export type IdentityView = Infer<typeof identity>;
 export type RoleView = Infer<typeof role>;
 export type TokenView = Infer<typeof token>;
 export type NewTokenView = Infer<typeof newToken>;
-export type AccessSnapshot = Infer<typeof snapshot>;
+export type AccessSnapshot = Infer<typeof accessSnapshot>;
+export type AccessChanges = Infer<typeof imported>['changes'];

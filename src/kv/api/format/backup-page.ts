@@ -7,10 +7,9 @@ import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { ByteWriter } from './byte-writer.js';
 import { addHash, digestText } from './digest.js';
 import { hashIdempotency, idempotencyExpires, setIdempotencyExpires } from './idempotency-codec.js';
-import { decodePageRecord, type PageItem, type PageRecord } from './page-codec.js';
+import { decodePageRecord, type PageRecord } from './page-codec.js';
 import { expiresOf, hashRecord, setExpires } from './record-codec.js';
-
-export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;
+import { restoreFault, type StoredItem } from './restorable.js';
 
 export function joinRecords(records: Iterable<PageRecord>): Buffer {
   const writer = new ByteWriter();
@@ -23,19 +22,21 @@ export function* splitRecords(page: Uint8Array): Generator<Buffer> {
   for (const reader = new ByteReader(page); reader.remaining > 0; ) yield reader.bytes32('a record');
 }
 
-/** Decodes a record and verifies its checksums. Throws `DecodeError`. */
+/** Decodes a record and verifies its checksums and contents. Throws `DecodeError`. */
 export function decodeStoredItem(record: PageRecord): StoredItem {
   const item = decodePageRecord(record);
   if (item.kind === 'removed') throw new DecodeError('has a removal instead of a record');
+  const fault = restoreFault(item);
+  if (fault !== null) throw new DecodeError(`has ${fault}`);
   return item;
 }
 
-/** Moves the expiry time of a record in place, to convert it to another clock. */
-export function shiftExpiry(item: StoredItem, byMs: number): void {
+/** Moves the expiry time of a record in place, to convert it to another clock, but not beyond `latestMs`. */
+export function shiftExpiry(item: StoredItem, byMs: number, latestMs = Number.MAX_SAFE_INTEGER): void {
   const expiresMs = item.kind === 'key' ? expiresOf(item.row) : idempotencyExpires(item.row);
-  if (expiresMs === 0 || byMs === 0) return;
   // 0 would mean that the record never expires.
-  const shiftedMs = Math.min(Math.max(1, expiresMs + byMs), Number.MAX_SAFE_INTEGER);
+  const shiftedMs = Math.min(Math.max(1, expiresMs + byMs), latestMs);
+  if (expiresMs === 0 || shiftedMs === expiresMs) return;
   if (item.kind === 'key') setExpires(item.key, item.row, shiftedMs);
   else setIdempotencyExpires(item.id, item.row, shiftedMs);
 }

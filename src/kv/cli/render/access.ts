@@ -1,5 +1,5 @@
 /** Renders roles and tokens. */
-import type { Grant, IdentityView, Limits, RoleView, TokenView } from '../../client/index.js';
+import type { AccessChanges, Grant, IdentityView, Limits, RoleView, TokenView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, printable } from './format.js';
 import { renderTable } from './table.js';
@@ -28,21 +28,49 @@ function roleRows({ name, grants, limits, built_in }: RoleView): string[][] {
   return rows.length === 0 ? [[name, 'none', '-']] : rows;
 }
 
-export const renderRoles = (colors: Colors, roles: readonly RoleView[]): Promise<string> =>
-  renderTable(colors, columns('ROLE', 'ACCESS', 'PREFIX'), roles.flatMap(roleRows));
+/** An import's roles and tokens have an outcome, which gets a last column. */
+type Listed<T> = T & { readonly outcome?: AccessChanges['roles'][number]['outcome'] };
 
-export const renderTokens = (colors: Colors, tokens: readonly TokenView[]): Promise<string> =>
-  renderTable(
-    colors,
-    columns('ID', 'NAME', 'ROLES', 'CREATED', 'EXPIRES'),
-    tokens.map(({ id, name, roles, created, expires }) => [
-      id,
-      name,
-      roles.join(',') || '-',
-      created,
-      expires ?? 'never',
-    ]),
+const OUTCOMES = {
+  added: 'added',
+  unchanged: 'already present',
+  replaced: "replaced the cluster's",
+  kept: "skipped: the cluster's differs",
+  revoked: 'skipped: revoked',
+  expired: 'skipped: expired',
+};
+
+function renderListed<T>(
+  colors: Colors,
+  titles: string[],
+  items: readonly Listed<T>[],
+  rowsOf: (item: T) => string[][],
+) {
+  const rows = items.flatMap((item) =>
+    rowsOf(item).map((row) => (item.outcome ? [...row, OUTCOMES[item.outcome]] : row)),
   );
+  return renderTable(colors, columns(...titles, ...(items[0]?.outcome ? ['OUTCOME'] : [])), rows);
+}
+
+export const renderRoles = (colors: Colors, roles: readonly Listed<RoleView>[]): Promise<string> =>
+  renderListed(colors, ['ROLE', 'ACCESS', 'PREFIX'], roles, roleRows);
+
+export const renderTokens = (colors: Colors, tokens: readonly Listed<TokenView>[]): Promise<string> =>
+  renderListed(colors, ['ID', 'NAME', 'ROLES', 'CREATED', 'EXPIRES'], tokens, (token: TokenView) => [
+    [token.id, token.name, token.roles.join(',') || '-', token.created, token.expires ?? 'never'],
+  ]);
+
+/** Returns `summary`, followed by the roles and tokens of a backup if it has any. */
+export async function withAccess(
+  colors: Colors,
+  summary: string,
+  access: { readonly roles: readonly Listed<RoleView>[]; readonly tokens: readonly Listed<TokenView>[] } | null,
+): Promise<string> {
+  const parts = [summary];
+  if (access?.roles.length) parts.push(await renderRoles(colors, access.roles));
+  if (access?.tokens.length) parts.push(await renderTokens(colors, access.tokens));
+  return parts.map((part) => part.trimEnd()).join('\n\n');
+}
 
 export function renderIdentity({ auth_enabled, id, name, roles, expires, grants, limits }: IdentityView): string {
   if (!auth_enabled) return 'authentication is off: every caller has the admin role';

@@ -1,6 +1,13 @@
 /** The client's methods for roles and tokens. All but `whoami` need the admin role. */
 import type { Grant, Limits } from '../../api/access.js';
-import type { AccessSnapshot, IdentityView, NewTokenView, RoleView, TokenView } from '../../api/index.js';
+import type {
+  AccessChanges,
+  AccessSnapshot,
+  IdentityView,
+  NewTokenView,
+  RoleView,
+  TokenView,
+} from '../../api/index.js';
 import { checkOptions, DURATION, type Duration, type OptionTypes, STRING, ttlMsOf } from '../arguments.js';
 import type { CallOptions } from '../types.js';
 import { AdminClient } from './admin-client.js';
@@ -110,10 +117,11 @@ export class AccessClient extends AdminClient {
 
   /**
    * Adds exported roles and tokens atomically. Replaces roles of the same name and keeps all other roles and tokens.
+   * Skips tokens that this cluster has revoked. Returns the outcome for each role and token.
    * @throws QuorateError `conflict` if the result would exceed the size limit
    * @example await standby.importAccess(await primary.exportAccess());
    */
-  async importAccess(snapshot: AccessSnapshot, options: CallOptions = {}): Promise<void> {
-    await this.request('PUT /v1/admin/access', snapshot, options);
+  async importAccess(snapshot: AccessSnapshot, options: CallOptions = {}): Promise<AccessChanges> {
+    return (await this.request('PUT /v1/admin/access', snapshot, options)).changes;
   }
 }

@@ -2,6 +2,7 @@
 
 import { DecodeError } from '../../../raft/byte-reader.js';
 import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.js';
+import { DURATION_MS_MAX } from '../../api/cluster-limits.js';
 import { decodeStoredItem, shiftExpiry, splitRecords } from '../../api/format/backup-page.js';
 import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
 import { setRevision } from '../../api/format/record-codec.js';
@@ -9,7 +10,7 @@ import { type Failure, fail } from '../../api/result.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
-import { encodeCommand } from '../../storage/store/index.js';
+import { encodeCommand, IDEMPOTENCY_TTL_MS } from '../../storage/store/index.js';
 
 interface LoadOptions {
   readonly diskSpace: Pick<DiskSpaceGuard, 'acceptsWrites'>;
@@ -50,7 +51,8 @@ function partition(page: Buffer, { shards }: ShardMap, { revision, clockMs, shif
     for (const record of splitRecords(page)) {
       const item = decodeStoredItem(record);
       const { kind, slot, key, row } = item;
-      shiftExpiry(item, shiftMs);
+      // A forged record must not live longer than one that a request creates.
+      shiftExpiry(item, shiftMs, clockMs + (kind === 'key' ? DURATION_MS_MAX : IDEMPOTENCY_TTL_MS));
       if (kind === 'key') setRevision(key, row, revision);
       else if (idempotencyExpires(row) <= clockMs) continue;
       parts[partOfSlot[slot]!]!.records.push(record);

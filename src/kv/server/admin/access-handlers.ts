@@ -1,10 +1,11 @@
 /** Handles the routes for roles and tokens. They also work on an open node, so that tokens can be issued in advance. */
-import { type ControllerCommand, isExpiredToken, type StoredToken, tokenId } from '../../../shardctrl/index.js';
+import { type ControllerCommand, type ControllerResult, isExpiredToken, tokenId } from '../../../shardctrl/index.js';
 import { ANONYMOUS, type Principal } from '../../api/access.js';
 import { parseDuration } from '../../api/duration.js';
-import type { AccessSnapshot, accessRoutes, Handlers, IdentityView, RoleView, TokenView } from '../../api/index.js';
+import type { AccessSnapshot, accessRoutes, Handlers, IdentityView, RoleView } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { formatToken, TOKEN_BYTES } from '../../api/token.js';
+import { expiryText, tokenView } from '../../api/token-view.js';
 import { announceChange, readAccess } from '../../auth/access-sync.js';
 import { hashToken } from '../../auth/authenticator.js';
 import { BUILT_IN_ROLES } from '../../auth/principal.js';
@@ -23,7 +24,7 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
     return select({ roles: table.roles, tokens: table.tokens.filter((token) => !isExpiredToken(token, nowMs)) });
   }
 
-  async function change<const T>(command: ControllerCommand, timeoutMs: number, response: T): Promise<Result<T>> {
+  async function apply(command: ControllerCommand, timeoutMs: number): Promise<Result<ControllerResult>> {
     const deadline = new Deadline(context.clock, timeoutMs);
     const applied = await propose(context, command, timeoutMs, '/v1/admin/roles or /v1/admin/tokens');
     if (!applied.ok) return applied;
@@ -33,9 +34,14 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
       const { role } = result;
       return command.kind === 'delete_role' ? noRole(role) : fail('invalid_body', `roles: there is no role ${role}`);
     }
-    if (result.kind !== 'ok') return rejectedCommand(context, result);
+    if (result.kind !== 'ok' && result.kind !== 'imported') return rejectedCommand(context, result);
     await announceChange(context, deadline.remainingMs);
-    return ok(response);
+    return ok(result);
+  }
+
+  async function change<const T>(command: ControllerCommand, timeoutMs: number, response: T): Promise<Result<T>> {
+    const applied = await apply(command, timeoutMs);
+    return applied.ok ? ok(response) : applied;
   }
 
   return {
@@ -79,25 +85,27 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
     },
 
     exportAccess: (_, timeoutMs) => read(timeoutMs, ok),
-    importAccess: ({ roles, tokens }, timeoutMs) =>
-      change({ kind: 'put_access', roles, tokens }, timeoutMs, { roles: roles.length, tokens: tokens.length }),
+    async importAccess({ roles, tokens, keep_used_roles: keepUsedRoles, dry_run: dryRun }, timeoutMs) {
+      const applied = await apply({ kind: 'import_access', roles, tokens, keepUsedRoles, dryRun }, timeoutMs);
+      if (!applied.ok) return applied;
+      const outcomes = applied.value;
+      if (outcomes.kind !== 'imported') return rejectedCommand(context, outcomes);
+      const changes = {
+        roles: roles.map((role, i) => ({ ...role, built_in: false, outcome: outcomes.roles[i]! })),
+        tokens: tokens.map((token, i) => ({ ...tokenView(token), outcome: outcomes.tokens[i]! })),
+      };
+      return ok({ roles: countStored(outcomes.roles), tokens: countStored(outcomes.tokens), changes });
+    },
   };
 }
 
-const timeText = (unixMs: number): string => new Date(unixMs).toISOString();
+const countStored = (outcomes: readonly string[]): number =>
+  outcomes.filter((outcome) => ['added', 'unchanged', 'replaced'].includes(outcome)).length;
 
 const roleViews = ({ roles }: AccessSnapshot): RoleView[] => [
   ...[...BUILT_IN_ROLES].map(([name, grants]) => ({ name, grants, built_in: true })),
   ...roles.map((role) => ({ ...role, built_in: false })),
 ];
-
-const tokenView = ({ hash, name, roles, created_ms, expires_ms }: StoredToken): TokenView => ({
-  id: tokenId(hash),
-  name,
-  roles,
-  created: timeText(created_ms),
-  expires: expires_ms === null ? null : timeText(expires_ms),
-});
 
 function identityView(principal: Principal): IdentityView {
   const { id, name, roles, expiresMs, grants, limits } = principal;
@@ -106,7 +114,7 @@ function identityView(principal: Principal): IdentityView {
     id,
     name,
     roles,
-    expires: expiresMs === null ? null : timeText(expiresMs),
+    expires: expiryText(expiresMs),
     grants,
     ...(Object.keys(limits).length > 0 && { limits }),
     admin: principal.allows('admin'),

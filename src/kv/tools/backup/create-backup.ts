@@ -24,7 +24,7 @@ export interface CreateOptions {
   /** Called for each attempt, before writes are paused. */
   readonly openWriter: () => Promise<Writer>;
   /** The roles and token hashes to store, or null. */
-  readonly access: unknown;
+  readonly access: Manifest['access'];
   readonly maxPauseMs?: number | undefined;
   readonly signal?: AbortSignal;
   readonly onProgress?: (copiedKeys: number, totalKeys: number) => void;

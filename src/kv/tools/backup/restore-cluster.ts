@@ -1,8 +1,8 @@
 /** The client's side of a restore into an empty cluster. */
 
 import { joinRecords } from '../../api/format/backup-page.js';
-import type { RestoreView } from '../../api/index.js';
-import type { AdminRequest, QuorateClient } from '../../client/index.js';
+import type { AccessChanges, RestoreView } from '../../api/index.js';
+import type { QuorateClient } from '../../client/index.js';
 import type { BackupReader } from './archive/backup-reader.js';
 import { BackupError } from './archive/target.js';
 
@@ -22,20 +22,34 @@ export interface RestoreOptions {
   /** Receives the share of the backup that has been read, from 0 to 1. */
   readonly onProgress?: (share: number) => void;
   readonly pageBytes?: number;
+  /** Whether to add the backup's roles and tokens. Default: true. */
+  readonly access?: boolean;
+}
+
+interface Restored extends RestoreView {
+  /** Null if no roles and tokens were restored. */
+  readonly access: AccessChanges | null;
 }
 
 /** Restores a backup that has been verified, or completes its interrupted restore. */
-export async function restoreCluster(backup: BackupReader, options: RestoreOptions): Promise<RestoreView> {
-  const { client } = options;
+export async function restoreCluster(backup: BackupReader, options: RestoreOptions): Promise<Restored> {
+  // Roles and tokens that the cluster rejects must fail the restore before it closes the cluster.
+  await importAccess(backup, options, true);
   let restore = await settle(await begin(backup, options), options);
+  if (restore.phase === 'loading') await upload(backup, restore.id, options);
+  const access = restore.phase === 'aborted' ? null : await importAccess(backup, options, false);
   if (restore.phase === 'loading') {
-    await upload(backup, restore.id, options);
-    const access = backup.manifest.access as AdminRequest<'PUT /v1/admin/access'> | null;
-    if (access) await client.request('PUT /v1/admin/access', access);
-    restore = await settle(await client.request('PUT /v1/admin/restore/{id}/commit', { id: restore.id }), options);
+    const committed = await options.client.request('PUT /v1/admin/restore/{id}/commit', { id: restore.id });
+    restore = await settle(committed, options);
   }
   if (restore.phase !== 'done') throw new BackupError(`the restore was aborted: ${restore.reason}`);
-  return restore;
+  return { ...restore, access };
+}
+
+async function importAccess({ manifest }: BackupReader, { client, access = true }: RestoreOptions, dryRun: boolean) {
+  if (!access || manifest.access === null) return null;
+  const body = { ...manifest.access, keep_used_roles: true, dry_run: dryRun };
+  return (await client.request('PUT /v1/admin/access', body)).changes;
 }
 
 /** Aborts the unfinished restore, and waits until the cluster is empty and open again. */

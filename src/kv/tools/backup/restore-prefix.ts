@@ -1,5 +1,6 @@
 /** Writes the keys of a backup that have a prefix to a live cluster, as ordinary puts. */
 
+import { DURATION_MS_MAX } from '../../api/cluster-limits.js';
 import { decodeStoredItem } from '../../api/format/backup-page.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
 import type { QuorateClient } from '../../client/index.js';
@@ -36,7 +37,8 @@ export async function restorePrefix(
       // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
       if (isCheckpointKey(key)) continue;
       const { value, contentType, expiresMs } = decodeRecord(row);
-      const expiresInMs = expiresMs === 0 ? null : Math.ceil(expiresMs - baseMs - monotonicMs());
+      const remainingMs = Math.min(Math.ceil(expiresMs - baseMs - monotonicMs()), DURATION_MS_MAX);
+      const expiresInMs = expiresMs === 0 ? null : remainingMs;
       if (expiresInMs !== null && expiresInMs <= 0) {
         expired++;
         continue;

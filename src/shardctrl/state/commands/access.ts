@@ -2,39 +2,92 @@
 import * as z from 'zod';
 import {
   ACCESS_BYTES_MAX,
+  type ImportOutcome,
   isBuiltInRole,
   isExpiredToken,
   roleSchema,
+  type StoredRole,
+  type StoredToken,
   tokenId,
   tokenSchema,
 } from '../../model/access.js';
-import { defineCommand, field } from './define.js';
+import type { AccessState } from '../access-state.js';
+import { defineCommand, type EntryContext, field } from './define.js';
+import type { ControllerResult } from './result.js';
 
 const builtIn = (name: string) => ({ kind: 'nothing', detail: `the role ${name} is built in` }) as const;
 
-/** Stores all of the roles and tokens or none, replacing any with the same name or hash. Drops expired tokens. */
-export const putAccess = defineCommand(
-  'put_access',
-  { roles: z.array(roleSchema).readonly(), tokens: z.array(tokenSchema).readonly() },
-  ({ access }, { roles, tokens }, { timestampMs, unixMs }) => {
-    const reserved = roles.find(({ name }) => isBuiltInRole(name));
-    if (reserved !== undefined) return builtIn(reserved.name);
-    const added = new Set(roles.map(({ name }) => name));
-    const exists = (name: string): boolean => isBuiltInRole(name) || added.has(name) || access.roles.has(name);
-    const unknown = tokens.flatMap((token) => token.roles).find((name) => !exists(name));
-    if (unknown !== undefined) return { kind: 'unknown_role', role: unknown };
-    const fits = (): boolean => access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) <= ACCESS_BYTES_MAX;
-    // Clocks that are set far ahead may be corrected later. Unless space is short, cluster time must agree as well.
-    const nowMs = fits() ? Math.min(timestampMs, unixMs) : unixMs;
-    for (const token of access.tokens.all()) {
-      if (isExpiredToken(token, nowMs)) access.tokens.delete(tokenId(token.hash));
-    }
-    if (!fits()) {
-      return { kind: 'nothing', detail: `roles and tokens would exceed ${ACCESS_BYTES_MAX} bytes; delete unused ones` };
-    }
-    for (const role of roles) access.roles.put(role);
-    for (const token of tokens) access.tokens.put(token);
-    return { kind: 'ok' };
+const entries = { roles: z.array(roleSchema).readonly(), tokens: z.array(tokenSchema).readonly() };
+
+interface Entries {
+  readonly roles: readonly StoredRole[];
+  readonly tokens: readonly StoredToken[];
+  readonly dryRun?: boolean;
+}
+
+/** Stores all of the roles and tokens or none, replacing any with the same name or id. Drops expired tokens. */
+function store(
+  access: AccessState,
+  { roles, tokens, dryRun }: Entries,
+  { timestampMs, unixMs }: EntryContext,
+): ControllerResult {
+  const reserved = roles.find(({ name }) => isBuiltInRole(name));
+  if (reserved !== undefined) return builtIn(reserved.name);
+  const added = new Set(roles.map(({ name }) => name));
+  const exists = (name: string): boolean => isBuiltInRole(name) || added.has(name) || access.roles.has(name);
+  const unknown = tokens.flatMap((token) => token.roles).find((name) => !exists(name));
+  if (unknown !== undefined) return { kind: 'unknown_role', role: unknown };
+  const fits = (): boolean => access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) <= ACCESS_BYTES_MAX;
+  // Clocks that are set far ahead may be corrected later. Unless space is short, cluster time must agree as well.
+  const nowMs = fits() ? Math.min(timestampMs, unixMs) : unixMs;
+  for (const token of access.tokens.all()) {
+    if (isExpiredToken(token, nowMs)) access.tokens.delete(tokenId(token.hash));
+  }
+  if (!fits()) {
+    return { kind: 'nothing', detail: `roles and tokens would exceed ${ACCESS_BYTES_MAX} bytes; delete unused ones` };
+  }
+  if (dryRun) return { kind: 'ok' };
+  for (const role of roles) access.roles.put(role);
+  for (const token of tokens) access.tokens.put(token);
+  return { kind: 'ok' };
+}
+
+export const putAccess = defineCommand('put_access', entries, ({ access }, command, entry) =>
+  store(access, command, entry),
+);
+
+/** Both values come from the same schema, so their properties have the same order. */
+const isSame = (a: object, b: object): boolean => JSON.stringify(a) === JSON.stringify(b);
+
+/**
+ * Adds roles and tokens from another cluster or a backup. It never revives a revoked token, and never changes a stored
+ * one, which could return a role that was taken from it. With `keepUsedRoles`, stored tokens also keep their grants.
+ */
+export const importAccess = defineCommand(
+  'import_access',
+  { ...entries, keepUsedRoles: z.boolean(), dryRun: z.boolean() },
+  ({ access }, { roles, tokens, keepUsedRoles, dryRun }, entry) => {
+    const nowMs = Math.min(entry.timestampMs, entry.unixMs);
+    const valid = access.tokens.all().filter((token) => !isExpiredToken(token, nowMs));
+    const used = new Set(valid.flatMap((token) => token.roles));
+    const ofRoles = roles.map((role): ImportOutcome => {
+      const stored = access.roles.get(role.name);
+      if (stored === undefined) return 'added';
+      if (isSame(stored, role)) return 'unchanged';
+      return keepUsedRoles && used.has(role.name) ? 'kept' : 'replaced';
+    });
+    const ofTokens = tokens.map((token): ImportOutcome => {
+      const stored = access.tokens.get(tokenId(token.hash));
+      if (stored !== undefined) return isSame(stored, token) ? 'unchanged' : 'kept';
+      if (access.wasRevoked(tokenId(token.hash))) return 'revoked';
+      return isExpiredToken(token, nowMs) ? 'expired' : 'added';
+    });
+    const changes = {
+      roles: roles.filter((_, i) => ofRoles[i] !== 'kept'),
+      tokens: tokens.filter((_, i) => ofTokens[i] === 'added'),
+    };
+    const result = store(access, { ...changes, dryRun }, entry);
+    return result.kind === 'ok' ? { kind: 'imported', roles: ofRoles, tokens: ofTokens } : result;
   },
 );
 
@@ -49,5 +102,5 @@ export const deleteRole = defineCommand('delete_role', { name: field.name }, ({ 
 });
 
 export const revokeToken = defineCommand('revoke_token', { id: field.name }, ({ access }, { id }) =>
-  access.tokens.delete(id) ? { kind: 'ok' } : { kind: 'unknown_token' },
+  access.revoke(id) ? { kind: 'ok' } : { kind: 'unknown_token' },
 );

@@ -1,5 +1,6 @@
 /** The results of applying a controller command. They are sent between nodes as they are. */
 
+import type { ImportOutcome } from '../../model/access.js';
 import type { PlanId } from '../../model/plan.js';
 import type { Restore } from '../../model/restore.js';
 import type { BalanceSettings } from '../../model/settings.js';
@@ -26,6 +27,8 @@ export type ControllerResult =
   | { readonly kind: 'unknown_node'; readonly node: string }
   | { readonly kind: 'unknown_role'; readonly role: string }
   | { readonly kind: 'unknown_token' }
+  /** In the order of the command. */
+  | { readonly kind: 'imported'; readonly roles: readonly ImportOutcome[]; readonly tokens: readonly ImportOutcome[] }
   | { readonly kind: 'batch_started'; readonly move: number }
   | { readonly kind: 'published'; readonly epoch: number }
   | { readonly kind: 'ok' }

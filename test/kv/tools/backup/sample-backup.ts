@@ -1,6 +1,11 @@
 /** Writes backups with given records, without a cluster. */
 
 import { decodeStoredItem, joinRecords, RecordTally } from '../../../../src/kv/api/format/backup-page.js';
+import {
+  encodeIdempotency,
+  idempotencyId,
+  type RecordedResult,
+} from '../../../../src/kv/api/format/idempotency-codec.js';
 import { encodePageRecord, PageKind, type PageRecord } from '../../../../src/kv/api/format/page-codec.js';
 import { encodeRecord } from '../../../../src/kv/api/format/record-codec.js';
 import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.js';
@@ -8,10 +13,33 @@ import type { Manifest } from '../../../../src/kv/tools/backup/archive/manifest.
 import type { Target } from '../../../../src/kv/tools/backup/archive/target.js';
 import { ALL_SLOTS, slotOfKey } from '../../../../src/shardctrl/index.js';
 
-export function keyRecord(name: string, expiresMs = 0): PageRecord {
+interface Overrides {
+  readonly contentType?: string;
+  readonly version?: number;
+  readonly slot?: number;
+  readonly value?: Buffer;
+}
+
+export function keyRecord(name: string, expiresMs = 0, { value, ...overrides }: Overrides = {}): PageRecord {
   const key = Buffer.from(name);
-  const fields = { slot: slotOfKey(key), contentType: 'text/x-sample', revision: 7, version: 3, expiresMs };
-  return encodePageRecord(PageKind.Key, key, '', encodeRecord(key, fields, Buffer.from(`value of ${name}`)));
+  const fields = {
+    slot: slotOfKey(key),
+    contentType: 'text/x-sample',
+    revision: 7,
+    version: 3,
+    expiresMs,
+    ...overrides,
+  };
+  return encodePageRecord(PageKind.Key, key, '', encodeRecord(key, fields, value ?? Buffer.from(`value of ${name}`)));
+}
+
+/** @param result may be one that no request has */
+export function idempotencyRecord(name: string, token: string, expiresMs: number, result: object): PageRecord {
+  const key = Buffer.from(name);
+  const slot = slotOfKey(key);
+  const id = idempotencyId(slot, key, token);
+  const row = encodeIdempotency(id, slot, Buffer.alloc(16, 1), expiresMs, result as RecordedResult);
+  return encodePageRecord(PageKind.Idempotency, key, token, row);
 }
 
 export const keyRecords = (count: number): PageRecord[] => Array.from({ length: count }, (_, i) => keyRecord(`k${i}`));
@@ -22,6 +50,7 @@ export async function writeBackup(
   records: readonly PageRecord[],
   secret: Buffer | null = null,
   shard: Partial<Manifest['shards'][number]> = {},
+  access: Manifest['access'] = null,
 ): Promise<Manifest> {
   const writer = await BackupWriter.open(target, secret, Math.max(2_000, 10 * records.length));
   const tally = new RecordTally();
@@ -35,7 +64,7 @@ export async function writeBackup(
     cluster_id: 'source-cluster',
     level: 1,
     created: '2020-01-01T00:00:00Z',
-    access: null,
+    access,
     shards,
   });
 }

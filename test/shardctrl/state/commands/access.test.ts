@@ -1,6 +1,8 @@
 /** The controller's storage of roles and tokens. */
+import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { ACCESS_BYTES_MAX, type StoredRole, type StoredToken } from '../../../../src/shardctrl/index.js';
+import { hasRevocation, type RevocationRow, withRevocation } from '../../../../src/shardctrl/state/revocations.js';
 import { MemoryController } from '../../support/memory-controller.js';
 
 const role = (name: string, prefix = name): StoredRole => ({ name, grants: [{ prefix, access: 'read' }] });
@@ -49,4 +51,24 @@ it('bounds the total size, counting replaced and deleted rows correctly', async 
   expect(['a', 'a', 'b'].map(putHalf)).toEqual(['ok', 'ok', 'nothing']);
   controller.apply({ kind: 'delete_role', name: 'a' });
   expect(putHalf('b')).toBe('ok');
+});
+
+it('remembers a revocation across a restart', async () => {
+  const { controller, put } = await start();
+  put([], [token('1', [])]);
+  controller.apply({ kind: 'revoke_token', id: '1'.repeat(16) });
+  const tokens = [token('1', []), token('2', [])];
+  const command = { kind: 'import_access', roles: [], tokens, keepUsedRoles: false, dryRun: false } as const;
+  expect((await controller.reopened()).apply(command)).toMatchObject({ tokens: ['revoked', 'added'] });
+});
+
+it('forgets none of a million revocations, and takes few other tokens for revoked', () => {
+  const ids = (seed: string, length: number) =>
+    Array.from({ length }, (_, i) => `abc${hash('sha256', seed + i).slice(0, 13)}`);
+  // One of the 4,096 rows gets this share of them.
+  const revoked = ids('revoked', 245);
+  const row = revoked.reduce<RevocationRow | undefined>(withRevocation, undefined);
+  expect(revoked.every((id) => hasRevocation(row, id))).toBe(true);
+  expect(ids('valid', 4_000).filter((id) => hasRevocation(row, id)).length).toBeLessThan(4_000 / 30);
+  expect(row!.bits.length).toBeLessThanOrEqual(512);
 });

@@ -7,6 +7,7 @@ import { parseKey } from '../../args/values.js';
 import { UsageError, withHints } from '../../common/errors.js';
 import { print, warn } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
+import { withAccess } from '../../render/access.js';
 import { plural } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 import { withTarget } from './options.js';
@@ -27,13 +28,16 @@ const pollRestore: RestoreOptions['poll'] = (options) =>
     onStall: ({ phase }) => warn(`the restore is still ${phase}; see 'quorate status' for shards without a leader`),
   });
 
-async function restoreAll(args: GlobalOptions, backup: BackupReader): Promise<void> {
+async function restoreAll(args: GlobalOptions, backup: BackupReader, access: boolean): Promise<void> {
   const { restoreCluster } = await import('../../../tools/backup/restore-cluster.js');
   const view = await withProgress('restoring', (onProgress) =>
-    withClient(args, (client) => restoreCluster(backup, { client, poll: pollRestore, onProgress })),
+    withClient(args, (client) => restoreCluster(backup, { client, poll: pollRestore, onProgress, access })),
   );
   const summary = `restored ${plural(view.keys, 'key')} as of ${backup.manifest.created}, at revision ${view.revision}`;
-  await print(args.output, view, (colors) => colors.green(summary));
+  await print(args.output, view, (colors) => withAccess(colors, colors.green(summary), view.access));
+  for (const { name } of view.access?.roles.filter(({ outcome }) => outcome === 'kept') ?? []) {
+    warn(`the cluster's role ${name} is in use and was kept; restored tokens have its grants instead of the backup's`);
+  }
 }
 
 async function restorePart(args: GlobalOptions, backup: BackupReader, prefix: Uint8Array, keepExisting: boolean) {
@@ -64,6 +68,7 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
         .option('prefix', valueOption('Write only the keys with this prefix; the cluster need not be empty'))
         .option('enc', ENC_OPTION)
         .option('keep-existing', booleanOption('With --prefix, do not overwrite keys that exist'))
+        .option('access', booleanOption("Add the backup's roles and tokens (--no-access leaves them out)", true))
         .option('abort', booleanOption('Discard an unfinished restore and reopen the empty cluster'))
         .example('$0 restore /backups/monday', 'Restore everything, or complete an interrupted restore')
         .example('$0 restore /backups/monday --prefix users/ --keep-existing', 'Bring back deleted keys'),
@@ -79,7 +84,7 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
       if (target === undefined) throw new UsageError('missing target: a directory, or s3://bucket/path');
       const backup = await openVerified(target, args.keyFile);
       await withHints(HINTS, () =>
-        prefix ? restorePart(args, backup, prefix, keepExisting) : restoreAll(args, backup),
+        prefix ? restorePart(args, backup, prefix, keepExisting) : restoreAll(args, backup, args.access),
       );
     },
   );

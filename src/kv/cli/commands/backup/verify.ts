@@ -1,9 +1,11 @@
 /** `quorate backup verify`: reads a whole backup and checks it, without a cluster. */
 import type { Argv } from 'yargs';
+import { tokenView } from '../../../api/token-view.js';
 import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { print } from '../../common/output.js';
+import { withAccess } from '../../render/access.js';
 import { byteText, percentText, plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { secretOf, withTarget } from './options.js';
@@ -34,11 +36,16 @@ export const backupVerifyCommand = (yargs: Argv<GlobalOptions>) =>
       const { manifest } = await openVerified(args.target, args.keyFile);
       const summary = summaryOf(manifest, args.keyFile !== undefined);
       const { id, cluster_id, created, keys, stored_bytes: storedBytes, encrypted } = summary;
-      await print(args.output, summary, (colors) =>
-        [
+      const access = manifest.access && {
+        roles: manifest.access.roles.map((role) => ({ ...role, built_in: false })),
+        tokens: manifest.access.tokens.map(tokenView),
+      };
+      await print(args.output, { ...summary, access }, (colors) => {
+        const lines = [
           colors.green(`backup ${id} is intact: ${plural(keys, 'key')}, ${byteText(storedBytes)} stored`),
           `taken ${created} from cluster ${cluster_id}${encrypted ? ', encrypted' : ''}`,
-        ].join('\n'),
-      );
+        ];
+        return withAccess(colors, lines.join('\n'), access);
+      });
     },
   );

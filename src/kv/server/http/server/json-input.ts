@@ -2,8 +2,8 @@
 import * as z from 'zod';
 import { JSON_VALUES_MAX } from '../../../api/cluster-limits.js';
 import type { ErrorCode } from '../../../api/errors.js';
+import { exceededJsonLimit } from '../../../api/json-shape.js';
 import { fail, ok, type Result } from '../../../api/result.js';
-import { exceededJsonLimit } from './json-shape.js';
 
 /** Messages quote the input, such as the names of unknown fields. */
 const DETAIL_CHARS_MAX = 1_000;

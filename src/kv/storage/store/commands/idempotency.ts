@@ -48,11 +48,13 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   }
 
   /** Returns the result for a retry, or null if the request is new. An expired record counts as absent. */
-  replay(fingerprint: Uint8Array): Result | Conflict | null {
+  replay(fingerprint: Uint8Array, request: 'write' | 'txn'): Result | Conflict | null {
     const row = this.#row;
     if (row === undefined || idempotencyExpires(row) <= this.#state.clockMs) return null;
-    // The fingerprint covers the kind of request, and with it the type of the result.
-    return sameFingerprint(row, fingerprint) ? (recordedResult(row) as Result) : { kind: 'conflict' };
+    if (!sameFingerprint(row, fingerprint)) return { kind: 'conflict' };
+    const result = recordedResult(row);
+    // The fingerprint covers the kind of request, but a forged backup can pair it with any result.
+    return (result.kind === 'committed') === (request === 'txn') ? (result as Result) : { kind: 'conflict' };
   }
 
   save(fingerprint: Uint8Array, result: Result): void {

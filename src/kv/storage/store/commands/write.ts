@@ -60,7 +60,7 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
       if (state.txns.isLocked(key)) return LOCKED;
       if (idempotency === null) return execute(state, slot, command);
       const record = new IdempotencyHandle(state, slot, key, idempotency.key);
-      const replayed = record.replay(idempotency.fingerprint);
+      const replayed = record.replay(idempotency.fingerprint, 'write');
       if (replayed !== null) return replayed;
       const result = execute(state, slot, command);
       if (result.kind !== 'not_a_number') record.save(idempotency.fingerprint, result);

@@ -32,7 +32,7 @@ export function admit(state: StoreState, { idempotency }: TxnPart, keys: readonl
   // The idempotency record is stored with the anchor, which is the first key. Look for it before any other check, so
   // that the retry of a committed transaction gets its result even if other keys are now locked or have moved.
   if (idempotency !== null && unserved !== keys[0]) {
-    const replayed = recordOf(state, keys[0]!, idempotency.key).replay(idempotency.fingerprint);
+    const replayed = recordOf(state, keys[0]!, idempotency.key).replay(idempotency.fingerprint, 'txn');
     if (replayed !== null) return replayed;
   }
   if (unserved !== undefined) return { kind: 'blocked', cause: 'slot_moving', slot: unserved.slot };

@@ -3,12 +3,13 @@ import { gunzipSync } from 'node:zlib';
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
 import { decodeStoredItem, RecordTally, shiftExpiry, splitRecords } from '../../../api/format/backup-page.js';
+import type { StoredItem } from '../../../api/format/restorable.js';
 import { Cipher, sha256 } from './cipher.js';
+import { DuplicateKeys } from './duplicate-keys.js';
 import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
-import { BackupError, type Target } from './target.js';
+import { BackupError, FILE_BYTES_MAX, type Target } from './target.js';
 
-/** The limit is far above any file that a writer produces. It keeps a forged file from exhausting memory. */
-const GUNZIP_OPTIONS = { maxOutputLength: 1024 * 1024 * 1024, chunkSize: 1024 * 1024 };
+const GUNZIP_OPTIONS = { maxOutputLength: FILE_BYTES_MAX, chunkSize: 1024 * 1024 };
 
 /** Receives the share of the files that have been processed, from 0 to 1. */
 type ProgressListener = (share: number) => void;
@@ -47,23 +48,43 @@ export class BackupReader {
 
   /** Checks every file, every record and each shard's totals. */
   async verify(onProgress?: ProgressListener): Promise<void> {
-    const shards = new Map(this.manifest.shards.map((saved) => [saved.shard, { ...saved, tally: new RecordTally() }]));
-    for (const file of this.#files(onProgress)) {
-      const shard = shards.get(file.shard);
-      try {
-        for (const record of splitRecords(await this.#read(file))) {
-          const item = decodeStoredItem(record);
-          if (!shard || !containsSlot(shard.slots, item.slot)) throw new DecodeError('has a record of another shard');
-          shard.tally.add(item);
-        }
-      } catch (error) {
-        throw error instanceof DecodeError ? fileError(file, error.message) : error;
-      }
+    const { shards, files } = this.manifest;
+    const byShard = new Map(shards.map(({ shard }) => [shard, [] as DataFile[]]));
+    for (const file of files) byShard.get(file.shard)!.push(file);
+    let done = 0;
+    const onFile = () => onProgress?.(++done / files.length);
+    for (const saved of shards) await this.#verifyShard(saved, byShard.get(saved.shard)!, onFile);
+  }
+
+  async #verifyShard(saved: Manifest['shards'][number], files: readonly DataFile[], onFile: () => void): Promise<void> {
+    const { shard, slots, keys, bytes, digest } = saved;
+    const tally = new RecordTally();
+    // With a key twice, the cluster would load fewer keys than announced, and stay closed.
+    const duplicates = new DuplicateKeys();
+    for (const file of files) {
+      await this.#eachItem(file, (item) => {
+        if (!containsSlot(slots, item.slot)) throw new DecodeError('has a record of another shard');
+        if (item.kind === 'key' && !duplicates.observe(item.key)) throw new DecodeError('has keys out of order');
+        tally.add(item);
+      });
+      onFile();
     }
-    for (const { shard, keys, bytes, digest, tally } of shards.values()) {
-      const found = tally.totals();
-      if (found.keys === keys && found.bytes === bytes && found.digest === digest) continue;
+    const found = tally.totals();
+    if (found.keys !== keys || found.bytes !== bytes || found.digest !== digest) {
       throw new BackupError(`the records of ${shard} do not match the manifest (${found.keys} of ${keys} keys found)`);
+    }
+    for (const file of duplicates.needsSecondPass ? files : []) {
+      await this.#eachItem(file, ({ kind, key }) => {
+        if (kind === 'key' && duplicates.isDuplicate(key)) throw new DecodeError('repeats a key');
+      });
+    }
+  }
+
+  async #eachItem(file: DataFile, visit: (item: StoredItem) => void): Promise<void> {
+    try {
+      for (const record of splitRecords(await this.#read(file))) visit(decodeStoredItem(record));
+    } catch (error) {
+      throw error instanceof DecodeError ? fileError(file, error.message) : error;
     }
   }
 
@@ -79,7 +100,8 @@ export class BackupReader {
     const stored = await this.#target.get(file.name);
     if (stored === null) throw fileError(file, 'is missing');
     if (stored.length < file.bytes) throw fileError(file, `is truncated: ${stored.length} of ${file.bytes} bytes`);
-    if (sha256(stored) !== file.sha256) throw fileError(file, 'is corrupt: checksum mismatch');
+    if (stored.length > file.bytes || sha256(stored) !== file.sha256)
+      throw fileError(file, 'is corrupt: checksum mismatch');
     const compressed = this.#cipher === null ? stored : this.#cipher.open(file.name, stored);
     if (compressed === null) throw fileError(file, 'cannot be decrypted');
     try {

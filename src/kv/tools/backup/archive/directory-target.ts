@@ -1,8 +1,8 @@
 /** Stores a backup in a local directory, readable only by its owner. */
-import { existsSync } from 'node:fs';
-import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { constants, existsSync } from 'node:fs';
+import { mkdir, open, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { BackupError, type Target } from './target.js';
+import { BackupError, FILE_BYTES_MAX, type Target } from './target.js';
 
 export class DirectoryTarget implements Target {
   readonly location: string;
@@ -28,14 +28,27 @@ export class DirectoryTarget implements Target {
 
   get(name: string): Promise<Buffer | null> {
     const path = join(this.location, name);
-    return readFile(path).catch((error: NodeJS.ErrnoException) => {
+    return readRegularFile(path).catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return null;
-      throw new BackupError(`cannot read ${path}: ${error.message}`);
+      throw new BackupError(`cannot read ${path}: ${error.code === 'ELOOP' ? 'it is a symbolic link' : error.message}`);
     });
   }
 
   remove(name: string): Promise<void> {
     return rm(join(this.location, name), { force: true });
+  }
+}
+
+/** A forged backup may have a link to any file of this host, a device without an end, or a FIFO that blocks `open`. */
+async function readRegularFile(path: string): Promise<Buffer> {
+  const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  try {
+    const stats = await handle.stat();
+    if (!stats.isFile()) throw new Error('it is not a regular file');
+    if (stats.size > FILE_BYTES_MAX) throw new Error(`it is larger than ${FILE_BYTES_MAX} bytes`);
+    return await handle.readFile();
+  } finally {
+    await handle.close();
   }
 }
 

@@ -2,20 +2,30 @@
 import * as z from 'zod';
 import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
 import { countSlots, isNormalized, normalizeSlots, SLOT_COUNT } from '../../../../shardctrl/model/slot-ranges.js';
-import { type Infer, shardId } from '../../../api/admin/schemas.js';
+import { REVISION_MAX } from '../../../api/admin/restore.js';
+import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
+import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
+import { exceededJsonLimit } from '../../../api/json-shape.js';
 import { CIPHER, Cipher, sha256 } from './cipher.js';
-import { BackupError } from './target.js';
+import { BackupError, FILE_BYTES_MAX } from './target.js';
 
 export const MANIFEST_FILE = 'manifest.json';
 const FORMAT = 'quorate-backup';
 const VERSION = 1;
 
+/** Above what a valid manifest of `FILE_BYTES_MAX` has. */
+const VALUES_MAX = 2_000_000;
+const BUILT_IN_ROLES = ['admin', 'monitor'];
+
 const count = z.int().min(0);
+const backupId = z.string().regex(/^[0-9a-f]{16}$/);
+
+const envelopeSchema = z.object({ id: backupId, encryption: z.literal(CIPHER).nullable(), contents: z.unknown() });
 
 const shardSchema = z.object({
   shard: shardId,
-  slots: z.array(z.tuple([count, count])).refine((slots): boolean => isNormalized(slots)),
-  revision: count,
+  slots: boundedArray(z.tuple([count, count]), SLOT_COUNT).refine((slots): boolean => isNormalized(slots)),
+  revision: count.max(REVISION_MAX),
   clock_ms: count,
   keys: count,
   bytes: count,
@@ -23,73 +33,110 @@ const shardSchema = z.object({
 });
 
 const fileSchema = z.object({
-  name: z.string().regex(/^\w[\w.-]*$/),
+  name: z.string().regex(/^\w[\w.-]{0,254}$/),
   shard: shardId,
-  bytes: count,
+  bytes: count.max(FILE_BYTES_MAX),
   sha256: z.string(),
 });
 
+/** Commands print these fields, so none of them may hold control characters. */
 const manifestSchema = z.object({
-  id: z.string().regex(/^[0-9a-f]{16}$/),
-  cluster_id: z.string(),
+  id: backupId,
+  cluster_id: z.string().regex(/^[ -~]{0,255}$/),
   level: count,
-  created: z.string().refine((text) => Date.parse(text) >= 0, 'must be a date'),
+  created: z.iso
+    .datetime({ offset: true })
+    .max(40)
+    .refine((text) => Date.parse(text) >= 0, 'must be a date after 1970'),
   /** The same instant in cluster time, in which the records expire. Version 0.2.0 did not write it. */
   cluster_time_ms: count.exactOptional(),
-  /** Roles and token hashes, or null. */
-  access: z.unknown(),
-  shards: z.array(shardSchema).refine((shards) => {
-    const ranges = shards.flatMap(({ slots }) => slots);
-    return countSlots(ranges) === SLOT_COUNT && countSlots(normalizeSlots(ranges)) === SLOT_COUNT;
-  }, 'every slot must appear exactly once'),
-  files: z.array(fileSchema),
+  access: accessSnapshot.nullable().default(null),
+  shards: boundedArray(shardSchema, SLOT_COUNT),
+  files: boundedArray(fileSchema),
 });
 
-export type Manifest = Omit<Infer<typeof manifestSchema>, 'access'> & { readonly access: unknown };
+export type Manifest = Infer<typeof manifestSchema>;
 export type DataFile = Infer<typeof fileSchema>;
 
 const withChecksum = (fields: object): Buffer =>
   Buffer.from(`${JSON.stringify({ ...fields, sha256: sha256(JSON.stringify(fields)) }, null, 2)}\n`);
 
-function validate(value: unknown): Manifest {
-  const { data, error } = manifestSchema.safeParse(value);
+const invalid = (problem: string) => new BackupError(`${MANIFEST_FILE} is invalid: ${problem.slice(0, 300)}`);
+
+function parse<T>(schema: z.ZodType<T>, value: unknown): T {
+  const { data, error } = schema.safeParse(value);
   if (data !== undefined) return data;
-  const { path, message } = error.issues[0]!;
-  throw new BackupError(`${MANIFEST_FILE} is invalid: ${path.join('.')}: ${message}`);
+  const { path, message } = error!.issues[0]!;
+  throw invalid(`${path.join('.')}: ${message}`);
+}
+
+function validate(value: unknown): Manifest {
+  const manifest = parse(manifestSchema, value);
+  const problem = inconsistencyOf(manifest);
+  if (problem !== null) throw invalid(problem);
+  return manifest;
+}
+
+function inconsistencyOf({ shards, files, access }: Manifest): string | null {
+  const ranges = shards.flatMap(({ slots }) => slots);
+  if (countSlots(ranges) !== SLOT_COUNT || countSlots(normalizeSlots(ranges)) !== SLOT_COUNT) {
+    return 'shards: every slot must appear exactly once';
+  }
+  const shardIds = new Set(shards.map(({ shard }) => shard));
+  if (shardIds.size < shards.length) return 'shards: a shard is listed twice';
+  if (new Set(files.map(({ name }) => name)).size < files.length) return 'files: a file is listed twice';
+  if (files.some(({ shard }) => !shardIds.has(shard))) return 'files: a file belongs to no shard of the backup';
+  const roles = new Set(access?.roles.map(({ name }) => name));
+  if (BUILT_IN_ROLES.some((name) => roles.has(name))) return 'access.roles: a built-in role is redefined';
+  // Such a token would get whatever the destination's role of that name grants.
+  const isForeign = (role: string): boolean => !roles.has(role) && !BUILT_IN_ROLES.includes(role);
+  const foreign = access?.tokens.flatMap((token) => token.roles).find(isForeign);
+  return foreign === undefined ? null : `access.tokens: the role ${foreign} is not in the backup`;
 }
 
 /** Throws `BackupError` for a manifest that could not be read back. */
 export function encodeManifest(manifest: Manifest, cipher: Cipher | null): Buffer {
   const { id, ...plain } = validate(manifest);
   const contents = cipher?.seal(MANIFEST_FILE, Buffer.from(JSON.stringify(plain))).toString('base64') ?? plain;
-  return withChecksum({ format: FORMAT, version: VERSION, id, encryption: cipher && CIPHER, contents });
+  const bytes = withChecksum({ format: FORMAT, version: VERSION, id, encryption: cipher && CIPHER, contents });
+  if (bytes.length > FILE_BYTES_MAX) throw invalid(`it is larger than ${FILE_BYTES_MAX} bytes`);
+  return bytes;
 }
 
 /** Throws `BackupError`. */
 export function decodeManifest(bytes: Buffer, secret: Buffer | null): Manifest {
   const { sha256: _, ...fields } = parseObject(bytes);
   if (!withChecksum(fields).equals(bytes)) throw new BackupError(`${MANIFEST_FILE} is corrupt: checksum mismatch`);
-  const { format, version, id, encryption, contents } = fields;
-  if (format !== FORMAT || version !== VERSION) throw tooNew(`format version ${version}`);
+  const { format, version } = fields;
+  if (format !== FORMAT || typeof version !== 'number') throw invalid('it does not describe a Quorate backup');
+  if (version !== VERSION) throw tooNew(`format version ${version}`);
+  const { id, encryption, contents } = parse(envelopeSchema, fields);
   // Otherwise, anyone who can write to the storage could replace an encrypted backup with a forged plain one.
   if (encryption === null && secret !== null) throw new BackupError('the backup is not encrypted, but a key was given');
-  const plain = encryption === null ? Object(contents) : decrypt(String(contents), String(id), secret);
-  if (plain.level > NEWEST_LEVEL) throw tooNew(`feature level ${plain.level}`);
+  const plain = encryption === null ? objectOf(contents) : decrypt(contents, id, secret);
+  const { level } = plain;
+  if (typeof level === 'number' && level > NEWEST_LEVEL) throw tooNew(`feature level ${level}`);
   return validate({ ...plain, id });
 }
 
 const tooNew = (what: string) => new BackupError(`the backup has ${what}; use a newer version of quorate`);
 
-function decrypt(base64: string, id: string, secret: Buffer | null): object {
+function decrypt(base64: unknown, id: string, secret: Buffer | null): Record<string, unknown> {
   if (secret === null) throw new BackupError('the backup is encrypted; pass its key with --key-file');
+  if (typeof base64 !== 'string') throw invalid('contents: must be a string');
   const plain = new Cipher(secret, id).open(MANIFEST_FILE, Buffer.from(base64, 'base64'));
   if (plain === null) throw new BackupError('cannot decrypt the backup: wrong key, or the manifest was tampered with');
   return parseObject(plain);
 }
 
+/** Spreading a long string instead would create a property for each character. */
+const objectOf = (value: unknown): Record<string, unknown> => (typeof value === 'object' ? { ...value } : {});
+
 function parseObject(bytes: Buffer): Record<string, unknown> {
+  const excess = exceededJsonLimit(bytes, VALUES_MAX);
+  if (excess !== null) throw new BackupError(`${MANIFEST_FILE} is corrupt: it ${excess}`);
   try {
-    return Object(JSON.parse(bytes.toString()));
+    return objectOf(JSON.parse(bytes.toString()));
   } catch {
     throw new BackupError(`${MANIFEST_FILE} is corrupt or truncated: it is not valid JSON`);
   }

@@ -3,7 +3,7 @@ import http from 'node:http';
 import https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, type ClientOptions, S3Error } from 'minio';
-import { BackupError, type Target } from './target.js';
+import { BackupError, FILE_BYTES_MAX, type Target } from './target.js';
 
 const IDLE_TIMEOUT_MS = 30_000;
 const RETRY_DELAYS_MS = [100, 400, 1_600, 3_200];
@@ -31,7 +31,7 @@ export class S3Target implements Target {
   get(name: string): Promise<Buffer | null> {
     return this.#request('read', name, async (key) => {
       try {
-        return Buffer.concat(await (await this.#client.getObject(this.#bucket, key)).toArray());
+        return await download(await this.#client.getObject(this.#bucket, key));
       } catch (error) {
         if (error instanceof S3Error && error.code === 'NoSuchKey') return null;
         throw error;
@@ -51,7 +51,7 @@ export class S3Target implements Target {
         return await send(key);
       } catch (error) {
         const { message, code } = error as NodeJS.ErrnoException;
-        if (error instanceof S3Error || attempt === RETRY_DELAYS_MS.length) {
+        if (error instanceof S3Error || error instanceof BackupError || attempt === RETRY_DELAYS_MS.length) {
           const reason = message || code || 'the response is not from S3; check AWS_ENDPOINT_URL';
           throw new BackupError(`cannot ${verb} s3://${this.#bucket}/${key}: ${reason}`);
         }
@@ -59,6 +59,17 @@ export class S3Target implements Target {
       }
     }
   }
+}
+
+async function download(body: AsyncIterable<Buffer>): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of body) {
+    bytes += chunk.length;
+    if (bytes > FILE_BYTES_MAX) throw new BackupError(`it is larger than ${FILE_BYTES_MAX} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
 }
 
 function endpointOf(env: NodeJS.ProcessEnv): ClientOptions {

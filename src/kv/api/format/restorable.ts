@@ -1,0 +1,71 @@
+/**
+ * Checks that a record of a backup holds only what a client's request could have stored. Checksums do not show that,
+ * since whoever forges a backup can compute them, and replicas rely on their rows once these are in the log.
+ */
+import * as z from 'zod';
+import { boundedArray, shardId } from '../admin/schemas.js';
+import { CONTENT_TYPE, TXN_LIST_MAX, VALUE_BYTES_MAX } from '../cluster-limits.js';
+import { INT64_PATTERN } from '../counter.js';
+import { recordedResult } from './idempotency-codec.js';
+import type { PageItem } from './page-codec.js';
+import { decodeRecord } from './record-codec.js';
+
+export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;
+
+/** Leaves room to count further without exceeding the safe integers. */
+const VERSION_MAX = 2 ** 52;
+/** Several times the largest recorded result of a transaction. */
+const IDEMPOTENCY_ROW_BYTES_MAX = 512 * 1024;
+
+const count = z.int().min(0);
+const written = { revision: count, version: count };
+const result = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
+  z.strictObject({ kind: z.literal(kind), ...shape });
+
+const writeResults = <Shape extends z.ZodRawShape>(more: Shape) =>
+  [
+    result('stored', { created: z.boolean(), ...written, ...more }),
+    result('deleted', { revision: count, ...more }),
+    result('incremented', { value: z.string().regex(INT64_PATTERN), ...written, ...more }),
+    result('touched', { ...written, ...more }),
+    result('missing', more),
+    result('precondition_failed', { revision: count.nullable(), ...more }),
+  ] as const;
+
+const stepResult = z.discriminatedUnion('kind', [
+  ...writeResults({ shard: shardId }),
+  result('found', {
+    base64: z.string(),
+    contentType: z.string().regex(CONTENT_TYPE),
+    ...written,
+    expiresInMs: z.number().nullable(),
+    shard: shardId,
+  }),
+]);
+
+const recorded = z.discriminatedUnion('kind', [
+  ...writeResults({}),
+  result('committed', {
+    succeeded: z.boolean(),
+    results: boundedArray(stepResult, TXN_LIST_MAX),
+    positions: boundedArray(z.tuple([count, count])),
+  }),
+]);
+
+/** Describes why a record with valid checksums must not be restored, or returns null. */
+export function restoreFault({ kind, row }: StoredItem): string | null {
+  if (kind === 'idempotency') return hasValidResult(row) ? null : 'an idempotency record with an invalid result';
+  const { value, contentType, version } = decodeRecord(row);
+  if (value.length > VALUE_BYTES_MAX) return `a value of ${value.length} bytes`;
+  if (!CONTENT_TYPE.test(contentType)) return 'a record with an invalid content type';
+  return version >= 1 && version <= VERSION_MAX ? null : `a record with the version ${version}`;
+}
+
+function hasValidResult(row: Buffer): boolean {
+  try {
+    return row.length <= IDEMPOTENCY_ROW_BYTES_MAX && z.validate(recorded, recordedResult(row));
+  } catch (error) {
+    if (error instanceof SyntaxError) return false;
+    throw error;
+  }
+}

@@ -1,0 +1,30 @@
+/** Records with valid checksums that no request could have stored. */
+import { VALUE_BYTES_MAX } from '../../../../src/kv/api/cluster-limits.js';
+import { encodeRemoval, type PageRecord } from '../../../../src/kv/api/format/page-codec.js';
+import { idempotencyRecord, keyRecord } from './sample-backup.js';
+
+const replaying = (result: object) => () => idempotencyRecord('k', 'once', 9e15, result);
+const committed = { kind: 'committed', succeeded: true, results: [], positions: [] };
+
+export const FORGED_RECORDS: Readonly<Record<string, () => PageRecord>> = {
+  'a long key': () => keyRecord('k'.repeat(1_025)),
+  'a key in another slot': () => keyRecord('k', 0, { slot: 1 }),
+  'a large value': () => keyRecord('k', 0, { value: Buffer.alloc(VALUE_BYTES_MAX + 1) }),
+  'a content type with a line break': () => keyRecord('k', 0, { contentType: 'a\r\nSet-Cookie: b' }),
+  'a long content type': () => keyRecord('k', 0, { contentType: 'a'.repeat(60_000) }),
+  'a version that cannot grow': () => keyRecord('k', 0, { version: Number.MAX_SAFE_INTEGER }),
+  'version 0': () => keyRecord('k', 0, { version: 0 }),
+  'a fractional expiry time': () => keyRecord('k', 0.5),
+  'a removal': () => encodeRemoval(Buffer.from('k'), '', 1),
+  'a result that is null': replaying({ toJSON: () => null }),
+  'a result of an internal kind': replaying({ kind: 'not_serving', slot: -1 }),
+  'a result without a revision': replaying({ kind: 'deleted', revision: Number.NaN }),
+  'a result that breaks out of its JSON string': replaying({
+    kind: 'incremented',
+    value: '"',
+    revision: 1,
+    version: 1,
+  }),
+  'a transaction without positions': replaying({ ...committed, positions: 1 }),
+  'a transaction with a broken read': replaying({ ...committed, results: [{ kind: 'found', shard: 's1' }] }),
+};
