@@ -594,8 +594,16 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'token-miss-is-final',
     property: 'a new token is valid on every node at once',
     file: 'src/kv/auth/authenticator.ts',
-    find: 'cached.principal !== null ||',
-    replace: 'true ||',
+    find: 'if (!cached.mayBeNew)',
+    replace: 'if (true)',
+    seed: 2,
+  },
+  {
+    name: 'import-revives-token',
+    property: 'a revoked token stays revoked',
+    file: 'src/shardctrl/state/commands/access.ts',
+    find: 'access.wasRevoked(tokenId(token.hash))',
+    replace: 'false',
     seed: 2,
   },
 
