@@ -10,15 +10,13 @@ export const DISK_FULL: Nemesis = {
     if (disks === null || testbed.targets.length === 0) return null;
     const victim = random.pick(testbed.targets);
     const directory = testbed.dataDir(victim);
-    // The node may exit when it cannot write. Healing restarts it, as a supervisor would.
-    testbed.allowExit(victim, true);
+    testbed.markFull(victim, true);
     disks.fill(directory);
     return {
       what: `disk of ${victim} full`,
       heal: async () => {
         disks.free(directory);
-        testbed.allowExit(victim, false);
-        testbed.start(victim);
+        testbed.markFull(victim, false);
       },
     };
   },

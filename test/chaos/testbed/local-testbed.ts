@@ -42,7 +42,8 @@ export interface ObservedState {
   readonly members: readonly string[];
 }
 
-const NO_SPACE = /no space left on device/i;
+/** How long a node may need to get its replicas back after its disk was full. */
+const REFILL_MS = 45_000;
 
 export class LocalTestbed implements Testbed {
   readonly disks: SmallDisks | null;
@@ -53,9 +54,8 @@ export class LocalTestbed implements Testbed {
   readonly #lost = new Set<string>();
   /** Being drained, or about to be. */
   readonly #leaving = new Set<string>();
-  readonly #exitAllowed = new Set<string>();
-  /** Nodes that ran on a full disk and may still exit with ENOSPC after space was freed. */
-  readonly #recentlyFull = new Set<string>();
+  /** By node, until when it may lack replicas because its disk was full. */
+  readonly #shortUntilMs = new Map<string, number>();
   /** Nodes killed by the harness. */
   readonly #killed = new Set<string>();
   readonly #paused = new Set<string>();
@@ -142,10 +142,8 @@ export class LocalTestbed implements Testbed {
     if (this.#cluster === null || this.#closing || this.#killed.delete(id)) return;
     const last = this.cluster.logOf(node).trimEnd().split('\n').at(-1) ?? '';
     const how = `${id} exited (${signal ?? `exit code ${code}`}): ${last.slice(0, 300)}`;
-    const late = this.#recentlyFull.delete(id) && NO_SPACE.test(last);
-    if (this.#lost.has(id) || this.#exitAllowed.has(id) || late) this.#options.journal.note(`as expected, ${how}`);
+    if (this.#lost.has(id)) this.#options.journal.note(`as expected, ${how}`);
     else this.#options.journal.crash(how);
-    if (late) this.start(id);
   }
 
   get cluster(): LocalCluster {
@@ -220,18 +218,14 @@ export class LocalTestbed implements Testbed {
   markLost(id: string): boolean {
     const { replicas, spareHosts } = this.#options;
     const membership = spareHosts === 0 ? null : { members: this.#observe().members, leaving: this.#leaving };
+    if ([...this.#shortUntilMs].some(([other, untilMs]) => other !== id && performance.now() < untilMs)) return false;
     if (!canLose(id, { lost: this.#lost, replicas, membership })) return false;
     this.#lost.add(id);
     return true;
   }
 
-  allowExit(id: string, exitAllowed: boolean): void {
-    if (exitAllowed) {
-      this.#exitAllowed.add(id);
-      return;
-    }
-    this.#exitAllowed.delete(id);
-    if (this.#node(id)?.process != null) this.#recentlyFull.add(id);
+  markFull(id: string, isFull: boolean): void {
+    this.#shortUntilMs.set(id, isFull ? Number.POSITIVE_INFINITY : performance.now() + REFILL_MS);
   }
 
   /** Starts a node with a new ID on the vacant host and has it join. */
@@ -262,7 +256,7 @@ export class LocalTestbed implements Testbed {
       this.cluster.forget(node);
       this.hosts.detach(id);
       this.links.detach(id);
-      for (const set of [this.#lost, this.#leaving, this.#exitAllowed, this.#paused]) set.delete(id);
+      for (const set of [this.#lost, this.#leaving, this.#shortUntilMs, this.#paused]) set.delete(id);
     });
   }
 

@@ -27,8 +27,8 @@ export interface Testbed {
   resume(id: string): void;
   /** Call before destroying a node's data. Returns false if the cluster cannot afford the loss; skip the fault then. */
   markLost(id: string): boolean;
-  /** While set, an exit of this node does not count as a crash. */
-  allowExit(id: string, exitAllowed: boolean): void;
+  /** A node with a full disk may give up replicas, so no other node can be lost until they are back. */
+  markFull(id: string, isFull: boolean): void;
 }
 
 /** How many nodes can be lost while every shard keeps a quorum. */

@@ -5,7 +5,7 @@
 
 import { keyOfRecord, Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import type { GroupId } from '../../../../src/raft/index.js';
-import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
+import { groupsOf, rebuildsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -115,7 +115,10 @@ export class DiskNemesis {
     this.#options.trace.add('nemesis', `the disk of ${node.id} has ${freeBytes} bytes left`);
     // Half the time the free-space check gives no warning, as when another program fills the disk quickly.
     node.limitDisk(freeBytes, freeBytes % 2 === 0);
-    this.#options.scheduler.after(this.#random.between(500, 6_000), () => node.limitDisk(Number.POSITIVE_INFINITY));
+    // After a longer time the node may give up a replica, and the rest of its group could not do without the victim.
+    const limitMs = (this.#victim ?? node) === node ? Number.POSITIVE_INFINITY : 2_500;
+    const durationMs = Math.min(this.#random.between(500, 6_000), limitMs);
+    this.#options.scheduler.after(durationMs, () => node.limitDisk(Number.POSITIVE_INFINITY));
   }
 
   /** Returns the newest map seen so far. The nodes that had it may be down by now. */
@@ -132,6 +135,9 @@ export class DiskNemesis {
   #isExpendable(node: SimNode): boolean {
     const map = this.#refreshMap();
     if (map === null || (this.#victim ?? node) !== node || !map.nodes.some(({ id }) => id === node.id)) return false;
+    const mayGiveUp = (other: SimNode): boolean => other.full || (other.node?.health.shortage.unfit.length ?? 0) > 0;
+    if (this.#options.nodes.some((other) => other !== node && mayGiveUp(other))) return false;
+    if (rebuildsOf(map).some(({ outOfSpace }) => outOfSpace)) return false;
     const sizes = groupsOf(map).flatMap(([, { members, replicas }]) => [members.length, replicas]);
     return map.draining.length === 0 && Math.min(...sizes) >= MEMBERS_MIN;
   }
