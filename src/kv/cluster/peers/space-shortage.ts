@@ -8,8 +8,6 @@ import type { ShardMapCache } from '../map/shard-map-cache.js';
 
 /** Compaction gets this long to make room. */
 const SHORT_FOR_MS = 3_000;
-/** Time without a shortage counts against it only by this share, since each failed snapshot frees its space again. */
-const RELIEF_SHARE = 1 / 20;
 /** Long enough for a heartbeat and the controller's next round. */
 const REPORT_MS = 2_500;
 
@@ -39,10 +37,12 @@ export class SpaceShortage {
       this.#shortMs = this.#reportMs = 0;
     }
     const isShort = this.#options.outOfSpace();
-    const changeMs = isShort ? periodMs : -RELIEF_SHARE * periodMs;
-    this.#shortMs = Math.min(Math.max(this.#shortMs + changeMs, 0), SHORT_FOR_MS);
+    // A snapshot that does not fit fills the disk only for a moment, however long it took to arrive. Shortages therefore
+    // add up for as long as a replica is behind.
+    if (isShort) this.#shortMs += periodMs;
+    else if (this.#shortMs > 0 && !this.#isAnyBehind()) this.#shortMs = 0;
     this.#reportMs -= periodMs;
-    if (this.#shortMs === SHORT_FOR_MS) {
+    if (isShort && this.#shortMs >= SHORT_FOR_MS) {
       this.unfit = this.#findUnfit();
       this.#reportMs = REPORT_MS;
     } else if (this.#reportMs <= 0) this.unfit = [];
@@ -68,6 +68,13 @@ export class SpaceShortage {
       .filter(({ rank }) => rank > 0 || (controller !== undefined && isLagging(controller)))
       .sort((a, b) => b.rank - a.rank || b.bytes - a.bytes)
       .map(({ replica }) => ({ group: replica.group, replica: replica.id }));
+  }
+
+  #isAnyBehind(): boolean {
+    const { host, isLagging } = this.#options;
+    const isBehind = (replica: Replica): boolean =>
+      isLagging(replica) || replica.snapshotIncoming || this.#roleOf(replica.group, replica.id) === 'learner';
+    return host.groups().some((group) => isBehind(host.get(group)!));
   }
 
   #roleOf(group: GroupId, id: ReplicaId): 'voter' | 'learner' | null {

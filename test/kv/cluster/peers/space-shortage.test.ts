@@ -1,0 +1,50 @@
+import { expect, it } from 'vitest';
+import { SpaceShortage } from '../../../../src/kv/cluster/peers/space-shortage.js';
+
+/** A node with shards 1 and 2, of which the second is larger. */
+function newNode() {
+  const replicas = new Map([1, 2].map((group) => [group, { group, id: 3, failure: null }]));
+  const shards = [1, 2].map((id) => ({ id, members: [{ node: 'n3', replica: 3 }], joining: [] }));
+  const state = { isShort: false, isLagging: true };
+  const shortage = new SpaceShortage({
+    host: { groups: () => [...replicas.keys()], get: (group: number) => replicas.get(group) } as never,
+    maps: { map: { shards } } as never,
+    outOfSpace: () => state.isShort,
+    isLagging: () => state.isLagging,
+    dataBytesOf: ({ group }) => group,
+  });
+  /** Returns the groups that are reported afterwards. */
+  const run = (seconds: number, changes: Partial<typeof state>): number[] => {
+    Object.assign(state, changes);
+    for (let i = 0; i < 4 * seconds; i++) shortage.advance(250);
+    return shortage.unfit.map(({ group }) => group);
+  };
+  return { run, shards };
+}
+
+it('adds up the brief shortages of snapshots that do not fit', () => {
+  const { run } = newNode();
+  expect(run(2, { isShort: true })).toEqual([]);
+  expect(run(600, { isShort: false })).toEqual([]);
+  expect(run(1, { isShort: true })).toEqual([2, 1]);
+  expect(run(3, { isShort: false })).toEqual([]);
+});
+
+it('forgets a shortage once all replicas have caught up', () => {
+  const { run } = newNode();
+  run(2, { isShort: true });
+  run(1, { isShort: false, isLagging: false });
+  expect(run(2, { isShort: true, isLagging: true })).toEqual([]);
+});
+
+it('reports nothing while the replicas keep up', () => {
+  expect(newNode().run(60, { isShort: true, isLagging: false })).toEqual([]);
+});
+
+it('gives the other replicas time after one was removed', () => {
+  const { run, shards } = newNode();
+  expect(run(3, { isShort: true })).toEqual([2, 1]);
+  shards[1]!.members = [];
+  expect(run(2, {})).toEqual([]);
+  expect(run(1, {})).toEqual([1]);
+});
