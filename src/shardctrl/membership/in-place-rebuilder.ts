@@ -65,7 +65,8 @@ export class InPlaceRebuilder {
     for (const { group } of unfit) {
       const cause = `${node} ran out of disk space and gets a new replica once that fits`;
       if (busy.has(group) || !(await this.#start(map, { group, node, cause, outOfSpace: true }))) continue;
-      return this.#spaceBackoff.fail(group, node);
+      this.#spaceBackoff.fail(group, node);
+      return;
     }
   }
 

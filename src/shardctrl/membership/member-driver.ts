@@ -82,8 +82,9 @@ class MemberReconciler {
 
   #backOff(group: GroupId, { avoidNodes, avoidGroup, outOfSpace }: ChangeFailure): void {
     const untilMs = this.#scope.clock.monotonicMs() + this.#scope.settings.placementBackoffMs;
-    for (const node of avoidNodes) this.#nodeBackoffs.set(node, untilMs);
-    for (const node of outOfSpace === true ? avoidNodes : []) this.#spaceBackoff.fail(group, node);
+    // Space may return at any time, so that wait starts short.
+    for (const node of avoidNodes)
+      this.#nodeBackoffs.set(node, outOfSpace ? this.#spaceBackoff.fail(group, node) : untilMs);
     if (avoidGroup === true) this.#groupBackoffs.set(group, untilMs);
   }
 

@@ -33,13 +33,14 @@ export class SpaceBackoff {
     this.#waitOf(group, node).untilMs = this.#clock.monotonicMs() + RECHECK_MS;
   }
 
-  /** Records that the node ran out of space with the replica. */
-  fail(group: GroupId, node: NodeId): void {
+  /** Records that the node ran out of space with the replica. Returns when the wait ends. */
+  fail(group: GroupId, node: NodeId): number {
     const [wait, nowMs] = [this.#waitOf(group, node), this.#clock.monotonicMs()];
     wait.failures = nowMs - wait.failedMs > FORGET_MS ? 1 : wait.failures + 1;
     wait.failedMs = nowMs;
     const backoffMs = Math.min(FIRST_BACKOFF_MS * 2 ** (wait.failures - 2), BACKOFF_MAX_MS);
     wait.untilMs = nowMs + (wait.failures === 1 ? RECHECK_MS : backoffMs);
+    return wait.untilMs;
   }
 
   #waitOf(group: GroupId, node: NodeId): Wait {

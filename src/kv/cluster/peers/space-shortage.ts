@@ -25,6 +25,7 @@ export class SpaceShortage {
   readonly #options: SpaceShortageOptions;
   #shortMs = 0;
   #reportMs = 0;
+  #receiving: readonly GroupId[] = [];
 
   constructor(options: SpaceShortageOptions) {
     this.#options = options;
@@ -37,8 +38,12 @@ export class SpaceShortage {
       this.#shortMs = this.#reportMs = 0;
     }
     const isShort = this.#options.outOfSpace();
-    // A snapshot that does not fit fills the disk only for a moment, however long it took to arrive. Shortages therefore
-    // add up for as long as a replica is behind.
+    const { host } = this.#options;
+    const wasReceiving = this.#receiving;
+    this.#receiving = host.groups().filter((group) => host.get(group)!.snapshotIncoming);
+    // A snapshot that does not fit is discarded, which ends the shortage until the next attempt has filled the disk again.
+    if (isShort && wasReceiving.some((group) => !this.#receiving.includes(group))) this.#shortMs = SHORT_FOR_MS;
+    // Brief shortages add up for as long as a replica is behind.
     if (isShort) this.#shortMs += periodMs;
     else if (this.#shortMs > 0 && !this.#isAnyBehind()) this.#shortMs = 0;
     this.#reportMs -= periodMs;

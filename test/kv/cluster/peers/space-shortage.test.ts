@@ -3,7 +3,7 @@ import { SpaceShortage } from '../../../../src/kv/cluster/peers/space-shortage.j
 
 /** A node with shards 1 and 2, of which the second is larger. */
 function newNode() {
-  const replicas = new Map([1, 2].map((group) => [group, { group, id: 3, failure: null }]));
+  const replicas = new Map([1, 2].map((group) => [group, { group, id: 3, failure: null, snapshotIncoming: false }]));
   const shards = [1, 2].map((id) => ({ id, members: [{ node: 'n3', replica: 3 }], joining: [] }));
   const state = { isShort: false, isLagging: true };
   const shortage = new SpaceShortage({
@@ -19,10 +19,18 @@ function newNode() {
     for (let i = 0; i < 4 * seconds; i++) shortage.advance(250);
     return shortage.unfit.map(({ group }) => group);
   };
-  return { run, shards };
+  return { run, shards, replicas };
 }
 
-it('adds up the brief shortages of snapshots that do not fit', () => {
+it('reports at once when a snapshot does not fit', () => {
+  const { run, replicas } = newNode();
+  replicas.get(2)!.snapshotIncoming = true;
+  expect(run(1, { isShort: true })).toEqual([]);
+  replicas.get(2)!.snapshotIncoming = false;
+  expect(run(1, {})).toEqual([2, 1]);
+});
+
+it('adds up brief shortages while a replica is behind', () => {
   const { run } = newNode();
   expect(run(2, { isShort: true })).toEqual([]);
   expect(run(600, { isShort: false })).toEqual([]);
