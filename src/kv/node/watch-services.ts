@@ -1,6 +1,6 @@
 /** Wires the services that keep, serve and stream the change history. */
 
-import { groupOf, hasMajority, nodesOf } from '../../shardctrl/index.js';
+import { hasMajority, nodesOf, rebuildsOf, type ShardMap } from '../../shardctrl/index.js';
 import { PinnedViews } from '../cluster/replica/pinned-views.js';
 import { HistoryClient } from '../data/watch/history-client.js';
 import { serveHistory } from '../data/watch/history-service.js';
@@ -21,15 +21,24 @@ export class WatchServices {
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
     const { self, clock, random, host, rpc, maps, clusterClock, diskGuard, health, isDown, failed } = context;
     const nowMs = (): number => clusterClock.nowMs();
+    // Cached per map, because every shard asks several times a second.
+    let awaiting = { map: null as ShardMap | null, rebuilds: [] as ReturnType<typeof rebuildsOf> };
+    const awaitingSpace = () => {
+      const { map } = maps;
+      if (map !== null && map !== awaiting.map)
+        awaiting = { map, rebuilds: rebuildsOf(map).filter(({ outOfSpace }) => outOfSpace) };
+      return awaiting.rebuilds;
+    };
     this.retention = new Retention({
       clock,
       settings: watch,
       maps,
       nowMs,
+      // The history of deleted values would keep a node from regaining a replica that it has given up, whether it is
+      // the history of that shard or of another one on the node.
       isLowOnSpace: (shard) =>
         [self, ...maps.membersOf(shard)].some((node) => diskGuard.isNearlyFull(node)) ||
-        // The history of deleted values would keep the shard too large for the node that has given it up.
-        (maps.map !== null && groupOf(maps.map, shard)?.rebuilds?.some(({ outOfSpace }) => outOfSpace) === true),
+        awaitingSpace().some(({ group, node }) => group === shard || maps.membersOf(shard).includes(node)),
       isMajorityDown: () =>
         maps.map?.shards.some((shard) => !hasMajority(nodesOf(shard), (id) => !isDown(id))) === true,
     });

@@ -10,11 +10,16 @@ import type { ShardMapCache } from '../map/shard-map-cache.js';
 const SHORT_FOR_MS = 3_000;
 /** Long enough for a heartbeat and the controller's next round. */
 const REPORT_MS = 2_500;
+/** How often to measure the replicas' files while the disk is nearly full. */
+const MEASURE_MS = 10_000;
+/** Less garbage is not worth a rebuild. */
+const GARBAGE_BYTES_MIN = 8 * 1024 * 1024;
 
 interface SpaceShortageOptions {
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly outOfSpace: () => boolean;
+  readonly nearlyFull: () => boolean;
   readonly dataBytesOf: (replica: Replica) => number;
   readonly isLagging: (replica: Replica) => boolean;
 }
@@ -25,6 +30,9 @@ export class SpaceShortage {
   readonly #options: SpaceShortageOptions;
   #shortMs = 0;
   #reportMs = 0;
+  #nearlyFullMs = 0;
+  /** The last size of each replica whose files are mostly garbage. */
+  #garbageSizes = new Map<Replica, number>();
   #receiving: readonly GroupId[] = [];
 
   constructor(options: SpaceShortageOptions) {
@@ -51,6 +59,38 @@ export class SpaceShortage {
       this.unfit = this.#findUnfit();
       this.#reportMs = REPORT_MS;
     } else if (this.#reportMs <= 0) this.unfit = [];
+    this.#nearlyFullMs = this.#options.nearlyFull() ? this.#nearlyFullMs + periodMs : 0;
+    if (this.#nearlyFullMs === 0) this.#garbageSizes.clear();
+    else if (this.#nearlyFullMs % MEASURE_MS < periodMs) void this.#findUncompactable();
+  }
+
+  /**
+   * Compaction needs free space too. Without it, a replica that has applied its deletions keeps the disk full forever,
+   * although a new copy would be small.
+   */
+  async #findUncompactable(): Promise<void> {
+    const before = this.#garbageSizes;
+    const sizes = new Map<Replica, number>();
+    for (const replica of this.#shardReplicas()) {
+      const dataBytes = this.#options.dataBytesOf(replica);
+      const bytes = await replica.engine.sizeBytes().catch(() => 0);
+      if (bytes > 4 * dataBytes + GARBAGE_BYTES_MIN) sizes.set(replica, bytes);
+    }
+    this.#garbageSizes = sizes;
+    const stuck = [...sizes].filter(([replica, bytes]) => bytes > 0.9 * (before.get(replica) ?? Infinity));
+    if (stuck.length === 0 || this.unfit.length > 0) return;
+    this.unfit = stuck.sort((a, b) => b[1] - a[1]).map(([{ group, id }]) => ({ group, replica: id }));
+    this.#reportMs = REPORT_MS;
+  }
+
+  #shardReplicas(): Replica[] {
+    const { host } = this.#options;
+    const isListed = ({ group, id }: Replica): boolean =>
+      group !== CONTROLLER_GROUP && this.#roleOf(group, id) !== null;
+    return host
+      .groups()
+      .map((group) => host.get(group)!)
+      .filter((replica) => replica.failure === null && isListed(replica));
   }
 
   /**
@@ -60,15 +100,9 @@ export class SpaceShortage {
   #findUnfit(): UnfitReplica[] {
     const { host, isLagging, dataBytesOf } = this.#options;
     const controller = host.get(CONTROLLER_GROUP);
-    const replicas = host
-      .groups()
-      .flatMap((group) => host.get(group) ?? [])
-      .filter(
-        ({ group, id, failure }) => group !== CONTROLLER_GROUP && failure === null && this.#roleOf(group, id) !== null,
-      );
     const rankOf = (replica: Replica): number =>
       this.#roleOf(replica.group, replica.id) === 'learner' ? 2 : Number(isLagging(replica));
-    return replicas
+    return this.#shardReplicas()
       .map((replica) => ({ replica, rank: rankOf(replica), bytes: dataBytesOf(replica) }))
       .filter(({ rank }) => rank > 0 || (controller !== undefined && isLagging(controller)))
       .sort((a, b) => b.rank - a.rank || b.bytes - a.bytes)

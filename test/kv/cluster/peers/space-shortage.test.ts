@@ -3,13 +3,25 @@ import { SpaceShortage } from '../../../../src/kv/cluster/peers/space-shortage.j
 
 /** A node with shards 1 and 2, of which the second is larger. */
 function newNode() {
-  const replicas = new Map([1, 2].map((group) => [group, { group, id: 3, failure: null, snapshotIncoming: false }]));
+  const replicas = new Map(
+    [1, 2].map((group) => [
+      group,
+      {
+        group,
+        id: 3,
+        failure: null,
+        snapshotIncoming: false,
+        engine: { sizeBytes: async () => (group === 1 ? state.fileBytes : 0) },
+      },
+    ]),
+  );
   const shards = [1, 2].map((id) => ({ id, members: [{ node: 'n3', replica: 3 }], joining: [] }));
-  const state = { isShort: false, isLagging: true };
+  const state = { isShort: false, isLagging: true, isNearlyFull: false, fileBytes: 0 };
   const shortage = new SpaceShortage({
     host: { groups: () => [...replicas.keys()], get: (group: number) => replicas.get(group) } as never,
     maps: { map: { shards } } as never,
     outOfSpace: () => state.isShort,
+    nearlyFull: () => state.isNearlyFull,
     isLagging: () => state.isLagging,
     dataBytesOf: ({ group }) => group,
   });
@@ -55,4 +67,17 @@ it('gives the other replicas time after one was removed', () => {
   shards[1]!.members = [];
   expect(run(2, {})).toEqual([]);
   expect(run(1, {})).toEqual([1]);
+});
+
+it('reports a replica whose garbage keeps the disk nearly full, unless compaction is shrinking it', async () => {
+  const { run } = newNode();
+  const after = async (fileMib: number): Promise<number[]> => {
+    run(10, { isLagging: false, isNearlyFull: true, fileBytes: fileMib * 2 ** 20 });
+    await new Promise(setImmediate);
+    return run(0, {});
+  };
+  expect(await after(100)).toEqual([]);
+  expect(await after(50)).toEqual([]);
+  expect(await after(50)).toEqual([1]);
+  expect(await after(4)).toEqual([]);
 });
