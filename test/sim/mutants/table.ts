@@ -128,6 +128,15 @@ export const MUTANTS: readonly Mutant[] = [
 
   // Snapshots
   {
+    name: 'catch-up-not-retained',
+    property: 'a follower catches up after one snapshot while writes continue',
+    file: 'src/raft/runtime/snapshot/catch-up-tracker.ts',
+    find: 'environment.log.retain(group, after, to);',
+    replace: '',
+    caughtBy: 'snapshots',
+    seed: 11,
+  },
+  {
     name: 'snapshot-not-flushed',
     property: 'a snapshot is durable before it replaces the log',
     file: 'src/raft/runtime/snapshot/snapshot-receiver.ts',
