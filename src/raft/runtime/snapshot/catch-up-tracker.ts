@@ -92,7 +92,10 @@ export class CatchUpTracker {
 
   /** Retains the entries after a snapshot whose index is `at` or later. */
   snapshotStarted(to: ReplicaId, at: Index): void {
-    this.#track(to, at).snapshot = { index: at, bytes: 0 };
+    const follower = this.#track(to, at);
+    follower.snapshot = { index: at, bytes: 0 };
+    // On a congested link, the first acknowledgement can take longer than an election timeout.
+    this.#advanced(follower);
   }
 
   /** Records that the follower has acknowledged `bytes` more of its snapshot. */

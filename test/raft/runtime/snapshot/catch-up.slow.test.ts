@@ -148,6 +148,19 @@ describe('a follower catches up while writes continue', () => {
     await end();
   });
 
+  it('with one snapshot, although it is silent for a while just as that begins', async () => {
+    const { world, n1, n3, writeUntil, isCaughtUp, snapshots, end } = await setUp();
+    n1.onSnapshotFrame = () => false;
+    await world.until(() => snapshots() === 1);
+    world.network.isolate(n3.id, world.nodes);
+    await writeUntil(128 * KIB, 3_000);
+    world.network.heal();
+    n1.onSnapshotFrame = () => true;
+    expect(await writeUntil(128 * KIB, 20_000, isCaughtUp)).toBe(true);
+    expect(snapshots()).toBe(1);
+    await end();
+  });
+
   it('without another snapshot, if it restarts during the catch-up', async () => {
     const { world, n1, n3, writeUntil, isCaughtUp, slowDown, snapshots, end } = await setUp();
     slowDown(n1);
