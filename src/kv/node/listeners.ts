@@ -4,7 +4,6 @@ import { lookup } from 'node:dns/promises';
 import type { AddressInfo } from 'node:net';
 import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
 import { isLoopback, parseAddress } from '../../raft/transport/address.js';
-import { DEFAULT_LIMITS } from '../../raft/transport/index.js';
 import type { Tracer } from '../api/tracing.js';
 import type { NodeConfig } from '../config/config.js';
 import type { Budget } from '../config/resources/budget.js';
@@ -20,19 +19,16 @@ import { systemClock, systemRandom } from './system-ports.js';
 
 export function listenPeers(
   config: NodeConfig,
-  { handshakes, unknownPeers, memoryBytes }: Budget,
+  { handshakes, unknownPeers }: Budget,
   log: NodeLogger,
   identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit' | 'tls'>,
 ): ReturnType<typeof openTcpTransport> {
   const limiter = new LogRateLimiter(() => systemClock.monotonicMs());
-  const { queue } = DEFAULT_LIMITS;
-  // The queue for a peer behind a slow link stays full for as long as that peer lags.
-  const raftBytes = Math.min(queue.raftBytes, memoryBytes / 16);
   return openTcpTransport({
     ...identity,
     self: config.id,
     listen: addressOf(config.listen.peer),
-    limits: { handshakes, unknownPeers, queue: { ...queue, raftBytes } },
+    limits: { handshakes, unknownPeers },
     clock: systemClock,
     random: systemRandom,
     onEvent: (event) => {

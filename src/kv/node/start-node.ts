@@ -278,7 +278,7 @@ function raftSettingsOf(
     snapshotLogBytes: config.raft.snapshotLogBytes,
     catchUpLogBytes: 32 * MIB,
     maxInflightMessages: 256,
-    maxInflightBytes: 16 * MIB,
+    maxInflightBytes: memory.appendWindowBytes,
     maxMessageBytes: 1 * MIB,
     maxUncommittedBytes: Math.max(
       config.limits.inflightBytes ?? Math.min(budget.inflightBytes / 3, 64 * MIB),

@@ -30,6 +30,11 @@ export class MemoryPlan {
     return Math.min(BLOCK_CACHE_BYTES_MAX, Math.floor(this.totalBytes() / 2_048));
   }
 
+  /** Unacknowledged entries per follower. Behind a slow link they wait in the peer's queue, as copies. */
+  get appendWindowBytes(): number {
+    return Math.min(16 * MIB, Math.max(2 * MIB, Math.floor(this.#memoryBytes / 128)));
+  }
+
   /** For all memtables, except those being flushed. */
   memtableBytes(replicas: number): number {
     return this.totalBytes(replicas) * (3 / 32);

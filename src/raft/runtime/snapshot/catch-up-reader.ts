@@ -4,8 +4,8 @@ import { asError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import type { CatchUpTracker } from './catch-up-tracker.js';
 
-/** The share of `maxInflightBytes` that all followers served from a node's disk may have in flight together. */
-const WINDOW_SHARE = 1 / 4;
+/** The most that all followers served from a node's disk may have in flight together. */
+const WINDOW_BYTES = 4 * 1024 * 1024;
 /** However many there are, each gets this share of that window. */
 const MIN_SHARE = 1 / 64;
 
@@ -34,7 +34,7 @@ export class CatchUpReader {
     if (followers.length === 0) return this.stop();
     this.#served.set(this, followers.length);
     const { maxInflightBytes, maxInflightMessages } = environment.settings;
-    const totalBytes = WINDOW_SHARE * maxInflightBytes;
+    const totalBytes = Math.min(WINDOW_BYTES, maxInflightBytes);
     const count = [...this.#served.values()].reduce((sum, each) => sum + each);
     const windowBytes = totalBytes * Math.max(MIN_SHARE, 1 / count);
     for (const follower of followers) {

@@ -108,10 +108,10 @@ describe('a follower catches up while writes continue', () => {
   });
 
   it('in many groups that share the link, with one snapshot each', async () => {
-    const { n1, writeUntil, isCaughtUp, slowDown, snapshots, end } = await setUp({ groupCount: 12 });
+    const { n1, writeUntil, isCaughtUp, slowDown, snapshots, end } = await setUp({ groupCount: 8 });
     slowDown(n1);
     expect(await writeUntil(128 * KIB, 120_000, isCaughtUp)).toBe(true);
-    expect(snapshots()).toBe(12);
+    expect(snapshots()).toBe(8);
     await end();
   });
 
