@@ -10,7 +10,7 @@ import { type Conflict, IdempotencyHandle, tokenRowKey } from '../commands/idemp
 import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
-import { keysOf, type LockKey, lockName } from '../format/txn-keys.js';
+import { keysOf, type LockKey } from '../format/txn-keys.js';
 import type { Committed, Decision, Evaluation, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
@@ -53,9 +53,9 @@ const recordOf = (state: StoreState, { slot, key }: LockKey, token: string) =>
  * Computes the results of both branches without changing anything, since other shards' comparisons decide between them.
  * Every operation sees the state before the transaction. That matches `write` because a branch writes a key only once.
  */
-export function evaluate(state: StoreState, part: TxnPart, keys: readonly LockKey[], clockMs: number): Evaluation {
-  const handles = new Map(keys.map(({ name, slot, key }) => [name, new KeyHandle(state, slot, key, clockMs)]));
-  const open = (key: Uint8Array): KeyHandle => handles.get(lockName(key))!;
+export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Evaluation {
+  // Handles are not kept, because each holds its value, and a transaction can name a hundred of the largest.
+  const open = (key: Uint8Array): KeyHandle => new KeyHandle(state, slotOfKey(key), key, clockMs);
   const run = (ops: readonly TxnOp[]): StepResult[] | null => {
     const results: StepResult[] = [];
     let bytes = 0;

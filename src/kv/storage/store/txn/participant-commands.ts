@@ -41,7 +41,7 @@ export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex:
     state.txns.lock(state.rows, { id, index: entryIndex, clockMs: state.clockMs, keys, part: encodePart(part) });
   }
   const { index, clockMs } = state.txns.prepared(id)!;
-  return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, keys, clockMs) };
+  return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, clockMs) };
 }
 
 /** Writes a prepared part, and records the commit in the history for the recovery from a lost majority. */

@@ -31,7 +31,7 @@ export const txn = defineCommand<TxnCommand, NotAdmitted | Invalid>({
     const keys = keysOf(part);
     const notAdmitted = admit(state, part, keys);
     if (notAdmitted !== null) return notAdmitted;
-    const parts = [{ shard, part, vote: evaluate(state, part, keys, state.clockMs) }];
+    const parts = [{ shard, part, vote: evaluate(state, part, state.clockMs) }];
     const result = conclude(part, parts, []);
     if (result.kind !== 'committed') return result;
     write(state, part, state.clockMs, { succeeded: result.succeeded, revision: commitRevision(parts) });
