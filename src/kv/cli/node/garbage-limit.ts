@@ -12,8 +12,8 @@ const STATUS_FILE = '/proc/self/status';
 const ACTIVE_SHARE = 3 / 4;
 const GARBAGE_SHARE = 1 / 16;
 const POLL_MS = { active: 25, inactive: 250 } as const;
-/** After a full collection, the next one waits this many times as long as it took. */
-const REST_FACTOR = 8;
+/** After a full collection, the next one waits this many times its CPU time. */
+const REST_FACTOR = 4;
 
 const anonymousBytes = (): number => 1_024 * Number(/RssAnon:\s*(\d+)/.exec(readFileSync(STATUS_FILE, 'latin1'))?.[1]);
 
@@ -30,17 +30,17 @@ export function limitGarbage(memoryBytes: number): void {
   const collectIfGrown = (): void => {
     const bytes = getHeapStatistics().external_memory;
     floorBytes = Math.min(floorBytes, bytes);
-    const startMs = performance.now();
     if (bytes - floorBytes < GARBAGE_SHARE * memoryBytes) {
       hasTriedMinor = false;
-    } else if (!hasTriedMinor || startMs < restUntilMs) {
+    } else if (!hasTriedMinor || performance.now() < restUntilMs) {
       hasTriedMinor = true;
       collect({ type: 'minor' });
     } else {
+      const before = process.cpuUsage();
       collect();
       floorBytes = bytes;
       hasTriedMinor = false;
-      restUntilMs = performance.now() + REST_FACTOR * (performance.now() - startMs);
+      restUntilMs = performance.now() + (REST_FACTOR * process.cpuUsage(before).user) / 1_000;
     }
   };
   const check = (): void => {
