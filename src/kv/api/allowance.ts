@@ -15,6 +15,10 @@ export interface Hold {
    * @param maxWaitMs a finite wait ends sooner if the line moves too slowly
    */
   reserve(bytes: number, maxWaitMs: number): Promise<boolean>;
+  /** What the client's recent requests in this lane have turned out to need, or undefined if there were none. */
+  readonly recentBytes: number | undefined;
+  /** Updates `recentBytes`, which rises at once and halves with each smaller request. */
+  record(bytes: number): void;
 }
 
 /** One request's access to its client's share of the node. */
@@ -27,19 +31,32 @@ export interface Allowance {
   hold(lane: string): Hold;
   /** Counts further operations of the request against the rate limit. */
   countOperations(count: number): void;
+  /** Like `hold`, but from the node's limit on the work that is under way, as measured by `workOf`. */
+  work(lane: string): Hold;
 }
 
-const FREE_HOLD: Hold = { set() {}, trySet: () => true, reserve: async () => true };
+const FREE_HOLD: Hold = {
+  set() {},
+  trySet: () => true,
+  reserve: async () => true,
+  recentBytes: undefined,
+  record() {},
+};
 
 /** For calls from within the process. */
 export const UNLIMITED: Allowance = {
   client: '',
   maxWatches: Number.POSITIVE_INFINITY,
   hold: () => FREE_HOLD,
+  work: () => FREE_HOLD,
   countOperations() {},
 };
 
+/** Weighs what the replicas must do for a request. A full batch takes about as long as a value of 1.3 MiB. */
+export const workOf = (operations: number, bytes: number): number => 4_096 * operations + 3 * bytes;
+
 export const OVER_BUDGET: ApiError = {
   code: 'overloaded',
-  detail: "this client's requests and unread responses exhaust its share of limits.inflight_bytes; retry later",
+  detail:
+    "this client's requests and unread responses exhaust its share of the node (limits.inflight_bytes); retry later",
 };

@@ -2,7 +2,7 @@
 
 import { lookup } from 'node:dns/promises';
 import type { AddressInfo } from 'node:net';
-import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
+import { DEFAULT_LIMITS, openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
 import { isLoopback, parseAddress } from '../../raft/transport/address.js';
 import type { Tracer } from '../api/tracing.js';
 import type { NodeConfig } from '../config/config.js';
@@ -17,9 +17,12 @@ import { logTransportEvent } from '../telemetry/transport-log.js';
 import type { ClusterNode } from './cluster-node.js';
 import { systemClock, systemRandom } from './system-ports.js';
 
+/** Beyond this queue, the kernel drops connection attempts, and clients repeat them only after 1, 3, 7 and 15 s. */
+const LISTEN_BACKLOG = 4_096;
+
 export function listenPeers(
   config: NodeConfig,
-  { handshakes, unknownPeers }: Budget,
+  { handshakes, unknownPeers, rpcQueueBytes }: Budget,
   log: NodeLogger,
   identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit' | 'tls'>,
 ): ReturnType<typeof openTcpTransport> {
@@ -28,7 +31,7 @@ export function listenPeers(
     ...identity,
     self: config.id,
     listen: addressOf(config.listen.peer),
-    limits: { handshakes, unknownPeers },
+    limits: { handshakes, unknownPeers, queue: { ...DEFAULT_LIMITS.queue, rpcBytes: rpcQueueBytes } },
     clock: systemClock,
     random: systemRandom,
     onEvent: (event) => {
@@ -68,7 +71,7 @@ export async function listenHttp(
   });
   await new Promise<void>((resolve, reject) => {
     api.server.once('error', reject);
-    api.server.listen(port, address, () => {
+    api.server.listen(port, address, LISTEN_BACKLOG, () => {
       api.server.off('error', reject);
       // An accept error, such as running out of file descriptors, must not crash the node.
       api.server.on('error', (error) => log.warn({ err: error }, 'cannot accept a client connection'));

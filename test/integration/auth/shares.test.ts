@@ -2,6 +2,8 @@
 import { expect, it } from 'vitest';
 import { type Allowance, type Hold, UNLIMITED } from '../../../src/kv/api/allowance.js';
 import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
+import { BytePool, Claim, Share } from '../../../src/kv/server/admission/byte-pool.js';
+import { TurnScheduler } from '../../../src/kv/server/admission/turns.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { APP_GRANTS, secureCluster } from './secure-cluster.js';
 
@@ -26,7 +28,9 @@ const contextOf = (allowance: Partial<Allowance>) => ({
 /** A hold that never grows without waiting, and records what it has waited for. */
 function tightHold(grants: boolean): Hold & { readonly reserved: number[] } {
   const reserved: number[] = [];
-  return { reserved, set() {}, trySet: () => false, reserve: async (bytes) => reserved.push(bytes) > 0 && grants };
+  const hold = new Claim(new Share(new BytePool(0), new TurnScheduler().anonymous)).hold('lane');
+  const reserve = async (bytes: number) => reserved.push(bytes) > 0 && grants;
+  return Object.assign(hold, { reserved, set() {}, trySet: () => false, reserve });
 }
 
 function watch({ kv }: ClusterNode, allowance: Partial<Allowance>, initial = false) {
@@ -70,8 +74,8 @@ it('reserves less for small lists, and starts a list over with more if it outgro
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const hold = tightHold(true);
   const list = () => cluster.settle(cluster.node('n1').kv.list(ALL_KEYS, contextOf({ hold: () => hold })));
-  for (let i = 0; i < 6; i++) await list();
+  for (let i = 0; i < 2; i++) await list();
   for (const key of 'abc') await cluster.put('n1', key, 'x'.repeat(200 * KIB));
   expect(await list()).toMatchObject({ items: { length: 3 }, next: null });
-  expect(hold.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 6_144, 3_072, 1_536, 768, 512, 512, 12_288]);
+  expect(hold.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 512, 512, 12_288]);
 });

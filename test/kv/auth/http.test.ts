@@ -1,5 +1,6 @@
 /** Authorization at the HTTP level: its order relative to the body, redacted responses and what is logged. */
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { once } from 'node:events';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ok } from '../../../src/kv/api/result.js';
 import { SecureFixture } from './secure-fixture.js';
 
@@ -37,6 +38,20 @@ it.each([
   await api.revoke(token);
   socket.write(body);
   expect(await socket.untilClosed()).toMatch(/^HTTP\/1.1 100.*HTTP\/1.1 401/s);
+});
+
+it('disconnects a watcher that does not read once its token is revoked', { tags: 'slow' }, async () => {
+  api.kv.watch = async () => ok({ next: async () => 'x'.repeat(1_048_576), close() {} });
+  const token = api.issue(['app']);
+  const socket = await api.socket();
+  socket.socket
+    .pause()
+    .write(`GET /v1/watch?prefix=app/ HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer ${token}\r\n\r\n`);
+  await vi.waitFor(() => expect(api.connections[0]!.writableLength).toBeGreaterThan(0));
+  await api.revoke(token);
+  await once(api.connections[0]!, 'close');
+  expect(api.api.clients.pools.data.bytes).toBe(0);
+  socket.socket.destroy();
 });
 
 it('authenticates each pipelined request by itself, also after a half-close', async () => {

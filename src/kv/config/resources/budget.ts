@@ -65,6 +65,11 @@ export class Budget {
     return Math.min(INFLIGHT_BYTES_MAX, Math.floor(this.memoryBytes * (3 / 16)));
   }
 
+  /** For forwarded requests and their replies, per peer. */
+  get rpcQueueBytes(): number {
+    return Math.min(64 * MIB, Math.max(16 * MIB, this.memoryBytes / 16));
+  }
+
   /** The limit on client connections, which get the descriptors that `replicas` replicas leave. */
   connections(replicas: number): number {
     const byFiles = Math.max(this.#minConnections, this.#pooledFiles - replicas * REPLICA_FILES);

@@ -3,7 +3,7 @@
  * Operations on one key run one after another; all others start together and share messages and log writes.
  */
 import type { Clock } from '../../../raft/index.js';
-import { OVER_BUDGET, UNLIMITED } from '../../api/allowance.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../api/allowance.js';
 import { ERRORS } from '../../api/errors.js';
 import type { KvOutcome, KvRequest, RequestContext } from '../../api/index.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
@@ -24,6 +24,9 @@ const notAttempted = (cause: string): KvOutcome => ({
 const BLOCKED = notAttempted('an earlier operation on this key did not complete');
 const TIMED_OUT = notAttempted('earlier operations on this key used up the timeout');
 const CANCELLED = notAttempted('the request was cancelled');
+const NO_MEMORY: KvOutcome = { kind: 'failed', error: OVER_BUDGET };
+/** Values are held once more as text, and again as the response. */
+const RESERVATION_FACTOR = 3;
 const OVERFLOW: KvOutcome = {
   kind: 'failed',
   error: {
@@ -58,14 +61,22 @@ export async function runBatch(
   const outcomes = requests.map(() => BLOCKED);
   const batch: SharedBatch = { bundler: new Bundler(rpc, context.span), overflow: null };
   const values = (context.allowance ?? UNLIMITED).hold('batch values');
+  // Without a reservation, many batches of large values would each get a part of theirs, and none would get all.
+  const reservedBytes = requests.some(({ kind }) => kind === 'get')
+    ? RESERVATION_FACTOR * (values.recentBytes ?? 0)
+    : 0;
+  if (reservedBytes > UNCOUNTED_BYTES && !(await values.reserve(reservedBytes, context.timeoutMs / 2))) {
+    return requests.map(() => NO_MEMORY);
+  }
+  const first = { ...context, timeoutMs: Math.max(1, Math.ceil(deadlineMs - clock.monotonicMs())) };
   let readBytes = 0;
 
   function withinLimit(outcome: KvOutcome): KvOutcome {
     if (outcome.kind !== 'found') return outcome;
     if (batch.overflow !== null) return batch.overflow;
     readBytes += outcome.value.length;
-    if (!values.trySet(readBytes)) {
-      batch.overflow = { kind: 'failed', error: OVER_BUDGET };
+    if (readBytes > reservedBytes && !values.trySet(readBytes)) {
+      batch.overflow = NO_MEMORY;
       return batch.overflow;
     }
     if (readBytes >= BATCH_READ_BYTES) batch.overflow = OVERFLOW;
@@ -87,12 +98,13 @@ export async function runBatch(
   async function runInOrder(positions: readonly number[]): Promise<void> {
     for (const position of positions) {
       const request = requests[position]!;
-      const outcome = await (position === positions[0] ? run(request, context) : runSuccessor(request));
+      const outcome = await (position === positions[0] ? run(request, first) : runSuccessor(request));
       outcomes[position] = outcome;
       if (isUnsettled(outcome)) return;
     }
   }
 
   await Promise.all(positionsByKey(requests).map(runInOrder));
+  if (readBytes > 0 || reservedBytes > 0) values.record(readBytes);
   return outcomes;
 }

@@ -47,7 +47,6 @@ const RETRY: RetryPolicy = {
 const RESERVED_BYTES = { min: 512 * 1024, max: (OVERFETCH.bytes + 1) * PAGE_BYTES } as const;
 /** A slower list counts as one of the largest, so that few run at once: it may have read much that it did not return. */
 const SLOW_MS = 500;
-const ESTIMATES_MAX = 4_096;
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;
 
@@ -139,8 +138,6 @@ interface Listing {
 export class ListService {
   readonly #options: ListServiceOptions;
   readonly #reads: Semaphore;
-  /** The bytes to reserve, by client. */
-  readonly #estimates = new Map<string, number>();
 
   constructor(options: ListServiceOptions) {
     this.#options = options;
@@ -150,15 +147,15 @@ export class ListService {
 
   async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
     const { clock, maps } = this.#options;
-    const allowance = context.allowance ?? UNLIMITED;
+    const memory = (context.allowance ?? UNLIMITED).hold('list');
     const deadline = new Deadline(clock, context.timeoutMs, context.isCancelled);
     const listing: Listing = {
       context,
       deadline,
       retry: new Retry(this.#options, deadline, RETRY, context.span),
       coverage: null,
-      memory: allowance.hold('list'),
-      reservedBytes: this.#estimates.get(allowance.client) ?? RESERVED_BYTES.max,
+      memory,
+      reservedBytes: Math.max(RESERVED_BYTES.min, memory.recentBytes ?? RESERVED_BYTES.max),
     };
     let restore = maps.map?.restore;
     let failedShards: readonly GroupId[];
@@ -166,7 +163,7 @@ export class ListService {
     try {
       do {
         if (listing.coverage === null) {
-          const hasMemory = await listing.memory.reserve(listing.reservedBytes, deadline.remainingMs / 2);
+          const hasMemory = await memory.reserve(listing.reservedBytes, deadline.remainingMs / 2);
           if (!hasMemory) return { kind: 'failed', error: OVER_BUDGET };
           listing.coverage = new ListCoverage<TimedItem>();
           startMs = clock.monotonicMs();
@@ -179,13 +176,13 @@ export class ListService {
         }
         if (listing.coverage?.complete) {
           const isSlow = clock.monotonicMs() - startMs > SLOW_MS;
-          this.#estimate(allowance.client, isSlow ? RESERVED_BYTES.max : 2 * listing.coverage.bytes);
+          memory.record(isSlow ? RESERVED_BYTES.max : Math.min(RESERVED_BYTES.max, 2 * listing.coverage.bytes));
           return { kind: 'page', ...listing.coverage.merge(request.limit, PAGE_BYTES) };
         }
         if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
       } while (await listing.retry.again());
     } finally {
-      listing.memory.set(0);
+      memory.set(0);
     }
     if (listing.lockedOn !== undefined)
       return { kind: 'failed', error: lockedError(listing.lockedOn, context.timeoutMs) };
@@ -193,23 +190,16 @@ export class ListService {
     return { kind: 'failed', error: this.#timeoutError(missing, failedShards, context) };
   }
 
-  /** An estimate rises at once, and halves with each smaller list. */
-  #estimate(client: string, bytes: number): void {
-    const halvedBytes = (this.#estimates.get(client) ?? RESERVED_BYTES.max) / 2;
-    if (this.#estimates.size >= ESTIMATES_MAX) this.#estimates.clear();
-    this.#estimates.set(client, Math.min(RESERVED_BYTES.max, Math.max(RESERVED_BYTES.min, halvedBytes, bytes)));
-  }
-
   /** Keeps the page if there is memory for it. Otherwise the list drops all its pages, and starts over with more. */
   #addPage(page: PageResponse, limit: number, listing: Listing): void {
-    const { coverage, memory, context } = listing;
+    const { coverage, memory } = listing;
     if (coverage === null) return;
     coverage.add({ ...page, items: this.#withTimeLeft(page.items) });
     // Each shard returns at least one value, however many shards there are.
     if (coverage.bytes > OVERFETCH.bytes * PAGE_BYTES) coverage.prune(limit, PAGE_BYTES);
     if (Math.min(coverage.bytes, RESERVED_BYTES.max) <= listing.reservedBytes) return;
     listing.reservedBytes = RESERVED_BYTES.max;
-    this.#estimate((context.allowance ?? UNLIMITED).client, RESERVED_BYTES.max);
+    memory.record(RESERVED_BYTES.max);
     if (!memory.trySet(RESERVED_BYTES.max)) listing.coverage = null;
   }
 

@@ -16,7 +16,9 @@ const WINDOW_MS = 400;
 const LINE_WINDOWS = 4;
 const WAIT_MS_MAX = 3_000;
 /** Copying, encoding and collecting memory takes time that is not measured, because it is spread over callbacks. */
-const BYTES_PER_MS = 1_048_576;
+export const BYTES_PER_MS = 524_288;
+/** A reservation is charged for no more than this, since it may be far larger than what is used. */
+const RESERVATION_MS_MAX = 4;
 
 interface Waiter {
   readonly hold: PoolHold;
@@ -39,6 +41,8 @@ export class Share {
   readonly pool: BytePool;
   readonly turns: Turns;
   readonly lanes = new Map<string, Lane>();
+  /** By lane; see `Hold`. */
+  readonly recentBytes = new Map<string, number>();
   /** The requests that hold memory. */
   readonly claims = new Set<Claim>();
   bytes = 0;
@@ -96,6 +100,14 @@ export class PoolHold implements Hold {
     this.lane = lane;
   }
 
+  get recentBytes(): number | undefined {
+    return this.claim.share.recentBytes.get(this.lane);
+  }
+
+  record(bytes: number): void {
+    this.claim.share.recentBytes.set(this.lane, Math.max(bytes, (this.recentBytes ?? 0) / 2));
+  }
+
   set(bytes: number): void {
     if (!this.isClosed) this.claim.share.pool.set(this, bytes);
   }
@@ -112,7 +124,7 @@ export class PoolHold implements Hold {
   whenReserved(bytes: number, maxWaitMs: number, done: (granted: boolean) => void): void {
     const { pool, turns } = this.claim.share;
     const resume = (granted: boolean): void => {
-      if (granted) turns.run(() => done(!this.isClosed), bytes / BYTES_PER_MS);
+      if (granted) turns.run(() => done(!this.isClosed), Math.min(RESERVATION_MS_MAX, bytes / BYTES_PER_MS));
       else done(false);
     };
     if (this.isClosed) done(false);
@@ -131,6 +143,7 @@ export class BytePool {
   readonly limitBytes: number;
   /** Counts the reservations that were refused, and the requests that were ended to free memory. */
   readonly counts = { refused: 0, evicted: 0 };
+  readonly #lineBytes: number;
   #bytes = 0;
   /** The shares that hold memory. */
   readonly #holding = new Set<Share>();
@@ -144,7 +157,9 @@ export class BytePool {
   #isServing = false;
   #sweeper: NodeJS.Timeout | null = null;
 
-  constructor(limitBytes: number) {
+  /** @param lineBytes a line is never cut to less than this */
+  constructor(limitBytes: number, lineBytes = limitBytes) {
+    this.#lineBytes = lineBytes;
     this.limitBytes = limitBytes;
   }
 
@@ -171,15 +186,9 @@ export class BytePool {
     else if (this.#bytes > this.limitBytes) this.#sweepSoon();
   }
 
-  trySet(hold: PoolHold, bytes: number): boolean {
-    const extraBytes = this.#counted(bytes) - hold.bytes;
-    if (extraBytes > 0) hold.claim.share.turns.spend(extraBytes / BYTES_PER_MS);
-    return this.#take(hold, bytes);
-  }
-
   reserve(hold: PoolHold, bytes: number, maxWaitMs: number, resume: Waiter['resume']): void {
     if (hold.isWaiting) throw new Error('invariant: a hold waits twice');
-    if (this.#take(hold, bytes)) return resume(true);
+    if (this.trySet(hold, bytes)) return resume(true);
     // A waiter that kept memory in its lane could wait for others that wait for it.
     this.set(hold, 0);
     const lane = laneOf(hold);
@@ -210,7 +219,7 @@ export class BytePool {
     return bytes <= UNCOUNTED_BYTES ? 0 : Math.ceil(Math.min(bytes, this.limitBytes / 4));
   }
 
-  #take(hold: PoolHold, bytes: number): boolean {
+  trySet(hold: PoolHold, bytes: number): boolean {
     const { share } = hold.claim;
     const extraBytes = this.#counted(bytes) - hold.bytes;
     const isNext = hold.bytes > 0 || !share.lanes.get(hold.lane)?.waiters.length;
@@ -329,7 +338,7 @@ export class BytePool {
     if (first === undefined) return;
     if (nowMs - lane.windowStartMs >= WINDOW_MS) {
       // The minimum lets a moderate load ride out an election or a slow write.
-      const minimum = Math.floor(this.limitBytes / this.#counted(first.bytes));
+      const minimum = Math.floor(this.#lineBytes / this.#counted(first.bytes));
       lane.capacity = Math.max(minimum, LINE_WINDOWS * lane.grantsInWindow);
       lane.windowStartMs = nowMs;
       lane.grantsInWindow = 0;

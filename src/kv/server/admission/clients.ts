@@ -1,23 +1,30 @@
 /** Keeps each client's share of a node's memory and time, and enforces the limits of its roles. */
 import { ANONYMOUS, type Limits, type Principal } from '../../api/access.js';
-import type { Allowance } from '../../api/allowance.js';
+import type { Allowance, Hold } from '../../api/allowance.js';
 import { BytePool, Claim, Share } from './byte-pool.js';
 import { TurnScheduler, Turns } from './turns.js';
 
 const MIB = 1_048_576;
 const NO_LIMITS: Limits = {};
 const SWEEP_MS = 10_000;
+/**
+ * Eight full batches, or ten values of 1 MiB. More would add no throughput, but would queue in the logs, ahead of other
+ * clients' writes, until replicas lag and leaders change.
+ */
+const WORK_MAX = 32 * MIB;
 
 export class Client extends Share {
   readonly name: string;
+  readonly work: Share;
   /** The open connections whose latest request was this client's. */
   connections = 0;
   #limits = NO_LIMITS;
   /** When the requests so far will have been paid for (the generic cell rate algorithm, ITU-T I.371). */
   #paidAtMs = 0;
 
-  constructor(name: string, pool: BytePool, turns: Turns) {
+  constructor(name: string, pool: BytePool, work: BytePool, turns: Turns) {
     super(pool, turns);
+    this.work = new Share(work, turns);
     this.name = name;
   }
 
@@ -33,7 +40,9 @@ export class Client extends Share {
   }
 
   get isIdle(): boolean {
-    return this.connections === 0 && this.lanes.size === 0 && this.#paidAtMs <= performance.now();
+    return (
+      this.connections === 0 && this.lanes.size + this.work.lanes.size === 0 && this.#paidAtMs <= performance.now()
+    );
   }
 
   /** Counts a request, unless it exceeds the rate limit. A second's worth of requests may arrive at once. */
@@ -54,6 +63,7 @@ export class Client extends Share {
 /** One request of a client. */
 export class RequestClaim extends Claim implements Allowance {
   declare readonly share: Client;
+  #work: Claim | null = null;
 
   get client(): string {
     return this.share.name;
@@ -61,6 +71,16 @@ export class RequestClaim extends Claim implements Allowance {
 
   get maxWatches(): number {
     return this.share.limits.watches ?? Number.POSITIVE_INFINITY;
+  }
+
+  work(lane: string): Hold {
+    this.#work ??= new Claim(this.share.work);
+    return this.#work.hold(lane);
+  }
+
+  override release(): void {
+    super.release();
+    this.#work?.release();
   }
 
   countOperations(count: number): void {
@@ -74,13 +94,15 @@ export class Clients {
   readonly pools: Readonly<Record<'data' | 'admin' | 'anonymous', BytePool>>;
   /** Counts the requests that a role's rate limit has rejected. */
   rateLimited = 0;
+  readonly #work: BytePool;
   readonly #byName = new Map<string, Client>();
   #sweptMs = 0;
 
   /** @param limitBytes for requests on keys. The reserves add a third. */
   constructor(limitBytes: number) {
+    this.#work = new BytePool(WORK_MAX, 3 * WORK_MAX);
     this.pools = {
-      data: new BytePool(limitBytes),
+      data: new BytePool(limitBytes, Math.min(limitBytes, 48 * MIB)),
       admin: new BytePool(Math.max(MIB, limitBytes / 4)),
       anonymous: new BytePool(Math.max(MIB, limitBytes / 12)),
     };
@@ -105,7 +127,12 @@ export class Clients {
     if (client === undefined) {
       this.#forgetIdle();
       const { scheduler } = this;
-      client = new Client(name, pool, pool === this.pools.anonymous ? scheduler.anonymous : new Turns(scheduler));
+      client = new Client(
+        name,
+        pool,
+        this.#work,
+        pool === this.pools.anonymous ? scheduler.anonymous : new Turns(scheduler),
+      );
       this.#byName.set(name, client);
     }
     return client;

@@ -27,12 +27,14 @@ export class TurnScheduler {
     if (turns === this.anonymous) return ANONYMOUS_MS;
     const other = this.#light[this.#light[0] === turns ? 1 : 0];
     if (other !== null && this.#nowMs - other.ranMs < RECENT_MS) return CONTENDED_MS;
-    return Math.max(CONTENDED_MS, TURN_MS / Math.max(1, this.#active.length));
+    // Long turns would keep new connections waiting in the kernel's queue.
+    const turnMs = this.#nowMs - this.anonymous.ranMs < RECENT_MS ? ANONYMOUS_MS : TURN_MS;
+    return Math.max(CONTENDED_MS, turnMs / Math.max(1, this.#active.length));
   }
 
   /** Records that a client has run without waiting. */
-  markLight(turns: Turns): void {
-    turns.ranMs = this.#nowMs = performance.now();
+  markLight(turns: Turns, nowMs: number): void {
+    turns.ranMs = this.#nowMs = nowMs;
     if (turns === this.anonymous || turns === this.#light[0]) return;
     this.#light[1] = this.#light[0];
     this.#light[0] = turns;
@@ -45,8 +47,9 @@ export class TurnScheduler {
 
   readonly #endTurn = (): void => {
     this.#nowMs = performance.now();
+    if (this.anonymous.isActive) this.anonymous.ranMs = this.#nowMs;
     for (const turns of this.#active) turns.beginTurn();
-    this.#active = this.#active.filter(({ isActive }) => isActive);
+    this.#active = this.#active.filter((turns) => turns.staysActive());
     if (this.#active.length > 0) setImmediate(this.#endTurn);
   };
 }
@@ -60,7 +63,7 @@ export class Turns {
   #usedMs = 0;
   /** These two belong to the scheduler. */
   isActive = false;
-  ranMs = 0;
+  ranMs = Number.NEGATIVE_INFINITY;
 
   constructor(scheduler: TurnScheduler, debtMaxMs = DEBT_MS_MAX) {
     this.#scheduler = scheduler;
@@ -72,9 +75,9 @@ export class Turns {
   }
 
   /** Returns true if work may start now, ahead of nobody. The caller must then `spend` the time that it takes. */
-  tryBegin(): boolean {
+  tryBegin(nowMs: number): boolean {
     if (this.#waiting.length > 0 || !this.hasTime) return false;
-    this.#scheduler.markLight(this);
+    this.#scheduler.markLight(this, nowMs);
     return true;
   }
 
@@ -96,13 +99,17 @@ export class Turns {
       work();
       this.spend(performance.now() - startMs + laterMs);
     };
-    if (this.tryBegin()) timed();
+    if (this.tryBegin(performance.now())) timed();
     else this.wait(timed);
   }
 
   beginTurn(): void {
     this.#usedMs = Math.max(0, this.#usedMs - this.#scheduler.quantumOf(this));
     for (let left = this.#waiting.length; left > 0 && this.hasTime; left--) this.#waiting.shift()!();
+  }
+
+  staysActive(): boolean {
     this.isActive = this.#usedMs > 0 || this.#waiting.length > 0;
+    return this.isActive;
   }
 }

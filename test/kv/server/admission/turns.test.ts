@@ -48,7 +48,7 @@ it('runs a light client at once, and keeps turns short only while it is active',
 
 it('serves connections without a token in every turn, from a quantum of their own', async () => {
   const flood = submit(scheduler.anonymous, 100, 50);
-  expect(submit(new Turns(scheduler), 10, 0.5).done).toBe(10);
+  expect(submit(new Turns(scheduler), 10, 0.5).done).toBe(2);
   await nextTurn();
   await nextTurn();
   expect(flood.done).toBe(3);

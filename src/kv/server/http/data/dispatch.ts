@@ -1,7 +1,8 @@
 /** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
 import type { Caller } from '../../../api/access.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES, workOf } from '../../../api/allowance.js';
 import { JSON_BODY_BYTES_MAX } from '../../../api/cluster-limits.js';
-import type { KvService } from '../../../api/index.js';
+import type { ApiError, KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
 import { Cancellation } from '../server/cancellation.js';
 import { parseJson, validate } from '../server/json-input.js';
@@ -21,7 +22,7 @@ import {
   rejectionResponse,
 } from '../server/response.js';
 import { guardStream } from './guarded-stream.js';
-import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead } from './route.js';
+import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead, type RouteCall } from './route.js';
 import { DATA_ROUTES } from './routes.js';
 
 /** The routes of one path, by method. */
@@ -124,12 +125,43 @@ export function dispatch(
     if (token) response.headers.push('X-Quorate-Session', token);
     respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);
   };
-  const running = route.run(kv, input.value, { caller, context, value: body, valueBytes, respond: respondWithToken });
+  const call = { caller, context, value: body, valueBytes, respond: respondWithToken };
+  const work = route.operations === undefined ? 0 : workOf(route.operations(input.value), body.length);
+  const running =
+    work > UNCOUNTED_BYTES ? runInTurn(kv, route, input.value, call, work) : route.run(kv, input.value, call);
   return running?.catch((error: unknown) => {
     cancellation.end();
     throw error;
   });
 }
+
+export function laneOf(kv: KvService, route: DataRoute, input: unknown): string {
+  const key = route.keyOf?.(input);
+  return key === undefined ? route.name : `shard ${kv.shardOf(key)}`;
+}
+
+/** Runs a costly request once there is room for it among the work that is under way. */
+async function runInTurn(
+  kv: KvService,
+  route: DataRoute,
+  input: unknown,
+  call: RouteCall,
+  work: number,
+): Promise<void> {
+  const { context } = call;
+  const hold = context.allowance?.work(laneOf(kv, route, input));
+  if (hold?.trySet(work) === false) {
+    const startMs = performance.now();
+    const hasRoom = await hold.reserve(work, context.timeoutMs / 2);
+    if (!hasRoom) return call.respond(problemResponse(OVER_BUDGET, kv.epoch()));
+    // The client may have gone, or lost its access, meanwhile.
+    if (context.isCancelled?.()) return call.respond(problemResponse(CANCELLED, kv.epoch()));
+    context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
+  }
+  return route.run(kv, input, call);
+}
+
+const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled before it started' };
 
 function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {
   if (typeof route.body !== 'object') return { ok: true, value: input };

@@ -24,6 +24,7 @@ export function guardStream(
   const stopChecking = caller.keepChecking(requirements, deny);
   return {
     close,
+    isClosed: () => !open,
     async next() {
       const chunk = open ? await source.next() : null;
       // The periodic check serves idle streams. This one lets nothing through in between.

@@ -57,8 +57,10 @@ export interface DataRoute<Input = unknown, Body = unknown> {
   permission(input: NoInfer<Input>): readonly Requirement[];
   /** Returns the last chunk of a stream whose caller has lost that access. */
   streamError?(error: ApiError): string;
-  /** Returns the key to whose shard the upload of a raw value is charged. */
-  keyOf?(input: Input): Buffer;
+  /** Returns the key to whose shard the request is charged, so that an unavailable shard holds up no others. */
+  keyOf?(input: Input): Buffer | undefined;
+  /** Returns how many operations the request may run. Routes that write a body or many keys must declare it. */
+  operations?(input: Input): number;
   /** Executes the request. An exception or rejection results in status 500. */
   run(kv: KvService, input: Input, call: RouteCall): void | Promise<void>;
 }

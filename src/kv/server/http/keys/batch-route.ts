@@ -40,6 +40,8 @@ export const batchRoute = defineRoute({
   },
   // Operations are independent, so `run` checks each one and a denial becomes its result.
   permission: () => ['keys'],
+  keyOf: ({ requests }) => requests[0]?.key,
+  operations: ({ requests }) => requests.length,
   async run(kv, { requests, tags }, { caller, context, respond }) {
     context.allowance?.countOperations(Math.max(0, requests.length - 1));
     const denials = requests.map((request) => caller.check([toRun(request)]));

@@ -52,19 +52,18 @@ function execute(kv: KvService, request: KvRequest, call: RouteCall): void {
  * value that does not fit is therefore dropped, and read again once there is memory for it.
  */
 function read(kv: KvService, request: KvRequest, { context, respond }: RouteCall, ifNoneMatch?: string): void {
-  const startMs = performance.now();
   const send = (outcome: KvOutcome): void => respond(renderKvOutcome(request.key, outcome, kv.epoch(), ifNoneMatch));
-  const leftMs = (): number => Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
-  const readAgain = (hasMemory: boolean): void => {
-    if (hasMemory) kv.execute(request, { ...context, timeoutMs: leftMs() }, send);
-    else send({ kind: 'failed', error: OVER_BUDGET });
-  };
+  const startMs = performance.now();
   kv.execute(request, context, (outcome) => {
     const bytes = outcome.kind === 'found' ? outcome.value.length : 0;
     if (bytes <= UNCOUNTED_BYTES) return send(outcome);
     const hold = (context.allowance ?? UNLIMITED).hold('get');
-    if (hold.trySet(bytes)) send(outcome);
-    else void hold.reserve(bytes, leftMs() / 2).then(readAgain);
+    if (hold.trySet(bytes)) return send(outcome);
+    const leftMs = (): number => Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
+    void hold.reserve(bytes, leftMs() / 2).then((hasMemory) => {
+      if (hasMemory) kv.execute(request, { ...context, timeoutMs: leftMs() }, send);
+      else send({ kind: 'failed', error: OVER_BUDGET });
+    });
   });
 }
 
@@ -103,6 +102,7 @@ const put = defineRoute({
   parse: parseWrite,
   permission: ({ key }) => [toWrite(key)],
   keyOf: ({ key }) => key,
+  operations: () => 1,
   run(kv, { key, contentType, ttlMs, condition, idempotencyKey }, call) {
     const write: KvWrite = { kind: 'put', key, value: call.value, contentType, ttlMs, condition, idempotency: null };
     execute(kv, withIdempotency(write, idempotencyKey), call);

@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
 import { component, integerIn } from '../../../api/admin/schemas.js';
+import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
 import type { ListOutcome } from '../../../api/index.js';
 import { itemSchema } from '../../../api/ops.js';
 import { fail } from '../../../api/result.js';
@@ -64,6 +65,7 @@ const deletePrefix = defineRoute({
       : bounds;
   },
   permission: (range) => [toWrite(range)],
+  operations: () => BATCH_OPS_MAX,
   async run(kv, range, { context, respond }) {
     const outcome = await kv.deleteRange(range, context);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));

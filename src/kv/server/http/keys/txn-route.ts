@@ -10,7 +10,7 @@ import {
   TXN_RECORDED_BYTES_MAX,
   TXN_RESULT_BYTES_MAX,
 } from '../../../api/cluster-limits.js';
-import type { Compare, KvRequest, Op, TxnRequest } from '../../../api/index.js';
+import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
 import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
@@ -19,6 +19,11 @@ import { json } from '../server/openapi-parts.js';
 import { parseIdempotencyKey } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
 import { txnFingerprint } from './fingerprint.js';
+
+/** See `reservationFor`. */
+const FEW_KEYS = 8;
+const BYTES_PER_KEY = 128 * 1024;
+const RECENT_FACTOR = 32;
 
 const compareSchema = z
   .union(
@@ -79,18 +84,20 @@ export const txnRoute = defineRoute({
     ...compare.map(({ key }) => toRead(key)),
     ...[...success, ...failure].map(toRun),
   ],
+  keyOf: ({ compare, success, failure }) => (compare[0] ?? success[0] ?? failure[0])?.key,
+  operations: ({ compare, success, failure }) => compare.length + Math.max(success.length, failure.length),
   async run(kv, txn, { caller, context, valueBytes, respond }) {
     // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
     const mayRecord = writesOrCould(txn, caller);
     const request = mayRecord ? txn : { ...txn, idempotency: null };
     const startMs = performance.now();
-    // A result cannot be dropped once the transaction has committed, so the largest possible one is reserved.
     const hold = (context.allowance ?? UNLIMITED).hold('txn results');
-    if (!(await hold.reserve(resultBytesMax(request, valueBytes), context.timeoutMs / 2))) {
+    if (!(await hold.reserve(reservationFor(request, valueBytes, hold.recentBytes), context.timeoutMs / 2))) {
       return respond(problemResponse(OVER_BUDGET, kv.epoch()));
     }
     context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
     const outcome = await kv.transact(request, context);
+    hold.record(bytesRead(outcome));
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
     const ops = outcome.succeeded ? txn.success : txn.failure;
     const results = outcome.results.map((result, i) => renderResult(ops[i]!.key, result));
@@ -98,9 +105,25 @@ export const txnRoute = defineRoute({
   },
 });
 
-function resultBytesMax({ success, failure, idempotency }: TxnRequest, valueBytes: number): number {
+/**
+ * A result cannot be dropped once the transaction has committed, so the largest possible one is reserved. Every replica
+ * also loads the value of each key named, and meanwhile applies nothing else. Transactions of many keys, and those of a
+ * client that has just read much, therefore reserve more than they need, so that few of them run at once.
+ */
+function reservationFor(txn: TxnRequest, valueBytes: number, recentBytes = TXN_RESULT_BYTES_MAX): number {
+  const { compare, success, failure, idempotency } = txn;
   const gets = Math.max(...[success, failure].map((ops) => ops.filter(({ kind }) => kind === 'get').length));
-  return Math.min(gets * valueBytes, idempotency === null ? TXN_RESULT_BYTES_MAX : TXN_RECORDED_BYTES_MAX);
+  const keys = Math.max(compare.length, success.length, failure.length);
+  return Math.max(
+    Math.min(gets * valueBytes, idempotency === null ? TXN_RESULT_BYTES_MAX : TXN_RECORDED_BYTES_MAX),
+    gets === 0 ? 0 : RECENT_FACTOR * recentBytes,
+    (keys - FEW_KEYS) * BYTES_PER_KEY,
+  );
+}
+
+function bytesRead(outcome: TxnOutcome): number {
+  if (outcome.kind === 'failed') return outcome.error.code === 'value_too_large' ? TXN_RESULT_BYTES_MAX : 0;
+  return outcome.results.reduce((sum, result) => sum + (result.kind === 'found' ? result.value.length : 0), 0);
 }
 
 /** A write has just been authorized, possibly by a grant that is newer than `principal`. */

@@ -8,7 +8,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { Hold } from '../../../api/allowance.js';
+import { type Hold, UNCOUNTED_BYTES } from '../../../api/allowance.js';
 import { Claim } from '../../admission/byte-pool.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
 import { declaredLength } from './body-reader.js';
@@ -49,7 +49,7 @@ export class Connection {
   #headBytes = 0;
   /** True if the last slice may have ended within a blank line. */
   #isLineOpen = false;
-  /** Input that the parser has not been given yet. The socket is paused meanwhile. */
+  /** Input that the parser has not been given yet. The socket is paused if more arrives meanwhile. */
   #unparsed: Buffer | null = null;
   #input: { readonly claim: Claim; readonly hold: Hold } | null = null;
   #isStopped = false;
@@ -61,6 +61,8 @@ export class Connection {
     client.connections++;
     this.#parse = takeListener(socket, 'data');
     this.#parseEnd = takeListener(socket, 'end');
+    // Node.js resumes the socket after each request. While input is postponed, that would add a read to its buffer each time.
+    socket.resume = () => (this.#unparsed === null ? Socket.prototype.resume.call(socket) : socket);
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     socket.on('end', () => this.#onEnd());
     socket.once('close', () => {
@@ -107,8 +109,13 @@ export class Connection {
   }
 
   #onData(chunk: Buffer): void {
-    if (this.#unparsed !== null) throw new Error('invariant: a paused connection received input');
-    if (this.claim.share.turns.tryBegin()) this.#feed(chunk);
+    if (this.#unparsed !== null) {
+      this.#socket.pause().unshift(chunk);
+      if (this.#awaitsResponse) this.#holdInput(PAUSED_BYTES);
+      return;
+    }
+    const nowMs = performance.now();
+    if (this.claim.share.turns.tryBegin(nowMs)) this.#feed(chunk, nowMs);
     else this.#postpone(chunk);
   }
 
@@ -116,14 +123,16 @@ export class Connection {
     if (this.#unparsed === null && !this.#socket.destroyed) this.#parseEnd();
   }
 
-  #feed(chunk: Buffer): void {
+  /** Returns false if it has postponed a part of the chunk. */
+  #feed(chunk: Buffer, beginMs: number): boolean {
     const socket = this.#socket;
     const { turns } = this.claim.share;
-    let startMs = performance.now();
+    let startMs = beginMs;
     // The parser of a closed socket may already belong to another one.
     for (let at = 0; at < chunk.length && !this.#isStopped && socket.writable; ) {
       if (this.#awaitsResponse || (at > 0 && this.#bodyBytes === 0 && !turns.hasTime)) {
-        return this.#postpone(chunk.subarray(at));
+        this.#postpone(chunk.subarray(at));
+        return false;
       }
       const end = this.#nextSlice(chunk, at);
       this.#parse(end - at === chunk.length ? chunk : chunk.subarray(at, end));
@@ -134,6 +143,7 @@ export class Connection {
     }
     if (this.#headBytes > HEAD_BYTES_MAX) socket.destroy();
     else this.#holdInput(HEAD_EXPANSION * this.#headBytes);
+    return true;
   }
 
   /** True if the latest request is complete, and its response is not. */
@@ -164,36 +174,37 @@ export class Connection {
     return end;
   }
 
+  /** This is common under TLS, where a client's next request can arrive before the last write is reported as done. */
   #postpone(input: Buffer): void {
-    const socket = this.#socket;
     this.#unparsed = input;
-    // Node.js resumes the socket after each request. Every time, that would add another read to the socket's buffer.
-    socket.pause().resume = () => socket;
-    const wait = (): void => this.claim.share.turns.wait(() => this.#proceed(input));
-    if (!this.#awaitsResponse) return wait();
-    this.#holdInput(PAUSED_BYTES);
-    this.#response!.once('close', wait);
+    if (!this.#awaitsResponse) return this.claim.share.turns.wait(this.#proceed);
+    if (input.length > SLICE_BYTES) this.#holdInput(PAUSED_BYTES);
+    this.#response!.on('close', this.#afterResponse);
   }
 
-  #proceed(input: Buffer): void {
+  readonly #afterResponse = (): void => {
+    const { turns } = this.claim.share;
+    if (turns.tryBegin(performance.now())) this.#proceed();
+    else turns.wait(this.#proceed);
+  };
+
+  readonly #proceed = (): void => {
     const socket = this.#socket;
+    if (!this.#feed(this.#unparsed!, performance.now())) return;
     this.#unparsed = null;
-    this.#feed(input);
-    if (this.#unparsed !== null) return;
-    socket.resume = Socket.prototype.resume;
     const req = this.#response?.req;
     // If the body's reader is behind, it resumes the socket when it has caught up.
     if (socket.readableEnded) this.#onEnd();
     else if (req?.complete !== false || req.readableLength < req.readableHighWaterMark) socket.resume();
-  }
+  };
 
   #holdInput(bytes: number): void {
     const { share } = this.claim;
-    if (this.#input !== null && (bytes === 0 || this.#input.claim.share !== share)) {
+    if (this.#input !== null && (bytes <= UNCOUNTED_BYTES || this.#input.claim.share !== share)) {
       this.#input.claim.release();
       this.#input = null;
     }
-    if (bytes === 0 || this.#socket.destroyed) return;
+    if (bytes <= UNCOUNTED_BYTES || this.#socket.destroyed) return;
     if (this.#input === null) {
       const claim = new Claim(share);
       claim.evict = () => this.#socket.destroy();

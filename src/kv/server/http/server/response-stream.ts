@@ -1,7 +1,7 @@
 /** Writes large and streamed response bodies at the pace of the client, and accounts for what it has not read. */
 import type { ServerResponse } from 'node:http';
 import type { Hold } from '../../../api/allowance.js';
-import type { Claim } from '../../admission/byte-pool.js';
+import { BYTES_PER_MS, type Claim, STALLED_MS } from '../../admission/byte-pool.js';
 import { probeStream } from './client-presence.js';
 import type { ResponseStream } from './response.js';
 
@@ -31,6 +31,7 @@ export class BodyWriter {
   /** @param isShared true if many responses send the same buffer, so that only the part being written counts */
   async end(body: Buffer, isShared: boolean): Promise<void> {
     this.#hold.set(isShared ? SLICE_BYTES : body.length);
+    this.#claim.share.turns.spend(body.length / BYTES_PER_MS);
     const lastAt = Math.max(0, body.length - SLICE_BYTES);
     if (lastAt > 0) await this.#write(body.subarray(0, lastAt));
     this.#claim.blockedSinceMs = performance.now();
@@ -46,14 +47,14 @@ export class BodyWriter {
     res.once('close', () => stream.close());
     // A slow reader can take minutes to drain the socket's buffers, which looks like inactivity. TCP still detects a
     // peer that is gone, because there is always unacknowledged data or a periodic event.
-    res.setTimeout(0);
+    // Only a client that has lost its access must not keep its connection by not reading.
+    res.setTimeout(STALLED_MS, () => (stream.isClosed?.() ? res.destroy() : res.setTimeout(STALLED_MS)));
     res.flushHeaders();
     probeStream(res);
     try {
       while (!res.destroyed && (await this.#writeNext(stream)));
     } finally {
       stream.close();
-      // The stream may have ended because its token was revoked. Its client must not keep the connection by not reading.
       this.#claim.blockedSinceMs = performance.now();
       res.end();
     }

@@ -21,6 +21,8 @@ export interface ResponseStream {
   next(): Promise<string | null>;
   /** Releases the stream's resources and makes `next` resolve to null. May be called repeatedly. */
   close(): void;
+  /** True after `close`, which also happens when the caller loses its access. */
+  isClosed?(): boolean;
 }
 
 /** An error found by the HTTP layer before it calls a service. */
