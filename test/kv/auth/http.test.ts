@@ -54,6 +54,20 @@ it('disconnects a watcher that does not read once its token is revoked', { tags:
   socket.socket.destroy();
 });
 
+it('does not start a write whose token was revoked while it waited for room', async () => {
+  const token = api.issue(['app']);
+  const put = () =>
+    api.call('PUT', '/v1/kv/app/k', { body: Buffer.alloc(1_048_576), headers: { Authorization: `Bearer ${token}` } });
+  api.kv.held = [];
+  const replies = Array.from({ length: 7 }, put);
+  await vi.waitFor(() => expect(api.connections.filter(({ bytesRead }) => bytesRead > 1_048_576)).toHaveLength(7));
+  await vi.waitFor(() => expect(api.kv.held).toHaveLength(5));
+  await api.revoke(token);
+  for (const respond of api.kv.held) respond();
+  expect((await Promise.all(replies)).filter(({ status }) => status === 401)).toHaveLength(2);
+  expect(api.kv.requests).toHaveLength(5);
+});
+
 it('authenticates each pipelined request by itself, also after a half-close', async () => {
   const socket = await api.socket();
   const put = (header: string) => `PUT /v1/kv/app/k HTTP/1.1\r\nHost: x\r\n${header}Content-Length: 1\r\n\r\nv`;

@@ -1,8 +1,8 @@
 /** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
 import type { Caller } from '../../../api/access.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES, workOf } from '../../../api/allowance.js';
+import { UNCOUNTED_BYTES, workOf } from '../../../api/allowance.js';
 import { JSON_BODY_BYTES_MAX } from '../../../api/cluster-limits.js';
-import type { ApiError, KvService } from '../../../api/index.js';
+import type { KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
 import { Cancellation } from '../server/cancellation.js';
 import { parseJson, validate } from '../server/json-input.js';
@@ -24,6 +24,7 @@ import {
 import { guardStream } from './guarded-stream.js';
 import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead, type RouteCall } from './route.js';
 import { DATA_ROUTES } from './routes.js';
+import { waitForRoom } from './wait-for-room.js';
 
 /** The routes of one path, by method. */
 export type Resource = Map<string, { readonly route: DataRoute; readonly parameters: ReadonlySet<string> }>;
@@ -148,20 +149,13 @@ async function runInTurn(
   call: RouteCall,
   work: number,
 ): Promise<void> {
-  const { context } = call;
-  const hold = context.allowance?.work(laneOf(kv, route, input));
+  const hold = call.context.allowance?.work(laneOf(kv, route, input));
   if (hold?.trySet(work) === false) {
-    const startMs = performance.now();
-    const hasRoom = await hold.reserve(work, context.timeoutMs / 2);
-    if (!hasRoom) return call.respond(problemResponse(OVER_BUDGET, kv.epoch()));
-    // The client may have gone, or lost its access, meanwhile.
-    if (context.isCancelled?.()) return call.respond(problemResponse(CANCELLED, kv.epoch()));
-    context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
+    const error = await waitForRoom(hold, work, call, route.permission(input));
+    if (error !== null) return call.respond(problemResponse(error, kv.epoch()));
   }
   return route.run(kv, input, call);
 }
-
-const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled before it started' };
 
 function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {
   if (typeof route.body !== 'object') return { ok: true, value: input };

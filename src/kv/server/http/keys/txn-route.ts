@@ -1,8 +1,8 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
-import { type Caller, toRead, toRun, toWrite } from '../../../api/access.js';
+import { type Caller, type Requirement, toRead, toRun, toWrite } from '../../../api/access.js';
 import { boundedArray, component, components } from '../../../api/admin/schemas.js';
-import { OVER_BUDGET, UNLIMITED } from '../../../api/allowance.js';
+import { UNLIMITED } from '../../../api/allowance.js';
 import {
   IDEMPOTENCY_KEY,
   TXN_KEYS_MAX,
@@ -15,6 +15,7 @@ import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from 
 import { fail, ok, type Result } from '../../../api/result.js';
 import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';
+import { waitForRoom } from '../data/wait-for-room.js';
 import { json } from '../server/openapi-parts.js';
 import { parseIdempotencyKey } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
@@ -80,22 +81,18 @@ export const txnRoute = defineRoute({
     return ok({ compare: compare.value, success: success.value, failure: failure.value, idempotency });
   },
   // This also covers a replay: the fingerprint ties a recorded response to exactly these keys.
-  permission: ({ compare, success, failure }) => [
-    ...compare.map(({ key }) => toRead(key)),
-    ...[...success, ...failure].map(toRun),
-  ],
+  permission: requirementsOf,
   keyOf: ({ compare, success, failure }) => (compare[0] ?? success[0] ?? failure[0])?.key,
   operations: ({ compare, success, failure }) => compare.length + Math.max(success.length, failure.length),
-  async run(kv, txn, { caller, context, valueBytes, respond }) {
+  async run(kv, txn, call) {
+    const { caller, context, valueBytes, respond } = call;
     // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
     const mayRecord = writesOrCould(txn, caller);
     const request = mayRecord ? txn : { ...txn, idempotency: null };
-    const startMs = performance.now();
     const hold = (context.allowance ?? UNLIMITED).hold('txn results');
-    if (!(await hold.reserve(reservationFor(request, valueBytes, hold.recentBytes), context.timeoutMs / 2))) {
-      return respond(problemResponse(OVER_BUDGET, kv.epoch()));
-    }
-    context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
+    const bytes = reservationFor(request, valueBytes, hold.recentBytes);
+    const error = hold.trySet(bytes) ? null : await waitForRoom(hold, bytes, call, requirementsOf(txn));
+    if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const outcome = await kv.transact(request, context);
     hold.record(bytesRead(outcome));
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
@@ -119,6 +116,14 @@ function reservationFor(txn: TxnRequest, valueBytes: number, recentBytes = TXN_R
     gets === 0 ? 0 : RECENT_FACTOR * recentBytes,
     (keys - FEW_KEYS) * BYTES_PER_KEY,
   );
+}
+
+function requirementsOf({
+  compare,
+  success,
+  failure,
+}: Pick<TxnRequest, 'compare'> & Record<'success' | 'failure', readonly KvRequest[]>): Requirement[] {
+  return [...compare.map(({ key }) => toRead(key)), ...[...success, ...failure].map(toRun)];
 }
 
 function bytesRead(outcome: TxnOutcome): number {

@@ -1,0 +1,23 @@
+/** Lets a request that may write wait for its client's share before it starts. */
+import type { Requirement } from '../../../api/access.js';
+import { type Hold, OVER_BUDGET } from '../../../api/allowance.js';
+import type { ApiError } from '../../../api/index.js';
+import type { RouteCall } from './route.js';
+
+const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled before it started' };
+
+/**
+ * Reserves `bytes`, and deducts the wait from the request's timeout. Resolves to the reason if the request must not
+ * start: there was no room in time, or meanwhile its client has gone or has lost its access.
+ */
+export async function waitForRoom(
+  hold: Hold,
+  bytes: number,
+  { caller, context }: RouteCall,
+  requirements: readonly Requirement[],
+): Promise<ApiError | null> {
+  const startMs = performance.now();
+  if (!(await hold.reserve(bytes, context.timeoutMs / 2))) return OVER_BUDGET;
+  context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
+  return caller.check(requirements)?.error ?? (context.isCancelled?.() ? CANCELLED : null);
+}
