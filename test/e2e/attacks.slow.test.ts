@@ -1,0 +1,155 @@
+/** One hostile client against a secure cluster. SECURITY.md lists what this shows. */
+import { fork } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { Agent, get } from 'node:https';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { pidOf, watchMemory } from '../bench/support/process-usage.js';
+import { ATTACKS, type AttackName, type AttackOrder, type AttackReport, BIG_VALUES } from './support/attacks.js';
+import { LocalCluster, until } from './support/local-cluster.js';
+import { rawRequest } from './support/raw-http.js';
+import { logMeasurement } from './support/report.js';
+
+const MIB = 1_048_576;
+const MEMORY_MIB = Number(process.env['QUORATE_E2E_MEMORY_MIB'] ?? 512);
+/** Counted from when all of the attacker's connections are open. */
+const ATTACK_MS = Number(process.env['QUORATE_E2E_ATTACK_MS'] ?? 1_000);
+/** One attacked node reaches the same limits as three, for a third of the TLS handshakes. */
+const ATTACKED_NODES = Number(process.env['QUORATE_E2E_ATTACKED_NODES'] ?? 1);
+
+let cluster: LocalCluster;
+let admin: QuorateClient;
+let victim: string;
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start({ secure: true, config: { memory: `${MEMORY_MIB}MiB` } });
+  admin = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
+  await admin.putRole('big', [{ prefix: 'big/', access: 'readwrite' }]);
+  await admin.putRole('app', [{ prefix: 'app/', access: 'readwrite' }]);
+  victim = (await admin.createToken({ name: 'victim', roles: ['app'] })).token;
+  // Zeros are valid UTF-8, whose escapes would take six times the space.
+  for (let i = 0; i < BIG_VALUES; i++) await admin.put(`big/${i}`, i % 2 === 0 ? randomBytes(MIB) : Buffer.alloc(MIB));
+  await admin.put('app/large', randomBytes(MIB));
+}, 120_000);
+afterAll(async () => {
+  admin?.close();
+  await cluster?.close();
+});
+
+/** Resolves to the status of a watch on a new connection, once its initial state has arrived. */
+function watchOnce(endpoint: string): Promise<number | undefined> {
+  const options = { agent: new Agent({ ca: cluster.access.ca }), headers: { Authorization: `Bearer ${victim}` } };
+  return new Promise((resolve, reject) => {
+    get(`${endpoint}/v1/watch?prefix=app/&initial=true`, options, (response) => {
+      response.on('error', reject).on('end', () => resolve(response.statusCode === 200 ? 0 : response.statusCode));
+      response.on('data', (chunk: Buffer) => {
+        if (!chunk.includes('event: synced')) return;
+        resolve(200);
+        response.destroy();
+      });
+    }).on('error', reject);
+  });
+}
+
+/** Sends every kind of request without retries, until `isDone`. Returns the failures and the longest wait. */
+async function useCluster(isDone: () => boolean): Promise<{ failures: string[]; rounds: number; slowestMs: number }> {
+  const headers = { Authorization: `Bearer ${victim}` };
+  const send = (method: string, path: string, body?: string | Buffer) => async (endpoint: string) =>
+    (await rawRequest(endpoint, path, { method, headers, ...(body && { body }) })).status;
+  const ops = [
+    { op: 'get', key: 'app/large' },
+    { op: 'put', key: 'app/other', value: 'v' },
+  ];
+  const requests = {
+    put: send('PUT', '/v1/kv/app/small', 'v'),
+    get: send('GET', '/v1/kv/app/small'),
+    largePut: send('PUT', '/v1/kv/app/upload', Buffer.alloc(MIB / 4)),
+    largeGet: send('GET', '/v1/kv/app/large'),
+    list: send('GET', '/v1/kv?prefix=app/'),
+    txn: send('POST', '/v1/txn', JSON.stringify({ success: ops })),
+    watch: watchOnce,
+    probe: async (endpoint: string) => (await rawRequest(endpoint, '/livez', { anonymous: true })).status,
+  };
+  const result = { failures: [] as string[], rounds: 0, slowestMs: 0 };
+  const use = async (endpoint: string): Promise<void> => {
+    do {
+      for (const [name, request] of Object.entries(requests)) {
+        const startMs = performance.now();
+        const status = await request(endpoint).catch(String);
+        if (status !== 200 && status !== 201) result.failures.push(`${name}: ${status}`);
+        result.slowestMs = Math.max(result.slowestMs, Math.round(performance.now() - startMs));
+      }
+      result.rounds++;
+      await sleep(100);
+    } while (!isDone());
+  };
+  await Promise.all(cluster.endpoints.map(use));
+  return result;
+}
+
+async function metricOf(name: string): Promise<string[]> {
+  const pages = await Promise.all(cluster.endpoints.map((endpoint) => rawRequest(endpoint, '/metrics')));
+  return pages.flatMap(({ body }) => String(body).match(new RegExp(`^${name}\\b.*`, 'gm')) ?? []);
+}
+
+const sumOf = (series: readonly string[]): number =>
+  series.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
+
+it.each(Object.keys(ATTACKS) as AttackName[])('withstands %s', { timeout: 120_000 }, async (name) => {
+  const { id, token } = await admin.createToken({ name: 'attacker', roles: ['big'] });
+  const terms = await metricOf('quorate_raft_term');
+  expect(terms).toHaveLength(9);
+  const attacker = fork(join(import.meta.dirname, 'support/attacker.ts'), { execArgv: ['--import', 'tsx'] });
+  onTestFinished(() => void attacker.kill('SIGKILL'));
+  const ask = async <T>(message: object): Promise<T> => {
+    attacker.send(message);
+    return (await once(attacker, 'message'))[0];
+  };
+  const { cluster_id: clusterId } = await cluster.clusterView();
+  const order: AttackOrder = {
+    name,
+    endpoints: cluster.endpoints.slice(0, ATTACKED_NODES),
+    ca: cluster.access.ca!,
+    token,
+    clusterId,
+  };
+
+  const { peaks, value } = await watchMemory(cluster.nodes.map(pidOf), async () => {
+    let isDone = false;
+    onTestFinished(() => {
+      isDone = true;
+    });
+    const using = useCluster(() => isDone);
+    await ask(order);
+    await sleep(ATTACK_MS);
+    const report = await ask<AttackReport>({});
+    expect((await rawRequest(cluster.endpoints[0]!, `/v1/admin/tokens/${id}`, { method: 'DELETE' })).status).toBe(200);
+    for (const endpoint of cluster.endpoints) {
+      const headers = { Authorization: `Bearer ${token}` };
+      await until(
+        'the revocation',
+        2_500,
+        async () => (await rawRequest(endpoint, '/v1/kv/big/x', { headers })).status === 401,
+      );
+    }
+    isDone = true;
+    return { report, ...(await using) };
+  });
+
+  const { report, failures, ...service } = value;
+  const peakMib = [...peaks.values()].map(({ ownBytes }) => Math.round(ownBytes / MIB));
+  const median = (times: number[]) => `${times.length} in ${times.sort((a, b) => a - b)[times.length >> 1]} ms`;
+  const responses = Object.entries(report).map(([status, times]) => `${status}: ${median(times)}`);
+  logMeasurement(name, { peakMib, ...service, responses });
+  expect.soft(failures).toEqual([]);
+  expect.soft(Math.max(...peakMib)).toBeLessThan(1.25 * MEMORY_MIB);
+  expect.soft(await metricOf('quorate_raft_term')).toEqual(terms);
+  // Overload is refused with 429, instead of timing out.
+  expect.soft(Object.keys(report).filter((status) => status >= '500')).toEqual([]);
+
+  attacker.kill('SIGKILL');
+  await until('the memory to be released', 15_000, async () => sumOf(await metricOf('quorate_inflight_bytes')) === 0);
+});
