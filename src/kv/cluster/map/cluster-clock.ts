@@ -84,6 +84,8 @@ export class ClusterClock {
   #uncertaintyMs = 0;
   /** Monotonic time at which to stop waiting for the nodes that could break a tie. */
   #tieEndsMs: number | null = null;
+  /** Monotonic time until which a peer that is ahead may still overrule the estimate that this node has chosen. */
+  #contestedUntilMs = Number.NEGATIVE_INFINITY;
   /** Unix time minus cluster time. Null until this node first has the time. */
   #unixOffsetMs: number | null = null;
   /** Monotonic time since which most wall clocks have contradicted the Unix time. */
@@ -202,7 +204,7 @@ export class ClusterClock {
       if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled++;
     }
     if (sampled * 2 <= count) return false;
-    if (this.#hasTime) return true;
+    if (this.#hasTime) return !this.#isContested();
     this.#chooseEstimate(count);
     return this.#hasTime && this.isSyncedAmong(nodes, count);
   }
@@ -222,6 +224,16 @@ export class ClusterClock {
       if (samples.length === 0 && this.#floorMs > 0) this.#baseMs = this.#floorMs - now;
     }
     this.#follow(samples, true);
+    this.#contestedUntilMs = now + SAMPLE_TTL_MS;
+  }
+
+  /**
+   * An estimate can win against a later time that only a minority has. Until that peer has followed, a third node may
+   * side with it. This copy would then jump ahead, and shorten the TTLs that it has timestamped meanwhile.
+   */
+  #isContested(): boolean {
+    if (this.#clock.monotonicMs() >= this.#contestedUntilMs) return false;
+    return [...this.#samples.values()].some(({ hasTime, lowMs }) => hasTime && lowMs > this.#baseMs + JUMP_MS);
   }
 
   /** Derives the Unix time from the median of the wall clocks. It stays as it is while they are evenly split. */

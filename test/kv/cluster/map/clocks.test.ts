@@ -264,3 +264,18 @@ describe('ProposalClock', () => {
     expect([clock.next(appliedMs), clock.next(world.trueMs + 50)]).toEqual([world.trueMs, world.trueMs + 50]);
   });
 });
+
+it('is not synced on its own estimate until a peer with a later time has followed', async () => {
+  const world = await World.of(0, 0, 0);
+  await world.shutDown(0);
+  const { time } = world.start('n1', -1_000);
+  const hearOf = (aheadMs: number): boolean => {
+    const clusterMs = world.trueMs + aheadMs;
+    time.addSample('n2', { wallMs: world.trueMs, clusterMs, hasTime: true, floorMs: 0 }, 1);
+    return time.isSynced;
+  };
+  expect(hearOf(0)).toBe(false);
+  await world.run(4);
+  expect([hearOf(0), time.hasTime]).toEqual([false, true]);
+  expect(hearOf(-1_000)).toBe(true);
+});
