@@ -92,6 +92,8 @@ export interface LogStorage {
   readonly full: boolean;
   /** True while the log cannot grow, and uses up the space that it has preallocated for elections and deletions. */
   readonly starved: boolean;
+  /** True while it is starved and has used half of that space. Callers should leave the rest to elections. */
+  readonly exhausted: boolean;
   /** True if no log existed at open: a first start or a wiped directory. */
   readonly fresh: boolean;
   /** Returns the groups found at open. Call it once; the log releases them afterwards. */

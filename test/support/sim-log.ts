@@ -106,6 +106,10 @@ export class SimLog implements LogStorage {
     return this.#latencyMinMs + random.next() * (this.#latencyMaxMs - this.#latencyMinMs);
   }
 
+  get exhausted(): boolean {
+    return this.#log.exhausted;
+  }
+
   get starved(): boolean {
     return this.#log.starved;
   }

@@ -158,6 +158,7 @@ export async function openNodeContext(
     event,
     nearlyFull: () => nearlyFull() || isStarved(),
     isStarved,
+    isExhausted: () => log.exhausted,
     isOutOfSpace: (node) => health.problemsOf(node).some(({ cause }) => cause === 'disk_full'),
     responds: (node) => liveness.responds(node),
     peerNearlyFull: (node) => liveness.lastHeartbeat(node)?.nearlyFull === true,

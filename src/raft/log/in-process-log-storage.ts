@@ -62,6 +62,10 @@ class InProcessLogStorage implements LogStorage {
     return this.#full;
   }
 
+  get exhausted(): boolean {
+    return this.#log.exhausted;
+  }
+
   get starved(): boolean {
     return this.#log.starved;
   }

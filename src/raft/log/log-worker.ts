@@ -177,6 +177,7 @@ function shareStats(log: SegmentedLog, control: SharedControl): void {
   const { segments, bytes, syncs, records } = log.stats();
   control.writeStats([segments, bytes, syncs, records]);
   control.starved = log.starved;
+  control.exhausted = log.exhausted;
 }
 
 main();

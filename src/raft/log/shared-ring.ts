@@ -12,7 +12,7 @@ const CONTROL_WORDS = 8;
 const STATS_WORDS = 4;
 const HISTOGRAM_OFFSET = CONTROL_WORDS * 4 + STATS_WORDS * 8;
 
-const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5, Starved: 6 } as const;
+const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5, Starved: 6, Exhausted: 7 } as const;
 
 export const FrameKind = { Batch: 1, Close: 2, Skip: 3, Shrink: 4, Retain: 5, Read: 6 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
@@ -81,6 +81,14 @@ export class SharedControl {
 
   set full(full: boolean) {
     Atomics.store(this.#words, Word.Full, full ? 1 : 0);
+  }
+
+  get exhausted(): boolean {
+    return Atomics.load(this.#words, Word.Exhausted) !== 0;
+  }
+
+  set exhausted(exhausted: boolean) {
+    Atomics.store(this.#words, Word.Exhausted, exhausted ? 1 : 0);
   }
 
   get starved(): boolean {

@@ -140,6 +140,10 @@ class WorkerLogStorage implements LogStorage {
     return this.#control.full;
   }
 
+  get exhausted(): boolean {
+    return this.#control.exhausted;
+  }
+
   get starved(): boolean {
     return this.#control.starved;
   }

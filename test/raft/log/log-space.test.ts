@@ -431,6 +431,16 @@ describe('headroom', () => {
     expect(wasStarved).toBe(true);
   });
 
+  it('is exhausted once half of its headroom is used', () => {
+    const disk = new SimDisk({ random: new SimRandom(1) });
+    newLog(disk, options).log.close();
+    disk.limitTo(0);
+    const states: boolean[] = [];
+    fill(disk, (log) => void states.push(log.exhausted));
+    expect(states.indexOf(true) / states.length).toBeCloseTo(0.5, 1);
+    expect(states.lastIndexOf(false)).toBe(states.indexOf(true) - 1);
+  });
+
   it("takes only a bounded part of the engines' reserve", () => {
     const disk = new SimDisk({ random: new SimRandom(1) });
     newLog(disk, options).log.close();

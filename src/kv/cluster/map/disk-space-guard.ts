@@ -17,6 +17,8 @@ export interface DiskSpaceGuardOptions {
   readonly peerNearlyFull: (node: NodeId) => boolean;
   /** True while this node lives on the space and memory that it keeps for elections and deletions. */
   readonly isStarved: () => boolean;
+  /** True once little of that space is left. */
+  readonly isExhausted: () => boolean;
   /** True if the node is degraded because its disk is full. */
   readonly isOutOfSpace: (node: NodeId) => boolean;
   readonly responds: (node: NodeId) => boolean;
@@ -63,6 +65,11 @@ export class DiskSpaceGuard {
     // A nearly full member can stand in for one that is down, but one that has run out of space cannot.
     if (members.some(isOutOfSpace)) full = members.filter((node) => this.isNearlyFull(node) || !responds(node)).length;
     return 2 * (members.length - full) > members.length;
+  }
+
+  /** False if even deletions must be rejected. They would use up the space that elections and revocations need. */
+  mayDelete(): boolean {
+    return !this.#options.isExhausted();
   }
 
   /** True if this node, as the shard's leader, may append new data. It learns of its own full disk before its peers'. */

@@ -54,7 +54,7 @@ export interface RequestCounter {
 }
 
 export interface LocalExecutorOptions {
-  readonly diskGuard: Pick<DiskSpaceGuard, 'mayAppend'>;
+  readonly diskGuard: Pick<DiskSpaceGuard, 'mayAppend' | 'mayDelete'>;
   readonly proposalClockOf: (shard: GroupId) => ProposalClock;
   readonly load: RequestCounter;
   readonly clock: Clock;
@@ -89,6 +89,7 @@ export class LocalExecutor {
     if (replica.isReadyLeader && !machine.serves(slot)) {
       return waiter.applied({ kind: 'not_serving', slot, state: machine.stateOf(slot), move: machine.moveOf(slot) });
     }
+    if (!this.#options.diskGuard.mayDelete()) return waiter.rejected('disk_full');
     if (isTxn(command)) return this.#transact(replica, command, waiter);
     const queue = this.#options.lockQueues.of(replica);
     const delayMs = queue.brake.delayOf(slot);

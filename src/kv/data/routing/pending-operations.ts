@@ -122,8 +122,8 @@ export class PendingOperations {
   /** Parks the operation until `wake` or its next retry. Polling covers events on other nodes, such as an unfreeze. */
   wait(operation: Operation, reason: WaitReason): void {
     // Space does not return within a request's deadline. A leader that alone is full is replaced, so that is retried.
-    const mayBeFull = reason.kind === 'disk_full' || reason.kind === 'no_leader';
-    if (mayBeFull && operation.addsData && operation.maybeApplied === 0 && this.#options.isFull(reason.shard))
+    const mayBeFull = reason.kind === 'disk_full' || (reason.kind === 'no_leader' && operation.addsData);
+    if (mayBeFull && operation.maybeApplied === 0 && this.#options.isFull(reason.shard))
       return operation.failForSpace(this.#options.maps.epoch, reason.shard);
     operation.waitReason = reason;
     const retryMs = operation.attempt > FAST_ATTEMPTS ? SLOW_RETRY_MS - SWEEP_MS : RETRY_MS;

@@ -153,6 +153,11 @@ export class SegmentedLog {
     this.#synced = head.lengthBytes;
   }
 
+  /** See `LogStorage.exhausted`. */
+  get exhausted(): boolean {
+    return this.#starved && this.#allocated - this.#head.lengthBytes - this.#reserve < this.#headroom / 2;
+  }
+
   /** See `LogStorage.starved`. */
   get starved(): boolean {
     return this.#starved;

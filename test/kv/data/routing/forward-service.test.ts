@@ -104,7 +104,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
       coordinate: (_home, _txn, waiter) => waiter.unknown(),
       proposalClockOf: () => ({ next: () => 123, mustDefer }) as unknown as ProposalClock,
       load,
-      diskGuard: { mayAppend: () => true },
+      diskGuard: { mayAppend: () => true, mayDelete: () => true },
     }),
   });
   const send = (method: Method, body: Buffer): Buffer[] => {

@@ -148,7 +148,7 @@ class Fixture {
         coordinate: (_home, _txn, waiter) => waiter.unknown(),
         load: this.load,
         proposalClockOf: () => proposalClock,
-        diskGuard: { mayAppend: () => true },
+        diskGuard: { mayAppend: () => true, mayDelete: () => true },
       }),
       attemptMs: 1_000,
       recordLatency: () => undefined,
