@@ -184,7 +184,8 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     const isProbe = resource === undefined && PROBE.test(target);
     const overload = admit(req, res, caller, resource === undefined, isProbe);
     if (overload !== null && !isProbe) {
-      rejectUnread(req, res, overload);
+      // A small body is discarded rather than its connection closed, or every retry would cost a TLS handshake.
+      rejectUnread(req, res, overload, config.valueBytes);
       return;
     }
     if (resource !== undefined) {
@@ -203,7 +204,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   ): ApiError | null => {
     const { socket, rawHeaders } = req;
     const client = clients.of(principal, socket.remoteAddress, isAdminRoute);
-    const claim = connectionOf(socket)!.assign(client);
+    const claim = connectionOf(socket)!.assign(client, principal !== null);
     const kind = client.pool === clients.pools.admin ? 'admin' : 'data';
     if (principal === null) {
       // Never admitted, so that it cannot take the place of a client that has a token.
@@ -224,8 +225,8 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
   };
-  const rejectUnread = (req: IncomingMessage, res: ServerResponse, error: ApiError): void => {
-    responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), 0);
+  const rejectUnread = (req: IncomingMessage, res: ServerResponse, error: ApiError, keepBytes = 0): void => {
+    responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), keepBytes);
   };
 
   server.on('connection', (socket) => anonymous?.add(socket));

@@ -25,6 +25,9 @@ const HEAD_EXPANSION = 12;
 const PAUSED_BYTES = 96 * 1024;
 /** The typical cost of a request after it has been parsed. */
 const REQUEST_MS = 0.03;
+/** Limits on discarding input before a connection is closed. */
+const LINGER_MS = 5_000;
+const LINGER_BYTES = 16 * 1_048_576;
 
 const connections = new WeakMap<Duplex, Connection>();
 
@@ -53,6 +56,7 @@ export class Connection {
   #unparsed: Buffer | null = null;
   #input: { readonly claim: Claim; readonly hold: Hold } | null = null;
   #isStopped = false;
+  #hasHadToken = false;
 
   /** Must be called right after the HTTP server has added its listeners to the socket. */
   constructor(socket: Socket, client: Client) {
@@ -63,6 +67,7 @@ export class Connection {
     this.#parseEnd = takeListener(socket, 'end');
     // Node.js resumes the socket after each request. While input is postponed, that would add a read to its buffer each time.
     socket.resume = () => (this.#unparsed === null ? Socket.prototype.resume.call(socket) : socket);
+    socket.destroySoon = () => this.#closeAfterResponse();
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     socket.on('end', () => this.#onEnd());
     socket.once('close', () => {
@@ -93,12 +98,13 @@ export class Connection {
   }
 
   /** Gives the latest request, and the input that follows it, to a client. */
-  assign(client: Client): RequestClaim {
+  assign(client: Client, hasToken: boolean): RequestClaim {
     if (client !== this.claim.share && !this.#socket.destroyed) {
       this.claim.share.connections--;
       client.connections++;
       this.claim = new RequestClaim(client);
     }
+    this.#hasHadToken ||= hasToken;
     client.turns.spend(REQUEST_MS);
     return this.claim;
   }
@@ -117,6 +123,21 @@ export class Connection {
     const nowMs = performance.now();
     if (this.claim.share.turns.tryBegin(nowMs)) this.#feed(chunk, nowMs);
     else this.#postpone(chunk);
+  }
+
+  /**
+   * Node.js calls this after a response with `Connection: close`. Closing with unread input makes the kernel send a reset
+   * and drop the responses that it still holds (RFC 9112 section 9.6), so pipelined input is discarded first.
+   */
+  #closeAfterResponse(): void {
+    const socket = this.#socket;
+    if (this.#unparsed === null || !this.#hasHadToken) return Socket.prototype.destroySoon.call(socket);
+    const maxBytes = socket.bytesRead + LINGER_BYTES;
+    const timer = setTimeout(() => socket.destroy(), LINGER_MS).unref();
+    socket.once('close', () => clearTimeout(timer));
+    socket.on('data', () => socket.bytesRead > maxBytes && socket.destroy());
+    // `#proceed` follows, and resumes the socket.
+    socket.end();
   }
 
   #onEnd(): void {

@@ -11,6 +11,8 @@ export interface ServerSocket extends Duplex {
   readonly _httpMessage?: ServerResponse | null;
   readonly bytesRead?: number;
   readonly remoteAddress?: string | undefined;
+  /** `getpeername` returns an error number once the connection has been reset. `remoteAddress` is cached. */
+  readonly _handle?: { getpeername(result: object): number } | null;
   /** Set on a TLS socket. */
   readonly _parent?: ServerSocket | null;
 }

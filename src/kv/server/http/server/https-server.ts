@@ -2,6 +2,7 @@
 import type { ServerOptions } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { Socket } from 'node:net';
+import { tcpSocketOf } from './connections.js';
 
 /** PEM text. */
 export interface ApiCertificate {
@@ -45,6 +46,9 @@ export function createHttpsServer(
   server.on('secureConnection', (socket) => {
     socket.allowHalfOpen = true;
     socket.disableRenegotiation();
+    // If the client resets the connection now, sending the session tickets fails. Node.js reports that as an orderly end
+    // of input, and then never completes a write, so the socket and its request would stay open.
+    setImmediate(() => tcpSocketOf(socket)._handle?.getpeername({}) === 0 || socket.destroy());
   });
   return server;
 }

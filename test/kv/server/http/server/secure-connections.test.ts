@@ -103,6 +103,25 @@ describe('anonymous connections', () => {
   });
 });
 
+it('closes a connection that is reset as its handshake ends', async () => {
+  api.kv.held = [];
+  const tcp = connect(api.port, '127.0.0.1').on('error', () => {});
+  // The server's socket is not read before the client's last handshake message, its request and its reset have arrived.
+  const socket = connectTls({ socket: tcp, host: '127.0.0.1', ca }).on('error', () => {});
+  socket.once('secureConnect', () => socket.write(get(TOKEN), () => tcp.resetAndDestroy()));
+  await vi.waitFor(() => expect(api.connections).toHaveLength(1));
+  await vi.waitFor(() => expect(closed()).toEqual([true]));
+});
+
+it('delivers the last response although more requests were pipelined behind it', async () => {
+  const value = Buffer.alloc(260_000, 'v');
+  api.kv.scripted = { kind: 'found', value, contentType: '', revision: 1, version: 1, expiresInMs: null, shard: 's1' };
+  const socket = await open(true);
+  socket.pause().write(get(`${TOKEN}Connection: close\r\n`) + get(TOKEN).repeat(5_000));
+  await vi.waitFor(() => expect(api.connections[0]!.destroyed || api.connections[0]!.bytesRead > 250_000).toBe(true));
+  expect(await text(socket)).toMatch(/\r\nv{260000}$/);
+});
+
 it('rejects a page of the same host that came without TLS', async () => {
   expect(await statusOf(await open(true), get(`${TOKEN}Origin: http://kv\r\n`))).toBe(403);
   expect(await statusOf(await open(true), get(`${TOKEN}Origin: https://kv\r\n`))).toBe(404);
