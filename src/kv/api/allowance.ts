@@ -4,6 +4,8 @@ import type { ApiError } from './result.js';
 /** A hold up to this size is free. A connection runs one request at a time, so the connection limit bounds their sum. */
 export const UNCOUNTED_BYTES = 16_384;
 
+export type Size = number | (() => number);
+
 /** Memory that a request holds for one purpose. It is released when the request ends, after which calls do nothing. */
 export interface Hold {
   /** Records memory that is already in use, whether or not it fits. */
@@ -12,9 +14,10 @@ export interface Hold {
   trySet(bytes: number): boolean;
   /**
    * Waits in line until the size fits. Resolves to false if the request has ended, or should fail with `OVER_BUDGET`.
+   * @param bytes may be a function, if the size can change during the wait
    * @param maxWaitMs a finite wait ends sooner if the line moves too slowly
    */
-  reserve(bytes: number, maxWaitMs: number): Promise<boolean>;
+  reserve(bytes: Size, maxWaitMs: number): Promise<boolean>;
   /** What the client's recent requests in this lane have turned out to need, or undefined if there were none. */
   readonly recentBytes: number | undefined;
   /** Updates `recentBytes`, which rises at once and halves with each smaller request. */

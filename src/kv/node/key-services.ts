@@ -65,7 +65,8 @@ export class KeyServices {
       shardOf: (key) => ((maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null),
       openSession: (token) => openSession(maps, token),
       execute: (request, context, done) => this.router.execute(request, context, done),
-      batch: (requests, context) => runBatch({ clock, rpc, router: this.router }, requests, context),
+      batch: (requests, context) =>
+        runBatch({ clock, rpc, router: this.router, shardOf: this.kv.shardOf }, requests, context),
       transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),

@@ -1,6 +1,6 @@
 /** Tests the limits of roles, and what lists and watches do when their client is short of memory or places. */
 import { expect, it } from 'vitest';
-import { type Allowance, type Hold, UNLIMITED } from '../../../src/kv/api/allowance.js';
+import { type Allowance, type Hold, type Size, UNLIMITED } from '../../../src/kv/api/allowance.js';
 import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
 import { BytePool, Claim, Share } from '../../../src/kv/server/admission/byte-pool.js';
 import { TurnScheduler } from '../../../src/kv/server/admission/turns.js';
@@ -29,7 +29,7 @@ const contextOf = (allowance: Partial<Allowance>) => ({
 function tightHold(grants: boolean): Hold & { readonly reserved: number[] } {
   const reserved: number[] = [];
   const hold = new Claim(new Share(new BytePool(0), new TurnScheduler().anonymous)).hold('lane');
-  const reserve = async (bytes: number) => reserved.push(bytes) > 0 && grants;
+  const reserve = async (size: Size) => reserved.push(typeof size === 'number' ? size : size()) > 0 && grants;
   return Object.assign(hold, { reserved, set() {}, trySet: () => false, reserve });
 }
 
@@ -70,6 +70,14 @@ it('refuses a list and an initial state for which there is no memory, before rea
   expect(await watch(node, short, true)).toMatchObject({ error: { code: 'overloaded' } });
 });
 
+it('counts the values that a list of keys has read', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  const hold = tightHold(true);
+  await cluster.put('n1', 'a', 'x'.repeat(200 * KIB));
+  await cluster.settle(cluster.node('n1').kv.list({ ...ALL_KEYS, keysOnly: true }, contextOf({ hold: () => hold })));
+  expect(hold.recentBytes).toBeGreaterThan(200 * KIB);
+});
+
 it('reserves less for small lists, and starts a list over with more if it outgrows that', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const hold = tightHold(true);
@@ -77,5 +85,5 @@ it('reserves less for small lists, and starts a list over with more if it outgro
   for (let i = 0; i < 2; i++) await list();
   for (const key of 'abc') await cluster.put('n1', key, 'x'.repeat(200 * KIB));
   expect(await list()).toMatchObject({ items: { length: 3 }, next: null });
-  expect(hold.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 512, 512, 12_288]);
+  expect(hold.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 128, 128, 12_288]);
 });

@@ -5,7 +5,7 @@
 import type { Clock } from '../../../raft/index.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../api/allowance.js';
 import { ERRORS } from '../../api/errors.js';
-import type { KvOutcome, KvRequest, RequestContext } from '../../api/index.js';
+import type { KvOutcome, KvRequest, KvService, RequestContext } from '../../api/index.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { BATCH_READ_BYTES, Bundler } from './bundle.js';
 import type { SharedBatch } from './operation.js';
@@ -15,6 +15,7 @@ interface BatchOptions {
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly router: Pick<Router, 'execute'>;
   readonly rpc: Pick<Rpc, 'call'>;
+  readonly shardOf: KvService['shardOf'];
 }
 
 const notAttempted = (cause: string): KvOutcome => ({
@@ -53,14 +54,15 @@ function positionsByKey(requests: readonly KvRequest[]): number[][] {
 
 /** Resolves to one outcome per request, within the timeout of `context`. */
 export async function runBatch(
-  { clock, router, rpc }: BatchOptions,
+  { clock, router, rpc, shardOf }: BatchOptions,
   requests: readonly KvRequest[],
   context: RequestContext,
 ): Promise<KvOutcome[]> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
   const batch: SharedBatch = { bundler: new Bundler(rpc, context.span), overflow: null };
-  const values = (context.allowance ?? UNLIMITED).hold('batch values');
+  // By shard, so that batches that wait for an unavailable one hold up no others.
+  const values = (context.allowance ?? UNLIMITED).hold(`batch values ${requests[0] && shardOf(requests[0].key)}`);
   // Without a reservation, many batches of large values would each get a part of theirs, and none would get all.
   const reservedBytes = requests.some(({ kind }) => kind === 'get')
     ? RESERVATION_FACTOR * (values.recentBytes ?? 0)

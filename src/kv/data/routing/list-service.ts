@@ -44,9 +44,7 @@ const RETRY: RetryPolicy = {
  * A list reserves what its client's recent lists have needed, within these bounds. The largest has room for the pages
  * of all shards, and the smallest limits the number of concurrent lists.
  */
-const RESERVED_BYTES = { min: 512 * 1024, max: (OVERFETCH.bytes + 1) * PAGE_BYTES } as const;
-/** A slower list counts as one of the largest, so that few run at once: it may have read much that it did not return. */
-const SLOW_MS = 500;
+const RESERVED_BYTES = { min: 128 * 1024, max: (OVERFETCH.bytes + 1) * PAGE_BYTES } as const;
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;
 
@@ -114,6 +112,7 @@ const pageSchema: z.ZodType<PageResponse | null> = z
     items: z.array(listItemSchema),
     served: z.array(z.tuple([z.number(), z.number()])),
     next: bytes.nullable(),
+    skippedBytes: z.number().optional(),
     position: z.string(),
   })
   .nullable();
@@ -133,6 +132,7 @@ interface Listing {
   coverage: ListCoverage<TimedItem> | null;
   readonly memory: Hold;
   reservedBytes: number;
+  skippedBytes: number;
 }
 
 export class ListService {
@@ -155,18 +155,24 @@ export class ListService {
       retry: new Retry(this.#options, deadline, RETRY, context.span),
       coverage: null,
       memory,
-      reservedBytes: Math.max(RESERVED_BYTES.min, memory.recentBytes ?? RESERVED_BYTES.max),
+      reservedBytes: 0,
+      skippedBytes: 0,
+    };
+    let minBytes: number = RESERVED_BYTES.min;
+    // Lists that finish while this one waits can lower the estimate.
+    const estimate = (): number => {
+      listing.reservedBytes = Math.max(minBytes, memory.recentBytes ?? RESERVED_BYTES.max);
+      return listing.reservedBytes;
     };
     let restore = maps.map?.restore;
     let failedShards: readonly GroupId[];
-    let startMs = 0;
     try {
       do {
         if (listing.coverage === null) {
-          const hasMemory = await memory.reserve(listing.reservedBytes, deadline.remainingMs / 2);
+          const hasMemory = await memory.reserve(estimate, deadline.remainingMs / 2);
           if (!hasMemory) return { kind: 'failed', error: OVER_BUDGET };
           listing.coverage = new ListCoverage<TimedItem>();
-          startMs = clock.monotonicMs();
+          minBytes = RESERVED_BYTES.max;
         }
         failedShards = await this.#runRound(request, listing.coverage.missing, listing);
         // Pages from before and after a restore would together show only part of it.
@@ -175,8 +181,8 @@ export class ListService {
           restore = maps.map?.restore;
         }
         if (listing.coverage?.complete) {
-          const isSlow = clock.monotonicMs() - startMs > SLOW_MS;
-          memory.record(isSlow ? RESERVED_BYTES.max : Math.min(RESERVED_BYTES.max, 2 * listing.coverage.bytes));
+          // What was read but not returned counts too, so that few such lists run at once.
+          memory.record(Math.min(RESERVED_BYTES.max, 2 * listing.coverage.bytes + listing.skippedBytes));
           return { kind: 'page', ...listing.coverage.merge(request.limit, PAGE_BYTES) };
         }
         if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
@@ -194,6 +200,7 @@ export class ListService {
   #addPage(page: PageResponse, limit: number, listing: Listing): void {
     const { coverage, memory } = listing;
     if (coverage === null) return;
+    listing.skippedBytes += page.skippedBytes ?? 0;
     coverage.add({ ...page, items: this.#withTimeLeft(page.items) });
     // Each shard returns at least one value, however many shards there are.
     if (coverage.bytes > OVERFETCH.bytes * PAGE_BYTES) coverage.prune(limit, PAGE_BYTES);

@@ -5,7 +5,7 @@
  * remains free. One client gets at most 3/4 of the pool, and one lane 1/2. So there is always room for the next client,
  * and requests that wait for an unavailable shard leave room for the other shards.
  */
-import { type Hold, UNCOUNTED_BYTES } from '../../api/allowance.js';
+import { type Hold, type Size, UNCOUNTED_BYTES } from '../../api/allowance.js';
 import type { Turns } from './turns.js';
 
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */
@@ -22,7 +22,7 @@ const RESERVATION_MS_MAX = 4;
 
 interface Waiter {
   readonly hold: PoolHold;
-  readonly bytes: number;
+  readonly bytes: () => number;
   readonly deadlineMs: number;
   readonly resume: (granted: boolean) => void;
 }
@@ -116,19 +116,20 @@ export class PoolHold implements Hold {
     return !this.isClosed && this.claim.share.pool.trySet(this, bytes);
   }
 
-  reserve(bytes: number, maxWaitMs: number): Promise<boolean> {
-    return new Promise((resolve) => this.whenReserved(bytes, maxWaitMs, resolve));
+  reserve(size: Size, maxWaitMs: number): Promise<boolean> {
+    return new Promise((resolve) => this.whenReserved(size, maxWaitMs, resolve));
   }
 
   /** Like `reserve`. Calls `done` once, possibly synchronously, and charges its time to the client. */
-  whenReserved(bytes: number, maxWaitMs: number, done: (granted: boolean) => void): void {
+  whenReserved(size: Size, maxWaitMs: number, done: (granted: boolean) => void): void {
+    const bytes = typeof size === 'number' ? () => size : size;
     const { pool, turns } = this.claim.share;
     const resume = (granted: boolean): void => {
-      if (granted) turns.run(() => done(!this.isClosed), Math.min(RESERVATION_MS_MAX, bytes / BYTES_PER_MS));
+      if (granted) turns.run(() => done(!this.isClosed), Math.min(RESERVATION_MS_MAX, this.bytes / BYTES_PER_MS));
       else done(false);
     };
     if (this.isClosed) done(false);
-    else if (bytes <= UNCOUNTED_BYTES) done(true);
+    else if (bytes() <= UNCOUNTED_BYTES) done(true);
     else pool.reserve(this, bytes, maxWaitMs, resume);
   }
 
@@ -186,9 +187,9 @@ export class BytePool {
     else if (this.#bytes > this.limitBytes) this.#sweepSoon();
   }
 
-  reserve(hold: PoolHold, bytes: number, maxWaitMs: number, resume: Waiter['resume']): void {
+  reserve(hold: PoolHold, bytes: () => number, maxWaitMs: number, resume: Waiter['resume']): void {
     if (hold.isWaiting) throw new Error('invariant: a hold waits twice');
-    if (this.trySet(hold, bytes)) return resume(true);
+    if (this.trySet(hold, bytes())) return resume(true);
     // A waiter that kept memory in its lane could wait for others that wait for it.
     this.set(hold, 0);
     const lane = laneOf(hold);
@@ -269,14 +270,14 @@ export class BytePool {
     for (const share of [...this.#short].sort((a, b) => a.bytes - b.bytes)) {
       for (const lane of share.lanes.values()) {
         for (let [first] = lane.waiters; first !== undefined; [first] = lane.waiters) {
-          const bytes = this.#counted(first.bytes);
+          const bytes = this.#counted(first.bytes());
           if (!this.#fits(first.hold, bytes)) {
             if (!this.#isEntitled(first.hold, bytes)) break;
             this.#owedBytes += bytes;
             this.#smallestOwedBytes = Math.min(this.#smallestOwedBytes, share.bytes + bytes);
             break;
           }
-          this.set(first.hold, first.bytes);
+          this.set(first.hold, first.bytes());
           first.hold.isWaiting = false;
           lane.grantsInWindow++;
           granted.push(lane.waiters.shift()!);
@@ -338,7 +339,7 @@ export class BytePool {
     if (first === undefined) return;
     if (nowMs - lane.windowStartMs >= WINDOW_MS) {
       // The minimum lets a moderate load ride out an election or a slow write.
-      const minimum = Math.floor(this.#lineBytes / this.#counted(first.bytes));
+      const minimum = Math.floor(this.#lineBytes / this.#counted(first.bytes()));
       lane.capacity = Math.max(minimum, LINE_WINDOWS * lane.grantsInWindow);
       lane.windowStartMs = nowMs;
       lane.grantsInWindow = 0;

@@ -114,6 +114,22 @@ it('serves all of a line that moves fast enough, in order', () => {
   }
 });
 
+it('serves a line at the size that its waiters need by then', () => {
+  const share = newShare();
+  let [mib, granted] = [16, 0];
+  for (let i = 0; i < 30; i++)
+    new Claim(share).hold('lane').whenReserved(
+      () => mib * MIB,
+      8_000,
+      (ok) => (granted += Number(ok)),
+    );
+  const [first] = share.claims;
+  mib = 0.25;
+  first!.release();
+  vi.advanceTimersByTime(500);
+  expect(granted).toBe(30);
+});
+
 it('answers every request once and ends empty, in any order of events', () => {
   const step = fc.record({ share: fc.nat(2), lane: fc.nat(2), mib: fc.nat(40), action: fc.nat(4), pick: fc.nat() });
   fc.assert(

@@ -15,6 +15,7 @@ import type {
   Result,
   Session,
   TxnOutcome,
+  TxnRequest,
 } from '../../../../src/kv/api/index.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
 import { runBatch } from '../../../../src/kv/data/routing/batch.js';
@@ -75,10 +76,14 @@ export class FakeKv implements KvService {
   }
 
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]> {
-    return runBatch({ clock, router: this, rpc: { call() {} } }, requests, context);
+    return runBatch(
+      { clock, router: this, rpc: { call() {} }, shardOf: (key) => this.shardOf(key) },
+      requests,
+      context,
+    );
   }
 
-  async transact(): Promise<TxnOutcome> {
+  async transact(_txn: TxnRequest): Promise<TxnOutcome> {
     return { kind: 'transacted', succeeded: true, results: [] };
   }
 

@@ -1,6 +1,6 @@
 /** Lets a request that may write wait for its client's share before it starts. */
 import type { Requirement } from '../../../api/access.js';
-import { type Hold, OVER_BUDGET } from '../../../api/allowance.js';
+import { type Hold, OVER_BUDGET, type Size } from '../../../api/allowance.js';
 import type { ApiError } from '../../../api/index.js';
 import type { RouteCall } from './route.js';
 
@@ -12,7 +12,7 @@ const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was canc
  */
 export async function waitForRoom(
   hold: Hold,
-  bytes: number,
+  bytes: Size,
   { caller, context }: RouteCall,
   requirements: readonly Requirement[],
 ): Promise<ApiError | null> {

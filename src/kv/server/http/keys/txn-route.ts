@@ -40,6 +40,8 @@ const compareSchema = z
 const branchSchema = boundedArray(opSchema, TXN_LIST_MAX).optional();
 const txnResults = component('TxnResults', { succeeded: z.boolean(), results: z.array(opResultSchema) });
 
+type ParsedTxn = Pick<TxnRequest, 'compare' | 'idempotency'> & Record<'success' | 'failure', readonly KvRequest[]>;
+
 export const txnRoute = defineRoute({
   name: 'txn',
   method: 'POST',
@@ -82,16 +84,17 @@ export const txnRoute = defineRoute({
   },
   // This also covers a replay: the fingerprint ties a recorded response to exactly these keys.
   permission: requirementsOf,
-  keyOf: ({ compare, success, failure }) => (compare[0] ?? success[0] ?? failure[0])?.key,
+  keyOf: firstKeyOf,
   operations: ({ compare, success, failure }) => compare.length + Math.max(success.length, failure.length),
   async run(kv, txn, call) {
     const { caller, context, valueBytes, respond } = call;
     // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
     const mayRecord = writesOrCould(txn, caller);
     const request = mayRecord ? txn : { ...txn, idempotency: null };
-    const hold = (context.allowance ?? UNLIMITED).hold('txn results');
-    const bytes = reservationFor(request, valueBytes, hold.recentBytes);
-    const error = hold.trySet(bytes) ? null : await waitForRoom(hold, bytes, call, requirementsOf(txn));
+    const key = firstKeyOf(txn);
+    const hold = (context.allowance ?? UNLIMITED).hold(`txn results ${key && kv.shardOf(key)}`);
+    const bytes = (): number => reservationFor(request, valueBytes, hold.recentBytes);
+    const error = hold.trySet(bytes()) ? null : await waitForRoom(hold, bytes, call, requirementsOf(txn));
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const outcome = await kv.transact(request, context);
     hold.record(bytesRead(outcome));
@@ -118,11 +121,11 @@ function reservationFor(txn: TxnRequest, valueBytes: number, recentBytes = TXN_R
   );
 }
 
-function requirementsOf({
-  compare,
-  success,
-  failure,
-}: Pick<TxnRequest, 'compare'> & Record<'success' | 'failure', readonly KvRequest[]>): Requirement[] {
+function firstKeyOf({ compare, success, failure }: ParsedTxn): Buffer | undefined {
+  return (compare[0] ?? success[0] ?? failure[0])?.key;
+}
+
+function requirementsOf({ compare, success, failure }: ParsedTxn): Requirement[] {
   return [...compare.map(({ key }) => toRead(key)), ...[...success, ...failure].map(toRun)];
 }
 

@@ -48,8 +48,7 @@ export async function listPage({ engine }: StoreState, request: ListRequest): Pr
       view = { ...(await readView(snapshot)), writeCount };
       lastViews.set(engine, view);
     }
-    const { items, next } = await collect(snapshot, view, request);
-    return { items, served: view.served, next };
+    return { ...(await collect(snapshot, view, request)), served: view.served };
   } finally {
     await snapshot.close();
   }
@@ -98,11 +97,7 @@ async function readView(snapshot: EngineSnapshot): Promise<View> {
   return { served: normalizeSlots(runs), serves, clockMs: meta === undefined ? 0 : decodeMeta(meta.value).clockMs };
 }
 
-async function collect(
-  snapshot: EngineSnapshot,
-  view: View,
-  request: ListRequest,
-): Promise<{ readonly items: readonly ListItem[]; readonly next: Buffer | null }> {
+async function collect(snapshot: EngineSnapshot, view: View, request: ListRequest): Promise<Omit<ListPage, 'served'>> {
   const items: ListItem[] = [];
   const lt = request.end === null ? tableStart(Table.Record + 1) : recordKey(request.end);
   let bytes = 0;
@@ -111,8 +106,9 @@ async function collect(
   let skippedBytes = 0;
   // A locked key does not expire. The locks are loaded only for a page that has a due key.
   let txns: TxnTable | undefined;
+  const pageUpTo = (next: Buffer | null) => ({ items, next, skippedBytes: skippedBytes || undefined });
   for (let gte = recordKey(request.start); Buffer.compare(gte, lt) < 0; ) {
-    if (skippedBytes >= SKIPPED_BYTES_MAX) return { items, next: keyOfRecord(gte) };
+    if (skippedBytes >= SKIPPED_BYTES_MAX) return pageUpTo(keyOfRecord(gte));
     const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
     const rows = await snapshot.range({ gte, lt, limit, maxBytes: BYTES_PER_READ });
     allSkipped = true;
@@ -128,7 +124,7 @@ async function collect(
         continue;
       }
       allSkipped = false;
-      if (items.length >= request.limit || bytes >= request.maxBytes) return { items, next: Buffer.from(key) };
+      if (items.length >= request.limit || bytes >= request.maxBytes) return pageUpTo(Buffer.from(key));
       const item = listItem(key, row.value, request.keysOnly);
       items.push(item);
       bytes += key.length + item.value.length;
@@ -137,7 +133,7 @@ async function collect(
     if (rows.length === 0) break;
     gte = keyAfter(rows[rows.length - 1]!.key);
   }
-  return { items, next: null };
+  return pageUpTo(null);
 }
 
 function isServed(view: View, key: Buffer, row: Buffer): boolean {

@@ -50,4 +50,6 @@ export interface ListPage {
   readonly served: SlotRanges;
   /** The inclusive start of this shard's next page, or null at the end of the range. */
   readonly next: Buffer | null;
+  /** How much was read but is not returned, if any. */
+  readonly skippedBytes?: number | undefined;
 }

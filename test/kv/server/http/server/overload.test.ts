@@ -150,6 +150,31 @@ it("limits a token's rate, counting each operation of a batch but no admin reque
   expect([await get('slow'), api.api.clients.rateLimited]).toEqual([404, 3]);
 });
 
+it('keeps the connection of a rate-limited upload', async () => {
+  const replies = [];
+  for (let i = 0; i < 7; i++) replies.push(await api.call('PUT', '/v1/kv/k', { body: 'v', headers: as('slow') }));
+  expect([replies.at(-1)!.status, api.connections.length]).toEqual([429, 1]);
+});
+
+it.each([
+  ['batch', (key: string) => ({ ops: [{ op: 'get', key }] })],
+  ['txn', (key: string) => ({ success: [{ op: 'get', key }] })],
+])("serves a %s of large reads while the token's others wait for an unavailable shard", async (route, bodyFor) => {
+  api.kv.sharded = true;
+  for (const key of ['dead', 'well']) await upload(key);
+  const send = (key: string) =>
+    api.call('POST', `/v1/${route}`, { body: JSON.stringify(bodyFor(key)), headers: as('a') });
+  await send('dead');
+  const [execute, transact] = [api.kv.execute.bind(api.kv), api.kv.transact];
+  let waiting = 0;
+  api.kv.execute = (request, ...rest) => (String(request.key) === 'dead' ? void waiting++ : execute(request, ...rest));
+  api.kv.transact = (txn) => (String(txn.success[0]!.key) === 'dead' ? new Promise(() => waiting++) : transact(txn));
+  for (let i = 0; i < 8; i++) send('dead').catch(() => {});
+  await eventually(() => waiting >= 2 && api.connections.length >= 8);
+  const reply = await afterWaiting(send('well'));
+  expect([reply.status, reply.text.includes('overloaded')]).toEqual([200, false]);
+});
+
 it.each([
   ['long zeros as base64', Buffer.alloc(2_000), 'base64'],
   ['short zeros as text', Buffer.alloc(1_024), 'utf8'],

@@ -116,7 +116,7 @@ describe('list', () => {
     const receipt = await freeze(shard, 1, EVERYTHING);
     const begun = await page;
     expect([begun.items.length, begun.served]).toEqual([400, EVERYTHING]);
-    expect(await list()).toEqual({ items: [], served: [], next: null });
+    expect(await list()).toEqual({ items: [], served: [], next: null, skippedBytes: 426_000 });
     const to = await Machine.create();
     await importPages(to, 1, EVERYTHING, await exportAll(shard, EVERYTHING, 10_000));
     shard = to;
