@@ -122,7 +122,7 @@ describe('list', () => {
     shard = to;
     const importing = list({ limit: 1_000 });
     await install(to, 1, EVERYTHING, receipt);
-    expect(await importing).toEqual({ items: [], served: [], next: null });
+    expect(await importing).toEqual({ items: [], served: [], next: null, skippedBytes: 426_000 });
     expect((await list({ limit: 1_000 })).items.length).toBe(400);
   });
 });
