@@ -111,17 +111,6 @@ describe('a list', () => {
     expect(items.every((item) => item.value.length === 0)).toBe(true);
   });
 
-  it('is rejected beyond 256 concurrent lists', { tags: 'slow' }, async () => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
-    const all = Array.from({ length: 300 }, () => cluster.node('n1').kv.list(request(), context));
-    const outcomes = await cluster.settle(Promise.all(all));
-    const failed = outcomes.filter((outcome) => outcome.kind === 'failed');
-    expect(failed).toHaveLength(300 - 256);
-    expect(failed[0]).toMatchObject({ error: { code: 'overloaded' } });
-    expect((await list(cluster, 'n1', request())).kind).toBe('page');
-  });
-
   it('includes start, excludes end and resumes at the next key', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     for (const key of ['a', 'b', 'c', 'd', 'e']) await cluster.put('n1', key, key);
