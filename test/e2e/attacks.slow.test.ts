@@ -19,6 +19,16 @@ const MEMORY_MIB = Number(process.env['QUORATE_E2E_MEMORY_MIB'] ?? 512);
 const ATTACK_MS = Number(process.env['QUORATE_E2E_ATTACK_MS'] ?? 1_000);
 /** One attacked node reaches the same limits as three, for a third of the TLS handshakes. */
 const ATTACKED_NODES = Number(process.env['QUORATE_E2E_ATTACKED_NODES'] ?? 1);
+/** One attack of each kind. The others take several minutes more, and run with `QUORATE_E2E_ATTACKS=all`. */
+const MAIN_ATTACKS: readonly AttackName[] = [
+  'initial states that are not read',
+  'large lists',
+  'full batches of writes',
+  'pipelining without a token',
+  'cursors of invented shards',
+  'transactions with 420,000 unknown fields',
+];
+const NAMES = process.env['QUORATE_E2E_ATTACKS'] === 'all' ? (Object.keys(ATTACKS) as AttackName[]) : MAIN_ATTACKS;
 
 let cluster: LocalCluster;
 let admin: QuorateClient;
@@ -98,7 +108,7 @@ async function metricOf(name: string): Promise<string[]> {
 const sumOf = (series: readonly string[]): number =>
   series.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
 
-it.each(Object.keys(ATTACKS) as AttackName[])('withstands %s', { timeout: 120_000 }, async (name) => {
+it.each(NAMES)('withstands %s', { timeout: 120_000 }, async (name) => {
   const { id, token } = await admin.createToken({ name: 'attacker', roles: ['big'] });
   const terms = await metricOf('quorate_raft_term');
   expect(terms).toHaveLength(9);
