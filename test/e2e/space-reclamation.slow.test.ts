@@ -15,7 +15,7 @@ import { startReshard, waitForPlan } from './support/resharding.js';
 const KEYS = keysNamed('moved/', 400);
 const VALUE_BYTES = 20_000;
 const WRITTEN = KEYS.length * VALUE_BYTES;
-const RESERVE_BYTES = 4 * 1_048_576;
+const RESERVE_BYTES = (4 + 2) * 1_048_576;
 
 let cluster: LocalCluster;
 let client: QuorateClient;
@@ -85,7 +85,7 @@ describe('space reclamation', () => {
     });
   }, 90_000);
 
-  /** Leaves out the minimum of the reserve for a full disk, which a node keeps however little it stores. */
+  /** Leaves out the smallest reserve and the headroom of the log, which a node keeps however little it stores. */
   const largestNodeBytes = (): number =>
     Math.max(...cluster.nodes.map(({ dataDir }) => bytesBelow(dataDir))) - RESERVE_BYTES;
 
