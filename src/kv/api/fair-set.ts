@@ -43,9 +43,13 @@ export class FairSet<Item> {
     return largest;
   }
 
+  /** Returns the oldest item of the client that has the most, or undefined if the set is empty. */
+  oldestOfLargest(): Item | undefined {
+    return this.largest().values().next().value;
+  }
+
   /** Returns an item that should give way to a new one of `client`, or undefined if that would not be fairer. */
   victimFor(client: string): Item | undefined {
-    const largest = this.largest();
-    return largest.size > this.countOf(client) + 1 ? largest.values().next().value : undefined;
+    return this.largest().size > this.countOf(client) + 1 ? this.oldestOfLargest() : undefined;
   }
 }

@@ -44,7 +44,7 @@ export class ConnectionLimit {
     if (limit === this.#limit) return;
     this.#limit = limit;
     const keep = this.#admitted.size < this.#admittedMax ? this.#admittedMax : limit * KEPT_SHARE;
-    while (this.#admitted.size > keep) this.#close(this.#findUnused(() => true) ?? oldestOf(this.#clients));
+    while (this.#admitted.size > keep) this.#close(this.#findUnused(() => true) ?? this.#clients.oldestOfLargest()!);
     this.#trimPending();
   }
 
@@ -83,8 +83,8 @@ export class ConnectionLimit {
     const own = clients.countOf(client);
     const minimum = Math.min(own + 1, clients.largest().size);
     const unused = this.#findUnused((socket) => clients.countOf(clients.clientOf(socket)!) >= minimum);
-    if (unused !== undefined || kind === 'probe' || clients.size === 0) return unused;
-    return kind === 'admin' && own === 0 ? oldestOf(clients) : clients.victimFor(client);
+    if (unused !== undefined || kind === 'probe') return unused;
+    return kind === 'admin' && own === 0 ? clients.oldestOfLargest() : clients.victimFor(client);
   }
 
   get #admittedMax(): number {
@@ -93,7 +93,7 @@ export class ConnectionLimit {
 
   #trimPending(): void {
     while (this.open > this.#limit && this.#pending.size > 0) {
-      const socket = oldestOf(this.#pending);
+      const socket = this.#pending.oldestOfLargest()!;
       if (socket.writable && !socket._httpMessage) this.#reject(socket);
       this.#close(socket);
     }
@@ -123,8 +123,6 @@ export class ConnectionLimit {
     this.#clients.delete(socket);
   }
 }
-
-const oldestOf = (sockets: FairSet<ServerSocket>): ServerSocket => sockets.largest().values().next().value!;
 
 /** True if the node is waiting for the client. A request being executed, or a stream that is read, is in use at any age. */
 function isUnused(socket: ServerSocket, requestMs: number, nowMs: number): boolean {
