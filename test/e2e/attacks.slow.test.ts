@@ -93,6 +93,7 @@ async function useCluster(isDone: () => boolean): Promise<{ failures: string[]; 
         result.slowestMs = Math.max(result.slowestMs, Math.round(performance.now() - startMs));
       }
       result.rounds++;
+      // This client is a light one. Without a pause, it would add an overload of its own.
       await sleep(100);
     } while (!isDone());
   };

@@ -34,7 +34,7 @@ export interface Allowance {
   hold(lane: string): Hold;
   /** Counts further operations of the request against the rate limit. */
   countOperations(count: number): void;
-  /** Like `hold`, but from the node's limit on the work that is under way, as measured by `workOf`. */
+  /** Like `hold`, but from the node's limit on the work in flight, as measured by `workOf`. */
   work(lane: string): Hold;
 }
 

@@ -1,6 +1,6 @@
 /**
  * Checks that a record of a backup holds only what a client's request could have stored. Checksums do not show that,
- * since whoever forges a backup can compute them, and replicas rely on their rows once these are in the log.
+ * since the forger of a backup can compute them, and replicas rely on their rows once these are in the log.
  */
 import * as z from 'zod';
 import { boundedArray, shardId } from '../admin/schemas.js';

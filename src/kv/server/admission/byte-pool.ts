@@ -1,7 +1,7 @@
 /**
  * Divides a number of bytes among clients, and each client's share among its lanes. See docs/design/overload.md.
  *
- * Both divisions use dynamic thresholds (Choudhury and Hahne, 1998): whoever holds memory may take only a part of what
+ * Both divisions use dynamic thresholds (Choudhury and Hahne, 1998): a client or lane may take only a part of what
  * remains free. One client gets at most 3/4 of the pool, and one lane 1/2. So there is always room for the next client,
  * and requests that wait for an unavailable shard leave room for the other shards.
  */

@@ -9,7 +9,7 @@ const TURN_MS = 10;
 /** A request needs several turns, so they are kept short while a client with little load is waiting for responses. */
 const CONTENDED_MS = 0.5;
 const RECENT_MS = 20;
-/** A garbage collection or a pause of the process is charged to whoever runs. */
+/** A garbage collection or a pause of the process is charged to the client that is running. */
 const DEBT_MS_MAX = 100;
 /** For all connections without a token. Several handshakes fit, and the loop accepts one connection per turn. */
 const ANONYMOUS_MS = 2;

@@ -141,7 +141,7 @@ export function laneOf(kv: KvService, route: DataRoute, input: unknown): string 
   return key === undefined ? route.name : `shard ${kv.shardOf(key)}`;
 }
 
-/** Runs a costly request once there is room for it among the work that is under way. */
+/** Runs a costly request once there is room for it among the work in flight. */
 async function runInTurn(
   kv: KvService,
   route: DataRoute,
