@@ -1,30 +1,19 @@
 /** Draws the ratios as an SVG bar chart. The scale is logarithmic, so that a loss is as long as an equal gain. */
 import { times } from '../support/output.js';
+import { MARGIN, svgPage, text, WIDTH } from '../support/svg.js';
 import { judge, type Row, sectionsOf, type Verdict } from './report.js';
 
-const WIDTH = 880;
-const MARGIN = 28;
 const PLOT = { center: 560, halfWidth: 200, top: 104 };
 const ROW_HEIGHT = 26;
 const LEGEND: readonly Verdict[] = ['better', 'worse', 'unclear'];
 
 /** Blue and orange stay distinct with color blindness. */
 const STYLE = `
-text { font: 13px -apple-system, 'Segoe UI', Helvetica, Arial, sans-serif; fill: #1f2328; dominant-baseline: central }
-.title { font-size: 19px } .title, .strong { font-weight: 600 } .note { font-size: 12px; fill: #59636e }
-.middle { text-anchor: middle } .end { text-anchor: end }
-.page { fill: #fff } .grid, .page { stroke: #dfe3e8 } .ink { stroke: #1f2328 }
 .better { fill: #4c94e8 } .worse { fill: #f08c3a } .unclear { fill: #a5aeb8 } .invalid { fill: none }
-@media (prefers-color-scheme: dark) {
-  text { fill: #e6edf3 } .note { fill: #9198a1 } .page { fill: #0d1117 }
-  .grid, .page { stroke: #2f353d } .ink { stroke: #e6edf3 } .unclear { fill: #656c76 }
-}`;
+@media (prefers-color-scheme: dark) { .unclear { fill: #656c76 } }`;
 
 type Scale = (ratio: number) => number;
 
-const escaped = (content: string): string => content.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
-const text = (x: number, y: number, content: string, style = ''): string =>
-  `<text x="${x}" y="${y}" class="${style}">${escaped(content)}</text>`;
 const bar = (x: number, y: number, width: number, style: Verdict): string =>
   `<rect x="${x}" y="${y - 8}" width="${width}" height="16" rx="2" class="${style}"/>`;
 
@@ -54,7 +43,7 @@ export function chart(title: string, subtitle: string, allRows: readonly Row[]):
   const doublings = Math.ceil(Math.max(1, ...extents.filter(Number.isFinite)));
   const xOf: Scale = (ratio) => Math.round(PLOT.center + (PLOT.halfWidth * Math.log2(ratio)) / doublings);
   const ticks = Array.from({ length: 2 * doublings + 1 }, (_, i) => 2 ** (i - doublings));
-  const shapes = [text(MARGIN, 36, title, 'title'), text(MARGIN, 62, subtitle, 'note')];
+  const shapes: string[] = [];
   let y = PLOT.top;
   for (const { title: heading, against, better, rows } of sectionsOf(allRows)) {
     const [top, height] = [y + ROW_HEIGHT / 2, rows.length * ROW_HEIGHT];
@@ -68,13 +57,5 @@ export function chart(title: string, subtitle: string, allRows: readonly Row[]):
     );
     y += height + 1.5 * ROW_HEIGHT + 6;
   }
-  return [
-    `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" viewBox="0 0 ${WIDTH} ${y + MARGIN}" role="img">`,
-    `<title>${escaped(title)}</title>`,
-    `<style>${STYLE}</style>`,
-    `<rect x="0.5" y="0.5" width="${WIDTH - 1}" height="${y + MARGIN - 1}" rx="8" class="page"/>`,
-    ...shapes,
-    ...drawLegend(y),
-    '</svg>\n',
-  ].join('\n');
+  return svgPage({ title, subtitle, height: y + MARGIN, style: STYLE }, [...shapes, ...drawLegend(y)]);
 }

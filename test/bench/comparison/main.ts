@@ -3,11 +3,10 @@
  * method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
  */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { availableParallelism, cpus } from 'node:os';
 import { dirname, join } from 'node:path';
 import { readFlags, someOf, valued, whole } from '../../command-line.js';
 import { CHECKOUT } from '../support/client-load.js';
-import { figure } from '../support/output.js';
+import { figure, MACHINE } from '../support/output.js';
 import { chart } from './chart.js';
 import { checkEtcd } from './etcd.js';
 import { PARTS, ROUNDS } from './parts.js';
@@ -35,9 +34,8 @@ const flags = readFlags(
 );
 const { etcd } = flags;
 const keys = { large: flags.keys, ycsb: Math.round(flags.keys / 10), small: Math.round(flags.keys / 100) };
-const machine = `${availableParallelism()} shared cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`;
 const conditions = [
-  `Measured ${etcd ? `beside etcd ${etcd.version} ` : ''}on ${machine},`,
+  `Measured ${etcd ? `beside etcd ${etcd.version} ` : ''}on ${MACHINE},`,
   `in ${ROUNDS} rounds of ${flags.seconds} s, with ${figure(keys.small)} keys (YCSB: ${figure(keys.ycsb)}).`,
 ].join('\n');
 
@@ -50,7 +48,7 @@ function earlierResults(): Record<string, Row[]> {
 
 function publish(title: string, rows: readonly Row[]): void {
   const page = join(CHECKOUT, 'docs/benchmarks.md');
-  writeFileSync(join(dirname(page), CHART), chart(title, `Three nodes each, 100-byte values, ${machine}`, rows));
+  writeFileSync(join(dirname(page), CHART), chart(title, `Three nodes each, 100-byte values, ${MACHINE}`, rows));
   writeFileSync(
     page,
     replaceGenerated(readFileSync(page, 'utf8'), `![${title}](${CHART})\n\n${conditions}\n\n${tables(rows)}`),

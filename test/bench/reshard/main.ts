@@ -1,90 +1,133 @@
 /**
- * `npm run bench:reshard`: adds shards, removes shards and adds nodes under a scheduled load of equal reads and writes.
- * Every cluster of a run gets the same request rate. Exits with 1 if a request fails.
+ * `npm run bench:reshard`: changes the number of shards and nodes under a scheduled load of equal reads and writes, and
+ * draws the README's chart. Exits with 1 if a request fails, or if splits pause more than twice as long as copies.
  */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readFlags, share, someOf, whole } from '../../command-line.js';
-import { buildIn, diskBytes, withCluster } from '../support/cluster.js';
-import { runLoad, withLoad } from '../support/http-load.js';
-import { figure, mib, print, printLoad, seconds, stopwatch, times } from '../support/output.js';
-import { fill, fillWithPuts, scheduled, uniformLoad } from '../support/workload.js';
+import { CHECKOUT } from '../support/client-load.js';
+import { buildIn, withCluster } from '../support/cluster.js';
+import { type Load, runLoad, WARMUP_MS, withLoad } from '../support/http-load.js';
+import { figure, MACHINE, print, printLoad, seconds, stopwatch, times } from '../support/output.js';
+import { fill, scheduled, uniformLoad } from '../support/workload.js';
 import { addNodes, reshard, type Subject } from './changes.js';
+import { chart } from './chart.js';
+import { comparePauses } from './pauses.js';
+import { recordTimeline } from './timeline.js';
 
-const CHANGES = {
-  split: { title: '2 → 4 shards', shardsBefore: 2, run: (subject: Subject) => reshard(subject, 4) },
-  merge: { title: '4 → 2 shards', shardsBefore: 4, run: (subject: Subject) => reshard(subject, 2) },
-  nodes: { title: '3 → 6 nodes', shardsBefore: 4, run: (subject: Subject) => addNodes(subject, 6) },
-};
-type Change = keyof typeof CHANGES;
-type Durations = Partial<Record<Change, number>>;
+const CHART = join(CHECKOUT, 'docs/images/resharding.svg');
+const SAMPLES = join(CHECKOUT, '.tmp/bench-reshard.json');
+const PAUSES_SHARE = 0.1;
 
 const flags = readFlags(
-  { script: 'bench:reshard', about: 'Measure 2 → 4 shards, 4 → 2 shards and 3 → 6 nodes under client load.' },
   {
-    parts: someOf('what to measure; tenth is the split with a tenth of the keys', ['split', 'merge', 'tenth', 'nodes']),
+    script: 'bench:reshard',
+    about: 'Measure how changes of the number of shards and nodes affect clients, and how long they take.',
+    examples: {
+      '--parts timeline': '2 → 4 → 2 shards and 3 → 6 nodes on one cluster; updates the chart',
+      '--parts tenth': '2 → 4 shards with all keys against a tenth of them',
+      '--parts nodes --baseline DIR': '3 → 6 nodes without clients, against another build',
+      '--parts pauses': 'five splits against five copies, with a tenth of the keys and a tenth of the peak load',
+    },
+  },
+  {
+    parts: someOf('what to measure', ['timeline', 'tenth', 'nodes', 'pauses']),
     keys: { ...whole('number of keys with 100-byte values', 10), default: '1000000' },
-    share: { ...share("client load as a fraction of the first cluster's peak; 0 for none"), default: '0.333' },
-    rate: whole('client load in requests per second, instead of --share'),
-    seconds: { ...whole('duration of the measurement at rest before each change'), default: '30' },
-    baseline: { type: 'string', describe: 'a built checkout on which to repeat the split and the merge' },
-    'baseline-only': { type: 'boolean', implies: 'baseline', describe: 'skip this build' },
+    share: { ...share('client load in the timeline and tenth parts, as a fraction of the peak'), default: '0.333' },
+    rate: whole('client load in requests per second, instead of a fraction of the peak'),
+    seconds: { ...whole('duration of each measurement at rest'), default: '20' },
+    shards: { ...whole('number of shards in the nodes part'), default: '8' },
+    baseline: { type: 'string', describe: 'a built checkout on which to repeat the nodes part' },
+    build: { type: 'string', describe: 'a built checkout to measure instead of this one; leaves the chart alone' },
+    redraw: { type: 'boolean', describe: 'only draw the chart again, from the samples of the last timeline' },
   },
 );
 const restMs = flags.seconds * 1000;
-const warmupMs = restMs / 3;
-let rate = flags.rate;
+const tenthOfKeys = Math.round(flags.keys / 10);
 
-/** Makes the changes in order on one new cluster. */
-async function measure(changes: readonly Change[], keys: number, checkout?: string): Promise<Durations> {
-  const durations: Durations = {};
-  if (changes[0] === undefined) return durations;
-  console.log(`\n${checkout ?? 'This build'}, ${figure(keys)} keys`);
-  const options = { shards: CHANGES[changes[0]].shardsBefore, ...(checkout && buildIn(checkout)) };
-  await withCluster(options, async (cluster, client) => {
-    const printDisk = (): void => print('disk per node, with the log', ...cluster.nodes.map(diskBytes).map(mib));
+interface Setup {
+  readonly title: string;
+  readonly shards: number;
+  readonly keys: number;
+  readonly checkout?: string | undefined;
+}
+
+function withFilledCluster<T>(setup: Setup, work: (subject: Subject) => Promise<T>): Promise<T> {
+  const { title, shards, keys, checkout = flags.build } = setup;
+  console.log(`\n${title}: ${checkout ?? 'this build'}, ${figure(keys)} keys`);
+  return withCluster({ shards, ...(checkout && buildIn(checkout)) }, async (cluster, client) => {
     const elapsedMs = stopwatch();
-    await (checkout ? fillWithPuts(cluster, keys, 512) : fill(cluster, keys));
+    await fill(cluster, keys);
     print('loaded', seconds(elapsedMs()));
-    const peak = await runLoad(uniformLoad(cluster, keys), warmupMs, warmupMs);
+    return work({ cluster, client });
+  });
+}
+
+/** Requests per second by fraction of the peak. The first cluster's peak counts, so that later ones are comparable. */
+const rates = new Map<number, number>();
+
+function withClients<T>(setup: Setup, share: number, work: (subject: Subject, load: Load) => Promise<T>): Promise<T> {
+  return withFilledCluster(setup, async (subject) => {
+    const { cluster } = subject;
+    const requests = uniformLoad(cluster, setup.keys);
+    // This also warms the nodes up, so it runs even if the rate is given.
+    const peak = await runLoad(requests, restMs / 4, restMs / 4);
     printLoad('peak', peak);
-    rate ??= Math.round(flags.share * peak.perSecond);
+    const rate = flags.rate ?? rates.get(share) ?? Math.max(1, Math.round(share * peak.perSecond));
+    rates.set(share, rate);
     print('scheduled load', `${rate}/s`, `${times(rate / peak.perSecond)} peak`);
-    printDisk();
-    await withLoad(scheduled(uniformLoad(cluster, keys), rate), async (load) => {
-      const atRest = async () => {
-        await sleep(warmupMs);
-        const result = await load.measure(sleep(restMs));
-        printLoad('clients at rest', result);
-        return result;
-      };
-      for (const change of changes) {
-        console.log(CHANGES[change].title);
-        durations[change] = await CHANGES[change].run({ cluster, client, load, atRest });
-        printDisk();
-      }
+    return withLoad(scheduled(requests, rate), async (load) => {
+      await sleep(WARMUP_MS);
+      const result = await work(subject, load);
       print('failed requests in total', String(load.errors));
-      if (load.errors === 0) return;
+      if (load.errors === 0) return result;
       for (const node of cluster.nodes) console.error(cluster.logOf(node));
       process.exitCode = 1;
+      return result;
     });
   });
-  return durations;
 }
 
-function printRatio(change: Change, against: string, a: Durations, b: Durations): void {
-  if (a[change] && b[change]) print(`${CHANGES[change].title} served`, `${times(a[change] / b[change])} ${against}`);
+function drawChart(): void {
+  const { conditions, timeline } = JSON.parse(readFileSync(SAMPLES, 'utf8'));
+  writeFileSync(CHART, chart(conditions, timeline));
+  console.log(`Drew ${CHART} from ${SAMPLES}.`);
 }
 
-const reshards = flags.parts.filter((part) => part === 'split' || part === 'merge');
-let current: Durations = {};
-if (!flags['baseline-only']) {
-  current = await measure(reshards, flags.keys);
-  if (flags.parts.includes('tenth')) {
-    printRatio('split', 'as late with all keys', current, await measure(['split'], Math.round(flags.keys / 10)));
-  }
-  if (flags.parts.includes('nodes')) await measure(['nodes'], flags.keys);
-}
-if (flags.baseline) {
-  const baseline = await measure(reshards, flags.keys, flags.baseline);
-  for (const change of reshards) printRatio(change, 'sooner with this build', baseline, current);
-}
+/** The duration of 2 → 4 shards with all keys, once a part has measured it. */
+let splitMs: number | undefined;
+
+const PARTS = {
+  timeline: () =>
+    withClients({ title: 'Timeline', shards: 2, keys: flags.keys }, flags.share, async (subject, load) => {
+      const timeline = await recordTimeline(subject, load, restMs);
+      splitMs = timeline.phases[0]!.doneMs - timeline.phases[0]!.startMs;
+      if (flags.build) return;
+      const requests = `${figure(rates.get(flags.share)!)} requests/s, ${load.errors || 'none'} failed`;
+      const conditions = `${figure(flags.keys)} keys, ${requests}; nodes and clients on ${MACHINE}`;
+      mkdirSync(dirname(SAMPLES), { recursive: true });
+      writeFileSync(SAMPLES, JSON.stringify({ conditions, timeline }));
+      drawChart();
+    }),
+
+  async tenth() {
+    const split = async (keys: number): Promise<number> =>
+      (await withClients({ title: '2 → 4 shards', shards: 2, keys }, flags.share, (one) => reshard(one, 4))).tookMs;
+    splitMs ??= await split(flags.keys);
+    print('all keys against a tenth', times(splitMs / (await split(tenthOfKeys))), '(target: at most 2)');
+  },
+
+  async nodes() {
+    const { shards, keys, baseline } = flags;
+    const title = `3 → 6 nodes with ${shards} shards and no clients`;
+    const grow = (checkout?: string) => withFilledCluster({ title, shards, keys, checkout }, (one) => addNodes(one, 6));
+    const { tookMs } = await grow();
+    if (baseline) print('duration against the baseline', times(tookMs / (await grow(baseline)).tookMs));
+  },
+
+  pauses: () => withClients({ title: 'Pauses', shards: 1, keys: tenthOfKeys }, PAUSES_SHARE, comparePauses),
+};
+
+if (flags.redraw) drawChart();
+else for (const part of flags.parts) await PARTS[part]();

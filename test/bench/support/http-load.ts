@@ -166,6 +166,11 @@ export class Load {
     return this.#connections.filter(({ broken }) => broken).length;
   }
 
+  /** Calls `recorder` on every response from now on. */
+  onResponse(recorder: Recorder): void {
+    this.#recorders.add(recorder);
+  }
+
   /** Measures the requests that are due from now until `period` resolves, however late their responses arrive. */
   async measure(period: Promise<unknown>): Promise<LoadResult> {
     const latencies = new Latencies();

@@ -1,5 +1,8 @@
 /** Formats measurements and prints them as they arrive. */
+import { availableParallelism, cpus } from 'node:os';
 import type { LoadResult } from './http-load.js';
+
+export const MACHINE = `${availableParallelism()} shared cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`;
 
 /** Rounds to three significant digits, which is more than any of these measurements can support. */
 export const figure = (value: number): string => value.toLocaleString('en-US', { maximumSignificantDigits: 3 });

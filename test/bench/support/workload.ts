@@ -72,11 +72,11 @@ async function putAll(endpoint: string, keys: readonly string[]): Promise<void> 
   if (rejected.length > 0) await sleep(100).then(() => putAll(endpoint, rejected));
 }
 
-/** Writes the keys with one request each, which works with every build. */
-export function fillWithPuts({ endpoints }: Target, keys: number, connections = CLIENTS): Promise<void> {
+/** Writes the keys with one request each. */
+export function fillWithPuts({ endpoints }: Target, keys: number): Promise<void> {
   let next = 0;
   return withLoad(
-    { endpoints, connections, request: () => (next < keys ? put(keyAt(next++)) : null) },
+    { endpoints, connections: CLIENTS, request: () => (next < keys ? put(keyAt(next++)) : null) },
     async (load) => {
       await load.drained();
       if (load.errors > 0) throw new Error(`failed to write ${load.errors} of ${keys} keys`);
