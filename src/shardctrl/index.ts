@@ -19,7 +19,7 @@ export * from './model/map-schema.js';
 export * from './model/member-change.js';
 export * from './model/plan.js';
 export * from './model/restore.js';
-export { EPOCHS_KEPT } from './model/retention.js';
+export { EPOCHS_KEPT, PLANS_KEPT } from './model/retention.js';
 export * from './model/settings.js';
 export * from './model/shard-map.js';
 export * from './model/shard-port.js';

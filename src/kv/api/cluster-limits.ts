@@ -50,4 +50,6 @@ export const REBUILD_AFTER_MIN_MS = 1_000;
 
 /** How long a node keeps its statistics, and how many events it keeps. */
 export const STATS_KEPT_S = 300;
+/** The latency of clients during a plan is compared with that in this period before it. */
+export const LATENCY_BEFORE_PLAN_S = 10;
 export const EVENTS_KEPT = 1_000;

@@ -17,6 +17,7 @@ export type {
   EventView,
   HotView,
   IdentityView,
+  LatencyView,
   LeaderView,
   LocateView,
   MapView,

@@ -1,7 +1,14 @@
 /** Routes that start, inspect and control plans. A plan is a set of slot moves between shards. */
 import * as z from 'zod';
 import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import { CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY, WEIGHT_MAX, WEIGHT_MIN } from '../cluster-limits.js';
+import {
+  CLUSTER_SHARDS_MAX,
+  LATENCY_BEFORE_PLAN_S,
+  RESHARD_METHODS,
+  SHARE_BY,
+  WEIGHT_MAX,
+  WEIGHT_MIN,
+} from '../cluster-limits.js';
 import type { Routes } from './route.js';
 import {
   boundedArray,
@@ -139,6 +146,18 @@ const cleanup = component('Cleanup', {
   unreachable: strings.describe('Nodes that did not respond. Those that are down do not affect the state'),
 });
 
+const latency = component('Latency', {
+  requests: z.int(),
+  p99_ms: z.number().nullable().describe('Up to 9 % too high. Null without requests; the maximum with fewer than 100'),
+  max_ms: z.number().nullable(),
+});
+
+const clientLatency = component('ClientLatency', {
+  before: latency.describe(`Requests on keys that arrived in the ${LATENCY_BEFORE_PLAN_S} s before the plan`),
+  during: latency.describe('Those that arrived between its start and its end, including any wait for a cutover'),
+  missing_nodes: strings.describe('Nodes that did not respond, or that have started since the plan did'),
+});
+
 const history = z.array(z.object({ id: z.string(), state: z.string(), created: timestamp }));
 
 export const plan = component('Plan', {
@@ -154,6 +173,8 @@ export const plan = component('Plan', {
   batches_in_flight: z.int().optional().describe('These finish even if the plan is paused; absent from dry runs'),
   serving: z.boolean().optional().describe('All slots are served by their new owners; absent from dry runs'),
   cleanup: cleanup.optional().describe('The reclamation of disk space; only for the latest plan, once it has ended'),
+  longest_pause_ms: z.int().nullable().optional().describe('The longest freeze of any slot; absent from dry runs'),
+  client_latency: clientLatency.optional().describe('Over all nodes; only in GET responses, while nodes have a record'),
   shares: z.record(z.string(), z.number()).optional().describe('The resulting slot count of each shard'),
   new_shards: z.array(newShard).optional(),
   replica_changes: z.array(replicaChange).optional().describe('Shards that are resized, or relocated after a split'),
@@ -287,6 +308,8 @@ export type PlanRequest = Infer<typeof planRequest>;
 export type ReshardRequest = Infer<typeof reshardRequest>;
 export type PlanView = Infer<typeof plan>;
 export type CleanupView = Infer<typeof cleanup>;
+export type LatencyView = Infer<typeof latency>;
+export type ClientLatencyView = Infer<typeof clientLatency>;
 export type PlanMoveView = Infer<typeof move>;
 export type MoveEndingView = Infer<typeof moveEnding>;
 export type NewShardView = Infer<typeof newShard>;

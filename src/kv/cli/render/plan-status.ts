@@ -3,6 +3,7 @@ import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js'
 import type { Colors } from '../common/output.js';
 import { cleanupSummary } from './cleanup.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
+import { impactLines } from './plan-impact.js';
 import { planSummary, replicaChangeLines } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
 
@@ -124,7 +125,7 @@ export async function renderStatus(colors: Colors, plan: PlanView): Promise<stri
   if (plan.serving && plan.moves.length > 0) lines.push('serving from the new owners');
   if (plan.cleanup !== undefined) lines.push(cleanupSummary(plan.cleanup));
   if (hasOutcomes(plan)) lines.push('', await renderOutcomes(colors, plan));
-  return lines.join('\n');
+  return [...lines, ...impactLines(plan)].join('\n');
 }
 
 export async function renderCancellation(colors: Colors, plan: PlanView): Promise<string> {

@@ -35,6 +35,7 @@ export const Method = {
   Recovery: 43,
   Stats: 47,
   Events: 48,
+  PlanLatency: 49,
   Traced: 50,
   Split: 53,
   SplitStep: 54,

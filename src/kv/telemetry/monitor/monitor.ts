@@ -6,21 +6,24 @@ import * as z from 'zod';
 import { type DiskSpace, DurationHistogram, type GroupId, type LogStorage, type NodeId } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
 import { event, eventLevel, monitoringRoutes, nodeStats } from '../../api/admin/monitoring.js';
-import type { EventsView, EventView, InputOf, StatsView } from '../../api/index.js';
+import type { ClientLatencyView, EventsView, EventView, InputOf, StatsView } from '../../api/index.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.js';
 import { stateBytesOf } from '../../maintenance/compaction/compactor.js';
 import { mergeEvents } from './event-log.js';
 import { HealthObserver, type HealthObserverOptions } from './health-observer.js';
+import { nodeLatencySchema, PlanLatency, type PlanPeriod, planPeriodSchema, sumLatencies } from './plan-latency.js';
 import { PlanObserver, type PlanObserverOptions } from './plan-observer.js';
 import { RequestCounters } from './request-counters.js';
-import { totalTraffic, trafficSchema } from './traffic.js';
+import { isKeyRequest, totalTraffic, trafficSchema } from './traffic.js';
 import { INTERVAL_MS, TrafficHistory } from './traffic-history.js';
 import { warnOnTwoReplicas } from './two-replica-warning.js';
 
 /** A node that takes longer is reported as missing. */
 const GATHER_TIMEOUT_MS = 1_000;
+/** The status of a running plan is polled, so a hung node must not hold it up. */
+const PROGRESS_TIMEOUT_MS = 200;
 
 const statsMethod = defineMethod(
   Method.Stats,
@@ -29,6 +32,11 @@ const statsMethod = defineMethod(
 );
 const eventList: z.ZodType<readonly EventView[]> = z.array(event);
 const eventsMethod = defineMethod(Method.Events, monitoringRoutes.events.query, eventList);
+const latencyMethod = defineMethod(
+  Method.PlanLatency,
+  planPeriodSchema,
+  nodeLatencySchema.extend({ node: z.string() }),
+);
 
 type NodeStats = StatsView['nodes'][number];
 
@@ -43,25 +51,31 @@ interface MonitorOptions extends HealthObserverOptions, PlanObserverOptions {
 }
 
 export class Monitor {
-  readonly requests = new RequestCounters();
+  readonly requests = new RequestCounters((operation, durationMs) => {
+    if (isKeyRequest(operation)) this.#latency.record(durationMs);
+  });
   /** How long slots were frozen in the cutovers that this node drove as the controller's leader. */
   readonly migrationPauses = new DurationHistogram();
   readonly health: HealthObserver;
   readonly #options: MonitorOptions;
   readonly #plans: PlanObserver;
+  readonly #latency: PlanLatency;
   readonly #history: TrafficHistory;
 
   constructor(options: MonitorOptions) {
     const { self, clock, clusterClock, rpc, operations, recentEvents } = options;
     this.#options = options;
     this.health = new HealthObserver(options);
-    this.#plans = new PlanObserver(options);
+    this.#latency = new PlanLatency(clusterClock);
+    // The request tells every node when the plan started or ended, even if nobody asks for the plan's status.
+    this.#plans = new PlanObserver(options, (plan) => void this.clientLatency(plan));
     const total = () => totalTraffic(this.requests, operations());
     this.#history = new TrafficHistory({ self, clock, nowMs: () => clusterClock.unixMs(), total });
     rpc.serve(statsMethod, async ({ first }) => ({
       node: await this.#localStats(),
       intervals: this.#history.local(first),
     }));
+    rpc.serve(latencyMethod, (plan) => ({ node: self, ...this.#latency.of(plan) }));
     rpc.serve(eventsMethod, ({ level, limit }) => {
       const levels = eventLevel.options.slice(eventLevel.options.indexOf(level));
       const matching = recentEvents().filter((recent) => levels.includes(recent.level));
@@ -121,6 +135,13 @@ export class Monitor {
   async events(query: InputOf<typeof monitoringRoutes.events>, timeoutMs: number): Promise<EventsView> {
     const { replies, missing } = await this.#gather(eventsMethod, query, timeoutMs);
     return { events: mergeEvents(replies.flat()).slice(0, query.limit), missing_nodes: missing };
+  }
+
+  /** Returns the latency of the cluster's clients before and during a plan, or undefined if no node has a record. */
+  async clientLatency({ id, createdMs, endedMs }: PlanPeriod): Promise<ClientLatencyView | undefined> {
+    const timeoutMs = endedMs === null ? PROGRESS_TIMEOUT_MS : GATHER_TIMEOUT_MS;
+    const { replies, missing } = await this.#gather(latencyMethod, { id, createdMs, endedMs }, timeoutMs);
+    return sumLatencies(replies, missing);
   }
 
   async #gather<Request, Response>(method: RpcMethod<Request, Response>, request: Request, timeoutMs: number) {

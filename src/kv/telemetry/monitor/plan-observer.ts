@@ -24,12 +24,15 @@ export interface PlanObserverOptions {
 
 export class PlanObserver {
   readonly #options: PlanObserverOptions;
+  readonly #onChange: (plan: PlanState) => void;
   readonly #startedMs: number;
   #machine: ControllerStateMachine | null = null;
   #latest: PlanState | null = null;
 
-  constructor(options: PlanObserverOptions) {
+  /** @param onChange called with every change that is logged */
+  constructor(options: PlanObserverOptions, onChange: (plan: PlanState) => void) {
     this.#options = options;
+    this.#onChange = onChange;
     this.#startedMs = options.clock.monotonicMs();
   }
 
@@ -72,9 +75,11 @@ export class PlanObserver {
     );
   }
 
-  #log({ id, reason, ending, cause }: PlanState, change: string, detail: string): void {
+  #log(plan: PlanState, change: string, detail: string): void {
+    const { id, reason, ending, cause } = plan;
     const fields = { event: `plan_${change}`, plan: id, reason: reason ?? ending?.reason, cause };
     this.#options.event(change === 'failed' ? 'error' : 'info', `plan ${id} ${change}: ${detail}`, fields);
+    this.#onChange(plan);
   }
 }
 

@@ -13,6 +13,11 @@ interface OperationCounters {
 
 export class RequestCounters implements ApiMetrics {
   readonly #operations = new Map<ApiOperation, OperationCounters>();
+  readonly #onRequest: ((operation: ApiOperation, durationMs: number) => void) | undefined;
+
+  constructor(onRequest?: (operation: ApiOperation, durationMs: number) => void) {
+    this.#onRequest = onRequest;
+  }
 
   get operations(): ReadonlyMap<ApiOperation, OperationCounters> {
     return this.#operations;
@@ -29,5 +34,6 @@ export class RequestCounters implements ApiMetrics {
     const { responses, durations } = this.#operations.get(operation) ?? this.declare(operation);
     responses.set(status, (responses.get(status) ?? 0) + 1);
     durations.record(durationMs);
+    this.#onRequest?.(operation, durationMs);
   }
 }

@@ -32,6 +32,9 @@ const KINDS: Readonly<Partial<Record<ApiOperation, 'reads' | 'writes' | 'batches
   batch: 'batches',
 };
 
+/** True for the requests on keys whose duration is a latency, unlike that of a watch. */
+export const isKeyRequest = (operation: ApiOperation): boolean => KINDS[operation] !== undefined;
+
 /** Returns `a + factor * b`. */
 export function addTraffic(a: Traffic, b: Traffic, factor = 1): Traffic {
   const add = (left: number[], right: number[]) => left.map((count, i) => count + factor * right[i]!);

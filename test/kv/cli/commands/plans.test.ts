@@ -247,6 +247,8 @@ describe('reshard cancel', () => {
       'MOVE',
       'm1',
       'm2',
+      'longest pause: none',
+      'client p99: not recorded',
       '',
     ]);
     expect(rows[6]).toEqual(['m1', 's1', 's3', 'partly moved', '50', '0', '20', '31', '50 slots had moved']);

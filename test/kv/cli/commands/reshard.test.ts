@@ -45,7 +45,39 @@ describe('reshard', () => {
 
   test('status tells serving from reclaimed space', async () => {
     const { rows } = await runAgainst(() => json(200, withCleanup('running', 'deleting')), ['reshard', 'status']);
-    expect(rows.slice(-3, -1)).toEqual([['serving from the new owners'], ['reclaiming space on 1 replica']]);
+    expect(rows.slice(-5, -3)).toEqual([['serving from the new owners'], ['reclaiming space on 1 replica']]);
+  });
+
+  const latency = (requests: number, p99Ms: number | null) => ({ requests, p99_ms: p99Ms, max_ms: p99Ms });
+  const NOTICED = {
+    ...DONE,
+    longest_pause_ms: 12,
+    client_latency: { before: latency(900, 0.433), during: latency(4_000, 17.4), missing_nodes: [] },
+  };
+
+  test.each(['reshard --shards 3', 'move --slots 0-4095 --to s3', 'reshard status', 'reshard cancel 5'])(
+    "%s --watch ends with the longest pause and the clients' p99",
+    async (command) => {
+      const respond = (request: RecordedRequest) =>
+        json(200, request.method === 'GET' ? NOTICED : String(request.body).includes('"dry_run":true') ? DRAFT : DONE);
+      const run = (...flags: string[]) => runAgainst(respond, [...command.split(' '), '--watch', ...flags]);
+      expect((await run()).rows.slice(-3, -1)).toEqual([
+        ['longest pause: 12ms'],
+        ['client p99: 0.43ms before the plan (900 requests), 17ms during the plan (4000 requests)'],
+      ]);
+      expect(JSON.parse((await run('-o', 'json')).out)).toEqual(NOTICED);
+    },
+  );
+
+  test.each([
+    ['not recorded', undefined],
+    [
+      'no requests before the plan, 2.5s during the plan (slowest of only 7 requests); figures from n2 are incomplete',
+      { before: latency(0, null), during: latency(7, 2_500), missing_nodes: ['n2'] },
+    ],
+  ])("status says what is unknown of the clients' p99: %s", async (text, client_latency) => {
+    const { rows } = await runAgainst(() => json(200, { ...DONE, client_latency }), ['reshard', 'status']);
+    expect(rows.at(-2)).toEqual([`client p99: ${text}`]);
   });
 
   test('cleanup --watch waits for the plan and the cleanup, but not for retired shards', { tags: 'slow' }, async () => {

@@ -4,6 +4,7 @@ import type { PlanAction } from '../../../client/index.js';
 import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/options.js';
 import { CliError } from '../../common/errors.js';
 import { colorsFor, print, printAndFail, write } from '../../common/output.js';
+import { impactLines } from '../../render/plan-impact.js';
 import { planHeadline, renderCancellation, renderReceipts, renderStatus } from '../../render/plan-status.js';
 import { withClient } from '../with-client.js';
 import { cleanup } from './cleanup.js';
@@ -72,7 +73,9 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
         if (args.output === 'table') await write(`${await renderCancellation(colorsFor(process.stdout), cancelled)}\n`);
         return watchPlan(client, cancelled);
       });
-      await print(args.output, plan, (colors) => renderCancellation(colors, plan));
+      await print(args.output, plan, async (colors) =>
+        [await renderCancellation(colors, plan), ...(args.watch ? impactLines(plan) : [])].join('\n'),
+      );
     },
   );
 

@@ -73,7 +73,8 @@ export async function watchPlan(client: QuorateClient, started: PlanView): Promi
   const progress = process.stderr.isTTY ? await planBars(process.stderr) : planLog();
   try {
     return await poll({
-      initial: started,
+      // The response to a command lacks the clients' latency, so the last state must be fetched.
+      ...(!isFinished(started) && { initial: started }),
       fetch: async () => {
         const plan = await client.planStatus(started.id);
         if (plan === null) throw new CliError(`plan ${started.id} no longer exists`);

@@ -86,10 +86,13 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
 
 /** Cleanup is not tracked per plan, so only the latest plan reports it. */
 async function statusOf(context: AdminContext, plan: PlanState, { batches, latest }: PlanReport): Promise<PlanView> {
-  const { rpc, maps, liveness, clusterClock } = context;
+  const { rpc, maps, liveness, clusterClock, monitor } = context;
   const view = planView(plan, batches, clusterClock);
-  if (!isFinished(plan) || plan.id !== latest) return view;
-  return { ...view, cleanup: await cleanupStatus({ rpc, maps, isDown: (node) => liveness.isDown(node) }) };
+  const [latency, cleanup] = await Promise.all([
+    monitor.clientLatency(plan),
+    isFinished(plan) && plan.id === latest && cleanupStatus({ rpc, maps, isDown: (node) => liveness.isDown(node) }),
+  ]);
+  return { ...view, ...(latency && { client_latency: latency }), ...(cleanup && { cleanup }) };
 }
 
 const historyOf = ({ clusterClock }: AdminContext, { history }: PlanReport) =>

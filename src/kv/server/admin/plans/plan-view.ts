@@ -28,6 +28,7 @@ export function planView(
 ): PlanView {
   // A plan that is still stopping has its reason in `ending`.
   const reason = plan.reason ?? plan.ending?.reason ?? null;
+  const pausesMs = plan.moves.flatMap(({ pauseMs }) => pauseMs ?? []);
   return {
     id: plan.id,
     state: plan.status,
@@ -40,6 +41,7 @@ export function planView(
     moves: plan.moves.map((move) => moveView(plan, move, batches, clock.nowMs())),
     batches_in_flight: batches.filter((batch) => batch.plan === plan.id).length,
     serving: plan.pruned ? plan.status === 'done' : plan.moves.every(isMoved),
+    longest_pause_ms: pausesMs.length === 0 ? null : Math.round(pausesMs.reduce((a, b) => Math.max(a, b))),
     shares: sharesOf(plan.shares),
     new_shards: plan.newShards.map(newShardView),
     retired_shards: plan.retiring.map(shardName),
