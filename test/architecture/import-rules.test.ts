@@ -20,7 +20,7 @@ const LAYERS = {
   'src/kv/telemetry': 'monitor metrics traces',
   'src/kv/server': 'admin admission http',
   'src/kv/server/admin': 'status members plans',
-  'src/kv/console': 'styles lib ui cluster overview reshard keys shell',
+  'src/kv/console': 'styles lib ui cluster reshard overview keys shell',
   'src/kv/storage/store': 'format state commands txn migration verify recovery backup',
 };
 

@@ -189,9 +189,15 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     expect(tab.page.url()).toContain('epoch=1');
   });
 
-  it('pauses, resumes and cancels a plan', async () => {
+  it('shows a running plan on the overview, and pauses, resumes and cancels it', async () => {
     const { id } = await client.move({ slots: '0-4000', to: 's2', maxRateBytes: 4_096 });
-    await visit('resharding');
+    await visit('');
+    await client.get('bulk/1');
+    await tab.sees(/of [\d,]+ slots moved/, `Plan ${id}`);
+    await tab.sees(/^(About|At least) \d/, `Plan ${id}`);
+    await tab.sees(/\d m?s \(1 request\)/, `Plan ${id}`);
+    await expectAccessible();
+    await tab.link('View plan').click();
     await tab.press('Pause');
     await tab.sees('paused', `Plan ${id}`);
     await tab.press('Resume');

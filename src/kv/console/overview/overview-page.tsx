@@ -1,4 +1,4 @@
-/** The start page: health, totals, traffic, replicas, disks and recent events. */
+/** The start page: health, the active plan, totals, traffic, replicas, disks and recent events. */
 import type { ComponentChildren } from 'preact';
 import { DiskUse, useStats } from '../cluster/disk-use.js';
 import { byteText, countText, plural, rateText, sum, UNKNOWN } from '../lib/format.js';
@@ -7,6 +7,7 @@ import { useCluster } from '../lib/session.js';
 import { NodeLink, Time } from '../ui/indicators.js';
 import { Card, Page } from '../ui/layout.js';
 import { Loaded } from '../ui/states.js';
+import { ActivePlan } from './active-plan.js';
 import { EventList } from './events.js';
 import { Health } from './health.js';
 import { ReplicaMatrix } from './replica-matrix.js';
@@ -25,6 +26,7 @@ export function OverviewPage() {
       }
     >
       <Health />
+      <ActivePlan />
       <Totals latest={stats.data?.samples.at(-1)} />
       <Traffic stats={stats} />
       <ReplicaMatrix />

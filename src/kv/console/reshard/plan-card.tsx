@@ -1,18 +1,17 @@
 /** A plan that has started: its progress, controls, moves and receipts. */
 import { useState } from 'preact/hooks';
 import type { PlanAction, PlanView } from '../../client/index.js';
-import { countText, plural, sum } from '../lib/format.js';
 import { useAction } from '../lib/hooks.js';
-import { useCluster, useSession } from '../lib/session.js';
+import { useSession } from '../lib/session.js';
 import { Button, Segments } from '../ui/controls.js';
 import { ConfirmButton } from '../ui/dialog.js';
-import { Badge, Bar, Time } from '../ui/indicators.js';
+import { Badge } from '../ui/indicators.js';
 import { Card } from '../ui/layout.js';
 import { ErrorNotice } from '../ui/states.js';
-import { Cleanup } from './cleanup.js';
+import { PlanProgress, PlanStarted } from './plan-progress.js';
 import { Moves, Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.js';
 import { Receipts } from './receipts.js';
-import { isActive, movedSlots } from './slot-layout.js';
+import { isActive } from './slot-layout.js';
 
 const TABS = ['Moves', 'Target', 'Receipts'] as const;
 
@@ -38,16 +37,10 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
       </ConfirmButton>
     </>
   );
-  const subtitle = (
-    <>
-      Started <Time at={plan.created} />
-      {plan.cause && `: ${plan.cause}`}
-    </>
-  );
   return (
     <Card
       title={`Plan ${plan.id}`}
-      subtitle={subtitle}
+      subtitle={<PlanStarted plan={plan} />}
       actions={
         <>
           <span role="status">
@@ -59,7 +52,7 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
     >
       <ErrorNotice error={error} />
       <PlanWarnings plan={plan} />
-      {plan.moves.length > 0 && <Progress plan={plan} />}
+      <PlanProgress plan={plan} />
       <Segments label="Details" options={TABS} value={tab} onChange={setTab} />
       {tab === 'Moves' && (
         <>
@@ -70,20 +63,5 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
       {tab === 'Target' && <Outcome plan={plan} />}
       {tab === 'Receipts' && <Receipts plan={plan.id} />}
     </Card>
-  );
-}
-
-function Progress({ plan }: { plan: PlanView }) {
-  const { shards } = useCluster().cluster;
-  const total = sum(plan.moves.map((move) => move.slot_count)) ?? 0;
-  const moved = sum(plan.moves.map((move) => movedSlots(move, shards))) ?? 0;
-  return (
-    <div class="field">
-      <span>
-        <b>{countText(moved)}</b> of {plural(total, 'slot')} moved
-      </span>
-      <Bar label="Slots moved" share={moved / total} tone={plan.state === 'done' ? 'good' : 'info'} />
-      <Cleanup plan={plan} />
-    </div>
   );
 }

@@ -6,7 +6,7 @@ import {
   type SlotRanges,
   subtractSlots,
 } from '../../../shardctrl/model/slot-ranges.js';
-import type { PlanMoveView, PlanView } from '../../client/index.js';
+import type { PlanMoveView } from '../../client/index.js';
 
 export type Owners = readonly { readonly id: string; readonly slots: string }[];
 
@@ -44,7 +44,7 @@ export const clip = (segments: readonly Segment[], first: number, last: number):
     .filter((segment) => segment.first <= last && segment.last >= first)
     .map((segment) => ({ ...segment, first: Math.max(segment.first, first), last: Math.min(segment.last, last) }));
 
-export const isActive = (plan: Pick<PlanView, 'state'> | null | undefined): boolean =>
+export const isActive = (plan: { readonly state: string } | null | undefined): boolean =>
   plan?.state === 'running' || plan?.state === 'paused';
 
 /** Counts the slots that a move has handed over. The current owners count only while it runs. */

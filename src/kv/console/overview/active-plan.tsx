@@ -1,0 +1,36 @@
+/** The plan that is running or paused, if there is one. */
+import { useQuery } from '../lib/query.js';
+import { href } from '../lib/route.js';
+import { useCluster, useSession } from '../lib/session.js';
+import { PlanProgress, PlanStarted } from '../reshard/plan-progress.js';
+import { isActive } from '../reshard/slot-layout.js';
+import { Badge } from '../ui/indicators.js';
+import { Card } from '../ui/layout.js';
+
+export function ActivePlan() {
+  const { client } = useSession();
+  // Only the controller's leader reports plans. The health notice already says when there is none.
+  const hasLeader = useCluster().cluster.controller.leader !== null;
+  const { data: plan } = useQuery(
+    async (options) => {
+      const active = hasLeader ? (await client.plans(options)).find(isActive) : undefined;
+      return active === undefined ? null : client.planStatus(active.id, options);
+    },
+    { input: hasLeader },
+  );
+  if (!plan) return null;
+  return (
+    <Card
+      title={`Plan ${plan.id}`}
+      subtitle={<PlanStarted plan={plan} />}
+      actions={
+        <>
+          <Badge state={plan.state} />
+          <a href={href('resharding', { plan: plan.id })}>View plan</a>
+        </>
+      }
+    >
+      <PlanProgress plan={plan} />
+    </Card>
+  );
+}

@@ -1,0 +1,61 @@
+/** How far a plan has come, and what clients have noticed of it. */
+import type { LatencyView, PlanView } from '../../client/index.js';
+import { countText, durationText, plural, sum } from '../lib/format.js';
+import { useCluster } from '../lib/session.js';
+import { Bar, Time } from '../ui/indicators.js';
+import { Facts } from '../ui/layout.js';
+import { Cleanup } from './cleanup.js';
+import { movedSlots, type Owners } from './slot-layout.js';
+
+export const PlanStarted = ({ plan }: { plan: PlanView }) => (
+  <>
+    Started <Time at={plan.created} />
+    {plan.cause && `: ${plan.cause}`}
+  </>
+);
+
+/** Counts slots or, if the plan moves none, changes of replicas. */
+function progressOf({ moves, replica_changes: changes = [] }: PlanView, owners: Owners) {
+  if (moves.length === 0) {
+    const done = changes.filter(({ phase }) => phase === 'done').length;
+    return { done, total: changes.length, noun: 'shard', verb: 'changed', label: 'Shards changed' };
+  }
+  const done = sum(moves.map((move) => movedSlots(move, owners))) ?? 0;
+  const total = sum(moves.map((move) => move.slot_count)) ?? 0;
+  return { done, total, noun: 'slot', verb: 'moved', label: 'Slots moved' };
+}
+
+function timeLeftText({ moves }: PlanView): string {
+  const etasMs = moves.flatMap(({ eta_ms: etaMs }) => etaMs ?? []);
+  if (etasMs.length === 0) return 'Not known yet';
+  return `${moves.some(({ phase }) => phase === 'waiting') ? 'At least' : 'About'} ${durationText(Math.max(...etasMs))}`;
+}
+
+const p99Text = ({ requests, p99_ms: p99Ms }: LatencyView): string =>
+  requests === 0 ? 'No requests' : `${durationText(p99Ms)} (${plural(requests, 'request')})`;
+
+export function PlanProgress({ plan }: { plan: PlanView }) {
+  const { done, total, noun, verb, label } = progressOf(plan, useCluster().cluster.shards);
+  if (total === 0) return null;
+  const { client_latency: latency } = plan;
+  return (
+    <>
+      <div class="field">
+        <span>
+          <b>{countText(done)}</b> of {plural(total, noun)} {verb}
+        </span>
+        <Bar label={label} share={done / total} tone={plan.state === 'done' ? 'good' : 'info'} />
+        {plan.moves.length > 0 && <Cleanup plan={plan} />}
+      </div>
+      <Facts
+        facts={{
+          'Time left': plan.state === 'running' && !plan.serving && timeLeftText(plan),
+          'Longest pause': durationText(plan.longest_pause_ms),
+          'Client p99 before': latency && p99Text(latency.before),
+          'Client p99 during': latency && p99Text(latency.during),
+          'Incomplete figures from': latency?.missing_nodes.join(', ') || undefined,
+        }}
+      />
+    </>
+  );
+}
