@@ -19,6 +19,8 @@ import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './m
 
 /** Leadership transfers attempted to one node before trying another. */
 const TRANSFERS_MAX = 3;
+/** The delay after a configuration change. It doubles with each poll, up to `memberPollMs`. */
+const FIRST_POLL_MS = 10;
 
 export interface ChangeFailure {
   readonly reason: string;
@@ -31,17 +33,18 @@ export interface ChangeFailure {
 }
 
 export class ChangeRun implements StallListener {
-  /** True while the group's leader does not respond. */
-  isStalled = false;
+  readonly group: GroupId;
   /** Nodes whose learner is not gaining on the leader. */
   laggingNodes: readonly NodeId[] = [];
   readonly #scope: LeaderScope;
   readonly #options: MemberDriverOptions;
-  readonly #group: GroupId;
   readonly #onAbort: (failure: ChangeFailure) => void;
   readonly #trackers = new Map<ReplicaId, CatchUpTracker>();
   readonly #transfers = new Map<NodeId, number>();
   #failingSinceMs: number | null = null;
+  /** True while the group's leader does not respond. */
+  #isStalled = false;
+  #pollMs = FIRST_POLL_MS;
 
   constructor(
     scope: LeaderScope,
@@ -51,21 +54,30 @@ export class ChangeRun implements StallListener {
   ) {
     this.#scope = scope;
     this.#options = options;
-    this.#group = group;
+    this.group = group;
     this.#onAbort = onAbort;
   }
 
+  /** False while the change is stalled or lagging. It may then never end, so it must not block others. */
+  isActive(): boolean {
+    return !this.#isStalled && this.laggingNodes.length === 0;
+  }
+
   setStalled(stalled: boolean): void {
-    this.isStalled = stalled;
+    this.#isStalled = stalled;
   }
 
   async run(): Promise<void> {
-    while (await this.#advance()) await this.#scope.sleep(this.#scope.settings.memberPollMs);
+    while (await this.#advance()) {
+      const delayMs = Math.min(this.#pollMs, this.#scope.settings.memberPollMs);
+      this.#pollMs = 2 * delayMs;
+      await this.#scope.sleep(delayMs);
+    }
   }
 
   /** Polls once and takes at most one step. Returns false when the change has ended. */
   async #advance(): Promise<boolean> {
-    const [scope, group] = [this.#scope, this.#group];
+    const [scope, group] = [this.#scope, this.group];
     const limit = { ...FOREVER, cancelled: () => currentChange(scope, group) === undefined };
     const membership = await scope.retry(this, (timeoutMs) => scope.shards.membership(group, timeoutMs), limit);
     const change = currentChange(scope, group);
@@ -89,8 +101,12 @@ export class ChangeRun implements StallListener {
   async #takeStep(change: MemberChange, membership: Membership, step: MemberStep): Promise<void> {
     // A deposed leader must not advance a change that its successor has aborted.
     if (!(await this.#options.confirm()) || currentChange(this.#scope, change.group)?.id !== change.id) return;
-    if (step.kind === 'transfer') this.#transfers.set(step.to, (this.#transfers.get(step.to) ?? 0) + 1);
-    await sendStep(this.#scope, change.group, membership, step);
+    const hasBegun = await sendStep(this.#scope, change.group, membership, step);
+    if (step.kind === 'transfer') {
+      this.#transfers.set(step.to, (this.#transfers.get(step.to) ?? 0) + 1);
+      // The next poll counts as another attempt if the transfer has not completed by then.
+      this.#pollMs = this.#scope.settings.memberPollMs;
+    } else if (hasBegun) this.#pollMs = FIRST_POLL_MS;
   }
 
   /** Nodes that are unhealthy or have repeatedly failed to take over the leadership. */

@@ -28,7 +28,7 @@ export function demandedReplicas(map: ShardMap, capacityOf: (node: NodeId) => nu
     const missing = desiredSize(group, members, active.length) - staying;
     if (missing <= 0) continue;
     const preferred = eligibleNodes(map, members);
-    // As in `nextDrainStep`, a drain falls back to excluded nodes.
+    // As in `drainSteps`, a drain falls back to excluded nodes.
     const relaxed = preferred.length === 0 && staying < members.members.length;
     const candidates = relaxed ? eligibleNodes(map, { ...members, avoids: [] }) : preferred;
     for (const { id } of candidates.toSorted((a, b) => left(b.id) - left(a.id)).slice(0, missing)) {

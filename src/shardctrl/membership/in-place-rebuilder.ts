@@ -70,8 +70,8 @@ export class InPlaceRebuilder {
     }
   }
 
-  /** The change that gives a node its new replica, or null if none is possible now. */
-  nextAddition(view: RepairView): MemberProposal | null {
+  /** The changes that give nodes their new replicas and are possible now. */
+  *additions(view: RepairView): Generator<MemberProposal> {
     const { map, busy, healthy } = view;
     for (const { group, node, cause } of rebuildsOf(map)) {
       if (busy.has(group) || !isVacant(map, group, node) || !hasMajority(nodesOf(groupOf(map, group)!), healthy))
@@ -79,9 +79,8 @@ export class InPlaceRebuilder {
       if (!healthy(node) || isReplacing(map, node) || hasBetterNode(view, group, node)) continue;
       if (this.#spaceBackoff.isWaiting(group, node)) continue;
       // The node must first delete the old replica. If its id is lost, it would be mistaken for the new one.
-      if (this.#corruption(group, node) === undefined) return { group, add: [node], remove: [], cause };
+      if (this.#corruption(group, node) === undefined) yield { group, add: [node], remove: [], cause };
     }
-    return null;
   }
 
   /** Groups that wait for a running node to take its new replica, and so should not get one elsewhere. */

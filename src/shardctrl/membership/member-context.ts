@@ -46,13 +46,17 @@ export function currentChange(scope: LeaderScope, group: GroupId): MemberChange 
   return changes.find((change) => change.group === group);
 }
 
-/** Proposes a change that applies only to the members in `map`, since the proposal may be late or duplicated. */
-export async function proposeChange(scope: LeaderScope, map: ShardMap, proposal: MemberProposal): Promise<void> {
+/**
+ * Proposes a change that applies only to the members in `map`, since the proposal may be late or duplicated. Returns
+ * true if it has started.
+ */
+export async function proposeChange(scope: LeaderScope, map: ShardMap, proposal: MemberProposal): Promise<boolean> {
   const seen = groupOf(map, proposal.group)!.members.map(({ replica }) => replica);
   const result = await scope.propose({ kind: 'change_members', ...proposal, seen });
-  if (result.kind !== 'change_started') return;
+  if (result.kind !== 'change_started') return false;
   const level = proposal.rebuild === true ? 'warn' : 'info';
   scope.event(level, `changing the members of ${groupName(proposal.group)}: ${proposal.cause}`, { ...proposal });
+  return true;
 }
 
 /** Sends a step, fenced by the configuration it was computed from. Returns true if the group's leader accepted it. */

@@ -11,7 +11,8 @@ import { type ChangeFailure, ChangeRun } from './change-run.js';
 import { GroupChecker } from './group-checker.js';
 import { InPlaceRebuilder } from './in-place-rebuilder.js';
 import { type MemberDriverOptions, proposeChange } from './member-context.js';
-import { drainedNodes, nextRepair } from './member-repair.js';
+import { drainedNodes, firstAllowed, type NextChange, nextRepair } from './member-repair.js';
+import { mapAfter, moveLimits } from './move-limits.js';
 import { NodeReplacer } from './node-replacer.js';
 import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
 import { nextPlannedResize } from './resizing.js';
@@ -53,7 +54,14 @@ class MemberReconciler {
   readonly #nodeBackoffs = new Map<NodeId, number>();
   /** Until when each group gets no automatic changes other than rebuilds. */
   readonly #groupBackoffs = new Map<GroupId, number>();
+  /** Groups whose change in flight this driver has started. */
+  readonly #moving = new Set<GroupId>();
+  #nodeCount = 0;
+  /** When the number of nodes was last seen to grow. Monotonic. */
+  #joinedMs = 0;
   #wake = (): void => {};
+  /** Ends the pause after the current round of repairs. */
+  #repairNow = (): void => {};
 
   constructor(scope: LeaderScope, options: MemberDriverOptions) {
     this.#scope = scope;
@@ -78,6 +86,7 @@ class MemberReconciler {
     await this.#scope.supervise(`membership change of ${groupName(group)}`, run.run());
     this.#runs.delete(group);
     this.#wake();
+    if (this.#moving.delete(group)) this.#repairNow();
   }
 
   #backOff(group: GroupId, { avoidNodes, avoidGroup, outOfSpace }: ChangeFailure): void {
@@ -96,9 +105,14 @@ class MemberReconciler {
   }
 
   async #repairLoop(): Promise<void> {
-    while (!this.#scope.ended) {
-      await this.#scope.sleep(this.#scope.settings.repairIntervalMs);
-      await this.#scope.supervise('membership repair', this.#repair());
+    const scope = this.#scope;
+    await scope.sleep(scope.settings.repairIntervalMs);
+    while (!scope.ended) {
+      const moveEnded = new Promise<void>((resolve) => {
+        this.#repairNow = resolve;
+      });
+      await scope.supervise('membership repair', this.#repair());
+      if (!scope.ended) await Promise.race([moveEnded, scope.sleep(scope.settings.repairIntervalMs)]);
     }
   }
 
@@ -108,16 +122,23 @@ class MemberReconciler {
     for (const node of drainedNodes(map)) await this.#removeNode(map, node);
     await this.#replacer.advance(map);
     await this.#rebuilder.advance(this.#view());
+    while (await this.#startNextChange());
     const view = this.#view();
-    // Stalled and lagging changes may never end, so they must not block others.
-    const active = view.changes.filter(({ group }) => {
-      const run = this.#runs.get(group);
-      return run === undefined || (!run.isStalled && run.laggingNodes.length === 0);
-    });
-    const proposal = this.#nextProposal(view, active);
-    if (proposal !== null && (await this.#fits(view.map, proposal)))
-      await proposeChange(this.#scope, view.map, proposal);
-    else if (active.length === 0) await this.#checker.checkIfDue(view);
+    if (this.#activeChanges(view).length === 0) await this.#checker.checkIfDue(view);
+  }
+
+  #activeChanges({ changes }: RebuildView): MemberChange[] {
+    return changes.filter(({ group }) => this.#runs.get(group)?.isActive() !== false);
+  }
+
+  /** Returns true if a change has started. */
+  async #startNextChange(): Promise<boolean> {
+    const view = this.#view();
+    const next = this.#nextChange(view);
+    if (next === null || next === 'wait' || !(await this.#fits(view.map, next))) return false;
+    const hasStarted = await proposeChange(this.#scope, view.map, next);
+    if (hasStarted) this.#moving.add(next.group);
+    return hasStarted;
   }
 
   /**
@@ -139,20 +160,26 @@ class MemberReconciler {
     return false;
   }
 
-  /**
-   * Changes run one at a time, since each copies a whole shard. Rebuilds may overlap, because until they finish another
-   * failure could cost a group its quorum.
-   */
-  #nextProposal(view: RebuildView, active: readonly MemberChange[]): MemberProposal | null {
-    const { rebuildsMax } = this.#scope.settings;
-    const addition = active.length < rebuildsMax ? this.#rebuilder.nextAddition(view) : null;
-    if (addition !== null) return addition;
-    const mayRebuild = active.length < rebuildsMax && active.every((change) => change.rebuild === true);
-    const rebuild = mayRebuild ? nextRebuild(view) : null;
-    if (rebuild !== null || active.length > 0) return rebuild;
-    const skipped = [...this.#unexpired(this.#groupBackoffs), ...this.#rebuilder.reservedGroups(view)];
-    const available = { ...view, busy: new Set([...view.busy, ...skipped]) };
-    return nextPlannedResize(available, this.#scope.controller.state().runningPlan()) ?? nextRepair(available);
+  /** Repairs come first, because until they finish another failure could cost a group its quorum. */
+  #nextChange(current: RebuildView): NextChange {
+    const map = mapAfter(current.map, current.changes);
+    const limits = (reserved: number) => moveLimits(map, this.#activeChanges(current), this.#scope.settings, reserved);
+    const isGrowing = this.#isGrowing(map);
+    const urgent = { ...current, map, limits: limits(1) };
+    const repair = firstAllowed(urgent, this.#rebuilder.additions(urgent)) ?? nextRebuild(urgent);
+    if (repair !== null) return repair;
+    const skipped = [...this.#unexpired(this.#groupBackoffs), ...this.#rebuilder.reservedGroups(current)];
+    const busy = new Set([...current.busy, ...skipped]);
+    const view = { ...current, map, busy, limits: limits(0), moving: this.#moving, isGrowing };
+    return nextPlannedResize(view, this.#scope.controller.state().runningPlan()) ?? nextRepair(view);
+  }
+
+  /** True if a node has joined recently, or may have because this driver is new. */
+  #isGrowing({ nodes }: ShardMap): boolean {
+    const nowMs = this.#scope.clock.monotonicMs();
+    if (nodes.length > this.#nodeCount) this.#joinedMs = nowMs;
+    this.#nodeCount = nodes.length;
+    return nowMs - this.#joinedMs < this.#scope.settings.joinSettleMs;
   }
 
   /** A removed node receives no more map updates, so it must delete its replicas first, unless it is unreachable. */

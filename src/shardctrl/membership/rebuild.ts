@@ -11,7 +11,7 @@ import { addedMembers, type MemberChange, type MemberProposal } from '../model/m
 import { type Batch, heldGroups, type PlanState } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import { type GroupMembers, groupOf, groupsOf, hasMajority, nodesOf, type ShardMap } from '../model/shard-map.js';
-import { memoizeByNode, placeReplica, type RepairView } from './member-repair.js';
+import { firstAllowed, memoizeByNode, type NextChange, placeReplica, type RepairView } from './member-repair.js';
 
 export interface RebuildView extends RepairView {
   /** Membership changes in flight. */
@@ -121,18 +121,17 @@ function statusOf(
   return downForMs < rebuildAfterMs ? { kind: 'waiting', rebuildAfterMs } : { kind: 'due', to };
 }
 
-/** The next rebuild to start, or null. Prefers the group closest to losing its quorum. */
-export function nextRebuild(input: RebuildView): MemberProposal | null {
+/** The next rebuild to start. Prefers the group closest to losing its quorum. */
+export function nextRebuild(input: RebuildView): NextChange {
   const view = withCachedLiveness(input);
-  let best: { readonly change: MemberProposal; readonly margin: number } | null = null;
-  for (const { group, node, status } of lostReplicas(view)) {
-    if (status.kind !== 'due') continue;
-    const margin = quorumMargin(view, group);
-    if (best !== null && best.margin <= margin) continue;
+  const due = lostReplicas(view).flatMap(({ group, node, status }) => {
+    if (status.kind !== 'due') return [];
     const cause = `${status.to} replaces ${node}, which is down`;
-    best = { change: { group, add: [status.to], remove: [node], rebuild: true, cause }, margin };
-  }
-  return best?.change ?? null;
+    const change: MemberProposal = { group, add: [status.to], remove: [node], rebuild: true, cause };
+    return { change, margin: quorumMargin(view, group) };
+  });
+  const mostUrgentFirst = due.sort((a, b) => a.margin - b.margin).map(({ change }) => change);
+  return firstAllowed(view, mostUrgentFirst);
 }
 
 /** Healthy members minus unhealthy members. */

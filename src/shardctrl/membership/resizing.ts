@@ -6,11 +6,13 @@ import { type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/pl
 import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
 import { eligibleNodes } from '../planner/placement.js';
 import { resizedMembers } from '../planner/resize-planner.js';
-import type { RepairView } from './member-repair.js';
+import { firstAllowed, type NextChange, type RepairView } from './member-repair.js';
+
+export const nextPlannedResize = (view: RepairView, plan: PlanState | null): NextChange =>
+  plan?.status === 'running' && plan.ending === null ? firstAllowed(view, plannedResizes(view, plan)) : null;
 
 /** Uses the planned members while all of them are available. Skips shards that cannot change at the moment. */
-export function nextPlannedResize(view: RepairView, plan: PlanState | null): MemberProposal | null {
-  if (plan?.status !== 'running' || plan.ending !== null) return null;
+function* plannedResizes(view: RepairView, plan: PlanState): Generator<MemberProposal> {
   const { map, busy, healthy, backedOff = [] } = view;
   const excluded = [...plan.excludedNodes, ...backedOff];
   const waiting = shardsAwaitingSplit(plan);
@@ -25,7 +27,7 @@ export function nextPlannedResize(view: RepairView, plan: PlanState | null): Mem
       : resizedMembers(map, group, { replicas, isUp: healthy, excluded });
     if (target === null) continue;
     const isNew = plan.newShards.some(({ id }) => id === shard);
-    return {
+    yield {
       group: shard,
       add: target.filter((node) => !isMember(group, node)),
       remove: nodesOf(group).filter((node) => !target.includes(node)),
@@ -33,5 +35,4 @@ export function nextPlannedResize(view: RepairView, plan: PlanState | null): Mem
       cause: `plan ${plan.id} ${isNew ? 'places the new shard' : `sets ${replicas} replicas`}`,
     };
   }
-  return null;
 }

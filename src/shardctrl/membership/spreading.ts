@@ -1,6 +1,7 @@
 /** Chooses the changes that spread replicas over hosts, zones and nodes, and preferred leaders over nodes. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
+import { REPLICAS_MAX } from '../model/limits.js';
 import type { MemberProposal } from '../model/member-change.js';
 import {
   CONTROLLER_GROUP,
@@ -13,8 +14,10 @@ import {
   preferredLeaderCounts,
   type ShardEntry,
   type ShardMap,
+  type ShardMember,
 } from '../model/shard-map.js';
 import { bestNode, colocation, eligibleNodes, replicaCounts } from '../planner/placement.js';
+import type { MoveLimits } from './move-limits.js';
 
 /** A change of preferred leader that evens out leadership, or null. */
 export function nextLeaderChange(map: ShardMap): { readonly group: GroupId; readonly node: NodeId } | null {
@@ -28,75 +31,107 @@ export function nextLeaderChange(map: ShardMap): { readonly group: GroupId; read
   return null;
 }
 
-/** Cached per map: with zones of unequal size, the same fruitless search would otherwise run every second. */
-const spreadCache = new WeakMap<ShardMap, { readonly backedOff: string; readonly change: MemberProposal | null }>();
+/**
+ * The maps that need no move, with the nodes that were backed off. With zones of unequal size, the same fruitless search
+ * would otherwise run every second.
+ */
+const evenMaps = new WeakMap<ShardMap, string>();
 
-/** The next replica move that improves the spread, or null. `backedOff` nodes receive no replicas. */
-export function nextSpreadMove(map: ShardMap, backedOff: ReadonlySet<NodeId>): MemberProposal | null {
+/**
+ * The next replica move that improves the spread, or null. `backedOff` nodes receive no replicas. The limits only
+ * choose among the best moves: a worse one that could start at once might have to be undone later.
+ */
+export function nextSpreadMove(
+  map: ShardMap,
+  backedOff: ReadonlySet<NodeId>,
+  limits: MoveLimits,
+): MemberProposal | null {
   const names = JSON.stringify([...backedOff]);
-  const known = spreadCache.get(map);
-  if (known?.backedOff === names) return known.change;
-  const change = reduceColocation(map, backedOff) ?? balanceCounts(map, backedOff);
-  spreadCache.set(map, { backedOff: names, change });
-  return change;
+  if (evenMaps.get(map) === names) return null;
+  for (const moves of [colocationMoves(map, backedOff), balancingMoves(map, backedOff, limits)]) {
+    let isDue = false;
+    for (const move of moves) {
+      if (limits.mayStart(move)) return move;
+      isDue = true;
+    }
+    if (isDue) return null;
+  }
+  evenMaps.set(map, names);
+  return null;
 }
 
 /**
- * Finds a replica that shares a host or zone with another although a better node exists, for example after nodes
+ * Moves the replicas that share a host or zone with another although a better node exists, for example after nodes
  * joined. Each such move reduces colocation and count balancing never increases it, so spreading terminates.
  */
-function reduceColocation(map: ShardMap, backedOff: ReadonlySet<NodeId>): MemberProposal | null {
+function* colocationMoves(map: ShardMap, backedOff: ReadonlySet<NodeId>): Generator<MemberProposal> {
   const load = replicaCounts(map);
   const byId = new Map(map.nodes.map((node) => [node.id, node]));
   for (const [group, members] of groupsOf(map)) {
-    // Oldest first, since an operator may have placed a recent one deliberately.
-    const byAge = [...members.members].sort((a, b) => a.replica - b.replica);
-    const hosts = byAge.flatMap(({ node }) => byId.get(node) ?? []);
-    const candidates = eligibleNodes(map, members).filter((node) => !backedOff.has(node.id));
-    if (candidates.length === 0) continue;
+    // The fullest node first, which saves a move for the counts. The newest replica comes last, since an operator may
+    // have placed it deliberately.
+    const newest = Math.max(REPLICAS_MAX, ...members.members.map(({ replica }) => replica));
+    const rank = ({ node, replica }: ShardMember): number => (replica === newest ? -1 : (load.get(node) ?? 0));
+    const hosts = members.members.toSorted((a, b) => rank(b) - rank(a)).flatMap(({ node }) => byId.get(node) ?? []);
     for (const from of hosts) {
       const others = hosts.filter((node) => node !== from);
       const [host, zone] = colocation(from, others);
       if (host + zone === 0) continue;
+      const candidates = eligibleNodes(map, members).filter((node) => !backedOff.has(node.id));
       // Without this limit, a single node in a new zone would receive a replica of every shard.
       const isNoBusier = ({ id }: NodeEntry): boolean => load.get(id)! <= load.get(from.id)!;
       const to = bestNode(group === CONTROLLER_GROUP ? candidates : candidates.filter(isNoBusier), others, load);
       if (to === null) continue;
       const [hostAfter, zoneAfter] = colocation(to, others);
       if (hostAfter > host || (hostAfter === host && zoneAfter >= zone)) continue;
-      return {
+      yield {
         group,
         add: [to.id],
         remove: [from.id],
         cause: `${to.id} gives better host and zone isolation than ${from.id}`,
       };
+      break;
     }
   }
-  return null;
 }
 
-/** Finds a replica to move between two nodes whose replica counts differ by at least two. */
-function balanceCounts(map: ShardMap, backedOff: ReadonlySet<NodeId>): MemberProposal | null {
+/**
+ * The moves between nodes whose replica counts differ by at least two: to the emptiest nodes that can take a replica,
+ * from the fullest that can give them one.
+ */
+function* balancingMoves(map: ShardMap, backedOff: ReadonlySet<NodeId>, limits: MoveLimits): Generator<MemberProposal> {
   const load = replicaCounts(map);
   const by = (a: NodeEntry, b: NodeEntry): number => load.get(a.id)! - load.get(b.id)! || compareNodeIds(a.id, b.id);
   const nodes = [...map.nodes].sort(by);
-  for (const to of nodes) {
-    if (backedOff.has(to.id)) continue;
-    for (const from of [...nodes].reverse()) {
-      if (load.get(from.id)! - load.get(to.id)! < 2) break;
-      // Move the oldest replica, since an operator may have placed a recent one deliberately.
-      let [shard, since]: [ShardEntry | undefined, number] = [undefined, Number.POSITIVE_INFINITY];
-      for (const entry of map.shards) {
-        const own = entry.members.find(({ node }) => node === from.id);
-        if (own === undefined || own.replica >= since || hasReplicaOn(entry, to.id) || entry.avoids.includes(to.id))
+  const shardsOn = shardsByAge(map);
+  let toMax = Number.POSITIVE_INFINITY;
+  for (const to of nodes.filter(({ id }) => !backedOff.has(id))) {
+    if (load.get(to.id)! > toMax) return;
+    let fromMin = load.get(to.id)! + 2;
+    donors: for (const from of nodes.toReversed()) {
+      if (load.get(from.id)! < fromMin) break;
+      for (const shard of shardsOn.get(from.id) ?? []) {
+        if (hasReplicaOn(shard, to.id) || shard.avoids.includes(to.id) || !keepsIsolation(map, shard, from, to))
           continue;
-        if (keepsIsolation(map, entry, from, to)) [shard, since] = [entry, own.replica];
+        [toMax, fromMin] = [load.get(to.id)!, load.get(from.id)!];
+        yield {
+          group: shard.id,
+          add: [to.id],
+          remove: [from.id],
+          cause: `${to.id} has fewer replicas than ${from.id}`,
+        };
+        if (!limits.mayReceive(to.id)) break donors;
       }
-      if (shard === undefined) continue;
-      return { group: shard.id, add: [to.id], remove: [from.id], cause: `${to.id} has fewer replicas than ${from.id}` };
     }
   }
-  return null;
+}
+
+/** The shards on each node. The oldest replica comes first, since an operator may have placed a recent one deliberately. */
+function shardsByAge(map: ShardMap): Map<NodeId, ShardEntry[]> {
+  const replicas = map.shards.flatMap((shard) => shard.members.map((member) => ({ shard, ...member })));
+  const shardsOn = new Map<NodeId, ShardEntry[]>(map.nodes.map(({ id }) => [id, []]));
+  for (const { shard, node } of replicas.sort((a, b) => a.replica - b.replica)) shardsOn.get(node)?.push(shard);
+  return shardsOn;
 }
 
 /** True if moving the replica does not increase colocation. */

@@ -43,12 +43,19 @@ export interface DriverSettings {
   readonly purgePollMaxMs: number;
   /** How long a plan waits for reachable nodes to delete the replicas of retired shards. */
   readonly removalTimeoutMs: number;
-  /** Interval between the steps of a membership change. */
+  /** Interval for polling a membership change. It is shorter after a step, which usually takes one commit. */
   readonly memberPollMs: number;
   /** How long a learner may be unhealthy, or the target members lack a quorum, before the change is aborted. */
   readonly learnerTimeoutMs: number;
-  /** Concurrent rebuilds of lost replicas. Stalled groups do not count. */
-  readonly rebuildsMax: number;
+  /**
+   * Automatic membership changes in flight: in total, per node that receives a replica, and per node that sends one. A
+   * repair may exceed each limit by one. Stalled and lagging changes do not count.
+   */
+  readonly movesMax: number;
+  readonly movesToNodeMax: number;
+  readonly movesFromNodeMax: number;
+  /** Until no node has joined for this long, spreading gives replicas only to nodes that have none. */
+  readonly joinSettleMs: number;
   /** Interval for finding automatic membership changes. */
   readonly repairIntervalMs: number;
   /** Interval for checking the leaders and members of groups against the map. */
@@ -89,7 +96,10 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   purgePollMaxMs: 500,
   memberPollMs: 100,
   learnerTimeoutMs: 30_000,
-  rebuildsMax: 2,
+  movesMax: 32,
+  movesToNodeMax: 1,
+  movesFromNodeMax: 2,
+  joinSettleMs: 3_000,
   repairIntervalMs: 1_000,
   groupCheckIntervalMs: 5_000,
   transferBackoffMs: 60_000,

@@ -114,14 +114,15 @@ export function nextMemberStep(
   const strays = conf.learners.filter(({ id }) => !wanted(id));
   if (strays[0] !== undefined) return change([{ op: 'remove', id: strays[0].id }]);
   const missing = target.filter((member) => !has(conf.voters, member));
-  const unknown = missing.find((member) => !has(conf.learners, member));
-  if (unknown !== undefined) return change([{ op: 'add_learner', member: asMember(unknown) }]);
   const leaving = conf.voters.filter(({ id }) => !wanted(id));
   if (missing.length === 0 && leaving.length === 0) return settled ? { kind: 'done' } : WAIT;
+  // This precedes the learners, because a new leader starts their snapshots over.
   if (leaving.some(({ id }) => id === leader)) {
     const successor = conf.voters.find(({ id, node }) => wanted(id) && !avoid.has(node));
     if (successor !== undefined) return { kind: 'transfer', to: successor.node };
   }
+  const unknown = missing.find((member) => !has(conf.learners, member));
+  if (unknown !== undefined) return change([{ op: 'add_learner', member: asMember(unknown) }]);
   const promotions = missing.map((member): ConfChangeStep => ({ op: 'add_voter', member: asMember(member) }));
   // If every voter leaves, the leader has no successor until the learners are promoted.
   if (leaving.length === conf.voters.length) return change(promotions);

@@ -48,7 +48,7 @@ export function resizedMembers(
   return chosen.length < replicas ? null : chosen.map(({ id }) => id);
 }
 
-/** Plans the shards one after another, as the member driver changes them. `missing` says why it is impossible. */
+/** Plans each shard with the load that the earlier ones leave. `missing` says why it is impossible. */
 export function planResizes(
   map: ShardMap,
   shards: readonly ShardEntry[],

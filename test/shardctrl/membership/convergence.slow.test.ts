@@ -100,6 +100,7 @@ class RandomRun {
       const view = rebuildView({ map: this.#controller.map, ...seen });
       const proposal = nextRebuild(view) ?? nextRepair(view);
       if (proposal === null) return;
+      if (proposal === 'wait') throw new Error('a change waits although there are no limits');
       if (this.#apply({ kind: 'change_members', ...proposal }).kind !== 'change_started')
         return this.#fail('an automatic change was rejected');
     }

@@ -22,6 +22,7 @@ function settle(controller: MemoryController, down: readonly string[] = []): num
     });
     const proposal = nextRebuild(view) ?? nextRepair(view);
     if (proposal === null) return steps;
+    if (proposal === 'wait') throw new Error('a change waits although there are no limits');
     const result = controller.apply({ kind: 'change_members', ...proposal });
     if (result.kind !== 'change_started') throw new Error(JSON.stringify(result));
     controller.apply({ kind: 'members_changed', change: result.change });

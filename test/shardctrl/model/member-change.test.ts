@@ -44,6 +44,8 @@ describe('nextMemberStep', () => {
   it('transfers leadership away from a leader that is being removed', () => {
     expect(next([1, 2, 9], confOf([1, 2, 3], [9]), 3)).toEqual({ kind: 'transfer', to: 'n1' });
     expect(next([1, 2, 9], confOf([1, 2, 3], [9]), 3, new Set(['n1']))).toEqual({ kind: 'transfer', to: 'n2' });
+    // A transfer after the learner was added would abort its snapshot.
+    expect(next([1, 2, 9], confOf([1, 2, 3]), 3)).toEqual({ kind: 'transfer', to: 'n1' });
     // With no possible successor, the leader is removed anyway.
     expect(next([8, 9], confOf([3], [8, 9]), 3)).toMatchObject({ kind: 'change' });
   });

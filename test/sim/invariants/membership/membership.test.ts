@@ -1,11 +1,13 @@
 /** Shows each membership invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
 import type { Replica } from '../../../../src/raft/runtime/replica.js';
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
+import { DRIVER_DEFAULTS, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.js';
+import { mapOf } from '../../../shardctrl/support/map-of.js';
 import type { ReplicaView } from '../invariant.js';
 import { check, view } from '../stubs.js';
 import { ConfChangeProgress } from './conf-change-progress.js';
 import { DowntimeBound } from './downtime-bound.js';
+import { checkMoveLimits } from './move-limits.js';
 import { OutdatedReplicas } from './outdated-replicas.js';
 import { checkPeerIncarnation } from './peer-incarnation.js';
 import { Promotions } from './promotions.js';
@@ -188,6 +190,35 @@ describe('DowntimeBound', () => {
     nowMs += 5_000;
     invariant.onHeartbeat(observer, 'n2');
     expect(failed.length === 0).toBe(valid);
+  });
+});
+
+describe('checkMoveLimits', () => {
+  const THREE = ['n1', 'n2', 'n3'];
+  const map = mapOf([...THREE, 'n4', 'n5', 'n6'], [THREE, THREE, THREE]);
+  const copyTo = (node: string, group: number): MemberChange => {
+    const before = map.shards[group - 1]!.members;
+    return { group, before, target: [...before, { node, replica: 17 }] } as unknown as MemberChange;
+  };
+  const checkAfter = (running: readonly MemberChange[], next: object, limits = {}) =>
+    checkMoveLimits(
+      map,
+      running,
+      { group: 3, add: ['n6'], remove: [], cause: '', ...next },
+      { ...DRIVER_DEFAULTS, ...limits },
+    );
+
+  it('accepts moves on other nodes, and one more for a repair', () => {
+    expect(checkAfter([copyTo('n4', 1), copyTo('n5', 2)], { remove: ['n1'] })).toBeNull();
+    expect(checkAfter([copyTo('n6', 1), copyTo('n5', 2)], { rebuild: true })).toBeNull();
+  });
+
+  it('detects each limit', () => {
+    expect(checkAfter([copyTo('n4', 3)], {})).toBe('it is changing already');
+    expect(checkAfter([copyTo('n4', 1)], {}, { movesMax: 1 })).toBe('1 changes are in flight');
+    expect(checkAfter([copyTo('n6', 1)], {})).toBe('n6 is receiving 1 replicas');
+    expect(checkAfter([copyTo('n6', 1), copyTo('n6', 2)], { rebuild: true })).toBe('n6 is receiving 2 replicas');
+    expect(checkAfter([copyTo('n4', 1), copyTo('n5', 2)], {})).toBe('n1 is sending 2 replicas');
   });
 });
 

@@ -1,7 +1,6 @@
 /** Lists the replicas on nodes that are down, and explains whether and when each will be rebuilt. */
 import type { NodeId } from '../../../../raft/index.js';
 import {
-  DRIVER_DEFAULTS,
   groupLabel,
   groupsOf,
   isFinished,
@@ -66,7 +65,7 @@ function explain(status: RebuildStatus): Explanation {
     case 'due':
       return {
         state: 'waiting',
-        reason: `queued for rebuild, ${DRIVER_DEFAULTS.rebuildsMax} at a time`,
+        reason: 'queued for rebuild, behind others on the same nodes',
       };
     case 'waiting': {
       const limit = formatDuration(status.rebuildAfterMs);
