@@ -44,7 +44,7 @@ export interface ThrottledJob {
 
 /** Paces snapshots. A `repair` restores a group's redundancy; any other snapshot only moves a replica. */
 export interface SnapshotThrottle {
-  start(kind: 'repair' | 'snapshot'): ThrottledJob;
+  start(kind: 'repair' | 'snapshot', options: { readonly group: GroupId }): ThrottledJob;
   /** Accounts for work that cannot wait. */
   charge(kind: 'repair' | 'snapshot', work: Work): void;
 }

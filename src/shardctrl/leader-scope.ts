@@ -45,6 +45,8 @@ export interface DriverOptions {
   readonly tracer?: DriverTracer | undefined;
   /** Records how long each cutover froze its slots. */
   readonly pauses?: DurationHistogram;
+  /** Whether the nodes' throttles are limiting background work. Default: never. */
+  readonly hasClients?: () => boolean;
   readonly settings?: Partial<DriverSettings>;
 }
 
@@ -55,6 +57,7 @@ export class LeaderScope {
   readonly event: DriverEvents;
   readonly tracer: DriverTracer | undefined;
   readonly pauses: DurationHistogram | undefined;
+  readonly hasClients: () => boolean;
   readonly settings: DriverSettings;
   #ended = false;
   #unsubscribe: (() => void) | null = null;
@@ -67,6 +70,7 @@ export class LeaderScope {
     this.event = options.event;
     this.tracer = options.tracer;
     this.pauses = options.pauses;
+    this.hasClients = options.hasClients ?? (() => false);
     this.settings = { ...DRIVER_DEFAULTS, ...options.settings };
   }
 

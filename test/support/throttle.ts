@@ -4,8 +4,10 @@ import type { Clock } from '../../src/raft/index.js';
 
 /** A throttle that allows a constant cost per second. */
 export function fixedThrottle(clock: Clock, rate: number): Throttle {
-  const controller = { rate, minRate: rate, isProbing: false, recordWork: () => undefined };
-  return new Throttle({ clock, controller, isCuttingOver: () => false });
+  const rates = { rate, expectedRate: rate, guaranteedRate: rate, minRate: rate };
+  const controller = { ...rates, isProbing: false, recordWork: () => undefined };
+  // Urgent work would exceed the rate.
+  return new Throttle({ clock, controller, isCuttingOver: () => false, priorityOf: () => 'normal' });
 }
 
 /** The throttle of a cluster without clients. */

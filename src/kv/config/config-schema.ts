@@ -126,7 +126,7 @@ export const configSchema = z.strictObject({
     .prefault({}),
   throttle: z
     .strictObject({
-      min_rate_bytes: size('256KiB', '1TiB').default(2_097_152),
+      min_rate_bytes: size('64KiB', '1TiB').default(262_144),
       latency_percent: integer(110, 10_000).default(200),
     })
     .prefault({}),

@@ -204,6 +204,7 @@ export class ClusterNode {
       losses,
       pauses: this.monitor.migrationPauses,
       tracer: ports.tracer,
+      throttle: context.throttle,
       event,
       failed,
     });

@@ -41,6 +41,7 @@ import type { LossReports } from '../cluster/peers/loss-reports.js';
 import type { NodeHealth } from '../cluster/peers/node-health.js';
 import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import { readBarrier } from '../cluster/rpc/waiting.js';
+import type { Throttle } from '../cluster/throttle/throttle.js';
 import type { ClusterCapacity } from '../config/resources/cluster-capacity.js';
 import type { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { describeBalance } from '../reshard/load/balance-view.js';
@@ -74,6 +75,7 @@ interface ControllerLeaderTasksOptions {
   readonly startRestoreDriver: (options: DriverOptions) => () => void;
   readonly tracer: Tracer | undefined;
   readonly pauses: DurationHistogram;
+  readonly throttle: Pick<Throttle, 'isLimiting'>;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
@@ -207,14 +209,23 @@ export class ControllerLeaderTasks {
   }
 
   #startDrivers(replica: Replica): void {
-    const { self, clock, shards, loads, liveness, losses, proposalClock, event, tracer, pauses } = this.#options;
+    const { self, clock, shards, loads, liveness, losses, proposalClock, event, tracer, pauses, throttle } =
+      this.#options;
     const controller: ControllerPort = {
       state: () => controllerMachineOf(replica),
       propose: (command) => this.#propose(replica, command),
       onChange: (listener) => controllerMachineOf(replica).onChange(listener),
     };
     this.#driverTerm = replica.term;
-    this.#plans = new PlanDriver({ clock, shards, controller, event, tracer, pauses });
+    this.#plans = new PlanDriver({
+      clock,
+      shards,
+      controller,
+      event,
+      tracer,
+      pauses,
+      hasClients: () => throttle.isLimiting,
+    });
     this.#plans.start();
     for (const start of [startUpgradeDriver, this.#options.startRestoreDriver]) {
       this.#driverStops.push(start({ clock, shards, controller, event }));

@@ -15,6 +15,7 @@ import {
   CONTROLLER_GROUP,
   ControllerStateMachine,
   controllerMembers,
+  groupOf,
   NEWEST_LEVEL,
   SlotState,
 } from '../../shardctrl/index.js';
@@ -36,9 +37,12 @@ import { kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
 import { Rpc } from '../cluster/rpc/rpc.js';
 import { RateController } from '../cluster/throttle/rate-controller.js';
 import { Throttle } from '../cluster/throttle/throttle.js';
+import { WorkPriorities } from '../cluster/throttle/work-priorities.js';
 import { ClusterCapacity } from '../config/resources/cluster-capacity.js';
 import { decodeCommand, KvStateMachine } from '../storage/store/index.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
+
+const FAST_WORK_TIMEOUT_MS = 2_000;
 
 /** For the wiring in this folder only. Services receive the members that they need by name. */
 export interface NodeContext {
@@ -76,7 +80,7 @@ export interface NodeContext {
  */
 export async function openNodeContext(
   setup: NodeSetup,
-  { clock, random, log, transport, engines, busyMs, nearlyFull, certificateExpiresMs, tracer }: NodePorts,
+  { clock, random, log, transport, engines, busyMs, nearlyFull, shortOfSpace, certificateExpiresMs, tracer }: NodePorts,
   { event, fatal, saveMinLevel, saveClockOffset, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
@@ -100,7 +104,16 @@ export async function openNodeContext(
   const clusterMs = () => clusterClock.medianMs();
   const isCuttingOver = () => hasFrozenSlots(host);
   const rateController = new RateController({ clock, settings: setup.throttle, clusterMs, busyMs, isCuttingOver });
-  const throttle = new Throttle({ clock, controller: rateController, isCuttingOver });
+  const priorities: WorkPriorities = new WorkPriorities({
+    clock,
+    fetchFastWork: () => controller.fastWork(FAST_WORK_TIMEOUT_MS),
+    shortOfSpace,
+    lacksMembers: (group) => lacksMembers(maps, group),
+    compactingShards: () => compactingShards(host),
+    failed,
+  });
+  const priorityOf = priorities.priorityOf.bind(priorities);
+  const throttle = new Throttle({ clock, controller: rateController, isCuttingOver, priorityOf });
   const host: ReplicaHost = await ReplicaHost.open({
     clock,
     random,
@@ -151,6 +164,7 @@ export async function openNodeContext(
     isDegraded: (node, group) => health.problemOf(node, group) !== undefined,
     needsRelay: (node) => liveness.relaysTo(node).length > 0,
   });
+  const controller = new ControllerClient({ clock, rpc, leaders, members: controllerNodes });
   const diskGuard: DiskSpaceGuard = new DiskSpaceGuard({
     self,
     clock,
@@ -196,7 +210,7 @@ export async function openNodeContext(
     leaders,
     capacity,
     diskGuard,
-    controller: new ControllerClient({ clock, rpc, leaders, members: controllerNodes }),
+    controller,
     shardClient: new ShardClient({ clock, rpc, leaders, maps }),
     lockQueues: new LockQueues(clock),
     throttle,
@@ -213,6 +227,14 @@ export const bootstrapVoters = ({ bootstrap }: NodeSetup) =>
 
 const hasFrozenSlots = (host: ReplicaHost): boolean =>
   shardReplicas(host).some((replica) => kvMachineOf(replica).countIn(SlotState.Frozen) > 0);
+
+const compactingShards = (host: ReplicaHost): GroupId[] =>
+  shardReplicas(host).flatMap((replica) => (kvMachineOf(replica).unowned.phase === 'compacting' ? replica.group : []));
+
+function lacksMembers({ map }: ShardMapCache, group: GroupId): boolean {
+  const entry = map === null ? undefined : groupOf(map, group);
+  return entry !== undefined && entry.members.length < entry.replicas;
+}
 
 function highestTimestamp(host: ReplicaHost): number {
   const controller = host.get(CONTROLLER_GROUP);

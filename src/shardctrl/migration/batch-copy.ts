@@ -16,13 +16,17 @@ type CopyOutcome = Copied | Abort | null;
 
 /** The timeout of a throttled call, as a multiple of the call timeout. */
 const THROTTLED_TIMEOUT_FACTOR = 5;
-/** Fewer changes than this are copied without the throttle, since they take only milliseconds. */
-const THROTTLED_CHANGES_MIN = 256;
+/** A backlog below both limits is copied without the throttle, since it takes only milliseconds. */
+const THROTTLED_CHANGES_MIN = { records: 256, bytes: 1024 * 1024 };
 /**
  * How long the source delays writes to the slots, for each level of pressure. The longest delay is well below the time
  * after which a router gives up on an attempt.
  */
 const WRITE_DELAYS_MS = [0, 0, 4, 16, 64, 128, 256];
+/** A copy asks for this multiple of the rate that would just suffice, because the writers' rate varies. */
+const RATE_MARGIN = 1.5;
+/** A call below this share of its minimum rate was held back by something other than the throttle. */
+const MIN_RATE_REACHED = 0.8;
 /** Lock key that serializes rate-limited copies. No shard has id 0. */
 const RATE_LIMITED_COPIES = 0;
 
@@ -30,8 +34,10 @@ export class BatchCopy {
   readonly #context: BatchContext;
   readonly #lock: CutoverLock;
   readonly #progress: ProgressRecorder;
-  /** Rises while writers outrun the copy. From 1, the copy bypasses the throttle; from 2, writes are delayed. */
+  /** Rises while writers outrun the copy. From 2, writes are delayed. */
   #pressure = 0;
+  /** The rate that the copy needs to outrun the writers, whatever the throttle allows. */
+  #minRowsPerS = 0;
   #hasSlowedWriters = false;
 
   constructor(context: BatchContext, lock: CutoverLock) {
@@ -63,60 +69,84 @@ export class BatchCopy {
   async #copyRecords(): Promise<CopyOutcome> {
     const { scope, batch, untilPlanEnds } = this.#context;
     const maxRate = scope.runningPlan(batch.plan)?.maxRate ?? null;
-    for (;;) {
-      const throttled = this.#pressure === 0 || maxRate !== null;
-      const { cursor } = this.#progress;
-      const copied = await this.#copy({ since: null, cursor, throttled, maxRate }, untilPlanEnds);
+    for (let last: Copied | null = null; ; ) {
+      const { cursor, bytes: bytesBefore } = this.#progress;
+      const copied = await this.#copy({ since: null, cursor, throttled: true, maxRate }, untilPlanEnds);
       if (copied?.kind !== 'copied') return copied;
       const { scan } = copied;
       if (scan === undefined) throw new Error('invariant: a bulk copy did not report its progress');
-      await this.#progress.add(scan);
+      const dirtied = copied.left - (last ?? copied).left;
+      last = copied;
+      await this.#progress.add(scan, { ...copied, dirtied });
       if (scan.cursor === null) return copied;
-      if (copied.left > this.#dirtyKeysAllowed(scan)) this.raisePressure();
-      else this.#pressure = Math.max(0, this.#pressure - 1);
+      const allowed = this.#dirtyKeysAllowed(this.#progress.bytes, scan);
+      if (copied.left > allowed) {
+        // The scan must advance so fast that the allowance grows faster than the dirty keys.
+        const earned = Math.max(1, allowed - this.#dirtyKeysAllowed(bytesBefore, scan));
+        this.#speedUp(copied, (copied.records * Math.max(0, dirtied)) / earned);
+      } else {
+        this.#pressure = Math.max(0, this.#pressure - 1);
+        if (this.#pressure === 0) this.#minRowsPerS = 0;
+      }
     }
+  }
+
+  /**
+   * Responds to a call that should have copied `neededRecords`. Writers are slowed only if a higher minimum rate cannot
+   * help, because the call did not reach the current one.
+   * @returns true if the pressure was raised
+   */
+  #speedUp({ records, tookMs }: Copied, neededRecords: number): boolean {
+    const perSecond = (count: number): number => (1_000 * count) / Math.max(1, tookMs);
+    const wasThrottled = this.#pressure > 0 && perSecond(records) >= MIN_RATE_REACHED * this.#minRowsPerS;
+    this.#minRowsPerS = Math.max(this.#minRowsPerS, Math.ceil(RATE_MARGIN * perSecond(neededRecords)));
+    if (!wasThrottled) this.raisePressure();
+    return !wasThrottled;
   }
 
   /**
    * The number of dirty keys above which writers are slowed. It grows with the scan from an eighth to three quarters of
    * the limit that aborts the batch, so that the scan ends before that limit is reached.
    */
-  #dirtyKeysAllowed({ totalBytes }: ScanProgress): number {
-    const progress = Math.min(1, this.#progress.bytes / Math.max(1, totalBytes));
+  #dirtyKeysAllowed(scannedBytes: number, { totalBytes }: ScanProgress): number {
+    const progress = Math.min(1, scannedBytes / Math.max(1, totalBytes));
     return (this.#context.scope.settings.dirtyKeysMax * (1 + 5 * progress)) / 8;
   }
 
   /**
    * Copies changes until few are left. A call gains on the writers if they change at most half as many records as it
-   * copies; one that does not raises the pressure.
+   * copies; one that does not speeds the copy up.
    */
   async #catchUp(first: Copied, pauseMs: number): Promise<CopyOutcome> {
     const { scope, untilPlanEnds } = this.#context;
     const { cutoverThreshold, catchUpPassesMax } = scope.settings;
     let last = first;
     for (let losses = 0; last.left > cutoverThreshold && losses < catchUpPassesMax; ) {
-      const throttled = this.#pressure === 0 && last.left >= THROTTLED_CHANGES_MIN;
+      const leftBytes = last.left * this.#progress.recordBytes;
+      const throttled = last.left >= THROTTLED_CHANGES_MIN.records || leftBytes >= THROTTLED_CHANGES_MIN.bytes;
       const copied = await this.copyChanges(last.changeCursor, untilPlanEnds, throttled);
       if (copied?.kind !== 'copied') return copied;
-      const gains = 2 * (last.left - copied.left) > copied.records;
+      const dirtied = copied.records + copied.left - last.left;
       last = copied;
-      if (gains) continue;
+      if (throttled) await this.#progress.addChanges({ ...copied, dirtied });
+      if (2 * dirtied < copied.records) continue;
       // The backlog no longer shrinks, but it may be small enough: a cutover takes about as long as this call, plus the
       // Freeze.
       if (2 * copied.tookMs <= pauseMs) break;
-      losses++;
-      this.raisePressure();
+      if (!throttled) this.raisePressure();
+      if (!throttled || this.#speedUp(copied, 2 * dirtied)) losses++;
     }
     return last;
   }
 
   async #copy(
-    what: Omit<CopyRequest, 'from' | 'to' | 'move' | 'slots' | 'writeDelayMs'>,
+    what: Omit<CopyRequest, 'from' | 'to' | 'move' | 'slots' | 'minRowsPerS' | 'writeDelayMs'>,
     limit: RetryLimit,
   ): Promise<CopyOutcome> {
     const { scope, batch, trace } = this.#context;
     const { from, to, move, slots } = batch;
-    const request = { from, to, move, slots, ...what, writeDelayMs: WRITE_DELAYS_MS[this.#pressure]! };
+    const writeDelayMs = WRITE_DELAYS_MS[this.#pressure]!;
+    const request = { from, to, move, slots, ...what, minRowsPerS: this.#minRowsPerS, writeDelayMs };
     const copied = await trace.step('copy', this.#retry(request, limit));
     const { dirtyKeysMax } = scope.settings;
     if (copied?.kind !== 'copied' || copied.left <= dirtyKeysMax) return copied;

@@ -201,7 +201,7 @@ class PlanReconciler {
       await shards.probeWritable(move.to, timeoutMs);
     };
     if ((await this.#scope.retry(pending, probe, limit)) === null) return;
-    const sizes = batchSizesFor(settings, plan.maxRate !== undefined);
+    const sizes = batchSizesFor(settings, plan, this.#scope.hasClients());
     const slotsMax = Math.max(sizes.batchSlots, sizes.wideBatch?.slots ?? 0);
     const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), slotsMax);
     const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);

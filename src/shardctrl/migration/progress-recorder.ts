@@ -3,23 +3,40 @@
  * plan's status and so that the next controller leader can resume it.
  */
 
-import type { BatchProgress } from '../model/plan.js';
+import type { BatchProgress, CopyOutlook } from '../model/plan.js';
 import type { ScanProgress } from '../model/shard-port.js';
 import { subtractSlots } from '../model/slot-ranges.js';
 import type { BatchContext } from './batch-context.js';
 
+/** One call of a copy. */
+interface Call {
+  readonly records: number;
+  readonly bytes: number;
+  readonly tookMs: number;
+  /** Records that writers added to the backlog meanwhile, and its size afterwards. */
+  readonly dirtied: number;
+  readonly left: number;
+}
+
+/** The time constant of the measured rates. It spans a probe of the throttle, but soon follows a change of speed. */
+const RATE_WINDOW_MS = 5_000;
+/** The driver speeds a copy up, or slows its writers, until it keeps about this share of its rate as a gain. */
+const MIN_GAIN = 1 / 2;
+
 export class ProgressRecorder {
   readonly #context: BatchContext;
   #progress: BatchProgress;
-  /** True while the log holds a cursor. */
-  #isResumable: boolean;
+  /** What the log holds, if anything. */
+  #logged: BatchProgress | undefined;
+  /** Sums over the recent calls, in which older ones count less. */
+  #recent = { records: 0, bytes: 0, dirtied: 0, tookMs: 0 };
   #mayRecord = true;
 
   constructor(context: BatchContext) {
     const { progress } = context.batch;
     this.#context = context;
     this.#progress = progress ?? { cursor: null, keys: 0, bytes: 0, moveBytes: null };
-    this.#isResumable = progress !== undefined;
+    this.#logged = progress;
   }
 
   /** Where the copy continues, or null to start at the beginning. */
@@ -31,12 +48,47 @@ export class ProgressRecorder {
     return this.#progress.bytes;
   }
 
-  async add({ cursor, keys, bytes }: ScanProgress): Promise<void> {
+  /** The average size of the records that were copied recently. */
+  get recordBytes(): number {
+    return this.#recent.records === 0 ? 0 : this.#recent.bytes / this.#recent.records;
+  }
+
+  async add({ cursor, keys, bytes }: ScanProgress, call: Call): Promise<void> {
     const before = this.#progress;
-    this.#progress = { ...before, cursor, keys: before.keys + keys, bytes: before.bytes + bytes };
+    this.#progress = {
+      ...before,
+      cursor,
+      keys: before.keys + keys,
+      bytes: before.bytes + bytes,
+      outlook: this.#measure(call),
+    };
     if (cursor === null || !this.#mayRecord) return;
     this.#progress = { ...this.#progress, moveBytes: before.moveBytes ?? (await this.#measureMove()) };
-    await this.#record();
+    await this.#record(this.#progress);
+  }
+
+  /** Updates the outlook during the catch-up. The logged cursor stays, so that the next driver can still resume. */
+  async addChanges(call: Call): Promise<void> {
+    const outlook = this.#measure(call);
+    this.#progress = { ...this.#progress, outlook };
+    if (this.#mayRecord && this.#logged !== undefined) await this.#record({ ...this.#logged, outlook });
+  }
+
+  #measure(call: Call): CopyOutlook {
+    const decayed = (field: Exclude<keyof Call, 'left'>): number =>
+      this.#recent[field] * Math.exp(-call.tookMs / RATE_WINDOW_MS) + call[field];
+    this.#recent = {
+      records: decayed('records'),
+      bytes: decayed('bytes'),
+      dirtied: decayed('dirtied'),
+      tookMs: decayed('tookMs'),
+    };
+    const { records, bytes, dirtied, tookMs } = this.#recent;
+    const gain = Math.min(1, Math.max(MIN_GAIN, 1 - dirtied / Math.max(1, records)));
+    return {
+      backlogBytes: Math.round(call.left * this.recordBytes),
+      bytesPerS: Math.round((1_000 * gain * bytes) / Math.max(1, tookMs)),
+    };
   }
 
   /**
@@ -46,13 +98,13 @@ export class ProgressRecorder {
   async close(): Promise<void> {
     if (this.cursor !== null) throw new Error('invariant: a cutover before the bulk copy has finished');
     this.#mayRecord = false;
-    if (this.#isResumable) await this.#record();
+    if (this.#logged !== undefined && this.#logged.cursor !== null) await this.#record(this.#progress);
   }
 
-  async #record(): Promise<void> {
+  async #record(progress: BatchProgress): Promise<void> {
     const { scope, batch } = this.#context;
-    await scope.propose({ kind: 'batch_progress', move: batch.move, progress: this.#progress });
-    this.#isResumable = this.cursor !== null;
+    await scope.propose({ kind: 'batch_progress', move: batch.move, progress });
+    this.#logged = progress;
   }
 
   async #measureMove(): Promise<number | null> {

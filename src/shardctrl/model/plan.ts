@@ -90,6 +90,8 @@ export interface PlanLimits {
   readonly adaptivePause?: true | undefined;
   /** Copy rate limit in bytes per second. */
   readonly maxRate: number | null;
+  /** Lifts the throttle's latency target for the plan's work, including its cleanup. */
+  readonly fast?: boolean | undefined;
 }
 
 export interface PlanState {
@@ -109,6 +111,8 @@ export interface PlanState {
   readonly adaptivePause?: true;
   /** Copy rate limit in bytes per second; absent if unlimited. */
   readonly maxRate?: number;
+  /** See `PlanLimits`. */
+  readonly fast?: boolean;
   readonly moves: readonly PlanMove[];
   readonly newShards: readonly { readonly id: GroupId; readonly members: readonly ShardMember[] }[];
   readonly retiring: readonly GroupId[];
@@ -162,6 +166,15 @@ export interface BatchProgress {
   readonly bytes: number;
   /** The size of the whole plan move, or null if it is unknown. */
   readonly moveBytes: number | null;
+  /** Absent until the copy has been timed. */
+  readonly outlook?: CopyOutlook | undefined;
+}
+
+export interface CopyOutlook {
+  /** The estimated size of the changed records that must be copied again. */
+  readonly backlogBytes: number;
+  /** How fast the remaining data has recently shrunk: the copy's rate less that of the writers. */
+  readonly bytesPerS: number;
 }
 
 export const isResumable = ({ progress }: Batch): boolean => progress !== undefined && progress.cursor !== null;
@@ -240,6 +253,21 @@ export const isNoop = (
 
 export const pendingResizes = (plan: PlanState | null): ShardResize[] =>
   plan?.resizes?.filter(({ phase }) => phase !== 'done') ?? [];
+
+/** The shards on which a fast plan causes each kind of background work. */
+export interface FastWork {
+  readonly copying: readonly GroupId[];
+  readonly resizing: readonly GroupId[];
+  /** Cleanup outlasts the plan. */
+  readonly cleaning: readonly GroupId[];
+}
+
+export function fastWorkOf(plan: PlanState | null): FastWork | null {
+  if (!plan?.fast) return null;
+  const cleaning = [...new Set(plan.moves.flatMap(({ from, to }) => [from, to]))];
+  const resizing = pendingResizes(plan).map(({ shard }) => shard);
+  return isFinished(plan) ? { copying: [], resizing: [], cleaning } : { copying: cleaning, resizing, cleaning };
+}
 
 /** The slots of a move that are neither moved nor in a batch. */
 export function slotsToStart(move: PlanMove, plan: PlanId, batches: Iterable<Batch>): SlotRanges {

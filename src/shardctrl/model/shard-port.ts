@@ -156,6 +156,8 @@ export interface CopyRequest {
   readonly cursor: string | null;
   /** Whether the node's throttle and `maxRate` apply. */
   readonly throttled: boolean;
+  /** The rate that the copy needs to outrun the writers, which takes precedence over the node's throttle. */
+  readonly minRowsPerS?: number | undefined;
   /** Delays clients' writes to the slots by up to this long, for the next few seconds. */
   readonly writeDelayMs: number;
 }

@@ -4,6 +4,7 @@
  */
 
 import type { DriverSettings } from '../model/driver-settings.js';
+import type { PlanLimits } from '../model/plan.js';
 import { eachSlot, type SlotRanges, slotsOf, subtractSlots } from '../model/slot-ranges.js';
 import type { DataSize } from '../model/slot-stats.js';
 
@@ -16,9 +17,25 @@ type SizeOf = (slot: number) => DataSize | undefined;
 /** A wide batch is used if it reaches this share of its limit on keys or bytes. */
 const WIDE_MIN_SHARE = 1 / 8;
 
-/** Under a rate limit, a wide batch would save no time and would collect dirty keys for long. */
-export const batchSizesFor = (sizes: BatchSizes, isRateLimited: boolean): BatchSizes =>
-  isRateLimited ? { ...sizes, wideBatch: null } : sizes;
+/** The share of its limits that a wide batch may use while clients slow the copy. */
+const THROTTLED_WIDE_SHARE = 1 / 8;
+
+/**
+ * A slow batch collects dirty keys for long, which forces the copy to go faster, and it delays a pause of the plan.
+ * Under a rate limit, a wide batch would not even save time.
+ * @param hasClients whether the nodes' throttles are limiting background work
+ */
+export function batchSizesFor(
+  sizes: BatchSizes,
+  { maxRate, fast }: Partial<Pick<PlanLimits, 'maxRate' | 'fast'>>,
+  hasClients: boolean,
+): BatchSizes {
+  const { wideBatch } = sizes;
+  if (wideBatch === null || typeof maxRate === 'number') return { ...sizes, wideBatch: null };
+  if (fast || !hasClients) return sizes;
+  const { keys, bytes, slots } = wideBatch;
+  return { ...sizes, wideBatch: { keys: THROTTLED_WIDE_SHARE * keys, bytes: THROTTLED_WIDE_SHARE * bytes, slots } };
+}
 
 /**
  * Takes the lowest slots that fit within the limits, and at least one. Each failure halves the limits, since a smaller

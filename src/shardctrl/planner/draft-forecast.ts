@@ -5,8 +5,15 @@ import { DRIVER_DEFAULTS } from '../model/driver-settings.js';
 import type { PlanLimits, SlotMove } from '../model/plan.js';
 import { groupOf, nodesOf, type ShardMap } from '../model/shard-map.js';
 import type { SlotSizes } from '../model/slot-stats.js';
+import { batchSizesFor } from './batch-packing.js';
 import type { PlanDraft } from './plan-draft.js';
-import { forecastOf, type PlanForecast, type PlanThroughput, SPLIT_COST_DEFAULT } from './plan-forecast.js';
+import {
+  forecastOf,
+  type PlanForecast,
+  type PlanThroughput,
+  SPLIT_COST_DEFAULT,
+  THROUGHPUT_DEFAULT,
+} from './plan-forecast.js';
 
 /** Rough estimates for an unthrottled snapshot transfer. */
 const SNAPSHOT_KEYS_PER_S = 50_000;
@@ -14,24 +21,74 @@ const SNAPSHOT_BYTES_PER_S = 32 * 1024 * 1024;
 /** A key has a record and an entry in the slot index. */
 const ROWS_PER_KEY = 2;
 
+/** Under load, keys that change are copied again, and the marks that track them are deleted afterwards. */
+const CATCH_UP_FACTOR = 1.25;
+/** Hardware and data make a plan faster or slower by about this factor, apart from the throttle. */
+const UNCERTAINTY = 2.5;
+const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
+const DEFAULT_RATES = { batchMs, keysPerSecond, bytesPerSecond };
+
+type ThrottledKind = 'copy' | 'import' | 'snapshot';
+/** How long the throttle makes the work take. */
+type ThrottledMs = (kind: ThrottledKind, work: Work) => number;
+
 interface ForecastInputs {
   readonly map: ShardMap;
   readonly sizes: SlotSizes;
   readonly throughput: PlanThroughput;
   readonly limits: PlanLimits;
   /** The local node's throttle, which stands in for those of the others. */
-  readonly throttle: { forecastMs(kind: 'copy' | 'snapshot', work: Work): number };
+  readonly throttle: {
+    readonly isLimiting: boolean;
+    forecast(kind: ThrottledKind, work: Work): { readonly expectedMs: number; readonly longestMs: number };
+  };
+}
+
+export interface DraftForecast extends PlanForecast {
+  /** The range around `durationMs`. */
+  readonly shortestMs: number;
+  readonly longestMs: number;
 }
 
 /** Returns null if the size of a moving slot is unknown, which means that its shard does not respond. */
-export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): PlanForecast | null {
-  const { sizes, throughput, limits } = inputs;
+export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftForecast | null {
+  const { sizes, throughput, limits, throttle } = inputs;
+  // The measured plan may have been throttled, which says nothing about one that is not.
+  const isSlow = throughput.keysPerSecond < THROUGHPUT_DEFAULT.keysPerSecond;
+  const unthrottled = { ...inputs, throughput: isSlow ? { ...throughput, ...DEFAULT_RATES } : throughput };
+  const best = forecastWith(draft, unthrottled, () => 0);
+  if (best === null) return null;
+  const throttled = (estimate: 'expectedMs' | 'longestMs'): PlanForecast =>
+    limits.fast ? best : forecastWith(draft, inputs, (kind, work) => throttle.forecast(kind, work)[estimate])!;
+  const expected = throttled('expectedMs');
+  const copiedBytes = draft.moves.reduce((sum, { split, slots }) => sum + (split ? 0 : sizes.sum(slots)!.bytes), 0);
+  const limitedMs = limits.maxRate === null ? 0 : (1_000 * copiedBytes) / limits.maxRate;
+  const measured = forecastWith(draft, inputs, () => 0)!;
+  return {
+    ...expected,
+    shortestMs: Math.floor(Math.max(limitedMs, best.durationMs / UNCERTAINTY)),
+    longestMs: Math.round(Math.max(UNCERTAINTY * measured.durationMs, throttled('longestMs').durationMs)),
+  };
+}
+
+function forecastWith(draft: PlanDraft, inputs: ForecastInputs, throttledMs: ThrottledMs): PlanForecast | null {
+  const { sizes, throughput, limits, throttle } = inputs;
   const splits = draft.moves.filter(({ split }) => split);
   const copies = draft.moves.filter(({ split }) => !split);
-  const copying = forecastOf(copies, sizes, throughput, DRIVER_DEFAULTS, limits);
+  const copying = forecastOf(
+    copies,
+    sizes,
+    throughput,
+    batchSizesFor(DRIVER_DEFAULTS, limits, throttle.isLimiting),
+    limits,
+  );
   if (copying === null || splits.some(({ slots }) => sizes.sum(slots) === null)) return null;
   const { durationMs: splitMs, pauseMs: splitPauseMs } = throughput.split ?? SPLIT_COST_DEFAULT;
-  const restMs = Math.max(copying.durationMs, throttledCopyMs(copies, inputs), replicaChangesMs(draft, inputs));
+  const restMs = Math.max(
+    copying.durationMs,
+    throttledCopyMs(copies, inputs, throttledMs),
+    replicaChangesMs(draft, throttledMs),
+  );
   return {
     batches: splits.length + copying.batches,
     durationMs: Math.round(splitRounds(splits, inputs) * splitMs + restMs),
@@ -56,25 +113,32 @@ function splitRounds(splits: readonly SlotMove[], { map, limits }: ForecastInput
   return Math.ceil(Math.max(perSource, perNode / batchesPerNodeMax, splits.length / batchesMax));
 }
 
-/** A copy is paced by the node that leads its source. */
-function throttledCopyMs(copies: readonly SlotMove[], { map, sizes, throttle }: ForecastInputs): number {
-  return largestTotal(
-    copies.map(({ from, slots }) => {
-      const { keys, bytes } = sizes.sum(slots)!;
-      return [nodesOf(groupOf(map, from)!)[0], throttle.forecastMs('copy', { rows: keys, bytes })];
-    }),
-  );
+/** A copy is paced by the node that leads its source, whose rate also pays for the pages that it receives. */
+function throttledCopyMs(
+  copies: readonly SlotMove[],
+  { map, sizes }: ForecastInputs,
+  throttledMs: ThrottledMs,
+): number {
+  const leaderOf = (shard: number) => map.shards.find(({ id }) => id === shard)?.members[0]?.node;
+  const amounts = copies.flatMap(({ from, to, slots }) => {
+    const { keys: rows, bytes } = sizes.sum(slots)!;
+    return [
+      [leaderOf(from), throttledMs('copy', { rows, bytes })],
+      [leaderOf(to) ?? to, throttledMs('import', { rows, bytes })],
+    ] as const;
+  });
+  return CATCH_UP_FACTOR * largestTotal(amounts);
 }
 
 /** Changes run one at a time, and each new replica needs a snapshot. */
-function replicaChangesMs({ resizes, balance }: PlanDraft, { throttle }: ForecastInputs): number {
+function replicaChangesMs({ resizes, balance }: PlanDraft, throttledMs: ThrottledMs): number {
   let totalMs = 0;
   for (const { shard, before, after } of resizes) {
     const size = balance.find((each) => each.shard === shard)!;
     const [keys, bytes] = [size.keys?.[1] ?? 0, size.bytes?.[1] ?? 0];
     const snapshotMs = Math.max(
       1_000 * (keys / SNAPSHOT_KEYS_PER_S + bytes / SNAPSHOT_BYTES_PER_S),
-      throttle.forecastMs('snapshot', { rows: ROWS_PER_KEY * keys, bytes }),
+      throttledMs('snapshot', { rows: ROWS_PER_KEY * keys, bytes }),
     );
     totalMs += DRIVER_DEFAULTS.repairIntervalMs + snapshotMs * after.filter((node) => !before.includes(node)).length;
   }

@@ -2,7 +2,7 @@
 
 import type { PlanId, PlanLimits, PlanState, SlotMove, StoredReceipt } from '../model/plan.js';
 import type { SlotSizes } from '../model/slot-stats.js';
-import { type BatchSizes, batchSizesFor, countBatches } from './batch-packing.js';
+import { type BatchSizes, countBatches } from './batch-packing.js';
 
 /** Sent between nodes as is. */
 export interface PlanThroughput {
@@ -144,7 +144,7 @@ export function forecastOf(
     keys += size.keys;
     bytes += size.bytes;
 
-    batches += countBatches(slots, (slot) => sizes.of(slot), batchSizesFor(batchSizes, limits.maxRate !== null));
+    batches += countBatches(slots, (slot) => sizes.of(slot), batchSizes);
   }
   if (batches === 0) return { batches, durationMs: 0, medianPauseMs: 0, maxPauseMs: 0 };
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * bytes) / limits.maxRate;

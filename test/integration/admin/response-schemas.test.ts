@@ -70,6 +70,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.recordBackup, { created: cut.created, keys: 1, bytes: 1 });
 
   const cancelled = await call(admin.move, { slots: '0-999', to: 's2', dry_run: false, max_rate_bytes: 1_024 });
+  await call(admin.setPlanSpeed, { id: cancelled.id, fast: true });
   for (const control of [admin.pausePlan, admin.resumePlan, admin.cancelPlan])
     await call(control, { id: cancelled.id });
   await cluster.untilPlanEnds();

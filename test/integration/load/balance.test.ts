@@ -122,7 +122,7 @@ it('omits slots from a balance preview that a running plan has already moved', a
     shards: { slotStats: async () => [] },
     controller: { pace: async () => null, map: async () => ({ map: moved, retired: [], histories: [] }) },
     maps: { map: null },
-    throttle: { forecastMs: () => 0 },
+    throttle: { isLimiting: false, forecast: () => ({ expectedMs: 0, longestMs: 0 }) },
   } as unknown as AdminContext;
   const limits = { maxPauseMs: 5_000, maxRate: null };
   const shown = async (slots: readonly [number, number]) =>

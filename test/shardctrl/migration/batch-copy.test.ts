@@ -1,4 +1,4 @@
-/** How the driver responds to writers, against a source that reports a scripted backlog. */
+/** How the driver responds to writers, against a source with a modeled backlog. */
 import { expect, it, vi } from 'vitest';
 import type { CopyRequest, CopyResponse } from '../../../src/shardctrl/index.js';
 import { type DriverOptions, LeaderScope } from '../../../src/shardctrl/leader-scope.js';
@@ -7,20 +7,37 @@ import { BatchCopy } from '../../../src/shardctrl/migration/batch-copy.js';
 import { CutoverLock } from '../../../src/shardctrl/migration/cutover-lock.js';
 import { MemoryController } from '../support/memory-controller.js';
 
-/** Each call takes a second and copies 1,000 records. Returns each call's write delay, or that it was throttled. */
-async function callsFor(scanBacklog: number[], catchUpBacklog: number[]): Promise<unknown[]> {
+interface Source {
+  /** Records per second: what the throttle allows, and what the nodes can copy. */
+  readonly allowed: number;
+  readonly capacity: number;
+  readonly keys: number;
+  /** Keys that writers change per second. */
+  readonly dirtied: (writeDelayMs: number) => number;
+  /** Every tenth call copies nothing, unless it has a minimum rate. */
+  readonly probes?: boolean;
+}
+
+/** Each call takes a second, or less if it ends the catch-up. Returns each call's rate and write delay. */
+async function callsFor({ allowed, capacity, keys, dirtied, probes }: Source) {
   const memory = await MemoryController.cluster(3, 2);
   memory.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
   memory.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[0, 9]] });
-  const calls: unknown[] = [];
-  const copy = async ({ since, throttled, writeDelayMs: delayMs }: CopyRequest): Promise<CopyResponse> => {
-    calls.push(throttled ? 'throttled' : delayMs);
-    const left = (since === null ? scanBacklog : catchUpBacklog).shift()!;
-    const scan = { cursor: scanBacklog.length > 0 ? 'EA==' : null, keys: 1_000, bytes: 1, totalBytes: 10 };
-    return { kind: 'copied', records: 1_000, bytes: 1, changeCursor: { issuer: 'n1', sequence: 0 }, left, scan };
+  const calls: { rate: number; delayMs: number }[] = [];
+  let [nowMs, scanned, left] = [0, 0, 0];
+  const copy = async ({ since, throttled, minRowsPerS = 0, writeDelayMs }: CopyRequest): Promise<CopyResponse> => {
+    const paced = Math.max(probes && calls.length % 10 === 9 ? 1 : allowed, minRowsPerS);
+    const rate = Math.min(capacity, throttled ? paced : capacity);
+    if (throttled) calls.push({ rate, delayMs: writeDelayMs });
+    const records = Math.min(rate, since === null ? keys - scanned : left);
+    nowMs += (1_000 * records) / rate;
+    left += Math.floor((dirtied(writeDelayMs) * records) / rate) - (since === null ? 0 : records);
+    if (since === null) scanned += records;
+    const scan = { cursor: scanned < keys ? 'EA==' : null, keys: records, bytes: records, totalBytes: keys };
+    return { kind: 'copied', records, bytes: records, changeCursor: { issuer: 'n1', sequence: 0 }, left, scan };
   };
   const scope = new LeaderScope({
-    clock: { monotonicMs: () => 1_000 * calls.length },
+    clock: { monotonicMs: () => nowMs },
     shards: { copy, slotStats: async () => [] },
     controller: { state: () => memory.machine, onChange: () => () => {} },
     event: () => {},
@@ -28,31 +45,34 @@ async function callsFor(scanBacklog: number[], catchUpBacklog: number[]): Promis
   vi.spyOn(scope, 'propose').mockResolvedValue({ kind: 'ok' });
   const context = new BatchContext(scope, memory.machine.batches()[0]!, () => {});
   expect(await new BatchCopy(context, new CutoverLock()).prepareCutover(null, 50)).toMatchObject({ kind: 'copied' });
-  return calls;
+  const highest = (field: 'rate' | 'delayMs'): number => Math.max(...calls.map((call) => call[field]));
+  return { rate: highest('rate'), delayMs: highest('delayMs'), left };
 }
 
-it('leaves writers alone for as long as the copy gains on them', async () => {
-  const backlog = Array.from({ length: 20 }, (_, i) => 600 * (19 - i));
-  expect(await callsFor([6_000, 12_000], backlog)).toEqual(Array(22).fill('throttled'));
+const SOURCE = { allowed: 250, capacity: 20_000, keys: 30_000 };
+
+it('keeps to the throttle for as long as the copy gains on the writers', async () => {
+  expect(await callsFor({ ...SOURCE, dirtied: () => 50 })).toMatchObject({ rate: 250, delayMs: 0 });
 });
 
-it('slows writers only while dirty keys are ahead of the bulk copy', async () => {
-  const backlog = [20_000, 30_000, 35_000, 36_000, 37_000, 38_000, 39_000];
-  expect(await callsFor(backlog, [0])).toEqual(['throttled', 0, 4, 16, 4, 0, 'throttled', 'throttled']);
+it('does not take a probe of the throttle for a reason to copy at full speed', async () => {
+  expect(await callsFor({ ...SOURCE, dirtied: () => 50, probes: true })).toMatchObject({ rate: 250, delayMs: 0 });
+});
+
+it.each([200, 2_000])('goes only as fast as it must to outrun %i changes per second', async (changes) => {
+  const { rate, delayMs, left } = await callsFor({ ...SOURCE, dirtied: () => changes, probes: true });
+  expect(rate).toBeLessThanOrEqual(3.1 * changes);
+  expect([delayMs, left < 256]).toEqual([0, true]);
+});
+
+it.each([30_000, 300_000])('slows writers that no rate can outrun while it copies %i keys', async (keys) => {
+  const dirtied = (delayMs: number): number => 8_000 / (1 + delayMs / 4);
+  const { delayMs, left } = await callsFor({ ...SOURCE, keys, capacity: 5_000, dirtied });
+  expect(delayMs).toBeGreaterThan(0);
+  expect(left).toBeLessThan(256);
 });
 
 it('slows writers more after each futile pass, and finally attempts the cutover', async () => {
-  expect(await callsFor([1_000], Array(20).fill(1_000))).toEqual([
-    'throttled',
-    'throttled',
-    0,
-    4,
-    16,
-    64,
-    128,
-    256,
-    256,
-    256,
-    256,
-  ]);
+  const source = { allowed: 1_000, capacity: 1_000, keys: 1_000, dirtied: () => 1_000 };
+  expect(await callsFor(source)).toEqual({ rate: 1_000, delayMs: 256, left: 1_000 });
 });

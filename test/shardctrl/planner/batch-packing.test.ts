@@ -12,10 +12,18 @@ it.each([
   ['large values', { keys: 1, bytes: 32 * 1024 }, false, 4],
   ['a rate limit', { keys: 60, bytes: 9_000 }, true, 125],
 ])('sizes the batches of a move with %s', (_, perSlot, isRateLimited, batches) => {
-  expect(countBatches(SLOTS, () => perSlot, batchSizesFor(DRIVER_DEFAULTS, isRateLimited))).toBe(batches);
+  expect(
+    countBatches(SLOTS, () => perSlot, batchSizesFor(DRIVER_DEFAULTS, { maxRate: isRateLimited ? 1 : null }, false)),
+  ).toBe(batches);
 });
 
 it('shrinks the batch after each failure, down to one slot', () => {
   const after = (failures: number) => packBatch(SLOTS, () => ({ keys: 60, bytes: 9_000 }), DRIVER_DEFAULTS, failures);
   expect([0, 1, 2, 3, 9].map(after).map(countSlots)).toEqual([4_096, 2_048, 1_024, 8, 1]);
+});
+
+it('narrows wide batches while clients slow the copy', () => {
+  const keysOf = (fast: boolean, hasClients: boolean) =>
+    batchSizesFor(DRIVER_DEFAULTS, { fast }, hasClients).wideBatch!.keys;
+  expect([keysOf(false, false), keysOf(false, true), keysOf(true, true)]).toEqual([262_144, 32_768, 262_144]);
 });

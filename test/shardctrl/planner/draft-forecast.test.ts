@@ -13,7 +13,7 @@ import {
 import { MemoryController, nodesOf, receiptOf } from '../support/memory-controller.js';
 
 /** `rowMs` is the time that the throttle allows per row. */
-async function durationMs(from: number, shards: number, { keysPerSlot = 10, rowMs = 0, nodes = 3 } = {}) {
+async function forecast(from: number, shards: number, { keysPerSlot = 10, rowMs = 0, nodes = 3, fast = false } = {}) {
   const map = { ...(await MemoryController.cluster(3, from)).map, nodes: nodesOf(nodes) };
   const stats = Array.from({ length: SLOT_COUNT }, (_, slot) => ({ slot, keys: keysPerSlot, bytes: keysPerSlot }));
   const figures = snapshotSlotStats(1, stats, []);
@@ -23,10 +23,15 @@ async function durationMs(from: number, shards: number, { keysPerSlot = 10, rowM
     map,
     sizes: new SlotSizes(figures),
     throughput: THROUGHPUT_DEFAULT,
-    limits: { maxPauseMs: 5_000, maxRate: null },
-    throttle: { forecastMs: (_, { rows }) => rows * rowMs },
-  })!.durationMs;
+    limits: { maxPauseMs: 5_000, maxRate: null, fast },
+    throttle: {
+      isLimiting: rowMs > 0,
+      forecast: (_, { rows }) => ({ expectedMs: rows * rowMs, longestMs: 4 * rows * rowMs }),
+    },
+  })!;
 }
+
+const durationMs = async (...args: Parameters<typeof forecast>) => (await forecast(...args)).durationMs;
 
 it.each([
   [2, 4, 1],
@@ -38,7 +43,17 @@ it.each([
 
 it('copies no faster than the throttle allows', async () => {
   expect(await durationMs(2, 1)).toBeLessThan(81_920);
-  expect(await durationMs(2, 1, { rowMs: 1 })).toBe(81_920);
+  expect(await durationMs(2, 1, { rowMs: 1 })).toBe(1.25 * 81_920);
+});
+
+it("gives a range from below the idle duration to that at the throttle's minimum", async () => {
+  const { shortestMs, durationMs: expectedMs, longestMs } = await forecast(2, 1, { rowMs: 1 });
+  expect(shortestMs).toBeLessThan(await durationMs(2, 1));
+  expect(longestMs).toBe(4 * expectedMs);
+});
+
+it('ignores the throttle for a fast plan', async () => {
+  expect(await forecast(2, 1, { rowMs: 1, fast: true })).toEqual(await forecast(2, 1));
 });
 
 it('adds a snapshot for each replica that is relocated', async () => {

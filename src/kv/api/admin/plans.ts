@@ -24,6 +24,8 @@ import {
 
 const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly; default: slots');
 
+const fast = z.boolean().describe("Work at full speed, whatever it does to the clients' latency; includes the cleanup");
+
 export const planRequest = z.strictObject({
   dry_run: z.boolean().default(false).describe('Return the plan without starting it'),
   max_pause_ms: z
@@ -33,6 +35,7 @@ export const planRequest = z.strictObject({
     .optional()
     .describe('The longest time a slot may be frozen. Default: follows the commit latency, and is at least 50'),
   max_rate_bytes: z.int().min(1_024).optional().describe('Copy rate limit, in bytes per second; splits copy nothing'),
+  fast: fast.optional(),
 });
 
 const reshardRequest = z.strictObject({
@@ -123,7 +126,12 @@ const shardBalance = component('Balance', {
 
 /** The numbers are null if slot statistics are unavailable. */
 const predicted = component('Predicted', {
-  time_ms: z.int().nullable(),
+  time_ms: z.int().nullable().describe('The expected duration, without the cleanup'),
+  time_ms_min: z.int().nullable().describe('The duration if the clients leave enough capacity'),
+  time_ms_max: z
+    .int()
+    .nullable()
+    .describe("The duration if they leave none, and the plan runs at the throttle's minimum"),
   pause_ms: z.int().nullable().describe('The typical freeze of a slot'),
   pause_ms_max: z.int().nullable(),
   batches: z.int().nullable(),
@@ -169,6 +177,10 @@ export const plan = component('Plan', {
   max_pause_ms: z.int().optional(),
   adaptive_pause: z.boolean().optional().describe('The pause target rises above max_pause_ms if commits are slow'),
   max_rate_bytes: z.int().optional(),
+  fast: z.boolean().optional().describe('Present while the latency target is lifted for this plan'),
+  eta_ms: z.int().optional().describe('The time until all slots have moved, at the measured rate; only while copying'),
+  eta_ms_min: z.int().optional(),
+  eta_ms_max: z.int().optional(),
   moves: z.array(move),
   batches_in_flight: z.int().optional().describe('These finish even if the plan is paused; absent from dry runs'),
   serving: z.boolean().optional().describe('All slots are served by their new owners; absent from dry runs'),
@@ -291,6 +303,16 @@ export const planRoutes = {
     summary: 'Resume a paused plan',
     permission: 'admin',
     params,
+    response: plan,
+  },
+  setPlanSpeed: {
+    method: 'PUT',
+    path: '/v1/admin/reshard/{id}/speed',
+    summary: 'Lift or restore the latency target for the latest plan and its cleanup',
+    permission: 'admin',
+    audit: 'body',
+    params,
+    body: z.strictObject({ fast }),
     response: plan,
   },
   cancelPlan: {

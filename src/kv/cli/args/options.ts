@@ -84,11 +84,13 @@ export const ENC_OPTION = {
 export const PLAN_LIMIT_OPTIONS = {
   'max-pause': valueOption('Target pause per copied batch, e.g. 50ms (best effort)'),
   'max-rate': valueOption('Maximum copy rate per second, e.g. 10MiB'),
+  fast: booleanOption("Work at full speed, whatever it does to the clients' latency"),
 } as const;
 
 export interface PlanLimits {
   readonly maxPauseMs?: number;
   readonly maxRateBytes?: number;
+  readonly fast?: boolean;
 }
 
 const RATE_BYTES_MIN = 1024;
@@ -97,8 +99,9 @@ const RATE_BYTES_MIN = 1024;
 export function parsePlanLimits(args: {
   readonly maxPause: string | undefined;
   readonly maxRate: string | undefined;
+  readonly fast: boolean;
 }): PlanLimits {
-  const { maxPause, maxRate } = args;
+  const { maxPause, maxRate, fast } = args;
   const rateBytes = maxRate === undefined ? undefined : parseByteSize('--max-rate', maxRate);
   if (rateBytes !== undefined && rateBytes < RATE_BYTES_MIN) {
     throw new UsageError(`--max-rate: must be at least 1KiB, not ${JSON.stringify(maxRate)}`);
@@ -106,5 +109,6 @@ export function parsePlanLimits(args: {
   return {
     ...(maxPause === undefined ? {} : { maxPauseMs: parseDuration('--max-pause', maxPause) }),
     ...(rateBytes === undefined ? {} : { maxRateBytes: rateBytes }),
+    ...(fast && { fast }),
   };
 }

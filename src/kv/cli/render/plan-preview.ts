@@ -54,14 +54,22 @@ function specText({ by = 'slots', excluded_shards = [], excluded_nodes = [] }: P
   return parts.filter((part) => part !== '').join('; ');
 }
 
+/** Example: `40 s (16 s to 2 min)`. */
+export function estimateText(expectedMs: number | null, minMs?: number | null, maxMs?: number | null): string {
+  const range =
+    minMs == null || maxMs == null || minMs === maxMs ? '' : ` (${durationText(minMs)} to ${durationText(maxMs)})`;
+  return durationText(expectedMs) + range;
+}
+
 /** Empty if the plan has no estimate. */
 function predictedText({ predicted }: PlanView): string {
   if (predicted === undefined) return '';
   const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches, from } = predicted;
   if (batches === null) return `estimate: ${from}`;
-  if (batches === 0) return `estimate: ${durationText(timeMs)}`;
+  const time = estimateText(timeMs, predicted.time_ms_min, predicted.time_ms_max);
+  if (batches === 0) return `estimate: ${time}`;
   const pauses = `typical pause ${durationText(pauseMs)}, longest ${durationText(pause_ms_max)}`;
-  return `estimate: ${durationText(timeMs)} in ${plural(batches, 'batch', 'batches')}; ${pauses}\nassumptions: ${from}`;
+  return `estimate: ${time} in ${plural(batches, 'batch', 'batches')}; ${pauses}\nassumptions: ${from}`;
 }
 
 const SLOTS_WIDTH = 48;

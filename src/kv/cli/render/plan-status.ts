@@ -4,7 +4,7 @@ import type { Colors } from '../common/output.js';
 import { cleanupSummary } from './cleanup.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { impactLines } from './plan-impact.js';
-import { planSummary, replicaChangeLines } from './plan-preview.js';
+import { estimateText, planSummary, replicaChangeLines } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
 
 const MOVE_COLUMNS: readonly Column[] = [
@@ -117,10 +117,16 @@ export function planStateText(plan: PlanView, paint = (state: string) => state):
 export const planHeadline = (colors: Colors, plan: PlanView): string =>
   planStateText(plan, colors[STATE_COLOR[plan.state]]);
 
+export const speedText = ({ fast }: PlanView): string =>
+  fast ? "speed: fast, regardless of the clients' latency" : "speed: as fast as the clients' latency allows";
+
 export async function renderStatus(colors: Colors, plan: PlanView): Promise<string> {
   const lines = [`${planHeadline(colors, plan)}  (${planSummary(plan)}, created ${plan.created})`];
   if (plan.cause !== undefined) lines.push(plan.cause);
+  if (plan.fast) lines.push(speedText(plan));
   if (plan.moves.length > 0) lines.push(await renderMoves(colors, plan));
+  if (plan.eta_ms !== undefined)
+    lines.push(`time left: ${estimateText(plan.eta_ms, plan.eta_ms_min, plan.eta_ms_max)}`);
   lines.push(...replicaChangeLines(plan));
   if (plan.serving && plan.moves.length > 0) lines.push('serving from the new owners');
   if (plan.cleanup !== undefined) lines.push(cleanupSummary(plan.cleanup));

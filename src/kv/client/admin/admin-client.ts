@@ -135,9 +135,9 @@ export class AdminClient {
    * @example const plan = await client.reshard({ shards: 4 });
    */
   async reshard(spec: ReshardOptions): Promise<PlanView> {
-    const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, ...rest } = spec;
+    const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, fast, ...rest } = spec;
     const { method, by, weights, excludeShards, excludeNodes, ...options } = rest;
-    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
+    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
     const parts = { method, by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
     const body = { shards, replicas, dry_run: dryRun ?? false, ...limits, ...parts };
     return this.#admin('POST /v1/admin/reshard', body, options, 'moves');
@@ -150,8 +150,8 @@ export class AdminClient {
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
    * @example await client.move({ slots: '0-99', to: 's2' });
    */
-  async move({ slots, to, dryRun, maxPauseMs, maxRateBytes, ...options }: MoveOptions): Promise<PlanView> {
-    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
+  async move({ slots, to, dryRun, maxPauseMs, maxRateBytes, fast, ...options }: MoveOptions): Promise<PlanView> {
+    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
     return this.#admin('POST /v1/admin/move', { slots, to, dry_run: dryRun, ...limits }, options, 'moves');
   }
 
@@ -163,6 +163,16 @@ export class AdminClient {
    */
   async planAction(id: string, action: PlanAction, options: CallOptions = {}): Promise<PlanView> {
     return this.#admin(`POST /v1/admin/reshard/{id}/${action}`, { id }, options, 'moves');
+  }
+
+  /**
+   * Lifts or restores the latency target for a plan. After the plan has ended, this still applies to its cleanup.
+   * @param id plan ID
+   * @throws QuorateError `not_found` for an unknown plan, `conflict` if a later plan has started
+   * @example await client.setPlanSpeed('p1', { fast: true });
+   */
+  async setPlanSpeed(id: string, { fast, ...options }: CallOptions & { readonly fast: boolean }): Promise<PlanView> {
+    return this.#admin('PUT /v1/admin/reshard/{id}/speed', { id, fast }, options, 'moves', IDEMPOTENT);
   }
 
   /**
@@ -229,8 +239,8 @@ export class AdminClient {
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
    * @example await client.balance({ maxPauseMs: 100 });
    */
-  async balance({ dryRun, maxPauseMs, maxRateBytes, ...options }: BalanceOptions = {}): Promise<PlanView> {
-    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
+  async balance({ dryRun, maxPauseMs, maxRateBytes, fast, ...options }: BalanceOptions = {}): Promise<PlanView> {
+    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
     return this.#admin('POST /v1/admin/balance', { dry_run: dryRun ?? false, ...limits }, options, 'moves');
   }
 

@@ -20,6 +20,8 @@ export interface PlanOptions extends CallOptions {
   readonly maxPauseMs?: number | undefined;
   /** Copy rate limit in bytes per second, at least 1,024. */
   readonly maxRateBytes?: number | undefined;
+  /** Work at full speed, whatever it does to the clients' latency. */
+  readonly fast?: boolean | undefined;
 }
 
 export interface ReshardOptions extends PlanOptions {

@@ -5,6 +5,7 @@ import {
   type AuditedReceipt,
   CONTROLLER_GROUP,
   type ControllerCommand,
+  type FastWork,
   type PlanThroughput,
 } from '../../../shardctrl/index.js';
 import { Deadline } from '../rpc/deadline.js';
@@ -70,6 +71,11 @@ export class ControllerClient {
   async planShards(timeoutMs: number): Promise<PlanShards | null> {
     const response = await this.#query(controllerMethods.planShards, { op: 'plan', id: null, brief: true }, timeoutMs);
     return response?.plan ?? null;
+  }
+
+  /** Returns the background work of the latest plan, or null unless it is fast. Cheap enough to poll. */
+  fastWork(timeoutMs: number): Promise<FastWork | null> {
+    return this.#query(controllerMethods.fastWork, { op: 'fast_work' }, timeoutMs);
   }
 
   /** Returns up to `limit` of a plan's receipts, skipping the first `after`. */

@@ -10,6 +10,7 @@ import {
   type ControllerResult,
   type ControllerStateMachine,
   encodeControllerCommand,
+  fastWorkOf,
   type ShardMap,
 } from '../../../shardctrl/index.js';
 import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
@@ -58,6 +59,7 @@ export function serveController({ clock, host, rpc, proposalClock, capacity }: C
 
   serveQuery(controllerMethods.map, (machine, { epoch }) => mapOf(machine, epoch), encodeMapResponse);
   serveQuery(controllerMethods.planShards, (machine) => ({ plan: planShardsOf(machine) }));
+  serveQuery(controllerMethods.fastWork, (machine) => fastWorkOf(machine.latestPlan()));
   serveQuery(controllerMethods.plan, (machine, { id }) => reportOf(machine, id));
   serveQuery(controllerMethods.members, (machine) => {
     const map = machine.map();
@@ -109,7 +111,9 @@ function redirect(replica: Replica | null, unknown = false): LeaderResponse<neve
 
 function affectedPlan(command: ControllerCommand, result: ControllerResult): string | null {
   if (result.kind === 'plan_started') return result.plan;
-  return command.kind === 'plan_control' && result.kind === 'ok' ? command.plan : null;
+  return (command.kind === 'plan_control' || command.kind === 'plan_speed') && result.kind === 'ok'
+    ? command.plan
+    : null;
 }
 
 function mapOf(machine: ControllerStateMachine, epoch: number | null): MapResponse | null {

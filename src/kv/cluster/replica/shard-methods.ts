@@ -71,6 +71,7 @@ const copyRequest = z.object({
   maxRate: z.number().min(1).nullable(),
   cursor: z.base64().nullable(),
   throttled: z.boolean(),
+  minRowsPerS: count.optional(),
   writeDelayMs: count,
   timeoutMs: z.number(),
 });

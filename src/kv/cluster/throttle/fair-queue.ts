@@ -1,5 +1,5 @@
 /** Orders waiting work by start-time fair queueing (Goyal et al., 1996) among kinds, then by arrival. */
-import { WORK_KINDS, type WorkKind } from './work.js';
+import { type Priority, WORK_KINDS, type WorkKind } from './work.js';
 
 /** Larger work is paid for in several turns, so that it does not hold up the rest. */
 const MAX_TURN_COST = 256 * 1024;
@@ -8,6 +8,9 @@ export interface Waiter {
   readonly kind: WorkKind;
   /** The earliest monotonic time that the job's own limit allows. */
   readonly dueMs: number;
+  /** The monotonic time at which the job's own minimum rate ends the wait. Infinite if it has none. */
+  readonly latestMs: number;
+  readonly priority: () => Priority;
   readonly resume: () => void;
   unpaidCost: number;
 }
@@ -28,22 +31,19 @@ export class FairQueue {
     waiter.resume();
   }
 
-  /** Infinite if the queue is empty. */
-  get firstDueMs(): number {
-    return Math.min(...Array.from(this.#waiters, ({ dueMs }) => dueMs));
+  get waiters(): Waiter[] {
+    return [...this.#waiters];
   }
 
-  /** Gives a turn to one of the waiters that are due, and returns its cost. */
-  serve(nowMs: number): number {
-    const waiter = [...this.#waiters]
-      .filter(({ dueMs }) => dueMs <= nowMs)
-      .reduce((best, other) => (this.#startOf(other) < this.#startOf(best) ? other : best));
+  /** Gives a turn to one of the candidates, of which there must be at least one. */
+  serve(candidates: readonly Waiter[]): { waiter: Waiter; cost: number } {
+    const waiter = candidates.reduce((best, other) => (this.#startOf(other) < this.#startOf(best) ? other : best));
     const cost = Math.min(waiter.unpaidCost, MAX_TURN_COST);
     this.#virtualTime = this.#startOf(waiter);
     this.#finishes.set(waiter.kind, this.#virtualTime + cost / WORK_KINDS[waiter.kind].share);
     waiter.unpaidCost -= cost;
     if (waiter.unpaidCost === 0) this.release(waiter);
-    return cost;
+    return { waiter, cost };
   }
 
   #startOf({ kind }: Waiter): number {

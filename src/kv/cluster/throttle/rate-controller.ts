@@ -19,12 +19,17 @@ const PROBE_TICKS = 4;
 
 /** The share of requests that may miss the target. Below 1%, to leave room for overshoot. */
 const SLOW_BUDGET = 0.006;
+/** Where requests miss the target even at rest, the budget is this multiple of their share, up to the maximum. */
+const BUDGET_PER_REST_SHARE = 1.5;
+const MAX_SLOW_BUDGET = 0.02;
 /** Allows for the error of the baseline. */
 const MARGIN = 0.9;
 /** Smaller latencies are dominated by the network and the client, which a node cannot observe. */
 const MIN_TARGET_MS = 2;
 /** Above this utilization of the event loop, requests wait in socket buffers, where their latency is not measured. */
 const SATURATED = 0.9;
+/** If clients alone keep the event loop about that busy, work may add this much. Less work would not relieve them. */
+const MIN_SPARE_UTILIZATION = 0.15;
 /** The relative growth of the rate in a tick without slow requests. */
 const GAIN = 0.03;
 /** Limits the decrease, as a multiple of `GAIN`, because a stall may have nothing to do with the work. */
@@ -36,7 +41,17 @@ const MAX_OVERDRAFT_TICKS = 120;
 const CALM_SHARE = 0.01;
 /** The rate does not grow beyond this multiple of the work done, since nothing shows that it would be harmless. */
 const MAX_HEADROOM = 1.5;
-const INITIAL_RATE = 4 * 1024 * 1024;
+/** Nothing is known about the effect of a new job, so it starts at a rate that even a busy host tolerates. */
+const INITIAL_RATE = 512 * 1024;
+/** From there, the rate grows this much faster until the share of elevated requests reaches the limit. */
+const STARTUP_SPEED = 4;
+const STARTUP_ELEVATED_SHARE = 0.03;
+/** A rate that has gone unused for this long is forgotten, because the next job and the load may be different. */
+const UNUSED_TICKS = 40;
+/** For forecasts: the rate that a job typically reaches if its clients leave the event loop idle. */
+const TYPICAL_RATE = 8 * 1024 * 1024;
+/** The weight of one tick in the averages over time. */
+const SMOOTHING = 1 / 16;
 
 export interface ThrottleSettings {
   /** The guaranteed cost per second. */
@@ -83,6 +98,9 @@ interface Tick {
 const sum = <T>(items: readonly T[], value: (item: T) => number): number =>
   items.reduce((total, item) => total + value(item), 0);
 
+const utilizationBetween = (from: Tick, to: Tick): number =>
+  (to.busyAtStartMs - from.busyAtStartMs) / Math.max(1, to.startedMs - from.startedMs);
+
 export class RateController {
   /** Above the setting, to make up for probes. */
   readonly minRate: number;
@@ -98,7 +116,13 @@ export class RateController {
   #ticksSinceRest = 0;
   /** Slow requests beyond the budget, in multiples of one tick's budget. */
   #overdraftTicks = 0;
+  /** Below 1 if requests miss the target even at rest, which no rate would prevent. */
+  #slowWeight = 1;
   #hasClients = false;
+  #isStartingUp = true;
+  #unusedTicks = 0;
+  /** Of the event loop, with clients and without background work. Null until observed. */
+  #restUtilization: number | null = null;
   #rate: number;
   #timer: Timer | null = null;
 
@@ -114,6 +138,18 @@ export class RateController {
     return this.#hasClients ? this.#rate : Number.POSITIVE_INFINITY;
   }
 
+  /** The lowest average rate of a job, including the probes. */
+  get guaranteedRate(): number {
+    return this.#options.settings.minRateBytes;
+  }
+
+  /** An estimate of the average rate of a job that starts now and has clients, including the probes. */
+  get expectedRate(): number {
+    const idleShare = Math.max(0, 1 - (this.#restUtilization ?? 0) / SATURATED);
+    const rate = this.#isStartingUp ? TYPICAL_RATE * idleShare ** 2 : this.#rate;
+    return Math.max(this.guaranteedRate, rate * (1 - PROBE_TICKS / PROBE_PERIOD_TICKS));
+  }
+
   start(): void {
     const { clock, clusterMs } = this.#options;
     const delayMs = (this.#ticks[0]!.number + 1) * TICK_MS - clusterMs();
@@ -125,7 +161,8 @@ export class RateController {
 
   close(): void {
     this.#timer?.cancel();
-    this.isProbing = false;
+    // Work that is waiting for its turn would otherwise delay the shutdown.
+    this.isProbing = this.#hasClients = false;
   }
 
   /** Records a completed request of one of this node's clients. */
@@ -135,7 +172,7 @@ export class RateController {
     tick.latencies.record(latencyMs);
     // Without a target, a request neither raises nor lowers the rate.
     if (this.targetMs === null) tick.slow += SLOW_BUDGET;
-    else if (latencyMs > this.targetMs) tick.slow++;
+    else if (latencyMs > this.targetMs) tick.slow += this.#slowWeight;
     if (latencyMs > (this.targetMs ?? 0) / 2) tick.elevated++;
   }
 
@@ -188,6 +225,7 @@ export class RateController {
     const reports = [this.report(), ...this.#reports.values()];
     this.#hasClients = reports.some(({ requests }) => requests > 0);
     if (this.#hasClients && !this.isProbing) this.#adjustRate(reports, now);
+    this.#forgetUnusedRate();
     this.#updateTarget(now.startedMs);
     const isStale = this.#ticksSinceRest > PROBE_PERIOD_TICKS / 2;
     this.isProbing = this.#hasClients && isStale && now.number % PROBE_PERIOD_TICKS < PROBE_TICKS;
@@ -196,28 +234,66 @@ export class RateController {
   #adjustRate(reports: readonly ThrottleReport[], now: Tick): void {
     const shareOf = (count: 'slow' | 'elevated'): number =>
       sum(reports, (report) => report[count]) / sum(reports, ({ requests }) => requests);
-    const window = this.#window();
-    const { startedMs, busyAtStartMs } = window.at(-1)!;
-    const isSaturated = now.busyAtStartMs - busyAtStartMs > SATURATED * (now.startedMs - startedMs);
+    const utilization = utilizationBetween(this.#window().at(-1)!, now);
+    const isSaturated = utilization > Math.max(SATURATED, (this.#restUtilization ?? 0) + MIN_SPARE_UTILIZATION);
     const error = isSaturated ? -MAX_DECREASE : 1 - shareOf('slow') / SLOW_BUDGET;
     this.#overdraftTicks = Math.min(MAX_OVERDRAFT_TICKS, Math.max(0, this.#overdraftTicks - error));
-    const peakRate = (1_000 * Math.max(...window.map(({ cost }) => cost))) / TICK_MS;
+    // Requests that are slow even at the minimum are not the work's doing, and there is nothing to make up for.
+    if (this.#rate <= this.minRate) this.#overdraftTicks = 0;
+    const peakRate = this.#peakRate();
     // A trickle of work does not explain slow requests, and must not lower the rate for the next job.
     if (error > 0 ? this.#rate > MAX_HEADROOM * peakRate : peakRate < this.minRate / 2) return;
+    if (this.#isStartingUp && this.#startUp(error, shareOf('elevated'))) return;
     const speed = this.#overdraftTicks > 0 && shareOf('elevated') >= CALM_SHARE ? OVERDRAWN_SPEED : 1;
-    const change = error > 0 ? error * speed : Math.max(-MAX_DECREASE, error);
-    this.#rate = Math.max(this.minRate, this.#rate * Math.exp(GAIN * change));
+    this.#scaleRate(Math.exp(GAIN * (error > 0 ? error * speed : Math.max(-MAX_DECREASE, error))));
+  }
+
+  /** Returns true if it has set the rate. */
+  #startUp(error: number, elevatedShare: number): boolean {
+    // Twice the budget, since a single slow request may be chance.
+    if (error < -1) {
+      // Reports are late by about the time in which the rate has doubled.
+      this.#scaleRate(1 / 2);
+      this.#isStartingUp = false;
+      return true;
+    }
+    if (error <= 0 || elevatedShare >= STARTUP_ELEVATED_SHARE) return false;
+    this.#scaleRate(Math.exp(GAIN * STARTUP_SPEED));
+    return true;
+  }
+
+  #scaleRate(factor: number): void {
+    this.#rate = Math.max(this.minRate, this.#rate * factor);
+  }
+
+  #peakRate(): number {
+    return (1_000 * Math.max(...this.#window().map(({ cost }) => cost))) / TICK_MS;
+  }
+
+  #forgetUnusedRate(): void {
+    const peakRate = this.#peakRate();
+    this.#unusedTicks = peakRate < this.#rate / 4 ? this.#unusedTicks + 1 : 0;
+    if (this.#unusedTicks < UNUSED_TICKS) return;
+    this.#rate = Math.max(this.minRate, INITIAL_RATE, peakRate);
+    this.#isStartingUp = true;
   }
 
   #updateTarget(nowMs: number): void {
-    const [tick, previous] = this.#ticks.slice(REPORTED_TICKS);
+    const [next, tick, previous] = this.#ticks.slice(REPORTED_TICKS - 1);
     this.#ticksSinceRest++;
     // Work that was admitted in the previous tick may still have been running.
     if (!tick?.isQuiet || !previous?.isQuiet) return;
     this.#ticksSinceRest = 0;
+    if (this.#hasClients) {
+      const utilization = utilizationBetween(tick, next!);
+      this.#restUtilization ??= utilization;
+      this.#restUtilization += SMOOTHING * (utilization - this.#restUtilization);
+    }
     this.#baseline.add(tick.latencies, nowMs);
     const { p99Ms } = this.#baseline;
-    if (p99Ms !== null)
-      this.targetMs = Math.max(MIN_TARGET_MS, (MARGIN * p99Ms * this.#options.settings.latencyPercent) / 100);
+    if (p99Ms === null) return;
+    this.targetMs = Math.max(MIN_TARGET_MS, (MARGIN * p99Ms * this.#options.settings.latencyPercent) / 100);
+    const budget = Math.min(MAX_SLOW_BUDGET, BUDGET_PER_REST_SHARE * this.#baseline.shareAbove(this.targetMs));
+    this.#slowWeight = SLOW_BUDGET / Math.max(SLOW_BUDGET, budget);
   }
 }

@@ -1,8 +1,8 @@
 /** Paces all background work of a node at the rate that `RateController` sets. See docs/design/throttle.md. */
-import type { Clock, SnapshotThrottle, ThrottledJob, Timer, Work } from '../../../raft/index.js';
+import type { Clock, GroupId, SnapshotThrottle, ThrottledJob, Timer, Work } from '../../../raft/index.js';
 import { FairQueue, type Waiter } from './fair-queue.js';
 import type { RateController } from './rate-controller.js';
-import { costOf, stepOf, WORK_KINDS, type WorkKind } from './work.js';
+import { costOf, type Priority, stepOf, WORK_KINDS, type WorkKind } from './work.js';
 
 /** Unused time that may be made up, because timers fire late. More would allow bursts. */
 const CREDIT_MS = 5;
@@ -11,15 +11,33 @@ const MAX_DEBT_MS = 1_000;
 /** Bounded, because slots whose driver is gone can stay frozen for a long time. */
 const MAX_CUTOVER_YIELD_MS = 100;
 const POLL_MS = 10;
+/** A waiting job's priority can change, so it is checked at least this often. */
+const RECHECK_MS = 250;
 const IDLE_MS = 1_000;
 /** A job with its own limit takes at least this many steps per second, so that its progress is steady. */
 const MIN_STEPS_PER_S = 4;
+/** The cost per second that the urgent work of a node gets under any load. */
+const URGENT_RATE = 4 * 1024 * 1024;
+
+export interface JobOptions {
+  /** The shard on which the job works, if a plan may have caused it. */
+  readonly group?: GroupId;
+  /** A limit for this job alone, which applies even without clients, and to fast plans. */
+  readonly maxBytesPerS?: number | null;
+  /** What this job needs in order to finish at all. It gets that even if clients suffer, and during probes. */
+  readonly minRowsPerS?: number;
+}
 
 interface ThrottleOptions {
   readonly clock: Clock;
-  readonly controller: Pick<RateController, 'rate' | 'minRate' | 'isProbing' | 'recordWork'>;
+  readonly controller: Pick<
+    RateController,
+    'rate' | 'expectedRate' | 'guaranteedRate' | 'minRate' | 'isProbing' | 'recordWork'
+  >;
   /** True while a local replica has frozen slots, for which clients may be waiting. */
   readonly isCuttingOver: () => boolean;
+  /** Called often while a job waits, and only if there are clients. */
+  readonly priorityOf: (kind: WorkKind, group: GroupId | undefined) => Priority;
 }
 
 export class Throttle implements SnapshotThrottle {
@@ -33,6 +51,8 @@ export class Throttle implements SnapshotThrottle {
   #paidMs = Number.NEGATIVE_INFINITY;
   /** The same for paced work alone, at the minimum rate. Work received from peers therefore cannot starve it. */
   #guaranteedMs = Number.NEGATIVE_INFINITY;
+  /** The same for urgent work alone, at its rate. */
+  #urgentMs = Number.NEGATIVE_INFINITY;
   #cutoverSinceMs: number | null = null;
   #checkedMs = 0;
   #timer: Timer | null = null;
@@ -42,16 +62,24 @@ export class Throttle implements SnapshotThrottle {
     this.#options = options;
   }
 
-  /** @param maxBytesPerS a limit for this job alone, which applies even without clients and below the minimum rate */
-  start(kind: WorkKind, maxBytesPerS: number | null = null): ThrottledJob {
-    const { clock, controller } = this.#options;
+  /** False while the cluster has no clients. */
+  get isLimiting(): boolean {
+    return Number.isFinite(this.#options.controller.rate);
+  }
+
+  start(kind: WorkKind, { group, maxBytesPerS, minRowsPerS = 0 }: JobOptions = {}): ThrottledJob {
+    const { clock, controller, priorityOf } = this.#options;
     const limit = maxBytesPerS ?? Number.POSITIVE_INFINITY;
+    const priority = (): Priority => (this.isLimiting ? priorityOf(kind, group) : 'normal');
     const waiters = new Set<Waiter>();
     let dueMs = clock.monotonicMs();
+    let latestMs = minRowsPerS > 0 ? dueMs : Number.POSITIVE_INFINITY;
     let isCancelled = false;
     return {
       get step() {
-        const { rows, bytes } = stepOf(kind, Number.isFinite(controller.rate));
+        const neededRate = costOf(kind, { rows: minRowsPerS, bytes: 0 });
+        const minRate = { normal: neededRate, urgent: URGENT_RATE, fast: Number.POSITIVE_INFINITY }[priority()];
+        const { rows, bytes } = stepOf(kind, Math.max(controller.rate, minRate));
         return { rows, bytes: Math.min(bytes, Math.ceil(limit / MIN_STEPS_PER_S)) };
       },
       pace: (work) =>
@@ -59,12 +87,13 @@ export class Throttle implements SnapshotThrottle {
           if (isCancelled) return resolve();
           const startedMs = clock.monotonicMs();
           dueMs = Math.max(startedMs, dueMs + (1_000 * work.bytes) / limit);
+          if (minRowsPerS > 0) latestMs += (1_000 * work.rows) / minRowsPerS;
           const resume = (): void => {
             waiters.delete(waiter);
             this.#count(kind, work, clock.monotonicMs() - startedMs);
             resolve();
           };
-          const waiter = { kind, dueMs, resume, unpaidCost: costOf(kind, work) };
+          const waiter = { kind, dueMs, latestMs, priority, resume, unpaidCost: costOf(kind, work) };
           waiters.add(waiter);
           this.#queue.add(waiter);
           this.#dispatchSoon();
@@ -82,9 +111,11 @@ export class Throttle implements SnapshotThrottle {
     this.#pay(costOf(kind, work), this.#options.clock.monotonicMs());
   }
 
-  /** How long the work would take at the current rate. 0 without clients. */
-  forecastMs(kind: WorkKind, work: Work): number {
-    return (1_000 * costOf(kind, work)) / this.#options.controller.rate;
+  /** How long the work is expected to take under the current load, and how long at most. 0 without clients. */
+  forecast(kind: WorkKind, work: Work): { expectedMs: number; longestMs: number } {
+    const { expectedRate, guaranteedRate } = this.#options.controller;
+    const cost = this.isLimiting ? costOf(kind, work) : 0;
+    return { expectedMs: (1_000 * cost) / expectedRate, longestMs: (1_000 * cost) / guaranteedRate };
   }
 
   #count(kind: WorkKind, { rows, bytes }: Work, waitedMs: number): void {
@@ -98,7 +129,8 @@ export class Throttle implements SnapshotThrottle {
     const { controller } = this.#options;
     controller.recordWork(cost);
     const durationMs = (1_000 * cost) / controller.rate;
-    this.#paidMs = Math.min(Math.max(this.#paidMs, nowMs - CREDIT_MS), nowMs + MAX_DEBT_MS) + durationMs;
+    const fromMs = Math.min(Math.max(this.#paidMs, nowMs - CREDIT_MS), nowMs + MAX_DEBT_MS);
+    this.#paidMs = Math.max(this.#paidMs, fromMs + durationMs);
   }
 
   /** One turn per iteration of the event loop lets requests run in between. */
@@ -113,29 +145,55 @@ export class Throttle implements SnapshotThrottle {
   }
 
   #dispatch(): void {
-    const { clock, controller } = this.#options;
+    const { clock } = this.#options;
     const nowMs = clock.monotonicMs();
-    const delayMs = this.#delayMs(nowMs);
+    const yields = this.#yieldsToCutover(nowMs);
+    const { waiters } = this.#queue;
+    if (waiters.length === 0) return;
+    const turnsMs = waiters.map((waiter) => this.#turnMs(waiter, nowMs));
+    const delayMs = Math.max(Math.min(...turnsMs) - nowMs, yields ? POLL_MS : 0);
     if (delayMs > 0) {
-      if (Number.isFinite(delayMs)) this.#timer = clock.after(Math.ceil(delayMs), () => this.#dispatch());
+      this.#timer = clock.after(Math.ceil(Math.min(delayMs, RECHECK_MS)), () => this.#dispatch());
       return;
     }
-    const cost = this.#queue.serve(nowMs);
-    this.#pay(cost, nowMs);
-    const fromMs = Math.min(Math.max(this.#guaranteedMs, nowMs - CREDIT_MS), nowMs);
-    this.#guaranteedMs = fromMs + (1_000 * cost) / controller.minRate;
+    this.#serve(
+      waiters.filter((_, i) => turnsMs[i]! <= nowMs),
+      nowMs,
+    );
     this.#dispatchSoon();
   }
 
-  /** The time until the next turn. Infinite if no work is waiting. */
-  #delayMs(nowMs: number): number {
-    const { controller, isCuttingOver } = this.#options;
+  #serve(candidates: readonly Waiter[], nowMs: number): void {
+    const { minRate } = this.#options.controller;
+    const isSharedTurn = this.#sharedTurnMs <= nowMs;
+    const { waiter, cost } = this.#queue.serve(candidates);
+    const priority = waiter.priority();
+    const after = (clockMs: number, rate: number): number =>
+      Math.min(Math.max(clockMs, nowMs - CREDIT_MS), nowMs) + (1_000 * cost) / rate;
+    this.#pay(cost, nowMs);
+    // Turns that a job gets by its own right must not use up the minimum of the others.
+    if (isSharedTurn) this.#guaranteedMs = after(this.#guaranteedMs, minRate);
+    if (priority === 'urgent') this.#urgentMs = after(this.#urgentMs, URGENT_RATE);
+  }
+
+  get #sharedTurnMs(): number {
+    return Math.min(this.#paidMs, this.#guaranteedMs);
+  }
+
+  /** The earliest time at which the waiter may have a turn. */
+  #turnMs({ dueMs, latestMs, priority }: Waiter, nowMs: number): number {
+    const current = priority();
+    if (current === 'fast') return dueMs;
+    const pacedMs = Math.min(this.#sharedTurnMs, current === 'urgent' ? this.#urgentMs : Number.POSITIVE_INFINITY);
+    const probedMs = this.#options.controller.isProbing ? nowMs + POLL_MS : Number.NEGATIVE_INFINITY;
+    return Math.max(dueMs, Math.min(latestMs, Math.max(pacedMs, probedMs)));
+  }
+
+  #yieldsToCutover(nowMs: number): boolean {
     // A cutover can end unnoticed while no work is waiting.
     if (nowMs - this.#checkedMs > IDLE_MS) this.#cutoverSinceMs = null;
     this.#checkedMs = nowMs;
-    this.#cutoverSinceMs = isCuttingOver() ? (this.#cutoverSinceMs ?? nowMs) : null;
-    const yields = this.#cutoverSinceMs !== null && nowMs < this.#cutoverSinceMs + MAX_CUTOVER_YIELD_MS;
-    const turnMs = Math.max(this.#queue.firstDueMs, Math.min(this.#paidMs, this.#guaranteedMs));
-    return Math.max(turnMs - nowMs, yields || controller.isProbing ? POLL_MS : 0);
+    this.#cutoverSinceMs = this.#options.isCuttingOver() ? (this.#cutoverSinceMs ?? nowMs) : null;
+    return this.#cutoverSinceMs !== null && nowMs < this.#cutoverSinceMs + MAX_CUTOVER_YIELD_MS;
   }
 }

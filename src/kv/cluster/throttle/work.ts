@@ -28,12 +28,24 @@ export const WORK_KINDS = {
 
 export type WorkKind = keyof typeof WORK_KINDS;
 
+/**
+ * - `normal` work gets what the latency target allows.
+ * - `urgent` work protects the data, and gets a substantial rate even if clients suffer.
+ * - `fast` work belongs to a plan for which an operator has lifted the target.
+ */
+export type Priority = 'normal' | 'urgent' | 'fast';
+
 export const costOf = (kind: WorkKind, { rows, bytes }: Work): number =>
   WORK_KINDS[kind].weight * (rows * ROW_COST + bytes);
 
-/** With clients, a step occupies the event loop for a millisecond or two. */
-export function stepOf(kind: WorkKind, hasClients: boolean): Work {
+/** At a low rate, steps shrink down to a quarter, so that the work is spread over this many per second. */
+const STEPS_PER_S = 16;
+
+/** With clients, a step occupies the event loop for a millisecond or two. `rate` is infinite without them. */
+export function stepOf(kind: WorkKind, rate: number): Work {
   const rows = WORK_KINDS[kind].weight >= 1 / 4 ? 128 : 512;
-  const scale = hasClients ? 1 : 8;
-  return { rows: scale * rows, bytes: scale * 128 * 1024 };
+  const bytes = 128 * 1024;
+  if (!Number.isFinite(rate)) return { rows: 8 * rows, bytes: 8 * bytes };
+  const affordable = Math.floor(rate / STEPS_PER_S / costOf(kind, { rows: 1, bytes: 0 }));
+  return { rows: Math.min(rows, Math.max(rows / 4, affordable)), bytes };
 }

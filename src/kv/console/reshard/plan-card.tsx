@@ -37,6 +37,14 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
       </ConfirmButton>
     </>
   );
+  const speed = admin && (isActive(plan) || plan.cleanup?.state === 'running') && (
+    <Button
+      aria-busy={pending}
+      onClick={() => run(() => client.setPlanSpeed(plan.id, { fast: !plan.fast }).then(onChanged))}
+    >
+      {plan.fast ? 'Put clients first' : 'Go fast'}
+    </Button>
+  );
   return (
     <Card
       title={`Plan ${plan.id}`}
@@ -46,6 +54,7 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
           <span role="status">
             <Badge state={plan.state} />
           </span>
+          {speed}
           {controls}
         </>
       }

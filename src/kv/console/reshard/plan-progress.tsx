@@ -25,11 +25,8 @@ function progressOf({ moves, replica_changes: changes = [] }: PlanView, owners: 
   return { done, total, noun: 'slot', verb: 'moved', label: 'Slots moved' };
 }
 
-function timeLeftText({ moves }: PlanView): string {
-  const etasMs = moves.flatMap(({ eta_ms: etaMs }) => etaMs ?? []);
-  if (etasMs.length === 0) return 'Not known yet';
-  return `${moves.some(({ phase }) => phase === 'waiting') ? 'At least' : 'About'} ${durationText(Math.max(...etasMs))}`;
-}
+const timeLeftText = ({ eta_ms_min: minMs, eta_ms_max: maxMs }: PlanView): string =>
+  minMs === undefined ? 'Not known yet' : `${durationText(minMs)} to ${durationText(maxMs)}`;
 
 const p99Text = ({ requests, p99_ms: p99Ms }: LatencyView): string =>
   requests === 0 ? 'No requests' : `${durationText(p99Ms)} (${plural(requests, 'request')})`;

@@ -22,6 +22,8 @@ interface PlannerProps {
   onStarted(): void;
 }
 
+const SPEEDS = ['clients first', 'fast'];
+
 const optional = (text: string, unit = 1) => (text === '' ? undefined : Math.round(Number(text) * unit));
 
 export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
@@ -34,6 +36,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
     by: 'slots',
     method: 'auto',
     rate: '',
+    speed: 'clients first',
   });
   const bind = (name: keyof typeof form) => ({
     value: form[name],
@@ -49,6 +52,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
       by: SHARE_BY.find((quantity) => quantity === form.by),
       method: RESHARD_METHODS.find((method) => method === form.method),
       maxRateBytes: optional(form.rate, 2 ** 20),
+      fast: form.speed === 'fast',
     };
     onPreview({ request, plan: await client.reshard({ ...request, dryRun: true }) });
   }
@@ -66,6 +70,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
           </Field>
           <Select label="Balance by" options={SHARE_BY} {...bind('by')} />
           <Select label="Method" options={RESHARD_METHODS} {...bind('method')} />
+          <Select label="Speed" options={SPEEDS} {...bind('speed')} />
           <Field label="Copy limit (MiB/s)" {...bind('rate')}>
             {(control) => <input {...control} type="number" min={0.001} step="any" placeholder="Automatic" />}
           </Field>
@@ -93,6 +98,7 @@ function PreviewSummary({ request, plan, onStarted }: Preview & { onStarted(): v
     Data: byteText(total('bytes')),
     'Data to copy': byteText(sum(moves.map(({ method, bytes }) => (method === 'split' ? 0 : bytes)))),
     'Estimated time': <span title={predicted?.from}>{durationText(predicted?.time_ms)}</span>,
+    'Possible range': `${durationText(predicted?.time_ms_min)} to ${durationText(predicted?.time_ms_max)}`,
     'Typical pause': durationText(predicted?.pause_ms),
   };
   return (

@@ -53,7 +53,7 @@ export class ScanJob {
 
   constructor(options: ScanJobOptions) {
     this.#options = options;
-    this.#job = options.throttle.start('verify', options.request.bytesPerS);
+    this.#job = options.throttle.start('verify', { maxBytesPerS: options.request.bytesPerS });
     this.#awaitCheckpoint();
   }
 

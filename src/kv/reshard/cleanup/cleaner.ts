@@ -133,7 +133,8 @@ export class Cleaner {
     const { throttle } = this.#options;
     const machine = kvMachineOf(replica);
     const { unowned, sweeper } = machine;
-    const [routine, expedited] = [throttle.start('cleanup'), throttle.start('expedited_cleanup')];
+    const { group } = replica;
+    const [routine, expedited] = [throttle.start('cleanup', { group }), throttle.start('expedited_cleanup', { group })];
     while ((await this.#canWrite(replica)) && unowned.phase === 'deleting') {
       const isExpedited = unowned.marked.hasAnySlot(this.#expedited.get(machine) ?? NO_SLOTS);
       if (!isExpedited && !this.#mayClean(replica)) break;

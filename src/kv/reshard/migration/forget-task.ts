@@ -8,8 +8,7 @@ const FORGET_ROWS = 256;
 export const forgetTask = (throttle: Throttle): MaintenanceTask => ({
   isDue: ({ machine }) => machine.nextForgetCommand(1) !== null,
   async run(shard) {
-    // Like a page, each command is logged and applied by every replica, and a plan waits for it.
-    const job = throttle.start('copy');
+    const job = throttle.start('cleanup', { group: shard.id });
     while (shard.isCurrent()) {
       const command = shard.machine.nextForgetCommand(FORGET_ROWS);
       if (command === null || !(await shard.propose(command))) return;

@@ -94,11 +94,11 @@ export class MigrationSource {
     work: CopyWork,
   ): Promise<LeaderResponse<CopyResponse | InstallSent>> {
     const { self, clock, host, shards, shardClient, throttle } = this.#options;
-    const { from, to: destination, move, slots, since, throttled } = request;
+    const { from, to: destination, move, slots, since, throttled, maxRate, minRowsPerS = 0 } = request;
     const source = shards.leader(from);
     if (source === null) return shards.redirect(from);
     const startedMs = clock.monotonicMs();
-    const throttledJob = throttle.start('copy', request.maxRate);
+    const throttledJob = throttle.start('copy', { group: from, maxBytesPerS: maxRate, minRowsPerS });
     // Each replica numbers its dirty keys in memory, so a cursor means nothing on another replica or after a restart.
     // With a cursor from another leader or term, all dirty keys are sent again, which is harmless.
     const issuer = `${self}/${source.term}`;

@@ -106,6 +106,15 @@ export class CatchUpTracker {
     this.#advanced(follower);
   }
 
+  /**
+   * True if the follower has received less than twice what was committed since its snapshot began. A snapshot that
+   * keeps this lead ends far below the limit for retained entries.
+   */
+  isOutrun(to: ReplicaId): boolean {
+    const follower = this.#followers.get(to);
+    return follower?.snapshot != null && follower.snapshot.bytes < 2 * (this.#sample().bytes - follower.since.bytes);
+  }
+
   snapshotFailed(to: ReplicaId): void {
     this.#followers.delete(to);
   }

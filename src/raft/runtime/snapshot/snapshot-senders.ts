@@ -124,7 +124,7 @@ export class SnapshotSenders {
       to: { node, replica: to },
       stream: this.#nextStream(outgoing.leaderTerm),
       ...outgoing,
-      job: startSnapshotJob(this.#context, to),
+      job: startSnapshotJob(this.#context, to, () => this.#catchUps.isOutrun(to)),
       clock: environment.clock,
       send: (peer, frame) => environment.sendSnapshot(peer, frame, group),
       checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : machine.checkRow(key, value)),

@@ -97,6 +97,7 @@ export const batchProgress = defineCommand(
       keys: field.count,
       bytes: field.count,
       moveBytes: field.count.nullable(),
+      outlook: z.object({ backlogBytes: field.count, bytesPerS: field.count }).optional(),
     }),
   },
   (state, { move, progress }) => {

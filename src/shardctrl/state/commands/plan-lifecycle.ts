@@ -1,4 +1,4 @@
-/** Commands that pause, resume, cancel, fail and finish the running plan. */
+/** Commands that pause, resume, speed up, cancel, fail and finish the running plan. */
 
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.js';
@@ -42,6 +42,16 @@ export const planControl = defineCommand(
     return { kind: 'ok' };
   },
 );
+
+/** Also accepted once the latest plan has ended, because its cleanup may take far longer than the plan. */
+export const planSpeed = defineCommand('plan_speed', { plan: field.name, fast: z.boolean() }, (state, command) => {
+  const plan = state.plan(command.plan);
+  if (plan === null) return { kind: 'unknown_plan', plan: command.plan };
+  if (plan.id !== state.latestPlan()?.id)
+    return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} has ended and is no longer the latest` };
+  state.putPlan({ ...plan, fast: command.fast });
+  return { kind: 'ok' };
+});
 
 /** Shifts the move's timestamps past the pause, so that it does not distort the estimate of remaining time. */
 function excludePause(state: ControllerState, plan: PlanId, move: PlanMove, timestampMs: number): void {

@@ -23,6 +23,7 @@ const planFields = {
   adaptivePause: z.literal(true).optional(),
   /** Bytes per second; null means unlimited. */
   maxRate: z.number().min(1).nullable().default(null),
+  fast: z.boolean().optional(),
   /** The proposer's view of liveness, which is not otherwise in the log. */
   downNodes: nodeIds,
 };
@@ -174,7 +175,7 @@ function newPlan(
   kind: PlanState['kind'],
   draft: PlanDraft,
   noop: boolean,
-  { maxPauseMs, adaptivePause, maxRate }: PlanLimits,
+  { maxPauseMs, adaptivePause, maxRate, fast }: PlanLimits,
   timestampMs: number,
 ): Omit<PlanState, 'id'> {
   return {
@@ -187,6 +188,7 @@ function newPlan(
     maxPauseMs,
     ...(adaptivePause && { adaptivePause }),
     ...(maxRate === null ? {} : { maxRate }),
+    ...(fast && { fast }),
     moves: draft.moves.map(({ from, to, slots, split }, i) => ({
       id: `m${i + 1}`,
       from,

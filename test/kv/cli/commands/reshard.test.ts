@@ -263,6 +263,41 @@ describe('reshard', () => {
     expect(requests[1]?.target).toBe(`/v1/admin/reshard/5/${action}`);
   });
 
+  test.each([
+    ['--fast', true, "speed: fast, regardless of the clients' latency"],
+    ['--no-fast', false, "speed: as fast as the clients' latency allows"],
+  ])('speed %s changes the latest plan', async (flag, fast, text) => {
+    const { exit, rows, requests } = await runAgainst(() => json(200, { ...DONE, fast }), ['reshard', 'speed', flag]);
+    expect([exit, rows[1]?.[0]]).toEqual([0, text]);
+    const { method, target, body } = requests[1]!;
+    expect([method, target, JSON.parse(String(body))]).toEqual(['PUT', '/v1/admin/reshard/5/speed', { fast }]);
+  });
+
+  test.each([
+    ['speed', 'pass --fast or --no-fast'],
+    ['--fast', "run 'quorate reshard speed --fast'"],
+  ])('rejects %s on its own', async (argument, advice) => {
+    const { err, requests } = await runAgainst(() => json(200, DONE), ['reshard', argument]);
+    expect([err, requests]).toEqual([expect.stringContaining(advice), []]);
+  });
+
+  test.each([
+    ['reshard', '--shards', '3'],
+    ['move', '--slots', '1', '--to', 's2'],
+  ])('%s passes --fast on', async (...command) => {
+    const { requests } = await runAgainst(() => json(200, DONE), [...command, '--fast']);
+    expect(requests.map(({ body }) => JSON.parse(String(body)).fast)).toEqual([true, true]);
+  });
+
+  test('status shows the range of the remaining time', async () => {
+    const eta = { eta_ms: 20_000, eta_ms_min: 10_000, eta_ms_max: 40_000 };
+    const { rows } = await runAgainst(
+      () => json(200, plan('running', [move('m1', 'moving')], eta)),
+      ['reshard', 'status'],
+    );
+    expect(rows.flat()).toContainEqual(expect.stringMatching(/^time left: 20.* \(10.* to 40.*\)$/));
+  });
+
   test('move previews and starts a plan', async () => {
     const { exit, requests } = await runAgainst(
       (request) => json(isDryRun(request) ? 200 : 202, plan('running', [move('m1', 'waiting')])),

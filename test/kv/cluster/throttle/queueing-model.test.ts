@@ -5,13 +5,14 @@ import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 
-const MIN_ROWS_PER_S = 1_024;
+const MIN_ROWS_PER_S = 256;
 const ROW_MS = 0.04;
 
 class Model {
   readonly #scheduler = new SimScheduler();
   readonly #clock = new SimClock(this.#scheduler);
   readonly #random = new SimRandom(1);
+  #busyMs = 0;
   utilization = 0;
   isCuttingOver = false;
   /** Only this node has clients. */
@@ -19,11 +20,18 @@ class Model {
   readonly worker = this.#controller();
   requestsPerS = 300;
   networkMs = 1;
+  rowMs = ROW_MS;
   #freeAtMs = 0;
   #latencies: number[] = [];
   #rows = 0;
 
   constructor() {
+    this.#repeat(
+      () => 50,
+      () => {
+        this.#busyMs += 50 * this.utilization;
+      },
+    );
     const requestGapMs = () => (this.requestsPerS === 0 ? 100 : this.#exponential(1_000 / this.requestsPerS));
     this.#repeat(requestGapMs, () => this.#request());
     this.#repeat(
@@ -35,16 +43,26 @@ class Model {
     );
   }
 
-  /** Starts an endless copy that sends pages as fast as it may, with up to four in flight. */
-  startWork(controller = this.worker): void {
-    const job = new Throttle({ clock: this.#clock, controller, isCuttingOver: () => false }).start('copy');
+  /** Starts an endless copy that sends pages as fast as it may, with up to four in flight. Returns its stop. */
+  startWork(controller = this.worker): () => void {
+    let isStopped = false;
+    const job = new Throttle({
+      clock: this.#clock,
+      controller,
+      isCuttingOver: () => false,
+      priorityOf: () => 'normal',
+    }).start('copy');
     const send = async (): Promise<void> => {
       const { rows } = job.step;
       await job.pace({ rows, bytes: 0 });
       this.#rows += rows;
-      this.#clock.after(this.#serve(rows * ROW_MS), send);
+      const tookMs = this.#serve(rows * this.rowMs);
+      if (!isStopped) this.#clock.after(tookMs, send);
     };
     for (let i = 0; i < 4; i++) void send();
+    return () => {
+      isStopped = true;
+    };
   }
 
   addStalls(everyMs: number, durationMs: number): void {
@@ -68,7 +86,7 @@ class Model {
       settings: { minRateBytes: MIN_ROWS_PER_S * 1_024, latencyPercent: 200 },
       isCuttingOver: () => this.isCuttingOver,
       clusterMs: () => clock.wallMs(),
-      busyMs: () => this.utilization * clock.monotonicMs(),
+      busyMs: () => this.#busyMs,
     });
     controller.start();
     return controller;
@@ -151,8 +169,12 @@ it('runs at full speed without clients, and slows down for clients that it has n
   expect((await model.run(60)).p99Ms).toBeLessThan(2 * rest.p99Ms);
 });
 
-it('does the minimum on a saturated node, despite the probes', async () => {
-  const { model } = await working(Object.assign(new Model(), { utilization: 1 }));
+it('does the minimum on a node that the work saturates, despite the probes', async () => {
+  const model = new Model();
+  await model.run(30);
+  // Only during the probes is the event loop idle.
+  Object.defineProperty(model, 'utilization', { get: () => (model.worker.isProbing ? 0 : 1) });
+  model.startWork();
   await model.run(10);
   expect((await model.run(60)).rowsPerS / MIN_ROWS_PER_S).toBeCloseTo(1, 1);
 });
@@ -169,4 +191,29 @@ it('leaves the minimum quickly once latency is far below the target', async () =
   await Object.assign(model, { networkMs: 100 }).run(6);
   await Object.assign(model, { networkMs: 10 }).run(15);
   expect((await model.run(3)).rowsPerS).toBeGreaterThan(4 * MIN_ROWS_PER_S);
+});
+
+it('steers by latency on a node that its clients saturate even at rest', async () => {
+  const { model, rest } = await working(Object.assign(new Model(), { utilization: 1 }));
+  const { p99Ms, rowsPerS } = await model.run(60);
+  expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
+  expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 4);
+});
+
+it.each([
+  ['as the first job', false],
+  ['after a job that could go much faster', true],
+])('starts within the target on a host where a row costs six times as much, %s', async (_, hadJob) => {
+  const model = new Model();
+  const rest = await model.run(30);
+  if (hadJob) {
+    const stop = model.startWork();
+    await model.run(30);
+    stop();
+    await model.run(15);
+  }
+  Object.assign(model, { rowMs: 0.25 }).startWork();
+  const { p99Ms, rowsPerS } = await model.run(30);
+  expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
+  expect(rowsPerS).toBeGreaterThan(0.95 * MIN_ROWS_PER_S);
 });

@@ -1,7 +1,7 @@
 /** How the throttle divides a given rate. */
 import { expect, it } from 'vitest';
-import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
-import { costOf, type WorkKind } from '../../../../src/kv/cluster/throttle/work.js';
+import { type JobOptions, Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
+import { costOf, type Priority, type WorkKind } from '../../../../src/kv/cluster/throttle/work.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
 const MIB = 2 ** 20;
@@ -10,18 +10,27 @@ const PAGE = { rows: 32, bytes: 32 * 1024 };
 function setUp(rate = 4 * MIB) {
   const scheduler = new SimScheduler();
   const node = { isCuttingOver: false };
-  const controller = { rate, minRate: MIB, isProbing: false, recordWork: () => undefined };
+  const controller = {
+    rate,
+    expectedRate: rate,
+    guaranteedRate: MIB,
+    minRate: MIB,
+    isProbing: false,
+    recordWork: () => undefined,
+  };
+  const priorities: Partial<Record<WorkKind, Priority>> = {};
   const throttle = new Throttle({
     clock: new SimClock(scheduler),
     controller,
     isCuttingOver: () => node.isCuttingOver,
+    priorityOf: (kind) => priorities[kind] ?? 'normal',
   });
-  const repeat = async (kind: WorkKind, page = PAGE, maxBytesPerS: number | null = null): Promise<void> => {
-    const job = throttle.start(kind, maxBytesPerS);
+  const repeat = async (kind: WorkKind, page = PAGE, options: JobOptions = {}): Promise<void> => {
+    const job = throttle.start(kind, options);
     for (;;) await job.pace(page);
   };
   const doneMib = (kind: WorkKind): number => costOf(kind, throttle.stats[kind]) / MIB;
-  return { scheduler, node, throttle, repeat, doneMib };
+  return { scheduler, node, throttle, repeat, doneMib, controller, priorities };
 }
 
 it('gives repair most of the rate, however many other jobs there are, and starves none', async () => {
@@ -54,14 +63,14 @@ it.each([
 
 it.each([4 * MIB, Number.POSITIVE_INFINITY])("keeps to a job's own limit at a rate of %d", async (rate) => {
   const { scheduler, throttle, repeat } = setUp(rate);
-  void repeat('verify', PAGE, PAGE.bytes);
+  void repeat('verify', PAGE, { maxBytesPerS: PAGE.bytes });
   await scheduler.runFor(10_500);
   expect(throttle.stats.verify.bytes).toBe(10 * PAGE.bytes);
 });
 
 it('leaves the rate that a limited job does not use to others', async () => {
   const { scheduler, repeat, doneMib } = setUp();
-  void repeat('copy', PAGE, 1_024);
+  void repeat('copy', PAGE, { maxBytesPerS: 1_024 });
   void repeat('copy');
   await scheduler.runFor(5_000);
   expect(doneMib('copy')).toBeCloseTo(20, 0);
@@ -88,8 +97,41 @@ it('yields to a later cutover although it was idle when the first one ended', as
 });
 
 it('releases a cancelled job at once', async () => {
-  const job = setUp().throttle.start('copy', 1);
+  const job = setUp().throttle.start('copy', { maxBytesPerS: 1 });
   const pending = job.pace(PAGE);
   job.cancel();
   await expect(Promise.all([pending, job.pace(PAGE)])).resolves.toHaveLength(2);
+});
+
+it('gives all urgent jobs together 4 MiB/s at the minimum rate, and other work no more than before', async () => {
+  const { scheduler, priorities, repeat, doneMib } = setUp(MIB);
+  priorities.repair = 'urgent';
+  for (const kind of ['repair', 'repair', 'copy'] as const) void repeat(kind);
+  await scheduler.runFor(10_000);
+  expect(doneMib('repair')).toBeCloseTo(40, -1);
+  expect(doneMib('copy')).toBeGreaterThan(1);
+  expect(doneMib('copy')).toBeLessThan(10.5);
+});
+
+it('gives a job the rows that it needs and no more, even during a probe', async () => {
+  const { scheduler, controller, throttle, repeat } = setUp(MIB);
+  controller.isProbing = true;
+  void repeat('copy', PAGE, { minRowsPerS: 3_200 });
+  void repeat('verify');
+  await scheduler.runFor(10_005);
+  expect([throttle.stats.copy.rows, throttle.stats.verify.rows]).toEqual([32_000, 0]);
+});
+
+it('releases a waiting job that becomes fast, but keeps to its own limit and paces other work', async () => {
+  const { scheduler, priorities, throttle, repeat, doneMib } = setUp(MIB);
+  void throttle.start('reclaim').pace({ rows: 0, bytes: 1_000 * MIB });
+  void repeat('copy', PAGE, { maxBytesPerS: 10 * MIB });
+  void repeat('backup');
+  await scheduler.runFor(1_000);
+  expect(doneMib('reclaim')).toBe(0);
+  Object.assign(priorities, { reclaim: 'fast', copy: 'fast' });
+  await scheduler.runFor(4_000);
+  expect(doneMib('reclaim')).toBe(250);
+  expect(throttle.stats.copy.bytes / MIB).toBeCloseTo(41, -1);
+  expect(doneMib('backup')).toBeLessThan(5.5);
 });

@@ -1,5 +1,5 @@
 /**
- * The `plan_control` fault: pauses, resumes and cancels the running plan at random moments. Paused plans are resumed in
+ * The `plan_control` fault: pauses, resumes, speeds up and cancels the running plan at random moments. Paused plans are resumed in
  * the recovery phase at the latest.
  */
 import type { AdminService, PlanAction } from '../../../../src/kv/api/index.js';
@@ -30,15 +30,15 @@ export class PlanControl {
   }
 
   begin(): void {
-    if (!this.#recovering)
-      this.#control(this.#options.random.pick(['pause', 'pause', 'resume', 'resume', 'cancel'] as const));
+    if (this.#recovering) return;
+    this.#control(this.#options.random.pick(['pause', 'pause', 'resume', 'resume', 'cancel', 'speed'] as const));
   }
 
   cancel(): void {
     this.#control('cancel');
   }
 
-  #control(action: PlanAction): void {
+  #control(action: PlanAction | 'speed'): void {
     const { nodes, random, scheduler, trace } = this.#options;
     const node = random.pick(nodes);
     const admin = node.node?.admin;
@@ -59,8 +59,13 @@ export class PlanControl {
     });
   }
 
-  async #request(admin: AdminService, id: string, action: PlanAction): Promise<void> {
-    const result = await admin[`${action}Plan`]({ id }, TIMEOUT_MS);
+  async #request(admin: AdminService, id: string, action: PlanAction | 'speed'): Promise<void> {
+    const fast = action === 'speed' && this.#options.random.chance(0.5);
+    const result = await (action === 'speed'
+      ? admin.setPlanSpeed({ id, fast }, TIMEOUT_MS)
+      : admin[`${action}Plan`]({ id }, TIMEOUT_MS));
+    if (result.ok && action === 'speed' && (result.value.fast ?? false) !== fast)
+      this.#options.failed(`plan ${id} ignored a change of its speed`);
     if (result.ok) this.#options.trace.add('nemesis', `plan ${id} is ${result.value.state}`);
     else if (!EXPECTED_ERRORS.has(result.error.code))
       this.#options.failed(`${action} of plan ${id} rejected with ${result.error.code}: ${result.error.detail}`);

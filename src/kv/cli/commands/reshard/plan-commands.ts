@@ -5,7 +5,7 @@ import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/optio
 import { CliError } from '../../common/errors.js';
 import { colorsFor, print, printAndFail, write } from '../../common/output.js';
 import { impactLines } from '../../render/plan-impact.js';
-import { planHeadline, renderCancellation, renderReceipts, renderStatus } from '../../render/plan-status.js';
+import { planHeadline, renderCancellation, renderReceipts, renderStatus, speedText } from '../../render/plan-status.js';
 import { withClient } from '../with-client.js';
 import { cleanup } from './cleanup.js';
 import { latestPlan, NO_PLAN, planFailure, watchPlan } from './run-plan.js';
@@ -60,6 +60,24 @@ const control = (action: Exclude<PlanAction, 'cancel'>, describe: string) => (ya
     },
   );
 
+const speed = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'speed [id]',
+    'Lift or restore the latency target for a plan and its cleanup',
+    (command) =>
+      command.positional('id', PLAN_ID).option('fast', {
+        type: 'boolean',
+        demandOption: 'pass --fast or --no-fast',
+        describe: "Work at full speed; --no-fast protects the clients' latency again",
+      }),
+    async (args) => {
+      const plan = await withClient(args, async (client) =>
+        client.setPlanSpeed(args.id ?? (await latestPlan(client)).id, { fast: args.fast }),
+      );
+      await print(args.output, plan, (colors) => `${planHeadline(colors, plan)}\n${speedText(plan)}`);
+    },
+  );
+
 const cancel = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'cancel [id]',
@@ -85,5 +103,6 @@ export const PLAN_COMMANDS = [
   cleanup,
   control('pause', 'Pause a plan after the batches in flight'),
   control('resume', 'Resume a paused plan'),
+  speed,
   cancel,
 ];

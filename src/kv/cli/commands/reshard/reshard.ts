@@ -69,8 +69,12 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
     },
     async (args) => {
       if (args.shards === undefined && args.replicas === undefined) {
+        if (args.fast)
+          throw new UsageError(
+            "--shards or --replicas is required; to speed up a plan that has started, run 'quorate reshard speed --fast'",
+          );
         throw new UsageError(
-          '--shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume or cancel',
+          '--shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume, speed or cancel',
         );
       }
       const requested =
@@ -78,7 +82,7 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       const replicas =
         args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, CLUSTER_REPLICAS_MAX);
       const limits = parsePlanLimits(args);
-      const hasLimits = Object.keys(limits).length > 0;
+      const hasLimits = limits.maxPauseMs !== undefined || limits.maxRateBytes !== undefined;
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {
         const shards = requested ?? (await client.map()).shards.length;

@@ -80,6 +80,8 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
 
     pausePlan: ({ id }, timeoutMs) => control(id, 'pause', timeoutMs),
     resumePlan: ({ id }, timeoutMs) => control(id, 'resume', timeoutMs),
+    setPlanSpeed: ({ id, fast }, timeoutMs) =>
+      proposePlanCommand(context, { kind: 'plan_speed', plan: id, fast }, timeoutMs),
     cancelPlan: ({ id }, timeoutMs) => control(id, 'cancel', timeoutMs),
   };
 }
@@ -116,6 +118,7 @@ export const planLimits = (request: Omit<PlanRequest, 'dry_run'>): PlanLimits =>
   maxPauseMs: request.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
   ...(request.max_pause_ms === undefined && { adaptivePause: true }),
   maxRate: request.max_rate_bytes ?? null,
+  ...(request.fast && { fast: true }),
 });
 
 function reshardSpec(request: ReshardRequest): Result<ReshardSpec> {

@@ -1,8 +1,8 @@
 /** Converts a plan's expected results to their API form: shard sizes, replica placement and duration. */
 import {
+  type DraftForecast,
   type GroupMembers,
   type PlacedShard,
-  type PlanForecast,
   type PlanLimits,
   type PlanThroughput,
   type ShardBalance,
@@ -49,7 +49,7 @@ const MIB = 1024 * 1024;
 /** @param forecast null if slot statistics are unavailable */
 export function predictedView(
   moves: readonly SlotMove[],
-  forecast: PlanForecast | null,
+  forecast: DraftForecast | null,
   throughput: PlanThroughput,
   { maxRate }: Pick<PlanLimits, 'maxRate'>,
 ): PredictedView {
@@ -64,11 +64,22 @@ export function predictedView(
   const basis = (onlySplits ? splitCost : throughput).plan === null ? 'defaults' : 'measured';
   if (forecast === null) {
     const from = `unknown: some shards did not report slot statistics; ${source}`;
-    return { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis, from };
+    return {
+      time_ms: null,
+      time_ms_min: null,
+      time_ms_max: null,
+      pause_ms: null,
+      pause_ms_max: null,
+      batches: null,
+      basis,
+      from,
+    };
   }
-  const { durationMs, medianPauseMs, maxPauseMs, batches } = forecast;
+  const { durationMs, shortestMs, longestMs, medianPauseMs, maxPauseMs, batches } = forecast;
   return {
     time_ms: durationMs,
+    time_ms_min: shortestMs,
+    time_ms_max: longestMs,
     pause_ms: Math.round(medianPauseMs),
     pause_ms_max: Math.round(maxPauseMs),
     batches,

@@ -3,10 +3,10 @@
 import {
   type Batch,
   countSlots,
+  type DraftForecast,
   formatSlots,
   isMoved,
   type PlanDraft,
-  type PlanForecast,
   type PlanLimits,
   type PlanMove,
   type PlanState,
@@ -19,6 +19,7 @@ import {
 import type { PlanMoveView, PlanView, ReceiptsView } from '../../../api/index.js';
 import type { ClusterClock } from '../../../cluster/map/cluster-clock.js';
 import { endingOf } from './plan-ending.js';
+import { planEta, progressOf } from './plan-eta.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
 
 export function planView(
@@ -38,6 +39,8 @@ export function planView(
     max_pause_ms: plan.maxPauseMs,
     ...(plan.adaptivePause && { adaptive_pause: true }),
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
+    ...(plan.fast && { fast: true }),
+    ...planEta(plan, batches, clock.nowMs()),
     moves: plan.moves.map((move) => moveView(plan, move, batches, clock.nowMs())),
     batches_in_flight: batches.filter((batch) => batch.plan === plan.id).length,
     serving: plan.pruned ? plan.status === 'done' : plan.moves.every(isMoved),
@@ -57,7 +60,7 @@ interface DraftContext {
   readonly throughput: PlanThroughput;
   readonly limits: PlanLimits;
   /** Null if slot statistics are unavailable. */
-  readonly forecast: PlanForecast | null;
+  readonly forecast: DraftForecast | null;
   readonly nowMs: number;
 }
 
@@ -70,6 +73,7 @@ export function draftView(
     id: 'dry-run',
     state: 'planned',
     created: new Date(nowMs).toISOString(),
+    ...(limits.fast && { fast: true }),
     moves: draft.moves.map(({ from, to, slots, split }, i) => ({
       id: `m${i + 1}`,
       slots: formatSlots(slots),
@@ -125,10 +129,7 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
   const phase = phaseOf(plan, move, moveBatches);
   const slotCount = countSlots(move.slots);
   const movedCount = countSlots(move.moved);
-  const running = !isMoved(move) && move.startedMs !== null && plan.status === 'running';
-  const elapsedMs = move.startedMs === null ? 0 : (running ? nowMs : (move.publishedMs ?? nowMs)) - move.startedMs;
-  const { keys, bytes, share } = progressOf(move, moveBatches);
-  const timed = running && elapsedMs > 0 && share > 0;
+  const { keys, bytes, rate, etaMs } = progressOf(plan, move, batches, nowMs);
   const ending = endingOf(plan, move, moveBatches);
   return {
     id: move.id,
@@ -140,22 +141,12 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
     phase,
     keys,
     bytes,
-    rate: timed ? Math.round((keys * 1000) / elapsedMs) : null,
-    // A plan that is stopping will not move the remaining slots.
-    eta_ms: timed && plan.ending === null ? Math.round((elapsedMs * (1 - share)) / share) : null,
+    rate,
+    eta_ms: etaMs,
     pause_ms: move.pauseMs === null ? null : Math.round(move.pauseMs),
     checksum: movedCount === 0 ? null : move.digest,
     ...(ending === null ? {} : { ending }),
   };
-}
-
-/** Includes batches that are being copied. Their `share` goes by bytes, since one slot may hold most of the data. */
-function progressOf(move: PlanMove, batches: readonly Batch[]): { keys: number; bytes: number; share: number } {
-  const copying = batches.flatMap(({ phase, progress }) => (phase === 'running' && progress ? [progress] : []));
-  const keys = copying.reduce((sum, progress) => sum + progress.keys, move.keys);
-  const bytes = copying.reduce((sum, progress) => sum + progress.bytes, move.bytes);
-  const total = copying.at(-1)?.moveBytes;
-  return { keys, bytes, share: total ? Math.min(1, bytes / total) : countSlots(move.moved) / countSlots(move.slots) };
 }
 
 /** Converts one page of receipts. `after` is the number of receipts before the page. */
