@@ -1,14 +1,13 @@
 /** `npm run model`: verifies the Promela models, and checks that removing any guard yields a counterexample. */
 import { readFlags, whole } from '../command-line.js';
 import { check, type Limits, missingTools } from './spin.js';
-import { SPLIT_VARIANTS } from './split-variants.js';
 import { TXN_VARIANTS } from './txn-variants.js';
 import { VARIANTS, type Variant } from './variants.js';
 
 const flags = readFlags(
   {
     script: 'model',
-    about: 'Verifies the migration, split and transaction models and checks that each of their guards is necessary.',
+    about: 'Verifies the migration and transaction models and checks that each of their guards is necessary.',
     names: 'part of a name',
     examples: { '--quick': 'small bounds and every dropped guard, about a minute', 'thaw "without IN"': 'only these' },
   },
@@ -25,7 +24,7 @@ const WIDTHS = [44, 13, 13, 12] as const;
 const row = (cells: readonly string[]): string => cells.map((cell, i) => cell.padEnd(WIDTHS[i] ?? 0)).join(' ');
 
 function wanted(): readonly Variant[] {
-  const among = [...VARIANTS, ...SPLIT_VARIANTS, ...TXN_VARIANTS].filter((variant) => variant.quick || !flags.quick);
+  const among = [...VARIANTS, ...TXN_VARIANTS].filter((variant) => variant.quick || !flags.quick);
   if (flags.names.length === 0) return among;
   return among.filter((variant) => flags.names.some((part) => variant.name.includes(part)));
 }

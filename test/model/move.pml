@@ -8,6 +8,9 @@
  *
  * Release and AbortImport drop the slot's records at once. Each replica deletes their rows later, which no command sees.
  *
+ * With SPLIT, shard 1 starts blank, and moves to it are splits until one is published (docs/design/split.md). Only the
+ * first state of its replicas is modelled, for two of them.
+ *
  * Each guard has a flag (1 = enabled), and `npm run model` disables one at a time. A step is enabled only if it changes
  * something, so `timeout` identifies final states. docs/testing.md lists what is not modelled.
  */
@@ -35,6 +38,9 @@
 #endif
 #ifndef ALONE
 #define ALONE 0        /* in the first ALONE moves, the source may abort without the driver (orphaned-moves.ts) */
+#endif
+#ifndef SPLIT
+#define SPLIT 0        /* 1: shard 1 starts from a checkpoint of shard 0 */
 #endif
 #ifndef LATE
 #define LATE 1         /* 1: assert that no message of a finished move changes a shard */
@@ -185,6 +191,26 @@
 #define G_REFUSED 1
 #endif
 
+/* ---- guards of a split ---- */
+#ifndef G_SP_FIRST     /* only the entry that starts the export forks (0: also its duplicates) */
+#define G_SP_FIRST 1
+#endif
+#ifndef G_SP_EXACT     /* the checkpoint is taken at that entry (0: whenever the replica gets to it) */
+#define G_SP_EXACT 1
+#endif
+#ifndef G_SP_BLANK     /* a fork fills only a blank replica (0: a replayed entry resets the child) */
+#define G_SP_BLANK 1
+#endif
+#ifndef G_SP_NEW       /* each attempt has a new child */
+#define G_SP_NEW 1
+#endif
+#ifndef G_SP_LOG       /* the driver logs that it may freeze before it does */
+#define G_SP_LOG 1
+#endif
+#ifndef G_SP_SKIP      /* the abort of a split that is not frozen does not wait for the child */
+#define G_SP_SKIP 1
+#endif
+
 /* ---- assertion names; spin.ts finds the number in the verifier's output ---- */
 #define TWO_OWNERS  101   /* two owners */
 #define WRONG_DATA  102   /* the owner lacks an effect or repeats a revision */
@@ -197,6 +223,7 @@
 #define NO_WRITES   109   /* the slot takes no writes at the end */
 #define MISMATCH    110   /* digests differ although all was copied */
 #define BAD_SHAPE   111   /* invalid combination of slot fields */
+#define DIVERGED    112   /* the replicas of a child began with different states */
 #define MUST(what, holds) assert((holds) || what == 0)
 
 /* ---- states and outcomes, as src/shardctrl/model/shard-port.ts numbers them ---- */
@@ -205,6 +232,7 @@
 #define EXP  2         /* serves and tracks changes */
 #define FRZ  3         /* frozen: rejects requests */
 #define IMP  4         /* importing */
+#define BLANK 5        /* only here: a child without a leader, which responds to nothing */
 
 #define OPEN 0
 #define INST 1         /* how the newest move seen here ended: installed, */
@@ -274,6 +302,18 @@ byte aln[M+1];
 #endif
 #if COPIED
 short dl[M+1];         /* pages that the destination has confirmed */
+#endif
+
+#if SPLIT
+/* per move: it is a split; the log says that it may be frozen; the digest at the entry that forks, plus 1 */
+bit spl[M+1], cut[M+1];
+short forked[M+1];
+/* the first state of two replicas of the child, as move * 256 + digest, or 0 */
+short first[2];
+bit formed, retired;
+#define isSplit (spl[m])
+#else
+#define isSplit 0
 #endif
 
 /* ground truth for the invariants */
@@ -364,8 +404,11 @@ inline shaped(s) {
   MUST(BAD_SHAPE, !(st[s] == FRZ) || fr[s] > 0)
 }
 inline inFlight() {
-#if LATE
+#if LATE && !SPLIT
   MUST(LATE_EFFECT, pm[m] == RUN || pm[m] == CXL || pm[m] == PUB)
+#elif LATE
+  /* late messages may change a child that has been retired, but must not make it an owner */
+  MUST(LATE_EFFECT, pm[m] == RUN || pm[m] == CXL || pm[m] == PUB || (retired && st[1] != BLANK))
 #else
   skip
 #endif
@@ -413,27 +456,70 @@ inline endAs(how) {
 #endif
 }
 
+inline start() {
+  pm[m] = RUN; cmd[m] = cMy; frm[m] = own; ep[m] = epoch;
+#if SPLIT
+  spl[m] = !formed;
+  if
+  :: m > 1 && !formed && G_SP_NEW ->
+     /* a new child, which no message of the last attempt reaches */
+     disown(1); st[1] = BLANK; fl[1] = 0; out[1] = OPEN; lr[1] = 0; srev[1] = 0; first[0] = 0; first[1] = 0;
+     cmd[m-1] = cmd[m-1] & (cBE | cFz | cUn | cNf); rep[m-1] = 0; thw[m-1] = 0; pg[m-1] = 0; forked[m-1] = 0
+  :: else
+  fi;
+  retired = 0
+#endif
+}
+
+#if SPLIT
+#define checkpoint (G_SP_EXACT -> forked[m] - 1 : sum(S))
+inline startChild(digest) {
+  openImport(); pres[D] = digest & 1; krev[D] = (digest >> 1) & 3; srev[D] = sumsrev(digest); idm[D] = (digest >> 5) & 7;
+  invariants()
+}
+#define FORK(i) \
+  :: d_step { forked[m] && !first[i] -> \
+       first[i] = m * 256 + checkpoint; printf("replica %d forks in move %d\n", i, m); \
+       MUST(DIVERGED, !first[1 - i] || first[1 - i] == first[i]) }
+#endif
+
 proctype Move(byte m) {
 end:
   do
   /* ---- controller: start_batch, cancel_batch, publish, batch_done, batch_aborted ---- */
 #define mayStart (pm[m] == 0 && (m == 1 || pm[m-1] >= DONE || (!G_NEXT && pm[m-1] >= CXL)))
-  :: d_step { mayStart -> pm[m] = RUN; cmd[m] = cMy; frm[m] = own; ep[m] = epoch; will[m] = 0; printf("ctl: start move %d from %d\n", m, own) }
-  :: d_step { mayStart -> pm[m] = RUN; cmd[m] = cMy; frm[m] = own; ep[m] = epoch; will[m] = 1; printf("ctl: start move %d from %d, will be cancelled\n", m, own) }
+  :: d_step { mayStart -> start(); will[m] = 0; printf("ctl: start move %d from %d\n", m, own) }
+  :: d_step { mayStart -> start(); will[m] = 1; printf("ctl: start move %d from %d, will be cancelled\n", m, own) }
   :: d_step { pm[m] == RUN && !canc[m] && (will[m] || (rep[m] & rNo)) ->
        if :: G_CX_LOG -> pm[m] = CXL :: else -> canc[m] = 1 fi; will[m] = 0; printf("ctl: cancel %d\n", m) }
   :: d_step { ((rep[m] & rIn) || (!G_PB_PROOF && (cmd[m] & cIn))) && ((rep[m] & rFz) || (thw[m] & tFrozen)) &&
               (pm[m] == RUN || pm[m] == CXL || (!G_PB_CUR && pm[m] > PUB && own == frm[m])) ->
-       epoch = (pm[m] < PUB -> epoch + 1 : epoch); pm[m] = (pm[m] < PUB -> PUB : pm[m]); own = D; will[m] = 0; printf("ctl: publish %d\n", m) }
+       epoch = (pm[m] < PUB -> epoch + 1 : epoch); pm[m] = (pm[m] < PUB -> PUB : pm[m]); own = D; will[m] = 0;
+#if SPLIT
+       formed = 1;
+#endif
+       printf("ctl: publish %d\n", m) }
   :: d_step { (rep[m] & rRe) && pm[m] == PUB -> endAs(DONE); printf("ctl: %d done\n", m) }
-  :: d_step { (rep[m] & rUn) && ((rep[m] & rAb) || !(cmd[m] & cNf)) && (pm[m] == CXL || (pm[m] == RUN && canc[m])) -> endAs(CANC); printf("ctl: %d aborted\n", m) }
+  :: d_step { (rep[m] & rUn) && ((rep[m] & rAb) || !(cmd[m] & cNf) || (isSplit && G_SP_SKIP)) && (pm[m] == CXL || (pm[m] == RUN && canc[m])) ->
+       endAs(CANC);
+#if SPLIT
+       retired = isSplit;
+#endif
+       printf("ctl: %d aborted\n", m) }
 #if ANY
   :: d_step { ended(m) && anyTaken -> printf("a command of %d would be taken\n", m); MUST(LATE_EFFECT, 0) }
 #endif
 
   /* ---- driver: what it may send ---- */
   :: d_step { pm[m] == RUN && !(cmd[m] & cBE) -> cmd[m] = cmd[m] | cBE }
-  :: d_step { (rep[m] & (rBE | rIn)) && !(cmd[m] & (cFz | cNf)) -> cmd[m] = cmd[m] | cFz }
+#if SPLIT
+  :: d_step { isSplit && pm[m] == RUN && (rep[m] & rBE) && st[D] != BLANK && !cut[m] -> cut[m] = 1 }
+  :: d_step { isSplit && pm[m] == CXL && !cut[m] && !(cmd[m] & cUn) -> cmd[m] = cmd[m] | cUn | cNf }
+#define mayFreeze (!isSplit || cut[m] || (!G_SP_LOG && st[D] != BLANK))
+#else
+#define mayFreeze 1
+#endif
+  :: d_step { (rep[m] & (rBE | rIn)) && mayFreeze && !(cmd[m] & (cFz | cNf)) -> cmd[m] = cmd[m] | cFz }
   :: d_step { (rep[m] & (rBE | rIn)) && !(cmd[m] & cCo) -> cmd[m] = cmd[m] | cCo }
   :: d_step { (rep[m] & rFz) && (!(cmd[m] & cIn) || ins[m*2] != fzs[m*2]) -> cmd[m] = cmd[m] | cIn; ins[m*2] = fzs[m*2] }
 #if THAW
@@ -453,9 +539,22 @@ end:
   /* ---- source: BeginExport ---- */
   :: d_step { (cmd[m] & cBE) && doBegin(S, m) ->
        inFlight(); st[S] = EXP; mv[S] = m; fl[S] = m; out[S] = OPEN; noted[S] = 0; fr[S] = 0; lr[S] = 0; rep[m] = rep[m] | rBE;
+#if SPLIT
+       forked[m] = (isSplit -> sum(S) + 1 : 0);
+#endif
        printf("%d: BeginExport %d\n", S, m); invariants() }
   :: d_step { (cmd[m] & cBE) && saysBegun(S, m) && !(rep[m] & rBE) -> rep[m] = rep[m] | rBE }
   :: d_step { (cmd[m] & cBE) && G_REFUSED && pm[m] == RUN && m <= fl[S] && !saysBegun(S, m) && !(rep[m] & rNo) -> rep[m] = rep[m] | rNo }
+
+#if SPLIT
+  /* ---- a replica forks, however late: the source may replay its log. One is enough, the other gets a snapshot ---- */
+  FORK(0)
+  FORK(1)
+  :: d_step { st[D] == BLANK && first[0] / 256 == m -> printf("%d: starts importing %d\n", D, m); startChild(first[0]) }
+  :: d_step { !G_SP_BLANK && forked[m] && st[D] == OWN -> printf("%d: reset by a replay\n", D); startChild(first[0]) }
+  :: d_step { !G_SP_FIRST && forked[m] && saysBegun(S, m) && forked[m] != sum(S) + 1 -> forked[m] = sum(S) + 1; printf("%d: a duplicate forks\n", S) }
+  :: d_step { forked[m] && !first[0] -> forked[m] = 0; will[m] = 1; printf("the checkpoints of %d fail\n", m) }
+#endif
 
   /* ---- source: copies at any time once requested, and stale copies by a deposed leader ---- */
   :: d_step { (cmd[m] & cCo) && (pg[m] & copyOf(S)) != copyOf(S) -> pg[m] = pg[m] | copyOf(S); printf("%d: copy for %d\n", S, m) }
@@ -606,14 +705,20 @@ proctype CheckFinalState() {
 #if M > 2
     MUST(STUCK, ended(3));
 #endif
-    MUST(WRONG_MAP, st[own] == OWN && st[1 - own] == NONE);
-    MUST(LEFT_OVERS, clean(1 - own) && krev[1 - own] == 0);
+#if SPLIT
+#define deleted retired
+#else
+#define deleted 0
+#endif
+    MUST(WRONG_MAP, st[own] == OWN && (deleted || st[1 - own] == NONE));
+    MUST(LEFT_OVERS, deleted || (clean(1 - own) && krev[1 - own] == 0));
     MUST(NO_WRITES, gidm == (1 << W) - 1)
 }
 
 init {
   atomic {
     st[0] = OWN;
+    st[1] = (SPLIT -> BLANK : NONE);
     run Move(1);
 #if M > 1
     run Move(2);

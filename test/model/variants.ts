@@ -8,7 +8,7 @@ export type Finding = string;
 
 export interface Variant {
   readonly name: string;
-  readonly model: 'move.pml' | 'split.pml' | 'txn.pml';
+  readonly model: 'move.pml' | 'txn.pml';
   /** `bfs` finds a shortest counterexample; `cycles` looks for livelocks. */
   readonly search: 'dfs' | 'bfs' | 'cycles';
   readonly defines: Readonly<Record<string, number>>;
@@ -54,6 +54,8 @@ const BOUNDS: readonly Variant[] = [
   holds('1 move, 2 writes, a thaw', { M: 1, W: 2, LAG: 1, THAW: 1, SHAPE: 1 }, 'dfs', QUICK),
   holds('1 move, 3 writes, complete copies', { M: 1, W: 3, SCR: 1, LAG: 1, COPIED: 1 }, 'dfs', QUICK),
   holds('1 move, 2 writes, undone by its source', { M: 1, W: 2, LAG: 1, ALONE: 1, SHAPE: 1 }, 'dfs', QUICK),
+  holds('a split, 2 writes, crashes', { M: 1, W: 2, DCR: 1, SCR: 1, SPLIT: 1, SHAPE: 1 }, 'dfs', QUICK),
+  holds('a split and 1 more move, 1 write', { M: 2, W: 1, SPLIT: 1, COPIED: 1 }, 'dfs', QUICK),
   holds('2 moves, termination', { M: 2, W: 2 }, 'cycles', QUICK),
   holds('2 moves, 2 writes, crashes', { M: 2, W: 2, DCR: 1, SCR: 1, LAG: 1, SHAPE: 1, ANY: 1 }),
   holds('3 moves, 2 writes', { M: 3, W: 2, ANY: 1 }, 'dfs', QUICK),
@@ -65,6 +67,8 @@ const BOUNDS: readonly Variant[] = [
   holds('2 moves, thaws', { M: 2, W: 2, THAW: 1 }),
   holds('2 moves, the first undone by its source', { M: 2, W: 2, ALONE: 1 }),
   holds('1 move, a thaw, crashes, undone by its source', { M: 1, W: 1, DCR: 1, SCR: 1, LAG: 1, THAW: 1, ALONE: 1 }),
+  holds('a split, a thaw, crashes, undone by its source', { M: 1, W: 1, DCR: 1, SPLIT: 1, THAW: 1, ALONE: 1 }),
+  holds('a split and 1 more move, 2 writes, a crash', { M: 2, W: 2, DCR: 1, SPLIT: 1 }),
   holds('3 moves, 2 writes, crashes', { M: 3, W: 2, DCR: 1, SCR: 1, LAG: 1, SHAPE: 1, ANY: 1 }),
   holds('3 moves, thaws, undone by their sources', { M: 3, W: 2, THAW: 1, ALONE: 3, ANY: 1 }),
   holds('2 moves, crashes, termination', { M: 2, W: 2, SCR: 1, LAG: 1 }, 'cycles'),
@@ -78,6 +82,7 @@ const AGAIN: Bounds = { M: 3, W: 1, LATE: 1 };
 const CRASH: Bounds = { M: 1, W: 1, DCR: 1 };
 const COPY: Bounds = { M: 1, W: 2, LAG: 1, LATE: 0, COPIED: 1 };
 const THAW: Bounds = { M: 1, W: 1, LATE: 0, THAW: 1 };
+const SPLIT: Bounds = { M: 1, W: 1, LATE: 0, SPLIT: 1 };
 /** The next move starts during an abort. Final states are not checked, because they fail anyway. */
 const EARLY: Bounds = { M: 2, W: 2, LATE: 0, ENDS: 0, COPIED: 1, G_NEXT: 0 };
 
@@ -137,6 +142,12 @@ const DROPPED: readonly Variant[] = [
   without('PB_CUR', 'WRONG_MAP', { M: 2, W: 1, DCR: 1, LATE: 0 }, 'dfs'),
   without('PB_PROOF', 'DATA_LOST'),
   without('NEXT', 'STUCK'),
+  without('SP_FIRST', 'DIVERGED', SPLIT),
+  without('SP_EXACT', 'DIVERGED', SPLIT),
+  without('SP_BLANK', 'DATA_LOST', SPLIT),
+  without('SP_NEW', 'DIVERGED', { ...SPLIT, M: 2 }),
+  without('SP_LOG', 'TWO_OWNERS', SPLIT),
+  without('SP_SKIP', 'STUCK', SPLIT),
   { ...without('', 'TWO_OWNERS'), name: 'epochs for move ids, not below', defines: { ...defines(SMALL), EPOCH: 1 } },
   { ...without('', 'STUCK'), name: 'epochs for move ids, above', defines: { ...defines(SMALL), EPOCH: 2 } },
 ];
