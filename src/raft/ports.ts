@@ -279,8 +279,9 @@ export interface StateEngines {
   open(name: string): Promise<StateEngine>;
   /**
    * Creates and opens a durable, independent copy of `source` with exactly the writes submitted before the call. It
-   * shares files where possible, so its cost depends mostly on the writes since the last flush. `source` stays usable,
-   * even after a failure. A failure or a crash can leave an incomplete engine, which must be removed.
+   * shares files where possible, so its cost depends mostly on the writes since the last flush. Later writes to `source`
+   * wait until its files are pinned, and the call fails rather than delay them for long. `source` stays usable, even
+   * after a failure. A failure or a crash can leave an incomplete engine, which must be removed.
    */
   checkpoint(source: StateEngine, name: string): Promise<StateEngine>;
   /** Durably and atomically records why the engine's replica must not start again. The note is deleted with the engine. */
@@ -352,14 +353,15 @@ export interface ViewableRows extends StateRows {
 /** A new group whose first state is derived from a checkpoint of another group's engine. */
 export interface Fork {
   readonly group: GroupId;
-  /** The entry that created the fork. The new group's log continues from this index. */
+  /** The entry at which the checkpoint is taken. The new group's log continues from this index. */
   readonly index: number;
+  /** The first is the preferred leader. */
   readonly members: readonly Member[];
   /**
-   * Turns a checkpoint into the new group's state by writing to `rows`. The result is the same for every checkpoint
-   * whose state lists this fork. Resolves to false for any other, which must be discarded.
+   * Turns the checkpoint into the new group's state by writing to `rows`. Deterministic.
+   * @param nextTurn lets the node's other work run
    */
-  prepare(engine: StateEngine, rows: StateRows): Promise<boolean>;
+  prepare(engine: StateEngine, rows: StateRows, nextTurn: () => Promise<void>): Promise<void>;
 }
 
 /** A deterministic state machine. Row keys must start with a byte from 0x01 to 0xfe; the runtime reserves the rest. */
@@ -393,8 +395,8 @@ export interface StateMachine {
    * corruption does not spread to healthy replicas.
    */
   checkRow(key: Buffer, value: Buffer): string | null;
-  /** The groups that can currently be derived from this state. Cheap. */
-  forks?(): readonly Fork[];
+  /** Called after each entry. Returns the fork that this entry has started, or null. */
+  takeFork?(): Fork | null;
   /** Returns a filter for one outgoing snapshot. It receives the intact rows in order, and rejects local ones. */
   snapshotFilter?(): (row: EngineRow) => boolean;
   /** Approximate size of a snapshot. Absent if it is always small. */

@@ -103,8 +103,6 @@ function verdictOf(kind: GuardedKind, slot: SlotStatus, m: number, r: number): s
   switch (kind) {
     case 'begin_export':
       return guards.checkBeginExport(control, 0, m);
-    case 'split':
-      return guards.checkSplit(control, 0, m);
     case 'page':
       return guards.checkPage(control, 0, m);
     case 'freeze':
@@ -131,7 +129,6 @@ const STEPS: Readonly<Record<GuardedKind, readonly (readonly [guard: string, ver
     ['saysBegun', ['ok']],
   ],
   page: [],
-  split: [],
   freeze: [
     ['doFreeze', ['do']],
     ['saysFrozen', ['frozen']],
@@ -188,8 +185,7 @@ describe('model and code', () => {
 
   it('name the same guard functions', () => {
     const named = new Set([...model.matchAll(/^#ifndef G_\w+ +\/\* (check\w+): /gm)].map(([, name]) => name!));
-    // A split has a model of its own.
-    expect([...named, 'checkSplit'].sort()).toEqual(Object.keys(guards).sort());
+    expect([...named].sort()).toEqual(Object.keys(guards).sort());
   });
 
   it('agree on every command in every slot state', () => {
@@ -217,7 +213,6 @@ describe('simulator guards table and code', () => {
   it('agree on every command in every slot state', () => {
     const done: Readonly<Record<string, string>> = {
       freeze: 'frozen',
-      split: 'frozen',
       install: 'installed',
       thaw: 'thawed',
       abort_import: 'aborted',

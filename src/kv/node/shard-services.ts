@@ -17,8 +17,6 @@ import { OwnershipHints } from '../reshard/migration/ownership-hints.js';
 import { ShardPortAdapter } from '../reshard/migration/shard-port-adapter.js';
 import { serveShardQueries } from '../reshard/migration/shard-queries.js';
 import { MigrationSource } from '../reshard/migration/source.js';
-import { SplitMembers } from '../reshard/migration/split-members.js';
-import { SplitSource } from '../reshard/migration/split-source.js';
 import type { NodeContext } from './node-context.js';
 import type { WatchServices } from './watch-services.js';
 
@@ -48,7 +46,6 @@ export class ShardServices {
       orphans,
       lockQueues: context.lockQueues,
     });
-    const splits = new SplitSource({ ...context, shards, hints, members: new SplitMembers(context) });
     const tasks = [
       levelTask(maps),
       initialSlotsTask(maps, controller),
@@ -56,7 +53,6 @@ export class ShardServices {
       expiryTask,
       watches.retention.trimTask,
       orphans.adoptionTask,
-      splits.hintTask,
       txnRecovery,
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
@@ -72,7 +68,6 @@ export class ShardServices {
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
     rpc.serve(shardMethods.copy, (request) => source.copy(request));
     rpc.serve(shardMethods.cutOver, (request) => source.cutOver(request));
-    rpc.serve(shardMethods.split, (request) => splits.split(request));
     rpc.serve(shardMethods.page, (request) => importPage({ ...context, shards, onSlotsChanged }, request));
     serveShardQueries(rpc, shards);
     serveMembers({ host, clock, rpc });

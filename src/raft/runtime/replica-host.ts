@@ -256,6 +256,11 @@ export class ReplicaHost {
     return this.#replicas.has(group) || this.#failed.has(group) || this.#busy.has(group);
   }
 
+  /** True from the checkpoint until the replica has started from it, or the fork has failed. */
+  isForking(group: GroupId): boolean {
+    return this.#forker.inFlight.has(group);
+  }
+
   /** The number of groups for which `has` is true. */
   get size(): number {
     return new Set([...this.#replicas.keys(), ...this.#failed.keys(), ...this.#busy.keys()]).size;
@@ -393,20 +398,22 @@ export class ReplicaHost {
 
   #onRaftFrame(from: NodeId, frame: Buffer): void {
     if (this.#closed || this.#ignoresMessages()) return;
-    const { held } = this.#forker;
-    decodeMessages(frame, (group, message) => {
-      if (held.holds(group)) held.add(group, () => this.get(group)?.step(from, message));
-      else this.get(group)?.step(from, message);
-    });
+    decodeMessages(frame, (group, message) => this.#recipient(group)?.step(from, message));
   }
 
   #onSnapshotFrame(from: NodeId, bytes: Buffer): void {
     if (this.#closed || this.#ignoresMessages()) return;
-    const { held } = this.#forker;
     const frame = decodeSnapshotFrame(bytes);
     if (frame === null) this.#options.event('warn', 'dropped a malformed snapshot frame', { from });
-    else if (held.holds(frame.group)) held.add(frame.group, () => this.#onSnapshotFrame(from, bytes));
-    else this.#replicas.get(frame.group)?.onSnapshotFrame(from, frame);
+    else this.#recipient(frame.group)?.onSnapshotFrame(from, frame);
+  }
+
+  /**
+   * A replica gets no messages while it is being forked. It is still blank, so it would reject the new leader's entries,
+   * and be sent a snapshot that the fork is about to make unnecessary.
+   */
+  #recipient(group: GroupId): Replica | undefined {
+    return this.isForking(group) ? undefined : this.#replicas.get(group);
   }
 
   #armTick(): void {

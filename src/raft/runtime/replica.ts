@@ -447,7 +447,6 @@ export class Replica {
   /** See `RaftCore.tick`. */
   tick(beat: boolean): void {
     if (!this.#lifecycle.active || this.#sealed) return;
-    this.#applier.offerForks();
     this.#firstCampaign.tick();
     try {
       this.#core.tick(beat);

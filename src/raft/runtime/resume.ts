@@ -6,7 +6,7 @@ import { type AppliedMeta, AppliedState } from './apply/applied-state.js';
 import { ReplicaCorruptError } from './context/corruption.js';
 import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
 import { isForcedFrom } from './forced-log.js';
-import { holdsSourceState } from './fork/fork-state.js';
+import { holdsSourceState } from './fork-state.js';
 
 /** Returns the engine's applied position. Throws `ReplicaCorruptError` if the log does not cover it. */
 export function recoverMeta(engine: StateEngine, recovered: RecoveredGroup): AppliedMeta {

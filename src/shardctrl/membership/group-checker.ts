@@ -103,7 +103,7 @@ export class GroupChecker {
     if (!(await sendStep(this.#scope, shard, membership, { kind: 'transfer', to: to.node }))) return false;
     const backoffMs = Math.min(Math.max(settings.transferBackoffMs, 2 * previous.backoffMs), TRANSFER_BACKOFF_MAX_MS);
     this.#lastTransfers.set(shard, { to: to.replica, atMs: clock.monotonicMs(), backoffMs });
-    // Others probably need a transfer too: all shards that are split off one source start with its leader.
+    // Others probably need a transfer too, as after the restart of a node.
     this.#nextRoundMs = clock.monotonicMs();
     return true;
   }

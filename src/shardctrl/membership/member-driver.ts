@@ -205,6 +205,6 @@ class MemberReconciler {
     const [changes, plan, settings] = [state.changes(), state.runningPlan(), state.settings()];
     const lagging = [...this.#runs.values()].flatMap((run) => run.laggingNodes);
     const backedOff = new Set([...this.#unexpired(this.#nodeBackoffs), ...lagging, ...this.#options.fullNodes(map)]);
-    return rebuildView({ map, changes, batches: state.batches(), plan, settings, healthy, downForMs, backedOff });
+    return rebuildView({ map, changes, plan, settings, healthy, downForMs, backedOff });
   }
 }

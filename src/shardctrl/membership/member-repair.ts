@@ -25,7 +25,7 @@ import { nextSpreadMove } from './spreading.js';
 
 export interface RepairView {
   readonly map: ShardMap;
-  /** Groups that have a membership change in flight, are part of a split or are about to be retired. */
+  /** Groups that have a membership change in flight, await their split or are about to be retired. */
   readonly busy: ReadonlySet<GroupId>;
   readonly healthy: (node: NodeId) => boolean;
   /** Healthy nodes to avoid because they are full, or a learner recently failed or is lagging there. */

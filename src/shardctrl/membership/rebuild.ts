@@ -8,9 +8,17 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { addedMembers, type MemberChange, type MemberProposal } from '../model/member-change.js';
-import { type Batch, heldGroups, type PlanState } from '../model/plan.js';
+import type { PlanState } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
-import { type GroupMembers, groupOf, groupsOf, hasMajority, nodesOf, type ShardMap } from '../model/shard-map.js';
+import {
+  type GroupMembers,
+  groupOf,
+  groupsOf,
+  hasMajority,
+  isFormed,
+  nodesOf,
+  type ShardMap,
+} from '../model/shard-map.js';
 import { firstAllowed, memoizeByNode, type NextChange, placeReplica, type RepairView } from './member-repair.js';
 
 export interface RebuildView extends RepairView {
@@ -28,7 +36,6 @@ export interface RebuildView extends RepairView {
 export function rebuildView(input: {
   readonly map: ShardMap;
   readonly changes: readonly MemberChange[];
-  readonly batches?: readonly Batch[];
   /** The running plan, if any. */
   readonly plan: Pick<PlanState, 'retiring' | 'status'> | null;
   readonly settings: Pick<ClusterSettings, 'rebuildAfterMs'>;
@@ -36,12 +43,13 @@ export function rebuildView(input: {
   readonly downForMs: (node: NodeId) => number | null;
   readonly backedOff?: ReadonlySet<NodeId>;
 }): RebuildView {
-  const { map, changes, batches = [], plan, settings, healthy, downForMs, backedOff = new Set() } = input;
+  const { map, changes, plan, settings, healthy, downForMs, backedOff = new Set() } = input;
   // A plan may take days, so a retiring shard is still repaired while it owns slots or the plan is paused.
   const hasSlots = (group: GroupId): boolean => map.shards.some(({ id, slots }) => id === group && slots.length > 0);
   const leaving = plan === null || plan.status === 'paused' ? [] : plan.retiring;
   const retiring = leaving.filter((group) => !hasSlots(group));
-  const busy = new Set([...changes.map((change) => change.group), ...retiring, ...heldGroups(map, batches)]);
+  const unformed = map.shards.filter((shard) => !isFormed(shard)).map(({ id }) => id);
+  const busy = new Set([...changes.map((change) => change.group), ...retiring, ...unformed]);
   return {
     map,
     changes,

@@ -3,6 +3,7 @@
  * of docs/design/migration.md.
  *
  *   running     BeginExport → bulk copy → rounds of catch-up and cutover (Freeze, last changes, Install) → publish.
+ *               In a split, the forks of the destination's replicas take the place of the bulk copy.
  *   cancelling  AbortImport → Unfreeze → batch_aborted, or publish if the destination has already installed.
  *   published   Release → wait for the purge → batch_done.
  *
@@ -11,10 +12,10 @@
  */
 
 import type { LeaderScope } from '../leader-scope.js';
-import { type Batch, receiptOf } from '../model/plan.js';
-import { shardName } from '../model/shard-map.js';
-import type { FreezeReceipt, Installed, SlotCommand } from '../model/shard-port.js';
-import { abort, BatchContext, PLAN_ENDING } from './batch-context.js';
+import { type Batch, isResumable, receiptOf } from '../model/plan.js';
+import { groupOf, shardName } from '../model/shard-map.js';
+import type { ChildShard, FreezeReceipt, Installed, SlotCommand } from '../model/shard-port.js';
+import { type Abort, abort, BatchContext, PLAN_ENDING } from './batch-context.js';
 import { waitForCleanup } from './cleanup-wait.js';
 import type { CutoverLock } from './cutover-lock.js';
 import { type BatchOutcome, CutoverRounds } from './cutover-rounds.js';
@@ -70,18 +71,28 @@ export class BatchRun {
   }
 
   async #migrate(): Promise<BatchOutcome> {
-    const { from } = this.#batch;
+    const { from, to, split } = this.#batch;
+    const child = split && { id: to, members: groupOf(this.#scope.controller.state().map()!, to)!.members };
     await waitForCleanup(this.#scope, this.#batch);
     const expected = ['ok', 'undone', 'ended', 'stale'] as const;
     const begun = await this.#context.sendUntil(
-      this.#context.command('begin_export'),
+      { ...this.#context.command('begin_export'), ...(child && { child }) },
       from,
       expected,
       this.#context.untilPlanEnds,
     );
     if (begun === null) return PLAN_ENDING;
     if (begun.kind !== 'ok') return abort(`${shardName(from)} rejected BeginExport: ${begun.kind}`);
-    return new CutoverRounds(this.#context, this.#lock, this.#pauses, this.#publish.bind(this)).run();
+    const aborted = child && (await this.#context.trace.step('fork', this.#waitForChild(child)));
+    return aborted ?? new CutoverRounds(this.#context, this.#lock, this.#pauses, this.#publish.bind(this)).run();
+  }
+
+  /** Returns null once the new shard has committed an entry. The source keeps serving meanwhile. */
+  async #waitForChild(child: ChildShard): Promise<Abort | null> {
+    const { from } = this.#batch;
+    const forks = await this.#scope.shards.splitStep('fork', from, child);
+    if (forks.some((hasStarted) => hasStarted !== false)) return this.#context.waitForDestination();
+    return abort(`no node could take a checkpoint of ${shardName(from)}; see their logs, or use the method "copy"`);
   }
 
   async #publish(frozen: FreezeReceipt, installed: Installed): Promise<BatchOutcome> {
@@ -90,7 +101,11 @@ export class BatchRun {
       'publish',
       this.#scope.propose({ kind: 'publish', move: this.#batch.move, receipt }),
     );
-    return { kind: result.kind === 'published' ? 'published' : 'ended' };
+    if (result.kind !== 'published') return { kind: 'ended' };
+    const { from, to, split } = this.#batch;
+    const fields = { event: 'shard_split', keys: frozen.keys, pause_ms: receipt.pauseMs };
+    if (split) this.#context.trace.event('info', `${shardName(to)} was split off ${shardName(from)}`, fields);
+    return { kind: 'published' };
   }
 
   /** The longest pause of any round, or null if it is unknown or nothing was frozen. */
@@ -105,17 +120,24 @@ export class BatchRun {
    * after the destination has responded `aborted`; until then, a delayed Install could create a second owner.
    */
   async #rollBack(reason: string): Promise<'published' | 'ended'> {
-    const { from, to, move } = this.#batch;
+    const { from, to, move, split } = this.#batch;
     const cancelled = await this.#scope.propose({ kind: 'cancel_batch', move, reason: reason.slice(0, 1_000) });
     if (cancelled.kind !== 'ok') return 'ended';
     this.#context.trace.event('warn', 'rolling back a batch of slots', { reason });
     // Slots that are not frozen cannot be installed, so the source can stop tracking dirty keys without waiting for a
     // destination that may be unreachable.
-    if (this.#isSourceServing)
-      await this.#context.sendUntil(this.#context.command('unfreeze'), from, ['ok', 'undone', 'ended']);
-    const response = await this.#context.sendUntil(this.#context.command('abort_import'), to, ['aborted', 'installed']);
-    if (response?.kind === 'installed') return this.#rollForward(response);
-    await this.#context.sendUntil(this.#context.command('unfreeze'), from, ['ok', 'undone', 'ended']);
+    const isServing = this.#isSourceServing;
+    const unfreeze = () => this.#context.sendUntil(this.#context.command('unfreeze'), from, ['ok', 'undone', 'ended']);
+    if (isServing) await unfreeze();
+    // The new shard of a split may never get a leader. It need not abort its import, because it is retired.
+    if (!(isServing && split)) {
+      const response = await this.#context.sendUntil(this.#context.command('abort_import'), to, [
+        'aborted',
+        'installed',
+      ]);
+      if (response?.kind === 'installed') return this.#rollForward(response);
+      await unfreeze();
+    }
     this.#pauses.end();
     await this.#scope.propose({ kind: 'batch_aborted', move, pauseMs: this.#pauseMs });
     return 'ended';
@@ -123,7 +145,7 @@ export class BatchRun {
 
   /** True if the source is known to be serving: every round that was frozen has been thawed. */
   get #isSourceServing(): boolean {
-    return this.#inherited === null && !this.#pauses.isRunning;
+    return this.#inherited === null ? !this.#pauses.isRunning : isResumable(this.#batch);
   }
 
   /**

@@ -45,6 +45,8 @@ interface NeedsThaw {
 
 type Publish = (frozen: FreezeReceipt, installed: Installed) => Promise<BatchOutcome>;
 
+/** No leader has issued this cursor, so the source starts at the first change. */
+const ALL_CHANGES: ChangeCursor = { issuer: '', sequence: 0 };
 /** The first cutover timeout, as a multiple of the pause budget. */
 const CUTOVER_TIMEOUT_FACTOR = 8;
 /** A cutover takes a commit at each shard and a round trip between them. The rest allows for jitter. */
@@ -76,7 +78,8 @@ export class CutoverRounds {
 
   /** The slots must be exporting, and must never have been frozen in this move. */
   async run(): Promise<BatchOutcome> {
-    let cursor: ChangeCursor | null = null;
+    // The checkpoint of a split has all records as of BeginExport, so only the changes are left to copy.
+    let cursor: ChangeCursor | null = this.#batch.split ? ALL_CHANGES : null;
     const { freezesMax, notReadyMax } = this.#scope.settings;
     let notReady = 0;
     // A Freeze that meets a transaction's lock uses up its round number, but does not count towards `freezesMax`. It

@@ -11,7 +11,6 @@ import {
   DRIVER_ENDED,
   isMoved,
   isResumable,
-  isSplitting,
   type PlanMove,
   type PlanState,
   pendingResizes,
@@ -19,14 +18,13 @@ import {
   slotsToStart,
 } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
-import type { MoveId } from '../model/shard-port.js';
-import { firstSlots, formatSlots } from '../model/slot-ranges.js';
+import { type MoveId, ShardUnavailable } from '../model/shard-port.js';
+import { firstSlots, formatSlots, type SlotRanges } from '../model/slot-ranges.js';
 import { batchSizesFor, packBatch } from '../planner/batch-packing.js';
 import { BatchRun } from './batch-run.js';
 import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { CutoverLock } from './cutover-lock.js';
 import { finalizePlan } from './plan-finalizer.js';
-import { SplitRun } from './split-run.js';
 
 export class PlanDriver {
   readonly #options: DriverOptions;
@@ -60,7 +58,7 @@ interface PendingBatch extends StallListener {
 class PlanReconciler {
   readonly #scope: LeaderScope;
   readonly #lock = new CutoverLock();
-  readonly #runs = new Map<MoveId, BatchRun | SplitRun>();
+  readonly #runs = new Map<MoveId, BatchRun>();
   /** At most one per plan move, so that no slot is put into two batches. */
   readonly #pending = new Map<string, PendingBatch>();
   /** The abort reason for each batch that an earlier run, of this driver or a previous one, may have frozen. */
@@ -93,9 +91,7 @@ class PlanReconciler {
 
   #runBatch(batch: Batch): void {
     if (this.#runs.has(batch.move)) return;
-    const run = isSplitting(batch)
-      ? new SplitRun(this.#scope, batch, this.#wake)
-      : new BatchRun(this.#scope, this.#lock, batch, this.#inherited.get(batch.move) ?? null, this.#wake);
+    const run = new BatchRun(this.#scope, this.#lock, batch, this.#inherited.get(batch.move) ?? null, this.#wake);
     this.#runs.set(batch.move, run);
     if (!this.#inherited.has(batch.move)) this.#inherited.set(batch.move, 'internal driver error');
     void this.#supervise(`batch ${batch.move}`, run.run(), () => {
@@ -186,46 +182,51 @@ class PlanReconciler {
   }
 
   async #proposeBatch(plan: PlanState, move: PlanMove, pending: PendingBatch): Promise<void> {
-    const { settings, shards, controller } = this.#scope;
+    const { settings } = this.#scope;
     if (move.failures >= settings.attemptsMax) return this.#fail(plan, move);
-    if (move.split) return this.#proposeSplit(plan, move, pending);
     if (move.failures > 0) {
       pending.setStalled(true);
       await this.#scope.sleep(this.#scope.backoffMs(move.failures));
     }
     const limit = this.#scope.untilPlanEnds(plan.id);
-    const level = activeLevel(controller.state().map());
-    const probe = async (timeoutMs: number) => {
-      // A new shard must reach the level of the source before it imports any of its rows.
-      if (level > FIRST_LEVEL) await shards.ready(move.to, timeoutMs, level);
-      await shards.probeWritable(move.to, timeoutMs);
-    };
-    if ((await this.#scope.retry(pending, probe, limit)) === null) return;
-    const sizes = batchSizesFor(settings, plan, this.#scope.hasClients());
-    const slotsMax = Math.max(sizes.batchSlots, sizes.wideBatch?.slots ?? 0);
-    const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), slotsMax);
-    const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);
-    const stats = await this.#scope.retry(pending, measure, limit);
-    if (stats === null || window.length === 0) return;
-    const bySlot = new Map(stats.map((stat) => [stat.slot, stat]));
-    const slots = packBatch(window, (slot) => bySlot.get(slot), sizes, move.failures);
+    if ((await this.#scope.retry(pending, (timeoutMs) => this.#probe(move, timeoutMs), limit)) === null) return;
+    const slots = move.split ? move.slots : await this.#packBatch(plan, move, pending);
+    if (slots === null) return;
     const result = await this.#scope.propose({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots });
     // The plan was paused or ended, or the slots were taken. Back off before reconciling again.
     if (result.kind !== 'batch_started') await this.#scope.sleep(settings.backoffMinMs);
   }
 
-  async #proposeSplit(plan: PlanState, move: PlanMove, pending: PendingBatch): Promise<void> {
-    const { id, from, slots, lastFailure } = move;
-    if (lastFailure !== null) {
-      // The last attempt held the source's members. Give the member driver time to start a repair.
-      pending.setStalled(true);
-      await this.#scope.sleep(2 * this.#scope.settings.repairIntervalMs);
-    }
-    // In a new cluster, the source may not have logged its feature level yet.
-    const level = activeLevel(this.#scope.controller.state().map());
-    const ready = (timeoutMs: number) => this.#scope.shards.ready(from, timeoutMs, level);
-    if ((await this.#scope.retry(pending, ready, this.#scope.untilPlanEnds(plan.id))) === null) return;
-    await this.#scope.propose({ kind: 'start_batch', plan: plan.id, planMove: id, slots });
+  /** Rejects with `ShardUnavailable` unless the destination can take data. That of a split starts as its source. */
+  async #probe({ from, to, split }: PlanMove, timeoutMs: number): Promise<void> {
+    const { shards, controller } = this.#scope;
+    const level = activeLevel(controller.state().map());
+    // A new shard must reach the level of the source before it imports any of its rows.
+    if (level > FIRST_LEVEL) await shards.ready(split ? from : to, timeoutMs, level);
+    await shards.probeWritable(split ? from : to, timeoutMs);
+    const child =
+      split &&
+      controller
+        .state()
+        .map()
+        ?.shards.find(({ id }) => id === to);
+    if (child === undefined) return;
+    const prepared = await shards.splitStep('prepare', from, child);
+    if (prepared.filter(Boolean).length * 2 <= prepared.length)
+      throw new ShardUnavailable(`too few members of ${shardName(from)} are ready for a checkpoint`);
+  }
+
+  /** Returns the slots of the move's next batch, or null if there are none or the plan is ending. */
+  async #packBatch(plan: PlanState, move: PlanMove, pending: PendingBatch): Promise<SlotRanges | null> {
+    const { settings, shards, controller } = this.#scope;
+    const sizes = batchSizesFor(settings, plan, this.#scope.hasClients());
+    const slotsMax = Math.max(sizes.batchSlots, sizes.wideBatch?.slots ?? 0);
+    const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), slotsMax);
+    const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);
+    const stats = await this.#scope.retry(pending, measure, this.#scope.untilPlanEnds(plan.id));
+    if (stats === null || window.length === 0) return null;
+    const bySlot = new Map(stats.map((stat) => [stat.slot, stat]));
+    return packBatch(window, (slot) => bySlot.get(slot), sizes, move.failures);
   }
 
   async #fail(plan: PlanState, move: PlanMove): Promise<void> {

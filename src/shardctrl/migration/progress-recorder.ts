@@ -3,7 +3,7 @@
  * plan's status and so that the next controller leader can resume it.
  */
 
-import type { BatchProgress, CopyOutlook } from '../model/plan.js';
+import { type BatchProgress, type CopyOutlook, isResumable } from '../model/plan.js';
 import type { ScanProgress } from '../model/shard-port.js';
 import { subtractSlots } from '../model/slot-ranges.js';
 import type { BatchContext } from './batch-context.js';
@@ -93,12 +93,13 @@ export class ProgressRecorder {
 
   /**
    * Clears the cursor in the controller's log. This must precede the first cutover: a new driver resumes a batch that
-   * has a cursor at round 1, which is safe only if its slots have never been frozen.
+   * has a cursor, or a split without progress, at round 1, which is safe only if its slots have never been frozen.
    */
   async close(): Promise<void> {
     if (this.cursor !== null) throw new Error('invariant: a cutover before the bulk copy has finished');
     this.#mayRecord = false;
-    if (this.#logged !== undefined && this.#logged.cursor !== null) await this.#record(this.#progress);
+    const { batch } = this.#context;
+    if (isResumable({ ...batch, ...(this.#logged && { progress: this.#logged }) })) await this.#record(this.#progress);
   }
 
   async #record(progress: BatchProgress): Promise<void> {

@@ -102,11 +102,7 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
     case 'members': {
       const { members, pinned, avoids } = groupOf(map, delta.group)!;
       const staysPinned = pinned && delta.members[0]?.replica === members[0]?.replica;
-      // A shard that waits for its split follows its source. Its replicas are blank, so this needs no Raft change.
-      const shards = map.shards.map((shard) =>
-        shard.splitFrom === delta.group ? { ...shard, members: ledBy(delta.members, shard.members[0]!.node) } : shard,
-      );
-      return withGroup({ ...map, shards }, delta.group, {
+      return withGroup(map, delta.group, {
         members: delta.members,
         joining: [],
         hasInitialMembers: false,

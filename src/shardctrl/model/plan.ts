@@ -7,7 +7,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { isFormed, type ShardMap, type ShardMember } from './shard-map.js';
+import type { PlacedShard, ShardMember } from './shard-map.js';
 import type { FreezeReceipt, Installed, MoveId } from './shard-port.js';
 import { countSlots, type SlotRanges, slotsOf, subtractSlots } from './slot-ranges.js';
 import type { ShareBy } from './slot-stats.js';
@@ -114,7 +114,7 @@ export interface PlanState {
   /** See `PlanLimits`. */
   readonly fast?: boolean;
   readonly moves: readonly PlanMove[];
-  readonly newShards: readonly { readonly id: GroupId; readonly members: readonly ShardMember[] }[];
+  readonly newShards: readonly PlacedShard[];
   readonly retiring: readonly GroupId[];
   /** Absent if there are none. */
   readonly resizes?: readonly ShardResize[];
@@ -152,9 +152,9 @@ export interface Batch extends SlotMove {
   /** Receipt number and epoch of the publication; both 0 until published. */
   readonly receipt: number;
   readonly epoch: number;
-  /** Set at the publication of a copy. */
+  /** Set at the publication. */
   readonly installIndex?: number;
-  /** Set if the bulk copy takes more than one call. */
+  /** Set if the bulk copy takes more than one call, and before the first cutover of a split. */
   readonly progress?: BatchProgress;
 }
 
@@ -177,13 +177,12 @@ export interface CopyOutlook {
   readonly bytesPerS: number;
 }
 
-export const isResumable = ({ progress }: Batch): boolean => progress !== undefined && progress.cursor !== null;
+/** True if the log shows that the batch has never been frozen. */
+export const isResumable = ({ progress, split }: Batch): boolean =>
+  progress === undefined ? split === true : progress.cursor !== null;
 
 /** Abort reason after a leader change, which does not count as a failure. The state machine matches on this text. */
 export const DRIVER_ENDED = 'its driver has ended';
-
-/** Abort reason of a split that had to wait too long. It does not count as a failure either. */
-export const SPLIT_DEFERRED = 'its source was not ready to split';
 
 /** Evidence that the source and destination held the same records at cutover. */
 export interface BatchReceipt {
@@ -279,14 +278,6 @@ export function slotsToStart(move: PlanMove, plan: PlanId, batches: Iterable<Bat
 }
 
 export const isMoved = (move: PlanMove): boolean => countSlots(move.moved) === countSlots(move.slots);
-
-export const isSplitting = ({ split, phase }: Batch): boolean => split === true && phase !== 'published';
-
-/** The shards whose members must not change, because both sides of a split have to be on the same nodes. */
-export const heldGroups = (map: ShardMap, batches: readonly Batch[]): GroupId[] => [
-  ...map.shards.filter((shard) => !isFormed(shard)).map(({ id }) => id),
-  ...batches.filter(isSplitting).map(({ from }) => from),
-];
 
 /** The sources and new shards of the splits that are not published yet. Their other work in the plan waits. */
 export const shardsAwaitingSplit = ({ moves }: PlanState): ReadonlySet<GroupId> =>

@@ -31,7 +31,7 @@ export interface GroupMembers {
   readonly rebuilds?: readonly InPlaceRebuild[] | undefined;
   /**
    * The source of a shard whose split is not published yet. Such a shard has no slots and the members of its source.
-   * Its replicas are blank, and so it has no leader, until the source commits the split.
+   * Its replicas are blank, and so it has no leader, until they fork. Its members cannot be changed.
    */
   readonly splitFrom?: GroupId | undefined;
 }

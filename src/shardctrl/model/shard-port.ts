@@ -7,7 +7,7 @@
 
 import type { GroupId, Index, NodeId } from '../../raft/index.js';
 import type { MemberStep, Membership } from './member-change.js';
-import type { ShardMember } from './shard-map.js';
+import type { PlacedShard, ShardMember } from './shard-map.js';
 import type { SlotRanges } from './slot-ranges.js';
 
 /** Index of the controller log entry that started a batch. Shards use it as a fencing token. */
@@ -54,15 +54,26 @@ export interface InstallCommand {
   readonly handoff: { readonly freeze: LogPosition; readonly inherited: readonly LogPosition[] };
 }
 
+/** The new shard of a split. */
+export type ChildShard = Pick<PlacedShard, 'id' | 'members'>;
+
+export interface BeginExportCommand {
+  readonly kind: 'begin_export';
+  readonly move: MoveId;
+  readonly slots: SlotRanges;
+  /** Set for a split: the blank replicas of this shard start from a checkpoint at this entry. */
+  readonly child?: ChildShard | undefined;
+}
+
 export type SlotCommand =
-  | { readonly kind: 'begin_export'; readonly move: MoveId; readonly slots: SlotRanges }
+  | BeginExportCommand
   | { readonly kind: 'freeze'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | InstallCommand
   | { readonly kind: 'fence'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | { readonly kind: 'thaw'; readonly move: MoveId; readonly round: number; readonly slots: SlotRanges }
   | { readonly kind: 'abort_import'; readonly move: MoveId; readonly slots: SlotRanges }
   | { readonly kind: 'unfreeze'; readonly move: MoveId; readonly slots: SlotRanges }
-  /** `install` is the destination's Install entry. A split has none. */
+  /** `install` is the destination's Install entry. */
   | {
       readonly kind: 'release';
       readonly move: MoveId;
@@ -192,29 +203,17 @@ export type CutoverResponse =
   /** The source rejected Freeze, or the destination rejected a page or Install. */
   | { readonly kind: 'rejected'; readonly shard: GroupId; readonly reason: SlotResponse };
 
-/**
- * Tells the source leader to hand slots to the new shard `to`, whose blank replicas are on the source's nodes.
- * Idempotent. `unfreeze` cancels a split, or responds `frozen` if it is too late. See docs/design/split.md.
- */
-export interface SplitRequest {
-  readonly from: GroupId;
-  readonly to: GroupId;
-  readonly move: MoveId;
-  readonly slots: SlotRanges;
-  /** The members of the new shard. */
-  readonly members: readonly ShardMember[];
-}
-
-/** `installed` means that a majority of the new shard has the slots on disk. After `busy`, repeat the same request. */
-export type SplitResponse = Extract<CutoverResponse, { kind: 'installed' | 'rejected' }>;
-
 /** Unless noted, calls reject with `ShardUnavailable` if there is no definite response within `timeoutMs`. */
 export interface ShardPort {
   slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotResponse>;
   /** Sends pages for about a second. Resolves once the destination has confirmed them all, or has rejected one. */
   copy(request: CopyRequest, timeoutMs: number): Promise<CopyResponse>;
   cutOver(request: CutoverRequest, timeoutMs: number): Promise<CutoverResponse>;
-  split(request: SplitRequest, timeoutMs: number): Promise<SplitResponse>;
+  /**
+   * Waits a few seconds for each member of `child` to be ready for a checkpoint of `from`, or to have started from one.
+   * A member's result is false if it has failed or is down, and null if that is still open. Never rejects.
+   */
+  splitStep(step: 'prepare' | 'fork', from: GroupId, child: ChildShard): Promise<readonly (boolean | null)[]>;
   /** Keys and bytes per non-empty slot, from the leader's applied state. */
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]>;
   /** True once the slots are in state `None` and nothing of them is left in the shard's replicated state. */

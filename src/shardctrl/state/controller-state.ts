@@ -31,7 +31,7 @@ import {
 } from '../model/plan.js';
 import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.js';
 import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.js';
-import type { ShardMap } from '../model/shard-map.js';
+import type { ShardEntry, ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { AccessState } from './access-state.js';
@@ -283,11 +283,13 @@ export class ControllerState {
     this.#putMeta({ lastFreezes: { ...lastFreezes, [shard]: Math.max(index, lastFreezes[shard] ?? 0) } });
   }
 
-  /** Removes and returns what `recordFreeze` stored for the shard. */
-  takeLastFreeze(shard: GroupId): number | undefined {
-    const { [shard]: index, ...lastFreezes } = this.#requireMeta().lastFreezes ?? {};
-    if (index !== undefined) this.#putMeta({ lastFreezes });
-    return index;
+  /** Removes a shard from the map, and leaves a tombstone that says where its change history ends. */
+  retire({ id: shard, members, joining }: ShardEntry, retiredMs: number): void {
+    const epoch = this.changeMap({ kind: 'retired', shard });
+    this.dropChange(shard);
+    const { [shard]: historyEnd, ...lastFreezes } = this.#requireMeta().lastFreezes ?? {};
+    if (historyEnd !== undefined) this.#putMeta({ lastFreezes });
+    this.putTombstone({ shard, members: [...members, ...joining], epoch, retiredMs, historyEnd });
   }
 
   putTombstone(tombstone: Tombstone): void {

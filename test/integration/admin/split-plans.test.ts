@@ -2,7 +2,7 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import type { ReshardRequest } from '../../../src/kv/api/index.js';
 import { Budget } from '../../../src/kv/config/resources/budget.js';
-import { SplitSource } from '../../../src/kv/reshard/migration/split-source.js';
+import { MigrationSource } from '../../../src/kv/reshard/migration/source.js';
 import { groupOf, nodesOf } from '../../../src/shardctrl/index.js';
 import { keysNamed, mapOf, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } from '../scenarios/helpers.js';
 
@@ -33,7 +33,7 @@ const methodsOf = (moves: readonly { readonly method: string }[]): string[] => m
 /** As if a transaction held a lock in the slots. */
 const deferSplits = () =>
   vi
-    .spyOn(SplitSource.prototype, 'split')
+    .spyOn(MigrationSource.prototype, 'cutOver')
     .mockResolvedValue({ ok: true, value: { kind: 'rejected', shard: 1, reason: { kind: 'busy' } } });
 
 afterEach(() => vi.restoreAllMocks());
@@ -116,14 +116,15 @@ it('stays ready and healthy while a paused plan has not split yet', { tags: 'slo
   await finish();
 });
 
-it('rebuilds a lost replica of the source while its split is deferred', { tags: 'slow' }, async () => {
+it('rebuilds a lost replica of the source while the cutover of its split is deferred', { tags: 'slow' }, async () => {
   const { cluster, admin, reshard, finish, membersOf } = await start(4, 1);
   unwrap(await cluster.settle(admin.changeSettings({ rebuild_after: '1s' }, 5_000)));
   const deferral = deferSplits();
   await reshard({});
+  await cluster.until(() => cluster.leaderOf(2) !== null, 'the new shard');
   cluster.kill('n3');
   await cluster.until(() => cluster.leaderOf(0) !== null && membersOf(1) === 'n1,n2,n4', 'the rebuild', 60_000);
   deferral.mockRestore();
   await finish();
-  expect(membersOf(2)).toBe('n1,n2,n4');
+  await cluster.until(() => membersOf(mapOf(cluster).shards.at(-1)!.id) === 'n1,n2,n4', 'the new shard to move');
 });

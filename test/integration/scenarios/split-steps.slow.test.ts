@@ -9,14 +9,20 @@ const same = (key: string): string => key;
 
 const sourceState = (cluster: SimCluster): SlotState => cluster.shard(SOURCE).stateOf(SLOT_COUNT - 1);
 
+const isInstalled = (cluster: SimCluster): boolean =>
+  cluster.leaderOf(CHILD) !== null && cluster.shard(CHILD).serves(SLOT_COUNT - 1);
+
 /** The steps of the plan, in order. On four nodes, one replica of the new shard moves at the end. */
 const STEPS: Readonly<Record<string, (cluster: SimCluster) => boolean>> = {
   'the plan is stored': () => true,
   'the batch has begun': (cluster) => cluster.controller().batches().length > 0,
   'a blank replica exists': ({ nodes }) => nodes.some(({ host }) => host.get(CHILD) !== undefined),
-  'the source has committed the split': (cluster) => sourceState(cluster) === SlotState.Frozen,
+  'the source has begun the export': (cluster) => sourceState(cluster) === SlotState.Exporting,
   'one replica has its checkpoint': ({ nodes }) => nodes.some(({ host }) => (host.get(CHILD)?.applied ?? 0) > 0),
   'the new shard has a leader': (cluster) => cluster.leaderOf(CHILD) !== null,
+  'the driver has logged the end of the copy': (cluster) => cluster.controller().batches()[0]?.progress !== undefined,
+  'the source has frozen the slots': (cluster) => sourceState(cluster) === SlotState.Frozen,
+  'the new shard has installed the slots': isInstalled,
   'the new owner is published': (cluster) => isFormed(groupOf(mapOf(cluster), CHILD)),
   'the source has given up the slots': (cluster) => sourceState(cluster) === SlotState.None,
   'a replica is being relocated': (cluster) => cluster.node('n4').host.has(CHILD),
@@ -84,11 +90,11 @@ describe.each(Object.entries(STEPS))('when %s', (_, reached) => {
 
   it('either completes a cancelled split or leaves no trace of it', () =>
     interruptSplit(reached, async (cluster) => {
-      const wasCommitted = sourceState(cluster) !== SlotState.Own;
+      const wasInstalled = isInstalled(cluster);
       unwrap(await cluster.settle(cluster.node(cluster.leaderOf(0)!).admin.cancelPlan({ id: 'p1' }, 5_000)));
       await cluster.untilPlanEnds();
       const isSplit = cluster.controller().receipts('p1').length === 1;
-      if (wasCommitted) expect(isSplit).toBe(true);
+      if (wasInstalled) expect(isSplit).toBe(true);
       expect(mapOf(cluster).shards).toHaveLength(isSplit ? 2 : 1);
       expect(sourceState(cluster)).toBe(isSplit ? SlotState.None : SlotState.Own);
       await cluster.until(() => cluster.nodes.some(({ host }) => host.has(CHILD)) === isSplit, 'blank replicas to go');

@@ -1,7 +1,7 @@
 /** Recovery from a lost majority at each stage of a split. */
 import { expect, it } from 'vitest';
 import { countSlots, isFormed, SLOT_COUNT } from '../../../src/shardctrl/index.js';
-import { errorOf, type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { ownerOf } from '../watch/test-watch.js';
 import { oneShard, stallSplit } from './stalled-split.js';
 
@@ -10,13 +10,13 @@ const recover = (cluster: SimCluster, input: { lost: string[]; confirm?: string 
 
 it.each([
   ['planned', 1],
-  ['committed', 1],
+  ['forking', 1],
+  ['importing', 1],
   ['serving', 2],
 ] as const)('gives the slots of a %s split to s%i, with all of their data', async (stage, owner) => {
   const cluster = await oneShard();
   const resume = await stallSplit(cluster, stage);
-  const value = stage === 'committed' ? '0' : '1';
-  if (value === '1') await cluster.put('n1', 'a', value);
+  await cluster.put('n1', 'a', '1');
   await cluster.scheduler.runFor(300);
   const lost = ['n2', 'n3'];
   for (const id of lost) cluster.kill(id);
@@ -25,24 +25,17 @@ it.each([
   resume();
   await cluster.untilHealthy();
 
-  expect([await cluster.value('n1', 'a'), await cluster.value('n1', 'b')]).toEqual([value, '0']);
+  expect([await cluster.value('n1', 'a'), await cluster.value('n1', 'b')]).toEqual(['1', '0']);
   expect(ownerOf(cluster, 'a')).toBe(owner);
   const { shards } = cluster.controller().map()!;
   expect(shards.every(isFormed)).toBe(true);
   expect(countSlots(shards.flatMap(({ id }) => cluster.shard(id).servedSlots()))).toBe(SLOT_COUNT);
-  expect(cluster.shard(1).pendingSplits()).toEqual([]);
+  if (stage === 'planned' || stage === 'forking') expect(cluster.controller().retired()).toEqual([2]);
 });
 
-it('is not needed for a shard that only awaits its split', async () => {
+it.each(['planned', 'forking'] as const)('is not needed for the blank shard of a %s split', async (stage) => {
   const cluster = await oneShard();
-  await stallSplit(cluster, 'planned');
+  await stallSplit(cluster, stage);
   cluster.kill('n3');
   expect(unwrap(await recover(cluster, { lost: ['n3'] })).state).toBe('not_needed');
-});
-
-it('waits for a shard that an intact source is about to start', async () => {
-  const cluster = await oneShard();
-  await stallSplit(cluster, 'committed');
-  cluster.kill('n3');
-  expect(errorOf(await recover(cluster, { lost: ['n3'] })).detail).toBe('s2 is still being split off s1');
 });

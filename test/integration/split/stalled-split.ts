@@ -1,14 +1,19 @@
 /** Stops the split of a one-shard cluster at a chosen stage. The key `a` goes to s2, and `b` stays on s1. */
 import { onTestFinished, vi } from 'vitest';
-import { SplitMembers } from '../../../src/kv/reshard/migration/split-members.js';
-import { Forker } from '../../../src/raft/runtime/forker.js';
-import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import { MigrationSource } from '../../../src/kv/reshard/migration/source.js';
+import { CONTROLLER_GROUP, SlotState } from '../../../src/shardctrl/index.js';
+import { SimEngines } from '../../support/engine/sim-engine.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
 import { afterFirst } from '../txn/helpers.js';
 
-/** The new shard is in the map; the source has committed the split; the new shard serves, but is not published. */
-export type Stage = 'planned' | 'committed' | 'serving';
+/**
+ * The new shard is in the map; its replicas are blank although the source is exporting; it has a leader and is
+ * importing; it serves, but is not published.
+ */
+export type Stage = 'planned' | 'forking' | 'importing' | 'serving';
 
 export async function oneShard(nodes = 3): Promise<SimCluster> {
   const cluster = await SimCluster.healthy({ nodes, shards: 1 });
@@ -16,8 +21,8 @@ export async function oneShard(nodes = 3): Promise<SimCluster> {
   return cluster;
 }
 
-export async function startSplit(cluster: SimCluster): Promise<void> {
-  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 2, dry_run: false }, 8_000)));
+export async function startSplit(cluster: SimCluster, options: { max_pause_ms?: number } = {}): Promise<void> {
+  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 2, dry_run: false, ...options }, 8_000)));
 }
 
 /** Starts a split and waits until it has reached `stage`. Returns the function that lets it continue. */
@@ -27,17 +32,56 @@ export async function stallSplit(cluster: SimCluster, stage: Stage): Promise<() 
   await startSplit(cluster);
   const reached = {
     planned: () => cluster.nodes.every(({ maps }) => maps.shard(2) !== undefined),
-    committed: () => cluster.shard(1).pendingSplits().length > 0,
-    serving: () => cluster.leaderOf(2) !== null,
+    forking: () => cluster.nodes.filter(({ host }) => host.isForking(2)).length === 3,
+    importing: () => cluster.leaderOf(2) !== null,
+    serving: () => cluster.leaderOf(2) !== null && cluster.shard(2).countIn(SlotState.Own) > 0,
   };
   await cluster.until(reached[stage], `the split to be ${stage}`);
   return resume;
 }
 
+/** Delays every checkpoint, after its files are pinned, until the promise from `done` resolves. */
+export function delayCheckpoints(done: () => Promise<unknown>): () => void {
+  const { checkpoint } = SimEngines.prototype;
+  const spy = vi.spyOn(SimEngines.prototype, 'checkpoint').mockImplementation(async function (
+    this: SimEngines,
+    ...args
+  ) {
+    const engine = await checkpoint.apply(this, args);
+    await done();
+    return engine;
+  });
+  return () => spy.mockRestore();
+}
+
 function block(cluster: SimCluster, stage: Stage): () => void {
-  if (stage === 'planned') return vi.spyOn(SplitMembers.prototype, 'run').mockResolvedValue(false).mockRestore;
-  if (stage === 'committed') return vi.spyOn(Forker.prototype, 'offer').mockReturnValue().mockRestore;
   const { network } = cluster;
-  afterFirst(cluster, 'split', () => network.filterRaft((frame) => dropMessages(frame, CONTROLLER_GROUP, () => true)));
-  return () => network.filterRaft(null);
+  switch (stage) {
+    case 'planned': {
+      const { request } = Rpc.prototype;
+      const spy = vi.spyOn(Rpc.prototype, 'request').mockImplementation(function (this: Rpc, ...args) {
+        return args[1].id === Method.SplitStep ? Promise.resolve({ kind: 'lost' } as never) : request.apply(this, args);
+      });
+      return () => spy.mockRestore();
+    }
+    case 'forking': {
+      let resume!: () => void;
+      const resumed = new Promise<void>((resolve) => {
+        resume = resolve;
+      });
+      const restore = delayCheckpoints(() => resumed);
+      return () => [restore, resume].forEach((each) => void each());
+    }
+    case 'importing': {
+      // As if a transaction held a lock in the slots.
+      const value = { kind: 'rejected', shard: 1, reason: { kind: 'busy' } } as const;
+      const spy = vi.spyOn(MigrationSource.prototype, 'cutOver').mockResolvedValue({ ok: true, value });
+      return () => spy.mockRestore();
+    }
+    case 'serving':
+      afterFirst(cluster, 'freeze', () =>
+        network.filterRaft((frame) => dropMessages(frame, CONTROLLER_GROUP, () => true)),
+      );
+      return () => network.filterRaft(null);
+  }
 }

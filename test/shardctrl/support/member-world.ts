@@ -437,7 +437,7 @@ export class MemberWorld {
       slotCommand: none,
       copy: none,
       cutOver: none,
-      split: none,
+      splitStep: none,
       slotStats: none,
       purged: none,
       ready: none,

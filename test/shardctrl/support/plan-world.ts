@@ -275,7 +275,7 @@ export class PlanWorld {
         this.#call(handle, 'cut_over', request.from, timeoutMs, () => this.#cutOver(handle, request)).then(
           (end) => end,
         ),
-      split: () => Promise.reject(new Error('unexpected split')),
+      splitStep: () => Promise.reject(new Error('unexpected split')),
       slotStats: (shard, slots, timeoutMs) =>
         this.#call(handle, 'stats', shard, timeoutMs, () => this.#stats(shard, slots)),
       purged: (shard, slots, timeoutMs) =>

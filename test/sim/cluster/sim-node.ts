@@ -19,6 +19,9 @@ import { CHECKED_NEW_LOGS, checkPowerCut, INITIAL_SYNCS } from '../invariants/du
 import { checkSyncedOffset } from '../invariants/durability/synced-offset.js';
 import { checkPeerIncarnation } from '../invariants/membership/peer-incarnation.js';
 
+/** From the pinning of the files until the checkpoint is open. */
+const CHECKPOINT_DELAYS_MS = [0.2, 0.2, 0.2, 5, 30, 30, 300, 5_000] as const;
+
 export interface SimNodeOptions {
   readonly id: string;
   readonly scheduler: SimScheduler;
@@ -135,7 +138,10 @@ export class SimNode extends SimMachine {
     const failures = random.fork('engines refused');
     this.resetEngines({
       failsToCreate: () => failures.chance(this.engineFailureRate),
-      delayMs: (operation) => (slow && operation === 'read' ? reads.between(0.02, 30) : delays.between(0.02, 0.4)),
+      delayMs: (operation) => {
+        if (operation === 'checkpoint') return delays.pick(CHECKPOINT_DELAYS_MS);
+        return slow && operation === 'read' ? reads.between(0.02, 30) : delays.between(0.02, 0.4);
+      },
     });
   }
 

@@ -259,7 +259,6 @@ const REPLAYED: ReadonlySet<number> = new Set([
   Method.SlotCommand,
   Method.Page,
   Method.CutOver,
-  Method.Split,
   Method.OwnershipHint,
   Method.Members,
 ]);

@@ -390,7 +390,7 @@ export class Nemesis {
   applied(command: KvCommand, result: KvResult, group: number): void {
     if (!this.#active) return;
     this.#triggered.applied(command, result, group);
-    this.#interruptedSplit.applied(command, result);
+    this.#interruptedSplit.applied(command, result, group);
     this.#interruptedCommit.applied(command, group);
     this.#replayedSteps.applied(command, result, group);
     if (this.#options.faults.has('controller_outage')) this.#outage.applied(command, result, group);

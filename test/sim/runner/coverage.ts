@@ -11,19 +11,20 @@ export interface Coverage {
 
 export class CoverageCounter implements CommandInvariant {
   readonly #splits = new Set<number>();
-  readonly #copies = new Set<number>();
+  readonly #installs = new Set<number>();
   readonly #sources = new Set<number>();
 
   applied(command: KvCommand, result: KvResult, group: number): null {
-    if (command.kind === 'split' && result.kind === 'frozen') this.#splits.add(command.move);
-    if (command.kind === 'install' && result.kind === 'installed') this.#copies.add(command.move);
+    if (command.kind === 'begin_export' && command.child !== undefined) this.#splits.add(command.move);
+    if (command.kind === 'install' && result.kind === 'installed') this.#installs.add(command.move);
     if (command.kind === 'freeze') this.#sources.add(group);
     return null;
   }
 
   count(isRetired: (shard: number) => boolean): Coverage {
     const merges = [...this.#sources].filter(isRetired).length;
-    return { splits: this.#splits.size, copiedBatches: this.#copies.size, merges };
+    const splits = [...this.#installs].filter((move) => this.#splits.has(move)).length;
+    return { splits, copiedBatches: this.#installs.size - splits, merges };
   }
 }
 

@@ -24,7 +24,7 @@ import { drawFaults, type Fault } from '../faults/catalog.js';
 import { takeOverAddress } from '../faults/client/address-takeover.js';
 import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
-import { lateForks } from '../faults/migration/late-forks.js';
+import { missedForks } from '../faults/migration/missed-forks.js';
 import { SmallBatches } from '../faults/migration/small-batches.js';
 import { Nemesis } from '../faults/nemesis.js';
 import { runFinalAdminOperation } from '../final-checks/final-admin-operation.js';
@@ -169,7 +169,7 @@ export class Simulation {
     const lists = new ShortLists(this.#random.fork('short lists'));
     const batches = new SmallBatches(this.#random.fork('small batches'));
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
-    const forks = lateForks(this.#random.fork('late forks'));
+    const forks = missedForks(this.#random.fork('missed forks'));
     const holds = lateHolds(nodes, this.#random.fork('late holds'));
     await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [forks, holds]))));
     if (this.#violation === null) {

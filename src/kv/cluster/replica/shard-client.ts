@@ -1,6 +1,6 @@
 /** Sends idempotent requests to the leader of a shard, whether that is this node or a peer. */
 import type { GroupId } from '../../../raft/index.js';
-import { isFormed, ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js';
+import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js';
 import type { Span } from '../../api/tracing.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../map/leader-call.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
@@ -21,12 +21,10 @@ export class ShardClient {
     this.#options = options;
   }
 
-  /** Returns all other shards in this node's map, except those that await their split. */
-  othersThan(shard: GroupId): readonly GroupId[] {
-    return (this.#options.maps.map?.shards ?? [])
-      .filter(isFormed)
-      .map(({ id }) => id)
-      .filter((id) => id !== shard);
+  /** Returns the shards in this node's map to which `shard` may be moving slots. */
+  destinationsOf(shard: GroupId): readonly GroupId[] {
+    const { shards = [] } = this.#options.maps.map ?? {};
+    return shards.filter(({ id, splitFrom = shard }) => id !== shard && splitFrom === shard).map(({ id }) => id);
   }
 
   /**

@@ -7,7 +7,6 @@ import {
   type SlotCommand,
   type SlotRanges,
   type SlotResponse,
-  type SplitResponse,
 } from '../../../shardctrl/index.js';
 import { COMMAND_HEAD_BYTES } from '../../storage/store/index.js';
 import { defineLeaderMethod } from '../map/leader-call.js';
@@ -29,8 +28,10 @@ const round = { ...move, round: count };
 const position = z.tuple([count, count]);
 const handoff = z.object({ freeze: position, inherited: z.array(position) });
 
+const child = z.object({ id: count, members: z.array(z.object({ node: z.string(), replica: count })).readonly() });
+
 const slotCommand: z.ZodType<SlotCommand> = z.discriminatedUnion('kind', [
-  z.object({ kind: z.literal('begin_export'), ...move }),
+  z.object({ kind: z.literal('begin_export'), ...move, child: child.optional() }),
   z.object({ kind: z.literal('freeze'), ...round }),
   z.object({ kind: z.literal('install'), ...round, digest, revision: count, clockMs: z.number(), handoff }),
   z.object({ kind: z.literal('fence'), ...round }),
@@ -96,19 +97,14 @@ const copyResponse = z.discriminatedUnion('kind', [
   }),
   z.object({ kind: z.literal('rejected'), reason: slotResponse }),
 ]);
-const handedOver = z.object({ kind: z.literal('installed'), frozen, installed, pauseMs: z.number().nullable() });
-const rejected = z.object({ kind: z.literal('rejected'), shard: count, reason: slotResponse });
 const cutoverResponse: z.ZodType<CutoverResponse> = z.discriminatedUnion('kind', [
-  handedOver,
+  z.object({ kind: z.literal('installed'), frozen, installed, pauseMs: z.number().nullable() }),
   z.object({ kind: z.literal('late'), frozen, changeCursor }),
   z.object({ kind: z.literal('mismatch'), frozen, totals }),
-  rejected,
+  z.object({ kind: z.literal('rejected'), shard: count, reason: slotResponse }),
 ]);
 
-const members = z.array(z.object({ node: z.string(), replica: count })).readonly();
-const splitRequest = z.object({ from: count, to: count, ...move, members });
-const splitStepRequest = z.object({ step: z.enum(['prepare', 'start']), from: count, to: count, replica: count });
-const splitResponse: z.ZodType<SplitResponse> = z.discriminatedUnion('kind', [handedOver, rejected]);
+const splitStepRequest = z.object({ step: z.enum(['prepare', 'fork']), from: count, to: count, replica: count });
 
 const stats = z.array(z.object({ slot: count, keys: count, bytes: count }));
 
@@ -122,9 +118,8 @@ export const shardMethods = {
   page: defineLeaderMethod(Method.Page, pageRequest, slotResponse),
   copy: defineLeaderMethod(Method.Copy, copyRequest, copyResponse),
   cutOver: defineLeaderMethod(Method.CutOver, cutoverRequest, cutoverResponse),
-  split: defineLeaderMethod(Method.Split, splitRequest, splitResponse),
-  /** Sent to every member. True once it is prepared for the split, or once its new `replica` has started. */
-  splitStep: defineMethod(Method.SplitStep, splitStepRequest, z.boolean()),
+  /** Sent to every member; see `ShardPort.splitStep`. */
+  splitStep: defineMethod(Method.SplitStep, splitStepRequest, z.boolean().nullable()),
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
   ready: query('ready', { level: count.optional() }, z.literal(true)),

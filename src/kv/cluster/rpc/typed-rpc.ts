@@ -37,7 +37,6 @@ export const Method = {
   Events: 48,
   PlanLatency: 49,
   Traced: 50,
-  Split: 53,
   SplitStep: 54,
   DiskUse: 56,
   CleanupStatus: 58,

@@ -23,7 +23,6 @@ import { Obstacle } from './obstacle.js';
 import { assignSlots, type Shard } from './ownership.js';
 import { closingMap, openingMap, vanishedShards } from './recovered-map.js';
 import { type Assessment, confirmationCode, recoveryView } from './recovery-view.js';
-import { awaitsSplit, checkNoneStarting } from './starting-shards.js';
 import type { Survey } from './survey.js';
 import { SurvivorClient } from './survivor-client.js';
 
@@ -59,9 +58,7 @@ export async function recover(
 const allIntact = ({ controller, shards }: Survey): boolean =>
   [controller, ...shards].every(({ state }) => state === 'intact');
 
-const isNeeded = ({ survey, shards }: Assessment): boolean =>
-  isRecovering(survey.map) ||
-  !allIntact({ ...survey, shards: shards.filter((one) => !awaitsSplit(one, shards, survey)) });
+const isNeeded = ({ survey }: Assessment): boolean => isRecovering(survey.map) || !allIntact(survey);
 
 class Recovery {
   readonly #options: CoordinatorOptions;
@@ -112,7 +109,6 @@ class Recovery {
 
   async #assess(survey: Survey, unsealed?: readonly Shard[]): Promise<Assessment> {
     const shards = await Promise.all(survey.shards.map((shard) => this.#client.contents(shard)));
-    checkNoneStarting(shards, survey);
     const ownership = assignSlots(shards, survey.map);
     const evidence = await readCommitEvidence(this.#client, shards, unsealed ?? shards, survey);
     return { survey, shards, ownership, transactions: planTransactions(shards, ownership, evidence) };
@@ -174,9 +170,18 @@ class Recovery {
     const generation = this.#generation;
     // An earlier attempt succeeded, but its response was lost.
     if (survey.map?.recovery?.generation === generation && !isRecovering(survey.map)) return;
-    if (!allIntact(survey)) throw new Obstacle('unavailable', 'another group has lost its majority');
-    const map = closingMap(this.#fenced(survey).map, survey, ownership);
-    const command = { kind: 'recover', step: 'end', generation, map, retired: vanishedShards(shards) } as const;
+    // A shard that was blank may have forked since. It has missed the recovery, and so is left out.
+    const recovered = { ...survey, shards: survey.shards.filter(({ group }) => ownership.slots.has(group)) };
+    if (!allIntact(recovered)) throw new Obstacle('unavailable', 'another group has lost its majority');
+    const opening = this.#fenced(survey).map;
+    const map = closingMap(opening, recovered, ownership);
+    const command = {
+      kind: 'recover',
+      step: 'end',
+      generation,
+      map,
+      retired: vanishedShards(shards, opening),
+    } as const;
     await this.#client.propose(survey.controller, encodeControllerCommand(command, this.#nowMs()));
   }
 

@@ -77,7 +77,7 @@ export function assignSlots(shards: readonly Shard[], map: ShardMap | null): Own
       copy.state === SlotState.Own ? expected : NO_SLOTS,
     );
   }
-  for (const [shard, ranges] of mapped) assign(shard, ranges, 'none');
+  for (const { group } of shards) assign(group, mapped.get(group) ?? NO_SLOTS, 'none');
   assign(shards[0]!.group, unowned, 'none');
   return { slots, findings };
 }

@@ -42,16 +42,15 @@ export function closingMap(map: ShardMap, { lost, controller, shards }: Survey, 
   return { ...map, controller: withVoters(map.controller, controller.voters, lost), shards: entries };
 }
 
-/** The shards that must have existed but are neither in the map nor on a survivor. Nothing may wait for them. */
-export function vanishedShards(shards: readonly Shard[]): GroupId[] {
-  const mentioned = shards.flatMap(({ group, sources, children, prepared, records }) => [
+/** The shards that must have existed but are not among those recovered. Nothing may wait for them. */
+export function vanishedShards(shards: readonly Shard[], map: ShardMap): GroupId[] {
+  const mentioned = shards.flatMap(({ group, sources, prepared, records }) => [
     group,
     ...sources.map(([shard]) => shard),
-    ...children,
     ...prepared.map(({ id }) => id.home),
     ...records.flatMap(({ decision }) => decision?.participants.map(([shard]) => shard) ?? []),
   ]);
-  const ids = Array.from({ length: Math.max(...new Set(mentioned)) }, (_, i) => i + 1);
+  const ids = Array.from({ length: Math.max(map.shards.at(-1)!.id, ...new Set(mentioned)) }, (_, i) => i + 1);
   return ids.filter((id) => !shards.some(({ group }) => group === id));
 }
 

@@ -38,8 +38,6 @@ export interface ShardContents {
   readonly copies: readonly SlotCopy[];
   /** The shards from which slots have arrived, each with the log index of its latest freeze. */
   readonly sources: readonly LogPosition[];
-  /** The new shards of its pending splits. */
-  readonly children: readonly GroupId[];
   readonly prepared: readonly {
     readonly id: TxnId;
     readonly index: number;

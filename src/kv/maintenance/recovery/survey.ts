@@ -4,7 +4,9 @@ import {
   CONTROLLER_GROUP,
   compareNodeIds,
   groupName,
+  groupOf,
   isDeclaredLost,
+  isFormed,
   type ShardMap,
 } from '../../../shardctrl/index.js';
 import { Obstacle } from './obstacle.js';
@@ -57,7 +59,10 @@ export async function takeSurvey(
   ]);
   const ids = [...groups].filter((group) => group !== CONTROLLER_GROUP).sort((a, b) => a - b);
   if (ids.length === 0) throw new Obstacle('conflict', 'no data has survived; restore a backup', { isFinal: true });
-  const shards = ids.map((group) => surveyGroup(reports, group));
+  // The new shard of a split is blank until its replicas fork. It has lost nothing, and the recovery retires it.
+  const isBlank = ({ group, state }: SurveyedGroup): boolean =>
+    state === 'empty' && map !== null && !isFormed(groupOf(map, group));
+  const shards = ids.map((group) => surveyGroup(reports, group)).filter((shard) => !isBlank(shard));
   return { reports, lost, map, retired, controller: surveyGroup(reports, CONTROLLER_GROUP), shards };
 }
 

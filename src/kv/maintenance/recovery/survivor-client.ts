@@ -20,7 +20,6 @@ const EMPTY: ShardContents = {
   clockMs: 0,
   copies: [],
   sources: [],
-  children: [],
   prepared: [],
   records: [],
 };

@@ -147,7 +147,6 @@ function contentsOf(replica: Replica): ShardContents {
     clockMs: machine.clockMs,
     copies: machine.slotCopies(),
     sources: [...machine.handoffs],
-    children: machine.pendingSplits().map(({ to }) => to),
     prepared: prepared.map(({ id, index, clockMs, part }) => {
       const keys = keysOf(part);
       const slots = slotsOf(keys.map(({ slot }) => slot));

@@ -10,7 +10,6 @@ import {
   type KvResult,
   type KvStateMachine,
   SLOT_RESULTS,
-  type SplitCommand,
   setTimestamp,
 } from '../../storage/store/index.js';
 
@@ -52,7 +51,7 @@ export class LocalShards {
     return readBarrier(replica, this.#options.clock, READ_BARRIER_TIMEOUT_MS);
   }
 
-  async slotCommand(shard: GroupId, command: SlotCommand | SplitCommand): Promise<LeaderResponse<SlotResponse>> {
+  async slotCommand(shard: GroupId, command: SlotCommand): Promise<LeaderResponse<SlotResponse>> {
     const response = await this.propose(shard, encodeCommand(command, 0));
     this.#options.onSlotsChanged();
     return response;

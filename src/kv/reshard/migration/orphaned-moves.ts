@@ -108,9 +108,7 @@ export class OrphanedMoves {
   #movesIn(from: GroupId, state: SlotState): Orphan[] {
     const machine = this.#options.shards.leaderMachine(from);
     if (machine === null) return [];
-    // A split completes by itself.
-    const splits = new Set(machine.pendingSplits().map(({ move }) => move));
-    const all = [...eachSlot(machine.slotsInState(state))].filter((slot) => !splits.has(machine.moveOf(slot)));
+    const all = [...eachSlot(machine.slotsInState(state))];
     return [...new Set(all.map((slot) => machine.moveOf(slot)))].map((move) => {
       const slots = all.filter((slot) => machine.moveOf(slot) === move);
       return { from, move, round: machine.freezeRoundOf(slots[0]!), slots: slotsOf(slots) };
@@ -128,15 +126,19 @@ export class OrphanedMoves {
    * found and some shard did not respond.
    */
   async #findDestination({ from, move, round, slots }: Orphan): Promise<GroupId | 'none' | 'unknown'> {
-    const others = this.#options.shardClient.othersThan(from);
+    const others = this.#options.shardClient.destinationsOf(from);
     const fence = encodeCommand({ kind: 'fence', move, round, slots }, 0);
     let anyUnreachable = false;
     for (let at = 0; at < others.length; at += PROBE_CONCURRENCY) {
-      const candidates = others.slice(at, at + PROBE_CONCURRENCY);
-      const outcomes = await Promise.all(candidates.map((to) => this.#sendCommand(to, fence)));
-      const found = candidates.find((_, i) => outcomes[i] !== null && outcomes[i] !== 'stale');
-      if (found !== undefined) return found;
-      anyUnreachable ||= outcomes.includes(null);
+      const probes = others.slice(at, at + PROBE_CONCURRENCY).map(async (to) => {
+        const outcome = await this.#sendCommand(to, fence);
+        anyUnreachable ||= outcome === null;
+        return outcome === null || outcome === 'stale' ? null : to;
+      });
+      // The first to confirm ends the search, since a shard that awaits its split never responds.
+      const first = probes.map(async (probe) => (await probe) ?? Promise.all(probes).then(() => null));
+      const found = (await Promise.race(first)) ?? (await Promise.all(probes)).find((to) => to !== null);
+      if (typeof found === 'number') return found;
     }
     return anyUnreachable ? 'unknown' : 'none';
   }

@@ -18,8 +18,6 @@ import {
   type SlotRanges,
   type SlotResponse,
   type SlotStats,
-  type SplitRequest,
-  type SplitResponse,
   type UnownedRowHolders,
 } from '../../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
@@ -30,6 +28,7 @@ import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { expediteCleanup } from '../cleanup/cleanup-methods.js';
+import { SplitMembers } from './split-members.js';
 
 const ATTEMPT_MS = 1_000;
 /** A checkpoint that no verification waits for is a no-op entry. */
@@ -54,10 +53,12 @@ export interface ShardPortOptions {
 }
 
 export class ShardPortAdapter implements ShardPort {
+  readonly splitStep: ShardPort['splitStep'];
   readonly #options: ShardPortOptions;
 
   constructor(options: ShardPortOptions) {
     this.#options = options;
+    this.splitStep = new SplitMembers(options).run;
     options.rpc.serve(statusMethod, ({ group }) => this.#localStatus(group));
   }
 
@@ -75,10 +76,6 @@ export class ShardPortAdapter implements ShardPort {
   cutOver(request: CutoverRequest, timeoutMs: number): Promise<CutoverResponse> {
     // Leave time to try a new leader, since the slots may already be frozen.
     return this.#options.shardClient.call(request.from, shardMethods.cutOver, request, timeoutMs, timeoutMs / 2);
-  }
-
-  split(request: SplitRequest, timeoutMs: number): Promise<SplitResponse> {
-    return this.#options.shardClient.call(request.from, shardMethods.split, request, timeoutMs, timeoutMs / 2);
   }
 
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]> {

@@ -1,9 +1,9 @@
 /**
- * Each member's side of a split, and the source leader's calls to it. These steps keep the pause short and spare
- * members a snapshot; safety does not depend on them.
+ * The steps that the controller's driver requests from each member of a split. They spare members a snapshot, and tell
+ * the driver early that an attempt has failed. Safety does not depend on them.
  */
-import type { Clock, NodeId, ReplicaHost } from '../../../raft/index.js';
-import type { SplitRequest } from '../../../shardctrl/index.js';
+import type { Clock, NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
+import type { ShardPort } from '../../../shardctrl/index.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
@@ -28,28 +28,27 @@ export class SplitMembers {
   constructor(options: SplitMembersOptions) {
     this.#options = options;
     options.rpc.serve(shardMethods.splitStep, (request) =>
-      request.step === 'prepare' ? this.#prepare(request) : this.#awaitStart(request),
+      request.step === 'prepare' ? this.#prepare(request) : this.#awaitFork(request),
     );
   }
 
-  /** Waits a limited time for the members that are up. True if a majority has completed the step. */
-  async run(step: StepRequest['step'], { from, to, members }: SplitRequest): Promise<boolean> {
+  readonly run: ShardPort['splitStep'] = (step, from, { id: to, members }) => {
     const { rpc, isDown } = this.#options;
-    const results = await Promise.all(
-      members
-        .filter(({ node }) => !isDown(node))
-        .map(({ node, replica }) => rpc.request(node, shardMethods.splitStep, { step, from, to, replica }, STEP_MS)),
+    return Promise.all(
+      members.map(async ({ node, replica }) => {
+        if (isDown(node)) return false;
+        const result = await rpc.request(node, shardMethods.splitStep, { step, from, to, replica }, STEP_MS);
+        return result.kind === 'reply' ? result.value : null;
+      }),
     );
-    return results.filter((result) => result.kind === 'reply' && result.value).length * 2 > members.length;
-  }
+  };
 
-  /** Waits for the blank replica, catches up, and flushes the engine so that the checkpoint has little to replay. */
+  /** Waits for the blank replica, catches up, and flushes the engine so that the checkpoint has little to copy. */
   async #prepare({ from, to, replica }: StepRequest): Promise<boolean> {
-    const { clock, host } = this.#options;
+    const { host } = this.#options;
     if (!(await this.#until(() => host.get(to)?.id === replica && host.get(to)?.failure === null))) return false;
     const source = host.get(from);
-    if (source?.failure !== null || !(await readBarrier(source, clock, STEP_MS))) return false;
-    await source.settled();
+    if (source?.failure !== null || !(await this.#catchUp(source))) return false;
     const { engine } = source;
     try {
       if (!(await engine.canFlush())) return false;
@@ -61,8 +60,18 @@ export class SplitMembers {
     }
   }
 
-  #awaitStart({ to }: StepRequest): Promise<boolean> {
-    return this.#until(() => (this.#options.host.get(to)?.applied ?? 0) > 0);
+  async #awaitFork({ from, to }: StepRequest): Promise<boolean | null> {
+    const { host } = this.#options;
+    const source = host.get(from);
+    // The fork starts when `begin_export` reaches the source's engine.
+    if (source?.failure === null && !(await this.#catchUp(source))) return null;
+    return (await this.#until(() => !host.isForking(to))) ? (host.get(to)?.applied ?? 0) > 0 : null;
+  }
+
+  async #catchUp(source: Replica): Promise<boolean> {
+    if (!(await readBarrier(source, this.#options.clock, STEP_MS))) return false;
+    await source.settled();
+    return true;
   }
 
   async #until(condition: () => boolean): Promise<boolean> {

@@ -4,8 +4,8 @@
  *
  * Writes pause only while the logs are copied. Reads and compactions continue throughout.
  *
- * Requests wait for a checkpoint, and on a busy node every asynchronous call takes a turn of the event loop, which can
- * last milliseconds. The few calls that neither sync nor copy data are therefore synchronous.
+ * On a busy node every asynchronous call takes a turn of the event loop, which can last milliseconds. The few calls that
+ * neither sync nor copy data are therefore synchronous.
  */
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { constants, copyFile, link } from 'node:fs/promises';
@@ -21,6 +21,8 @@ import { tableNames } from './recovery/table-format.js';
 
 const ATTEMPTS = 100;
 const RETRY_MS = 2;
+/** Scans wait for the writes that a checkpoint delays, and the replica stops applying once its buffer is full. */
+const PIN_TIMEOUT_MS = 1_000;
 const CONCURRENT_TABLES = 16;
 /** Overwriting an existing link would destroy the source's table. */
 const COPY_TABLE = constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE;
@@ -40,15 +42,7 @@ interface PinnedVersion {
 
 /** Creates the directory `target` with exactly the writes submitted before the call. A failure leaves it incomplete. */
 export async function writeCheckpoint(source: CheckpointSource, target: string): Promise<void> {
-  const { manifest, pin } = await source.betweenWrites(async () => {
-    mkdirSync(target);
-    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-      const version = await pinAndCopyLogs(source, target);
-      if (version !== null) return version;
-      await sleep(RETRY_MS);
-    }
-    throw new Error(`the MANIFEST of ${source.directory} did not match its tables in ${ATTEMPTS} attempts`);
-  });
+  const { manifest, pin } = await pinPromptly(source, target);
   await linkTables(tablesOf(manifest), source.directory, target).finally(() => pin.close());
   const file = nextManifestName(manifest);
   writeFileSync(join(target, file), encodeManifest(manifest));
@@ -56,6 +50,28 @@ export async function writeCheckpoint(source: CheckpointSource, target: string):
   // LevelDB would skip a corrupt record silently, and the source would not notice: it has the rows in memory.
   const { cut, removed } = await repairLevelLogs(target, readdirSync(target), { ...manifest, tornAt: null });
   if (cut !== null || removed.length > 0) throw new Error(`a log of ${source.directory} is incomplete`);
+}
+
+/** Lets the writes continue at the timeout, but rejects only once nothing is added to `target` any more. */
+async function pinPromptly(source: CheckpointSource, target: string): Promise<PinnedVersion> {
+  let pinning!: Promise<PinnedVersion>;
+  const version = await source.betweenWrites(() => {
+    pinning = pinVersion(source, target);
+    return Promise.race([pinning, sleep(PIN_TIMEOUT_MS, null, { ref: false })]);
+  });
+  if (version !== null) return version;
+  await (await pinning).pin.close();
+  throw new Error(`the files of ${source.directory} were not pinned within ${PIN_TIMEOUT_MS} ms`);
+}
+
+async function pinVersion(source: CheckpointSource, target: string): Promise<PinnedVersion> {
+  mkdirSync(target);
+  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+    const version = await pinAndCopyLogs(source, target);
+    if (version !== null) return version;
+    await sleep(RETRY_MS);
+  }
+  throw new Error(`the MANIFEST of ${source.directory} did not match its tables in ${ATTEMPTS} attempts`);
 }
 
 const tablesOf = ({ tables }: LevelManifest): string[] => Array.from(tables.keys(), (number) => tableNames(number)[0]);

@@ -33,7 +33,6 @@ export { type Blocked, LOCKED } from './format/types.js';
 export { KvStateMachine } from './kv-state-machine.js';
 export type { Export } from './migration/record-export.js';
 export { SLOT_RESULTS } from './migration/slot-transitions.js';
-export type { SplitCommand } from './migration/split-command.js';
 export type { SlotCopy } from './recovery/slot-copies.js';
 export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
 export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';

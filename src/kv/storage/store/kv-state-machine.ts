@@ -29,12 +29,10 @@ import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { RecordExport } from './migration/record-export.js';
 import { RowSweeper } from './migration/row-sweeper.js';
-import { forksOf } from './migration/split-fork.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
 import type { KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
 import type { History } from './state/history.js';
-import type { PendingSplit } from './state/pending-splits.js';
 import { isDue } from './state/record-table.js';
 import { loadRow, queryRows } from './state/row-queries.js';
 import { slotsWhere } from './state/slot-sets.js';
@@ -47,7 +45,6 @@ import { copyMemoryState } from './verify/memory-state.js';
 
 type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 
-const NO_FORKS: readonly Fork[] = [];
 const MISSING: LookupResult = { kind: 'missing' };
 
 export class KvStateMachine implements StateMachine {
@@ -146,8 +143,11 @@ export class KvStateMachine implements StateMachine {
     return rowFault(key, value);
   }
 
-  forks(): readonly Fork[] {
-    return this.#opened.splits.bytes === 0 ? NO_FORKS : forksOf(this.#opened);
+  takeFork(): Fork | null {
+    const state = this.#opened;
+    const { fork } = state;
+    state.fork = null;
+    return fork;
   }
 
   snapshotFilter(): (row: EngineRow) => boolean {
@@ -216,11 +216,6 @@ export class KvStateMachine implements StateMachine {
     'open' | 'beginEntry' | 'append' | 'endRound' | 'writeRow' | 'trim' | 'expire' | 'startAfter'
   > {
     return this.#opened.history;
-  }
-
-  /** The splits whose slots are still frozen here. */
-  pendingSplits(): readonly PendingSplit[] {
-    return this.#opened.splits.values();
   }
 
   servedSlots(): SlotRanges {

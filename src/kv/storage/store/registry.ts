@@ -24,7 +24,6 @@ import {
   thaw,
   unfreeze,
 } from './migration/slot-commands.js';
-import { split } from './migration/split-command.js';
 import { fenceMoves, reassign } from './recovery/recovery-commands.js';
 import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.js';
 import { txnFinish, txnPrepare } from './txn/participant-commands.js';
@@ -64,7 +63,6 @@ const COMMANDS = [
   restoreCancel,
   fenceMoves,
   reassign,
-  split,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

@@ -11,7 +11,6 @@ import { changeRowFault } from './state/change-table.js';
 import { decodeHandoffs } from './state/handoffs.js';
 import { readHistoryRow } from './state/history.js';
 import { decodeRow } from './state/memory-table.js';
-import { SPLIT_ROW } from './state/pending-splits.js';
 import { decodeReceipt } from './state/receipts.js';
 import { servedInBlock } from './state/slot-control.js';
 import { decodeMeta } from './state/store-state.js';
@@ -31,8 +30,6 @@ export function rowFault(key: Buffer, value: Buffer): string | null {
       return totalsFault(key, value);
     case Table.Receipt:
       return faultThrownBy(() => decodeReceipt(key, value));
-    case Table.Split:
-      return faultThrownBy(() => decodeRow(SPLIT_ROW, key, value));
     case Table.Handoffs:
       return faultThrownBy(() => decodeHandoffs(value));
     case Table.Unowned:

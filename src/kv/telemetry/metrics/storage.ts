@@ -14,7 +14,7 @@ export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] =
   ),
   gauge(
     'quorate_shard_frozen_slots',
-    'Slots that a cutover or a split has frozen and not yet released',
+    'Slots that a cutover has frozen and not yet released',
     perShard(node, (machine) => machine.countIn(SlotState.Frozen)),
   ),
   gauge(

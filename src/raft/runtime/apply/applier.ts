@@ -16,7 +16,6 @@ const ROUND_BYTES = 4 * 1024 * 1024;
 /** Heap that an entry takes until it is applied, besides its payload. */
 const ENTRY_OBJECT_BYTES = 200;
 const BACKLOG_BYTES = { min: 1024 * 1024, max: 8 * 1024 * 1024 };
-const NO_FORKS: readonly Fork[] = [];
 
 export class Applier {
   readonly #context: ReplicaContext;
@@ -122,16 +121,7 @@ export class Applier {
     return true;
   }
 
-  /** Offers the forks that have reached the engine: those found at a start or in a snapshot, and those that failed. */
-  offerForks(): void {
-    const { environment, group } = this.#context;
-    const { machine, rows } = this.#state;
-    for (const fork of machine.forks?.() ?? NO_FORKS) {
-      if (fork.index <= rows.written.index) environment.offerFork(group, fork);
-    }
-  }
-
-  /** The view ends the batch at this entry. A replica that is catching up may apply the end of the fork right after. */
+  /** The view ends the engine batch at this entry, and reports before the next batch is written. */
   #offerOnceWritten(fork: Fork): void {
     const { environment, group } = this.#context;
     this.#state.rows.view((snapshot) => {
@@ -182,7 +172,8 @@ export class Applier {
       previousTerm = entry.term;
       const result = entry.kind === EntryKind.Command ? machine.apply(entry) : undefined;
       if (isAwaited) results.push(result);
-      for (const fork of machine.forks?.() ?? NO_FORKS) if (fork.index === entry.index) this.#offerOnceWritten(fork);
+      const fork = machine.takeFork?.();
+      if (fork) this.#offerOnceWritten(fork);
     }
     if (to === from) return to;
     const last = entries[to - 1]!;

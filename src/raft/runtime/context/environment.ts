@@ -39,7 +39,7 @@ export interface ReplicaEnvironment {
   /** See `Transport.send`. */
   readonly sendSnapshot: (to: NodeId, frame: Buffer, lane?: number) => boolean;
   readonly newEngineName: (group: GroupId) => string;
-  /** Reports a fork that can be derived from the engine of the group `from`. */
+  /** Reports that the engine of the group `from` is at the index of `fork`, until its next write. */
   readonly offerFork: (from: GroupId, fork: Fork) => void;
   /** Reports a change of role, leader or health. */
   readonly changed: (group: GroupId) => void;

@@ -4,17 +4,12 @@
  */
 
 import * as z from 'zod';
-import {
-  addDigests,
-  type Batch,
-  DRIVER_ENDED,
-  type PlanMove,
-  type PlanState,
-  SPLIT_DEFERRED,
-  slotsToStart,
-} from '../../model/plan.js';
+import type { GroupId } from '../../../raft/index.js';
+import { WEIGHT_DEFAULT } from '../../model/limits.js';
+import { addDigests, type Batch, DRIVER_ENDED, type PlanMove, type PlanState, slotsToStart } from '../../model/plan.js';
 import { groupOf, isFormed, shardName } from '../../model/shard-map.js';
 import { countSlots, equalSlots, includesSlots, type SlotRanges, unionSlots } from '../../model/slot-ranges.js';
+import { initialShard } from '../../planner/split-planner.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
@@ -137,8 +132,8 @@ export const publish = defineCommand(
     });
     const number = plan.receipts + 1;
     state.putPlan({ ...planOf(state, batch).plan, receipts: number });
-    const published: Batch = { ...batch, phase: 'published', reason: null, receipt: number, epoch };
-    state.putBatch(batch.split ? published : { ...published, installIndex: receipt.installIndex });
+    const { installIndex } = receipt;
+    state.putBatch({ ...batch, phase: 'published', reason: null, receipt: number, epoch, installIndex });
     state.recordFreeze(batch.from, receipt.freezeIndex);
     const { planMove, slots, startedMs } = batch;
     const times = { startedMs, publishedMs: timestampMs };
@@ -169,22 +164,51 @@ export const cancelBatch = defineCommand(
 );
 
 /** Both shards have rolled back. The slots become available for another attempt. */
-export const batchAborted = defineCommand('batch_aborted', { move: field.count, pauseMs: pause }, (state, command) => {
-  const batch = state.batches.get(command.move);
-  if (batch === undefined) return ENDED;
-  if (batch.phase !== 'cancelling') return { kind: 'nothing', detail: 'that batch is not being cancelled' };
-  const { plan, move } = planOf(state, batch);
-  state.dropBatch(batch.move);
-  state.putMove(plan.id, {
-    ...move,
-    // Neither a leader change nor a wait is evidence that the move cannot succeed.
-    failures: batch.reason === DRIVER_ENDED || batch.reason === SPLIT_DEFERRED ? move.failures : move.failures + 1,
-    lastFailure: batch.reason,
-    pauseMs: longer(move.pauseMs, command.pauseMs),
-    undone: plan.ending === null ? move.undone : unionSlots(move.undone, batch.slots),
+export const batchAborted = defineCommand(
+  'batch_aborted',
+  { move: field.count, pauseMs: pause },
+  (state, command, { timestampMs }) => {
+    const batch = state.batches.get(command.move);
+    if (batch === undefined) return ENDED;
+    if (batch.phase !== 'cancelling') return { kind: 'nothing', detail: 'that batch is not being cancelled' };
+    const { plan, move } = planOf(state, batch);
+    state.dropBatch(batch.move);
+    state.putMove(plan.id, {
+      ...move,
+      // A leader change is no evidence that the move cannot succeed.
+      failures: batch.reason === DRIVER_ENDED ? move.failures : move.failures + 1,
+      lastFailure: batch.reason,
+      pauseMs: longer(move.pauseMs, command.pauseMs),
+      undone: plan.ending === null ? move.undone : unionSlots(move.undone, batch.slots),
+    });
+    if (batch.split && plan.ending === null) replaceChild(state, batch.to, timestampMs);
+    return { kind: 'ok' };
+  },
+);
+
+/**
+ * Gives the next attempt at a split a shard with a new id. Replicas of the old one may have forked, or may still do so,
+ * and checkpoints of different indexes must never meet in one group.
+ */
+function replaceChild(state: ControllerState, old: GroupId, timestampMs: number): void {
+  const plan = state.runningPlan()!;
+  const entry = state.requireMap().shards.find(({ id }) => id === old)!;
+  const id = state.nextShard;
+  const renamed = (shard: GroupId): GroupId => (shard === old ? id : shard);
+  const newShards = plan.newShards.map((shard) => ({ ...shard, id: renamed(shard.id) }));
+  const child = initialShard(state.requireMap(), newShards.find((shard) => shard.id === id)!);
+  state.retire(entry, timestampMs);
+  state.changeMap({ kind: 'shards', shards: [child] });
+  if (entry.weight !== WEIGHT_DEFAULT) state.changeMap({ kind: 'weights', weights: [[id, entry.weight]] });
+  state.putPlan({
+    ...plan,
+    newShards,
+    shares: plan.shares.map(([shard, slots]) => [renamed(shard), slots]),
+    balance: plan.balance.map((each) => ({ ...each, shard: renamed(each.shard) })),
+    ...(plan.resizes && { resizes: plan.resizes.map((each) => ({ ...each, shard: renamed(each.shard) })) }),
   });
-  return { kind: 'ok' };
-});
+  for (const move of plan.moves) if (move.to === old) state.putMove(plan.id, { ...move, to: id });
+}
 
 /** The source has purged the slots. A null `pauseMs` keeps the value recorded at publication. */
 export const batchDone = defineCommand('batch_done', { move: field.count, pauseMs: pause }, (state, command) => {

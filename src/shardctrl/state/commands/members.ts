@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
 import { REPLICAS_MAX, REPLICAS_MIN } from '../../model/limits.js';
-import { heldGroups, pendingResizes, type ShardResize } from '../../model/plan.js';
+import { pendingResizes, type ShardResize } from '../../model/plan.js';
 import {
   CONTROLLER_GROUP,
   type GroupMembers,
@@ -11,8 +11,10 @@ import {
   groupOf,
   groupsOf,
   hasReplicaOn,
+  isFormed,
   isMember,
   isReplacing,
+  ledBy,
   nodesOf,
   preferredLeaderCounts,
   type ShardMap,
@@ -66,7 +68,7 @@ export const changeMembers = defineCommand(
         detail: `${groupName(group)} already has a membership change in progress: ${running.cause}`,
       };
     }
-    if (heldGroups(map, [...state.batches.values()]).includes(group)) {
+    if (!isFormed(current)) {
       return { kind: 'change_conflict', detail: `${groupName(group)} is part of a split that has not finished` };
     }
     const missing = checkChange(map, group, current, add, remove);
@@ -167,11 +169,20 @@ export const membersChanged = defineCommand(
         members: [...first, ...target.filter((member) => !first.includes(member))],
       });
       if (replicas !== current.replicas) state.changeMap({ kind: 'replicas', group, replicas });
+      moveWaitingChildren(state, group, target);
     } else if (current.joining.length > 0) state.changeMap({ kind: 'joining', group, joining: [] });
     trackResize(state, group, target !== undefined);
     return { kind: 'ok' };
   },
 );
+
+/** A shard whose split has not started follows its source. Its replicas are blank, so this needs no Raft change. */
+function moveWaitingChildren(state: ControllerState, source: GroupId, target: readonly ShardMember[]): void {
+  for (const { id, splitFrom, members } of state.requireMap().shards) {
+    if (splitFrom !== source || [...state.batches.values()].some(({ to }) => to === id)) continue;
+    state.changeMap({ kind: 'members', group: id, members: ledBy(target, members[0]!.node) });
+  }
+}
 
 /** Updates the running plan's resize of the shard, if any, after a membership change has started or ended. */
 function trackResize(state: ControllerState, shard: GroupId, completed: boolean): void {

@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.js';
 import { isMoved, type PlanId, type PlanMove, type PlanState, pendingResizes, WARNINGS_MAX } from '../../model/plan.js';
-import { isFormed, type ShardEntry, shardName } from '../../model/shard-map.js';
+import { isFormed, shardName } from '../../model/shard-map.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
@@ -90,23 +90,10 @@ export const shardRetired = defineCommand(
     if (shard === undefined) throw new Error(`invariant: retiring shard ${shardName(command.shard)} is not in the map`);
     if (shard.slots.length > 0) return { kind: 'nothing', detail: `${shardName(shard.id)} still owns slots` };
     if (inBatch(state, shard.id)) return { kind: 'nothing', detail: `${shardName(shard.id)} is not purged yet` };
-    retire(state, shard, timestampMs);
+    state.retire(shard, timestampMs);
     return { kind: 'ok' };
   },
 );
-
-function retire(state: ControllerState, shard: ShardEntry, timestampMs: number): void {
-  const epoch = state.changeMap({ kind: 'retired', shard: shard.id });
-  state.dropChange(shard.id);
-  const members = [...shard.members, ...shard.joining];
-  state.putTombstone({
-    shard: shard.id,
-    members,
-    epoch,
-    retiredMs: timestampMs,
-    historyEnd: state.takeLastFreeze(shard.id),
-  });
-}
 
 function inBatch(state: ControllerState, shard: GroupId): boolean {
   for (const batch of state.batches.values()) if (batch.from === shard || batch.to === shard) return true;
@@ -126,8 +113,8 @@ export const planFinished = defineCommand(
       pendingResizes(plan).length === 0 &&
       plan.retiring.every((shard) => state.tombstones.has(shard));
     if (!complete && plan.ending === null) return { kind: 'nothing', detail: 'the plan is not complete' };
-    // With no batch in flight, every attempt to split these shards off has been fenced.
-    for (const shard of state.requireMap().shards) if (!isFormed(shard)) retire(state, shard, timestampMs);
+    // With no batch in flight, every attempt to split these shards off has been aborted.
+    for (const shard of state.requireMap().shards) if (!isFormed(shard)) state.retire(shard, timestampMs);
     const endReason = plan.ending?.reason ?? null;
     state.putPlan({
       ...plan,

@@ -23,7 +23,7 @@ function setup(s2: SlotResponse | null, commitMs = 0) {
       [...states].filter(([, other]) => other === state).map(([slot]) => [slot, slot]),
   };
   const shardClient = {
-    othersThan: () => [2, 3],
+    destinationsOf: () => [2, 3],
     page: async (shard: number, [data]: readonly Buffer[], timeoutMs: number): Promise<SlotResponse> => {
       if (timeoutMs < commitMs) throw new ShardUnavailable('not in time');
       if (commandOf(data!).move !== shard + 5) return { kind: 'stale' };

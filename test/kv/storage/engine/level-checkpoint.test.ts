@@ -115,3 +115,17 @@ it('fails instead of losing the writes in a corrupt log', async () => {
   await fs.writeFile(await sourceFile('.log'), 'oops', { flag: 'r+' });
   await expect(engines.checkpoint(source, 'copy')).rejects.toThrow('incomplete');
 });
+
+it('lets writes continue, and fails, if the files cannot be pinned promptly', { tags: 'slow' }, async () => {
+  const { copyFile } = await vi.importActual<typeof fs>('node:fs/promises');
+  let unblock!: () => void;
+  const blocked = new Promise<void>((resolve) => {
+    unblock = resolve;
+  });
+  vi.mocked(fs.copyFile).mockImplementation((...args) => blocked.then(() => copyFile(...args)));
+  const checkpoint = engines.checkpoint(source, 'child');
+  await write(source, 2);
+  unblock();
+  await expect(checkpoint).rejects.toThrow('were not pinned within');
+  await expectVersion(source, 2);
+});

@@ -1,6 +1,6 @@
-/** A world whose group offers a fork from the command `fork=<index>` until the command `fork=`. */
+/** A world whose group forks at the command `fork=now`. */
 import { expect } from 'vitest';
-import type { Fork, Replica } from '../../../../src/raft/index.js';
+import type { Entry, Fork, Replica } from '../../../../src/raft/index.js';
 import { ChainMachine, registerKey } from '../chain-machine.js';
 import { World, type WorldNode } from '../world.js';
 
@@ -9,17 +9,19 @@ export const CHILD = 8;
 /** The ids differ from the source's, so that an inherited configuration is noticed. */
 const MEMBERS = [1, 2, 3].map((i) => ({ id: 10 + i, node: `n${i}` }));
 
-const prepare: Fork['prepare'] = async (engine, rows) => {
-  if (!engine.get(registerKey('fork'))?.length) return false;
-  rows.delete(registerKey('fork'));
-  rows.put(registerKey('side'), Buffer.from('child'));
-  return true;
-};
+const prepare: Fork['prepare'] = async (_, rows) => rows.put(registerKey('side'), Buffer.from('child'));
 
 class ForkingMachine extends ChainMachine {
-  forks(): Fork[] {
-    const index = Number(this.register('fork'));
-    return index === 0 ? [] : [{ group: CHILD, index, members: MEMBERS, prepare }];
+  #fork: Fork | null = null;
+
+  override apply(entry: Entry): ReturnType<ChainMachine['apply']> {
+    const forks = `${Buffer.from(entry.data)}` === 'fork=now';
+    this.#fork = forks ? { group: CHILD, index: entry.index, members: MEMBERS, prepare } : null;
+    return super.apply(entry);
+  }
+
+  takeFork(): Fork | null {
+    return this.#fork;
   }
 }
 
@@ -47,12 +49,9 @@ export class ForkWorld extends World {
     return [world, world.nodes[0]!, world.nodes[1]!, world.nodes[2]!];
   }
 
+  /** The entry after the fork is committed together with it, and must not reach the child. */
   fork(): Promise<void> {
-    return this.put([`fork=${this.leader!.replica.lastIndex + 1}`]);
-  }
-
-  endFork(): Promise<void> {
-    return this.put(['fork=']);
+    return this.put(['fork=now', 'inherited=too late']);
   }
 
   async pass(durationMs: number): Promise<void> {

@@ -1,7 +1,7 @@
 /** The controller's record of a split. */
 
 import { expect, it } from 'vitest';
-import { firstSlots, groupOf, nodesOf, SPLIT_DEFERRED } from '../../../../src/shardctrl/index.js';
+import { DRIVER_ENDED, firstSlots, groupOf, nodesOf } from '../../../../src/shardctrl/index.js';
 import { MemoryController, nodesOf as nodeEntries, receiptOf } from '../../support/memory-controller.js';
 
 const RESHARD = { kind: 'reshard', shards: 3, splitSources: [1] } as const;
@@ -34,28 +34,38 @@ it('never lets the new shard bootstrap itself, or receive a copy before its spli
   expect((await controller.reopened()).map).toEqual(controller.map);
 });
 
-it('holds the members of both shards until the split is published', async () => {
-  const { controller, start, shrink } = await planned();
-  start();
-  const move = controller.index;
-  expect([1, 2, 3].map(shrink)).toEqual(['change_conflict', 'change_started', 'change_conflict']);
-  controller.apply({ kind: 'publish', move, receipt: receiptOf() });
-  expect([1, 3].map(shrink)).toEqual(['change_started', 'change_started']);
-});
-
-it("follows a change of the source's members between attempts", async () => {
+it('holds the members of the new shard until the split is published', async () => {
   const { controller, shard, start, shrink } = await planned();
   start();
   const move = controller.index;
-  controller.apply({ kind: 'cancel_batch', move, reason: SPLIT_DEFERRED });
-  expect(shrink(1)).toBe('change_conflict');
-  controller.apply({ kind: 'batch_aborted', move, pauseMs: null });
-  expect(controller.latest.moves[0]!.failures).toBe(0);
+  expect([1, 3].map(shrink)).toEqual(['change_started', 'change_conflict']);
+  controller.apply({ kind: 'members_changed', change: move + 1 });
+  expect([1, 3].map((id) => shard(id).members.length)).toEqual([2, 3]);
+  controller.apply({ kind: 'publish', move, receipt: receiptOf() });
+  expect(shrink(3)).toBe('change_started');
+});
+
+it("follows a change of the source's members until the split starts", async () => {
+  const { controller, shard, start, shrink } = await planned();
   expect(shrink(1)).toBe('change_started');
   const change = controller.index;
   expect(start()).toBe('nothing');
   controller.apply({ kind: 'members_changed', change });
   expect(nodesOf(shard(3)).toSorted()).toEqual(['n1', 'n3']);
+  expect(start()).toBe('batch_started');
+});
+
+it('replaces the new shard after an aborted attempt, in the map and in the plan', async () => {
+  const { controller, shard, start } = await planned();
+  start();
+  const move = controller.index;
+  controller.apply({ kind: 'cancel_batch', move, reason: DRIVER_ENDED });
+  controller.apply({ kind: 'batch_aborted', move, pauseMs: null });
+  expect([controller.machine.retired(), shard(4).splitFrom]).toEqual([[3], 1]);
+  const { moves, newShards, shares, balance } = controller.latest;
+  expect([moves.map(({ to }) => to), newShards.map(({ id }) => id)]).toEqual([[4, 4], [4]]);
+  expect([shares.at(-1)![0], balance.at(-1)!.shard]).toEqual([4, 4]);
+  expect((await controller.reopened()).latest).toEqual(controller.latest);
   expect(start()).toBe('batch_started');
 });
 

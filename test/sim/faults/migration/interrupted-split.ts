@@ -1,9 +1,9 @@
 /**
- * The `splits` fault: splits and merges shards in turn, and interrupts each split as the first replica applies it.
- * Checkpoints take milliseconds, so randomly timed faults rarely hit one.
+ * The `splits` fault: splits and merges shards in turn, and interrupts each split as the first replica applies its
+ * `begin_export`. Most checkpoints take milliseconds, so randomly timed faults rarely hit one.
  */
-import type { KvCommand, KvResult, SplitCommand } from '../../../../src/kv/storage/store/index.js';
-import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
+import { type ChildShard, CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
 import { leaderOf } from '../../invariants/invariant.js';
 import type { InterruptionOptions } from './triggered-faults.js';
 
@@ -21,18 +21,22 @@ export class InterruptedSplit {
     this.#options = options;
   }
 
-  applied(command: KvCommand, result: KvResult): void {
+  applied(command: KvCommand, result: KvResult, source: number): void {
     const { faults, random, scheduler, targetSlots, isActive } = this.#options;
-    if (command.kind !== 'split' || result.kind !== 'frozen' || !faults.has('splits')) return;
+    if (command.kind !== 'begin_export' || command.child === undefined || result.kind !== 'ok' || !faults.has('splits'))
+      return;
     if (this.#seen.has(command.move)) return;
     this.#seen.add(command.move);
     const traffic = () => targetSlots(command.slots, random.pick(['rewrite', 'list', 'transactions', 'remove']));
-    for (const inject of [traffic, ...random.shuffle(this.#interruptions(command)).slice(0, random.int(0, 2))]) {
+    for (const inject of [
+      traffic,
+      ...random.shuffle(this.#interruptions(source, command.child)).slice(0, random.int(0, 2)),
+    ]) {
       scheduler.after(random.between(0, random.pick(DELAYS_MS)), () => isActive() && inject());
     }
   }
 
-  #interruptions({ from, members }: SplitCommand): (() => void)[] {
+  #interruptions(from: number, { members }: ChildShard): (() => void)[] {
     const { nodes, random, leaders, transferLeader, quickRestart, isolate, cancelPlan } = this.#options;
     const hosts = nodes.filter(({ id }) => members.some(({ node }) => node === id));
     const leader = hosts.find(({ id }) => id === leaderOf(leaders(), from)?.node) ?? hosts[0]!;

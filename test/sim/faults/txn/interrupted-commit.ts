@@ -9,10 +9,10 @@
 import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { delay, withTimeout } from '../../../../src/kv/cluster/rpc/waiting.js';
-import type { KvCommand, SplitCommand } from '../../../../src/kv/storage/store/index.js';
+import type { KvCommand } from '../../../../src/kv/storage/store/index.js';
 import type { Clock } from '../../../../src/raft/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
+import { CONTROLLER_GROUP, type SlotCommand } from '../../../../src/shardctrl/index.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
 import { commandOf } from '../../invariants/migration/slot-model.js';
@@ -89,7 +89,11 @@ export class InterruptedCommit {
           const send = () => request.apply(this, args);
           const { id: method } = args[1];
           const clock = nodes.find(({ id }) => id === this.self)?.clock;
-          if (clock && method === Method.Split && self.#locksDuring(args[2] as SplitCommand))
+          if (
+            clock &&
+            method === Method.SlotCommand &&
+            self.#locksDuring((args[2] as { command: SlotCommand }).command)
+          )
             return delay(clock, SPLIT_DELAY_MS).then(send) as Promise<never>;
           if (!clock || method !== Method.Txn) return send() as Promise<never>;
           const { shard, command } = args[2] as { shard: number; command: Uint8Array };
@@ -113,7 +117,9 @@ export class InterruptedCommit {
   }
 
   /** Sometimes starts transactions in the slots of a new split and stalls them. Returns true if it did. */
-  #locksDuring({ move, slots }: SplitCommand): boolean {
+  #locksDuring(command: SlotCommand): boolean {
+    if (command.kind !== 'begin_export' || command.child === undefined) return false;
+    const { move, slots } = command;
     const { faults, random, scheduler, targetSlots } = this.#options;
     if (!faults.has('txn_messages') || this.#seenSplits.has(move)) return false;
     this.#seenSplits.add(move);

@@ -35,7 +35,6 @@ import {
   type ShardMap,
   type ShardMember,
   type SlotTotals,
-  SPLIT_DEFERRED,
   shardName,
 } from '../../../../src/shardctrl/index.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
@@ -91,8 +90,6 @@ interface RunningPlan {
   readonly before: ShardMap;
 }
 
-/** The rounds of a copy start at 1. */
-const SPLIT_ROUND = 0;
 const PAUSE_TOLERANCE_MS = 50;
 
 export class ControllerAccounting {
@@ -168,11 +165,6 @@ export class ControllerAccounting {
     } else if (command.kind === 'install' && result.kind === 'installed') {
       attempt.installed ??= { round: command.round, index: result.index, totals: result.totals };
       this.#endPause(attempt);
-    } else if (command.kind === 'split' && result.kind === 'frozen') {
-      attempt.frozen.set(SPLIT_ROUND, result.receipt);
-    } else if (command.kind === 'fence' && result.kind === 'installed' && attempt.frozen.has(SPLIT_ROUND)) {
-      // A shard that is split off has no Install entry.
-      attempt.installed ??= { round: SPLIT_ROUND, index: result.index, totals: result.totals };
     } else if (command.kind === 'abort_import' && result.kind === 'aborted') attempt.aborted = true;
     else if (command.kind === 'unfreeze' && (result.kind === 'ok' || result.kind === 'undone')) attempt.undone = true;
     if (command.kind === 'thaw' || command.kind === 'unfreeze') this.#endPause(attempt);
@@ -249,7 +241,7 @@ export class ControllerAccounting {
       case 'batch_aborted':
         return batch === undefined
           ? 'unknown batch'
-          : (this.#aborted(batch) ?? checkFailureCount(batch, failures, failuresOf(machine, batch)));
+          : (this.#aborted(machine, batch) ?? checkFailureCount(batch, failures, failuresOf(machine, batch)));
       case 'batch_done':
         return batch === undefined ? 'unknown batch' : this.#done(machine, batch);
       case 'members_changed':
@@ -348,8 +340,16 @@ export class ControllerAccounting {
       : `the receipt of move ${move} says ${found.join(', ')}; its shards said ${expected.join(', ')}`;
   }
 
-  #aborted({ move, split }: Batch): string | null {
-    const { aborted, undone } = this.#attempt(move);
+  #aborted(machine: ControllerStateMachine, { plan, planMove, move, to, split }: Batch): string | null {
+    const { aborted, undone, installed } = this.#attempt(move);
+    if (installed !== null) return `move ${move} was installed`;
+    const next = split ? machine.plan(plan)!.moves.find(({ id }) => id === planMove)!.to : to;
+    const running = this.#running;
+    // The next attempt at a split has a new shard, which takes the place of this one in the request.
+    if (next !== to && running?.request.kind === 'reshard') {
+      const weights = running.request.weights.map(([id, weight]) => [id === to ? next : id, weight] as const);
+      this.#running = { ...running, request: { ...running.request, weights } };
+    }
     if (!aborted && !split) return `the destination of move ${move} has not recorded the abort`;
     return undone ? null : `the source of move ${move} has not resumed serving`;
   }
@@ -442,7 +442,7 @@ function checkFailuresReset(machine: ControllerStateMachine, batch: Batch | unde
 }
 
 function checkFailureCount({ reason }: Batch, before: number, after: number): string | null {
-  const expected = reason === DRIVER_ENDED || reason === SPLIT_DEFERRED ? before : before + 1;
+  const expected = reason === DRIVER_ENDED ? before : before + 1;
   return after === expected ? null : `expected ${expected} failed attempts (last: ${reason}), found ${after}`;
 }
 

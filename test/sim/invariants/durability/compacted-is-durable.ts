@@ -6,7 +6,7 @@
 import type { Replica } from '../../../../src/raft/index.js';
 import { decodeMeta, META_KEY } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { isCorruption } from '../../../../src/raft/runtime/context/corruption.js';
-import { holdsSourceState } from '../../../../src/raft/runtime/fork/fork-state.js';
+import { holdsSourceState } from '../../../../src/raft/runtime/fork-state.js';
 import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
 /** Returns a row's value as of the last flush of the replica's engine. */

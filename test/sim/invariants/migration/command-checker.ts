@@ -10,7 +10,7 @@ import {
   type LookupResult,
 } from '../../../../src/kv/storage/store/index.js';
 import type { Entry, StateEngine, ViewableRows } from '../../../../src/raft/index.js';
-import { SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
+import { type BeginExportCommand, SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
 import { spyOn, withSpies } from '../../common/spy.js';
 import { groupName } from '../invariant.js';
 import { type SlotStatus, UNOWNED } from './guards-table.js';
@@ -27,9 +27,16 @@ interface Group {
   index: number;
 }
 
+/** The source of a split, right after the entry that forks. `digest` covers the slots of the move. */
+export interface SourceAtFork extends Counters {
+  readonly index: number;
+  readonly digest: string;
+}
+
 /** Sees each command when the first replica applies it. Returns the violation, or null. */
 export interface CommandInvariant {
   applied(command: KvCommand, result: KvResult, group: number): string | null;
+  forked?(child: number, command: BeginExportCommand, source: SourceAtFork): string | null;
 }
 
 /** Called for each command when the first replica applies it. */
@@ -142,14 +149,14 @@ export class CommandChecker {
     const command = commandOf(entry.data);
     if (command === null) return apply();
     const before = group.model.before(command, machine);
+    const wasOwn = command.kind === 'begin_export' && group.model.statusOf(command.slots[0]![0]).state === 'own';
     const result = apply();
     group.index = entry.index;
     this.checked++;
     if (isStep(entry)) group.results.set(entry.index, JSON.stringify(result));
     const violation = group.model.read(command, result, before, machine);
     if (violation !== null) this.#failed(`guards table: ${group.name} at index ${entry.index}: ${violation}`);
-    if (command.kind === 'split' && result.kind === 'frozen' && result.receipt.index === entry.index)
-      this.#group(command.to).model.inherit(command, result.receipt);
+    if (wasOwn && result.kind === 'ok') this.#exportBegan(command, machine, entry.index);
     const decrease = group.counters.applied(command, result, machine);
     if (decrease !== null) this.#failed(`counters: ${group.name} at index ${entry.index}: ${decrease}`);
     for (const invariant of this.#invariants) {
@@ -158,6 +165,17 @@ export class CommandChecker {
     }
     this.#onApplied(group.number, command, result);
     return result;
+  }
+
+  #exportBegan(command: BeginExportCommand, machine: MachineView & Counters, index: number): void {
+    if (command.child === undefined) return;
+    const { revision, clockMs } = machine;
+    const source = { index, revision, clockMs, digest: machine.slotTotals(command.slots).digest };
+    this.#group(command.child.id).model.inherit(command);
+    for (const invariant of this.#invariants) {
+      const violated = invariant.forked?.(command.child.id, command, source) ?? null;
+      if (violated !== null) this.#failed(violated);
+    }
   }
 
   #again(group: Group, entry: Entry, apply: () => KvResult): KvResult {

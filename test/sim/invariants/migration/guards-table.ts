@@ -26,7 +26,7 @@ export const UNOWNED: SlotStatus = {
   fencedRound: 0,
 };
 
-export type GuardedKind = SlotCommand['kind'] | 'page' | 'split';
+export type GuardedKind = SlotCommand['kind'] | 'page';
 
 export interface Step {
   readonly kind: GuardedKind;
@@ -76,8 +76,6 @@ const either =
   (status, step) =>
     a(status, step) || b(status, step);
 
-const isSplit = both(at('frozen'), endedAs('given'));
-const notSplit: Test = (status, step) => !isSplit(status, step);
 const laterThanLast: Test = (status, { round }) => round > status.freezeRound;
 const isLast: Test = (status, { round }) => round === status.freezeRound;
 const beforeLast: Test = (status, { round }) => round < status.freezeRound;
@@ -109,18 +107,6 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     effect: enters('exporting'),
     otherwise: [
       ['ok', inMove('exporting', 'frozen')],
-      ['undone', endedAs('undone')],
-      ['stale', isSeen],
-      ['busy', always],
-    ],
-  },
-  /** Assumes that no key is locked. */
-  split: {
-    accepted: both(at('own'), isNew),
-    result: 'frozen',
-    effect: (status, step) => ({ ...enters('frozen')(status, step), outcome: 'given' }),
-    otherwise: [
-      ['frozen', isSplit],
       ['undone', endedAs('undone')],
       ['stale', isSeen],
       ['busy', always],
@@ -172,7 +158,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     ],
   },
   thaw: {
-    accepted: both(both(inMove('frozen'), notSplit), isLast),
+    accepted: both(inMove('frozen'), isLast),
     result: 'thawed',
     effect: () => ({ state: 'exporting' }),
     otherwise: [
@@ -197,11 +183,10 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     ],
   },
   unfreeze: {
-    accepted: either(both(inMove('exporting', 'frozen'), notSplit), both(at('own'), isNew)),
+    accepted: either(inMove('exporting', 'frozen'), both(at('own'), isNew)),
     result: 'ok',
     effect: ends('own', 'undone'),
     otherwise: [
-      ['frozen', isSplit],
       ['ok', endedAs('undone')],
       ['ended', isOver],
       ['stale', isSeen],

@@ -5,8 +5,7 @@ export class ReleaseAfterInstall {
   readonly #installed = new Set<number>();
 
   applied(command: KvCommand, result: KvResult): string | null {
-    // The new shard of a split has no `install`, but confirms its slots in a committed `fence`.
-    if ('move' in command && result.kind === 'installed') this.#installed.add(command.move);
+    if (command.kind === 'install' && result.kind === 'installed') this.#installed.add(command.move);
     if (command.kind !== 'release' || result.kind !== 'ok' || this.#installed.has(command.move)) return null;
     return `release after install: move ${command.move} was released at its source but never installed`;
   }

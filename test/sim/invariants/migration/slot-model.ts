@@ -2,15 +2,9 @@
  * A reference model of one shard's slot states. Replays the shard's log through the guards table and compares each
  * result. It holds no records, so it gets digests from the real state machine.
  */
+import { decodeCommand, isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
 import {
-  decodeCommand,
-  isWrite,
-  type KvCommand,
-  type KvResult,
-  type SplitCommand,
-} from '../../../../src/kv/storage/store/index.js';
-import {
-  type FreezeReceipt,
+  type BeginExportCommand,
   SLOT_COUNT,
   type SlotRanges,
   SlotState,
@@ -75,11 +69,9 @@ export class SlotModel {
   }
 
   /** Starts the model of the new shard of a split. */
-  inherit({ move, slots }: SplitCommand, { keys, bytes, digest, idempotencyRecords, index }: FreezeReceipt): void {
-    const installed: SlotStatus = { ...UNOWNED, state: 'own', outcome: 'installed', highestMove: move };
-    for (const slot of each(slots)) this.#statuses[slot] = installed;
-    const totals = { keys, bytes, digest, idempotencyRecords };
-    this.#receipts.set(`installed ${move}`, JSON.stringify({ kind: 'installed', index, totals }));
+  inherit({ move, slots }: BeginExportCommand): void {
+    const importing: SlotStatus = { ...UNOWNED, state: 'importing', move, highestMove: move };
+    for (const slot of each(slots)) this.#statuses[slot] = importing;
   }
 
   /** Call before the command is applied. */
@@ -137,8 +129,7 @@ export class SlotModel {
     if (next !== null && command.kind === 'install' && command.digest !== before.digest) {
       return result.kind === 'mismatch' ? null : `returned ${result.kind}, but digests differ`;
     }
-    // `AtomicCommit` checks that these two are busy if their slots have locks.
-    if (next !== null && command.kind === 'split' && result.kind === 'busy') return null;
+    // `AtomicCommit` checks that a Freeze is busy if its slots have locks.
     if (next !== null && command.kind === 'freeze' && result.kind === 'busy') {
       const deferred: SlotStatus = { ...next, state: 'exporting' };
       for (const slot of each(command.slots)) this.#statuses[slot] = deferred;

@@ -40,9 +40,6 @@ export class AtomicCommit implements CommandInvariant {
     switch (command.kind) {
       case 'freeze':
         return this.#freeze(command.slots, result, group);
-      case 'split':
-        // A split can also be busy because of another move.
-        return result.kind === 'frozen' ? this.#freeze(command.slots, result, group) : null;
       case 'txn_begin':
         if (result.kind !== 'begun') return null;
         this.#pending.add(nameOf(result.id));

@@ -9,7 +9,6 @@
  *   0x04 move:u64           freeze or install receipt (receipts.ts)
  *   0x05 number:u64         totals journal (totals-table.ts)
  *   0x07                    handoff vector (handoffs.ts)
- *   0x0d move:u64           pending split (pending-splits.ts)
  *   0x0e                    marker of unowned rows; local to the replica (unowned-rows.ts)
  *   0x10 key                record (record-codec.ts)
  *   0x11 slot:u16 key       slot index; value ignored, written when the key is created
@@ -37,7 +36,6 @@ export const Table = {
   Receipt: 0x04,
   TotalsJournal: 0x05,
   Handoffs: 0x07,
-  Split: 0x0d,
   Unowned: 0x0e,
   Record: 0x10,
   SlotIndex: 0x11,
@@ -73,8 +71,6 @@ export const journalKey = (number: number): Buffer => numberedKey(Table.TotalsJo
 export const numberOfJournal = (row: Buffer): number => readCount(row, 1);
 
 export const receiptKey = (move: number): Buffer => numberedKey(Table.Receipt, move);
-
-export const splitKey = (move: number): Buffer => numberedKey(Table.Split, move);
 
 export const historyKey = (number: number): Buffer => numberedKey(Table.History, number);
 

@@ -14,17 +14,6 @@ const { None, Own, Exporting, Frozen, Importing } = SlotState;
 const inMove = (control: SlotControl, slot: number, move: number): boolean => control.move[slot] === move;
 const ended = (control: SlotControl, slot: number, move: number, outcome: MoveOutcome): boolean =>
   control.highestMove[slot] === move && control.outcome[slot] === outcome;
-/** Unlike a cutover, a split gives its slots away as it freezes them. */
-const isSplit = (control: SlotControl, slot: number, move: number): boolean =>
-  control.state[slot] === Frozen && ended(control, slot, move, MoveOutcome.Given);
-
-/** On `do`, the caller must still check for locks. An owned slot has a current move only during a recovery. */
-export function checkSplit(control: SlotControl, slot: number, move: number): Verdict {
-  if (isSplit(control, slot, move)) return 'frozen';
-  if (ended(control, slot, move, MoveOutcome.Undone)) return 'undone';
-  if (move <= control.highestMove[slot]!) return 'stale';
-  return control.state[slot] === Own && control.move[slot] === 0 ? 'do' : 'busy';
-}
 
 export function checkBeginExport(control: SlotControl, slot: number, move: number): Verdict {
   const state = control.state[slot];
@@ -79,7 +68,7 @@ export function checkFence(control: SlotControl, slot: number, move: number, rou
 
 export function checkThaw(control: SlotControl, slot: number, move: number, round: number): Verdict {
   const state = control.state[slot];
-  if (!inMove(control, slot, move) || isSplit(control, slot, move)) return 'stale';
+  if (!inMove(control, slot, move)) return 'stale';
   const last = control.freezeRound[slot]!;
   if (state === Frozen) {
     if (round === last) return 'do';
@@ -102,10 +91,9 @@ export function checkAbortImport(control: SlotControl, slot: number, move: numbe
   return state === None ? 'do' : 'busy';
 }
 
-/** The abort is recorded even if the move has not begun here, so that a delayed BeginExport or Split is rejected. */
+/** The abort is recorded even if the move has not begun here, so that a delayed BeginExport is rejected. */
 export function checkUnfreeze(control: SlotControl, slot: number, move: number): Verdict {
   const state = control.state[slot];
-  if (isSplit(control, slot, move)) return 'frozen';
   if ((state === Exporting || state === Frozen) && inMove(control, slot, move)) return 'do';
   if (ended(control, slot, move, MoveOutcome.Undone)) return 'ok';
   if (move < control.highestMove[slot]!) return 'ended';

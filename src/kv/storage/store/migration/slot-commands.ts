@@ -2,7 +2,8 @@
  * The commands that change slot ownership (see docs/design/migration.md). Each checks its guard on all of its slots
  * first, then applies to all of them or to none.
  *
- *   begin_export, abort_import, unfreeze := move:f64 slots
+ *   begin_export      := move:f64 slots is_split:u8 [child:f64 list(replica:f64 length:u16 node)]
+ *   abort_import, unfreeze := move:f64 slots
  *   release           := move:f64 slots [install:position]
  *   freeze, fence, thaw := move:f64 round:f64 slots
  *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 freeze:position list(position)
@@ -29,7 +30,6 @@ import {
   writePosition,
   writeSlots,
 } from '../format/command-fields.js';
-import { splitKey } from '../format/key-layout.js';
 import type { SlotControl } from '../state/slot-control.js';
 import type { StoreState } from '../state/store-state.js';
 import { clearChanges } from './forget-command.js';
@@ -37,14 +37,13 @@ import * as guards from './move-guards.js';
 import {
   checkSlots,
   disownSlots,
-  recordArrival,
-  recordFreeze,
   resultOf,
   SLOT_RESULTS,
   startMove,
   stepSlots,
   type Verdict,
 } from './slot-transitions.js';
+import { forkOf } from './split-fork.js';
 
 type Step<Kind> = Extract<SlotCommand, { kind: Kind }>;
 
@@ -82,13 +81,31 @@ const ROUND_CODEC: BodyCodec<{ move: MoveId; round: number; slots: SlotRanges }>
 /** Half the safe integer range, so that an installed revision cannot exhaust the counter. */
 const REVISION_MAX = 2 ** 52;
 
-/** Source: keeps serving the slots and starts tracking their changes. */
+/** Source: keeps serving the slots and starts tracking their changes. A duplicate does not fork again. */
 export const beginExport = defineStep<Step<'begin_export'>>({
   kind: 'begin_export',
   tag: 10,
-  codec: MOVE_CODEC,
+  codec: {
+    write(writer, { child, ...common }) {
+      MOVE_CODEC.write(writer, common);
+      writer.u8(Number(child !== undefined));
+      if (child === undefined) return;
+      writer.f64(child.id);
+      writeList(writer, child.members, ({ replica, node }) => writer.f64(replica).bytes16(Buffer.from(node)));
+    },
+    read(reader) {
+      const common = MOVE_CODEC.read(reader);
+      if (reader.u8('split flag') === 0) return common;
+      const id = reader.count('new shard');
+      const members = readList(reader, () => ({ replica: reader.count('replica'), node: `${reader.bytes16('node')}` }));
+      if (members.length === 0) throw new DecodeError('has no members');
+      return { ...common, child: { id, members } };
+    },
+  },
   guard: guards.checkBeginExport,
-  apply(state, { move, slots }) {
+  apply(state, command, index) {
+    const { move, slots } = command;
+    state.fork = forkOf(command, index);
     clearChanges(state, state.dirtyKeys, slots);
     state.dirtyKeys.begin(slots);
     stepSlots(state, slots, startMove(SlotState.Exporting, move));
@@ -110,7 +127,10 @@ export const freeze = defineStep<Step<'freeze'>>({
       return { kind: 'busy' };
     }
     stepSlots(state, slots, { state: SlotState.Frozen, freezeRound: round });
-    return recordFreeze(state, { move, round, slots }, index);
+    const { revision, clockMs } = state;
+    const totals = state.slots.rangeTotals(slots);
+    state.receipts.put(state.rows, move, { kind: 'freeze', round, index, revision, clockMs, totals });
+    return resultOf(state, move, 'frozen');
   },
 });
 
@@ -148,7 +168,9 @@ export const install = defineStep<Step<'install'>>({
     // revision that it has had before, which defeats conditional writes, and its expiry would be delayed.
     state.revision = Math.max(state.revision, command.revision);
     state.clockMs = Math.max(state.clockMs, command.clockMs);
-    recordArrival(state, handoff);
+    // Links the slots to the log of their source, for session tokens and watches.
+    state.handoffs.merge(state.rows, [handoff.freeze, ...handoff.inherited]);
+    state.history.append({ kind: 'arrived', freeze: handoff.freeze });
     const { revision, clockMs } = state;
     state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, totals });
     return { kind: 'installed', index, totals };
@@ -193,7 +215,7 @@ export const abortImport = defineStep<Step<'abort_import'>>({
   },
 });
 
-/** Source: aborts the export, or fences a split that has not happened, and keeps the slots. */
+/** Source: aborts the export and keeps the slots. */
 export const unfreeze = defineStep<Step<'unfreeze'>>({
   kind: 'unfreeze',
   tag: 16,
@@ -224,7 +246,6 @@ export const release = defineStep<Step<'release'>>({
   apply(state, { move, slots, install }) {
     assertUnchangedSinceFreeze(state, move, slots);
     if (install !== undefined) state.history.append({ kind: 'departed', slots, install });
-    state.splits.delete(state.rows, splitKey(move));
     clearChanges(state, state.dirtyKeys, slots);
     disownSlots(state, slots, move, MoveOutcome.Given);
     return { kind: 'ok' };

@@ -1,13 +1,11 @@
 /** Helpers for migration commands: evaluate a guard over a set of slots, build the result and change slot states. */
 import {
-  type InstallCommand,
   type MoveId,
   MoveOutcome,
   type SlotRanges,
   type SlotResponse,
   SlotState,
 } from '../../../../shardctrl/index.js';
-import type { Receipt } from '../state/receipts.js';
 import type { SlotStep } from '../state/slot-table.js';
 import type { StoreState } from '../state/store-state.js';
 
@@ -54,33 +52,11 @@ export function resultOf(state: StoreState, move: MoveId, verdict: Exclude<Verdi
   if (verdict !== 'frozen' && verdict !== 'installed') return { kind: verdict };
   const receipt = state.receipts.get(move);
   if (receipt === null) throw new Error(`invariant: no receipt of move ${move}`);
+  const { totals, revision, clockMs, index } = receipt;
   return verdict === 'frozen'
-    ? frozenResult(receipt)
-    : { kind: 'installed', index: receipt.index, totals: receipt.totals };
+    ? { kind: 'frozen', receipt: { ...totals, revision, clockMs, index } }
+    : { kind: 'installed', index, totals };
 }
-
-/** Stores and returns the receipt of slots that the entry at `index` has frozen. */
-export function recordFreeze(
-  state: StoreState,
-  { move, round, slots }: { readonly move: MoveId; readonly round: number; readonly slots: SlotRanges },
-  index: number,
-): SlotResponse {
-  const { revision, clockMs } = state;
-  const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, totals: state.slots.rangeTotals(slots) };
-  state.receipts.put(state.rows, move, receipt);
-  return frozenResult(receipt);
-}
-
-/** Links slots that have arrived to the log of their source, for session tokens and watches. */
-export function recordArrival(state: StoreState, { freeze, inherited }: InstallCommand['handoff']): void {
-  state.handoffs.merge(state.rows, [freeze, ...inherited]);
-  state.history.append({ kind: 'arrived', freeze });
-}
-
-const frozenResult = ({ totals, revision, clockMs, index }: Receipt): SlotResponse => ({
-  kind: 'frozen',
-  receipt: { ...totals, revision, clockMs, index },
-});
 
 /** Returns the step that starts an export or an import. */
 export function startMove(state: SlotState, move: MoveId): SlotStep {

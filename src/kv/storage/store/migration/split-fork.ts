@@ -1,18 +1,16 @@
 /**
- * Turns a checkpoint of a split's source into the first state of the new shard. The checkpoint can be of any index
- * between `split` and `release`, so the result may depend only on what cannot change in between: the frozen slots, the
- * receipt and the pending split. No record is read or written.
+ * Turns a checkpoint of a split's source, taken at its `begin_export`, into the first state of the new shard. That shard
+ * is then importing the slots, as if a bulk copy had just ended. No record is read or written.
  */
 import type { Fork, StateEngine, StateRows } from '../../../../raft/index.js';
-import { ALL_SLOTS, type MoveId, MoveOutcome, SlotState, subtractSlots } from '../../../../shardctrl/index.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { splitKey, Table } from '../format/key-layout.js';
-import type { PendingSplit } from '../state/pending-splits.js';
-import { tableRows } from '../state/slot-table.js';
-import { StoreState } from '../state/store-state.js';
-import { recordArrival, stepSlots } from './slot-transitions.js';
+import { ALL_SLOTS, type BeginExportCommand, SlotState, subtractSlots } from '../../../../shardctrl/index.js';
+import { META_KEY, Table } from '../format/key-layout.js';
+import { History } from '../state/history.js';
+import { SlotTable, tableRows } from '../state/slot-table.js';
+import { decodeMeta, StoreState } from '../state/store-state.js';
+import { startMove, stepSlots } from './slot-transitions.js';
 
-/** Too large to rewrite. The new shard keeps their rows, and `disownTheRest` deals with those of other slots. */
+/** Too large to rewrite. The new shard keeps their rows, and marks those of other slots as unowned. */
 const KEPT_TABLES: ReadonlySet<Table> = new Set([
   Table.Totals,
   Table.TotalsJournal,
@@ -25,48 +23,37 @@ const KEPT_TABLES: ReadonlySet<Table> = new Set([
   Table.Unowned,
 ]);
 
-export function forksOf({ splits, receipts }: StoreState): Fork[] {
-  return splits.values().map(({ move, to, members }) => ({
-    group: to,
-    index: receipts.get(move)!.index,
-    members: members.map(({ node, replica }) => ({ node, id: replica })),
-    prepare: (engine, rows) => prepareChild(engine, rows, move),
-  }));
+/** Returns the fork that the command at log position `index` starts, or null if its move is not a split. */
+export function forkOf(command: BeginExportCommand, index: number): Fork | null {
+  if (command.child === undefined) return null;
+  return {
+    group: command.child.id,
+    index,
+    members: command.child.members.map(({ node, replica }) => ({ node, id: replica })),
+    prepare: (engine, rows, nextTurn) => prepareChild(command, engine, rows, nextTurn),
+  };
 }
 
-async function prepareChild(engine: StateEngine, rows: StateRows, move: MoveId): Promise<boolean> {
-  const dropped = Object.values(Table).filter((table) => !KEPT_TABLES.has(table));
-  const [source, ...droppedRows] = await Promise.all([
-    StoreState.open(engine, rows),
-    ...dropped.map((table) => tableRows(engine, table)),
-  ]);
-  const split = source.splits.get(splitKey(move));
-  if (split === undefined) return false;
-  for (const { key } of droppedRows.flat()) rows.delete(key);
-  const child = new StoreState(engine, rows);
-  stepSlots(child, split.slots, { state: SlotState.Own, outcome: MoveOutcome.Installed, highestMove: move });
-  disownTheRest(child, source, split);
-  inherit(child, source, split);
-  child.endBatch();
-  return true;
-}
-
-function disownTheRest(child: StoreState, source: StoreState, { slots }: PendingSplit): void {
-  const { filled, bytes } = source.slots.clearTotals(subtractSlots(ALL_SLOTS, slots));
-  source.slots.writeMergedTotals(child.rows);
+async function prepareChild(
+  { move, slots }: BeginExportCommand,
+  engine: StateEngine,
+  rows: StateRows,
+  nextTurn: () => Promise<void>,
+): Promise<void> {
+  const child = Object.assign(new StoreState(engine, rows), decodeMeta(engine.get(META_KEY)!));
+  const [sourceSlots, sourceHistory] = [new SlotTable(), new History(rows)];
+  await sourceSlots.open(engine);
+  for (const table of Object.values(Table)) {
+    if (!KEPT_TABLES.has(table)) for (const { key } of await tableRows(engine, table)) rows.delete(key);
+  }
+  const { filled, bytes } = sourceSlots.clearTotals(subtractSlots(ALL_SLOTS, slots));
+  await nextTurn();
+  sourceSlots.writeMergedTotals(rows);
+  await nextTurn();
+  sourceHistory.open();
   child.unowned.open();
   child.unowned.markSlots(filled, bytes);
-  child.unowned.markHistory(child.history.startAfter(source.history));
-}
-
-function inherit(child: StoreState, source: StoreState, { move, from, slots, level, inherited }: PendingSplit): void {
-  const frozen = source.receipts.get(move)!;
-  child.level = level;
-  child.revision = frozen.revision;
-  child.clockMs = frozen.clockMs;
-  const totals = source.slots.rangeTotals(slots);
-  if (totals.digest !== frozen.totals.digest) throw new CorruptStateError(`the slots of split ${move} have changed`);
-  child.receipts.put(child.rows, move, { ...frozen, kind: 'install', totals });
-  child.history.beginEntry(frozen.index, frozen.clockMs);
-  recordArrival(child, { freeze: [from, frozen.index], inherited });
+  child.unowned.markHistory(child.history.startAfter(sourceHistory));
+  stepSlots(child, slots, startMove(SlotState.Importing, move));
+  child.endBatch();
 }

@@ -18,7 +18,6 @@ import {
 } from '../../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { readSlots, writeSlots } from '../format/command-fields.js';
-import { splitKey } from '../format/key-layout.js';
 import { disownSlots, stepSlots } from '../migration/slot-transitions.js';
 import { slotsWhere } from '../state/slot-sets.js';
 import type { StoreState } from '../state/store-state.js';
@@ -41,7 +40,7 @@ const isSuperseded = ({ slots }: StoreState, move: MoveId): boolean =>
   slots.control.highestMove.some((highest) => highest > move);
 
 /**
- * Keeps earlier moves from splitting, installing or releasing slots. Slots with a usable copy keep their
+ * Keeps earlier moves from installing or releasing slots. Slots with a usable copy keep their
  * `highestMove`, by which the copies are compared.
  */
 export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly move: MoveId }, Outcome>({
@@ -55,7 +54,6 @@ export const fenceMoves = defineCommand<{ readonly kind: 'fence_moves'; readonly
     const slotsIn = (...states: number[]) => slotsWhere(state.slots.control.state, (each) => states.includes(each));
     // Source and destination get different ids, so that they cannot continue their move under a new one.
     stepSlots(state, slotsIn(Frozen), { move, freezeRound: 0 });
-    stepSlots(state, slotsIn(Own), { move });
     stepSlots(state, slotsIn(Importing), { move: 0 });
     stepSlots(state, slotsIn(None), { highestMove: move, outcome: MoveOutcome.Open });
     return { kind: 'ok' };
@@ -97,7 +95,6 @@ export const reassign = defineCommand<ReassignCommand, Outcome>({
     for (const prepared of state.txns.allPrepared()) {
       if (prepared.keys.some(({ slot }) => !control.serves(slot))) state.txns.unlock(state.rows, prepared);
     }
-    for (const split of state.splits.values()) state.splits.delete(state.rows, splitKey(split.move));
     if (breaksHistory) state.history.expire(index);
     state.revision = Math.max(state.revision, revision);
     return { kind: 'ok' };

@@ -6,7 +6,7 @@
  */
 
 import { asBuffer } from '../../../../raft/byte-reader.js';
-import { type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
+import { type Fork, type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
 import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.js';
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
@@ -18,8 +18,6 @@ import { DueHint } from './due-hint.js';
 import { Handoffs } from './handoffs.js';
 import { History } from './history.js';
 import { ImportHighWaterMarks } from './import-high-water-marks.js';
-import { MemoryTable } from './memory-table.js';
-import { type PendingSplit, SPLIT_ROW } from './pending-splits.js';
 import { Receipts } from './receipts.js';
 import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
@@ -41,7 +39,6 @@ export class StoreState {
   readonly tombstones: ChangeTable;
   readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
   readonly receipts: Receipts;
-  readonly splits: MemoryTable<PendingSplit>;
   readonly txns: TxnTable;
   readonly handoffs: Handoffs;
   readonly history: History;
@@ -54,6 +51,8 @@ export class StoreState {
   /** The feature level that the shard has logged. Commands branch on this, never on the build. */
   level: number = FIRST_LEVEL;
   readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
+  /** Set by an entry that starts a split, until the runtime takes it. */
+  fork: Fork | null = null;
   onMark: ((token: string, index: number) => void) | undefined;
   readonly #migrationHash = new Uint32Array(4);
   #writtenMeta: Buffer | null = null;
@@ -68,7 +67,6 @@ export class StoreState {
     this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
     this.txns = new TxnTable(this.#migrationHash);
     this.receipts = new Receipts(this.#migrationHash);
-    this.splits = new MemoryTable(SPLIT_ROW, this.#migrationHash);
     this.handoffs = new Handoffs(this.#migrationHash);
     rows.loader?.expectLarge((row) => this.#mayBeLarge(row));
   }
@@ -90,11 +88,8 @@ export class StoreState {
       return state;
     }
     state.#readMeta(meta);
-    // Concurrently, because the slots of a split are unavailable meanwhile.
-    const { slots, dirtyKeys, tombstones, txns, receipts, splits, handoffs } = state;
-    await Promise.all(
-      [slots, dirtyKeys, tombstones, txns, receipts, splits, handoffs].map((table) => table.open(engine)),
-    );
+    const { slots, dirtyKeys, tombstones, txns, receipts, handoffs } = state;
+    await Promise.all([slots, dirtyKeys, tombstones, txns, receipts, handoffs].map((table) => table.open(engine)));
     state.history.open();
     state.unowned.open();
     return state;
@@ -134,7 +129,7 @@ export class StoreState {
     return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
   }
 
-  /** Returns the hash of the dirty keys, tombstones, receipts, splits, transactions and handoff vector. */
+  /** Returns the hash of the dirty keys, tombstones, receipts, transactions and handoff vector. */
   migrationHash(): string {
     return digestText(this.#migrationHash);
   }

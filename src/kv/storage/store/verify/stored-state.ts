@@ -5,8 +5,6 @@ import { digestText } from '../../../api/format/digest.js';
 import { META_KEY, Table, tableStart } from '../format/key-layout.js';
 import { ChangeTable } from '../state/change-table.js';
 import { Handoffs } from '../state/handoffs.js';
-import { MemoryTable } from '../state/memory-table.js';
-import { SPLIT_ROW } from '../state/pending-splits.js';
 import { Receipts } from '../state/receipts.js';
 import { type RowReader, SlotTable } from '../state/slot-table.js';
 import { decodeMeta, type Meta } from '../state/store-state.js';
@@ -34,7 +32,6 @@ export async function readStoredState(reader: RowReader): Promise<StoredState> {
   await tombstones.open(reader);
   const txns = await new TxnTable(migrationHash).open(reader);
   await new Receipts(migrationHash).open(reader);
-  await new MemoryTable(SPLIT_ROW, migrationHash).open(reader);
   await new Handoffs(migrationHash).open(reader);
   return { slots, dirtyKeys, tombstones, txns, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
 }

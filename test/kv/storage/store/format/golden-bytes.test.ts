@@ -98,7 +98,11 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
     bytesOf('0109', STAMP, '02000000', '0400', '15123400', '0400', '16000001'),
   ],
   [{ kind: 'mark', token: 'n1/s1' }, bytesOf('0107', STAMP, '0500', text('n1/s1'))],
-  [{ kind: 'begin_export', move: 2, slots: SLOTS }, bytesOf('010a', STAMP, TWO, SLOTS_BYTES)],
+  [{ kind: 'begin_export', move: 2, slots: SLOTS }, bytesOf('010a', STAMP, TWO, SLOTS_BYTES, '00')],
+  [
+    { kind: 'begin_export', move: 2, slots: SLOTS, child: { id: 3, members: [{ node: 'n1', replica: 2 }] } },
+    bytesOf('010a', STAMP, TWO, SLOTS_BYTES, '01', THREE, '0100', '0000', TWO, '0200', text('n1')),
+  ],
   [{ kind: 'freeze', move: 2, round: 3, slots: SLOTS }, bytesOf('010b', STAMP, TWO, THREE, SLOTS_BYTES)],
   [
     { kind: 'install', move: 2, round: 3, slots: SLOTS, digest: DIGEST, revision: 1, clockMs: 5, handoff: HANDOFF },

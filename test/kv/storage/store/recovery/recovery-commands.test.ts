@@ -19,7 +19,6 @@ const INSTALL: KvCommand = {
   clockMs: 0,
   handoff: HANDOFF,
 };
-const SPLIT: KvCommand = { kind: 'split', ...STEP, from: 1, to: 2, members: [{ node: 'n1', replica: 1 }] };
 const RELEASE: KvCommand = { kind: 'release', ...STEP };
 const FENCE: KvCommand = { kind: 'fence_moves', move: 9 };
 const KEEP: KvCommand = { kind: 'reassign', move: 9, revision: 0, forced: false, slots: EVERYTHING };
@@ -36,7 +35,6 @@ it.each<[string, KvCommand[], string]>([
     [INIT, PUT, EXPORT, FREEZE, FENCE, RELEASE, KEEP, del('a')],
     'ok stored ok frozen ok stale ok deleted',
   ],
-  ['fences a split in flight', [INIT, FENCE, SPLIT, KEEP, SPLIT], 'ok ok busy ok stale'],
   ['ends an export', [INIT, EXPORT, KEEP, FREEZE, EXPORT], 'ok ok ok stale stale'],
   ['ignores an earlier recovery', [{ ...KEEP, move: 10 }, FENCE, DROP, PUT], 'ok stale stale stored'],
   ['keeps the locks of kept slots', [INIT, PREPARE, KEEP, PUT], 'ok voted ok blocked'],

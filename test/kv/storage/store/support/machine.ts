@@ -159,12 +159,13 @@ export class Machine {
     return shard;
   }
 
-  /** Starts a fork from a copy of the current rows. Returns null if the fork rejects them. */
-  async fork(fork = this.machine.forks()[0]!): Promise<Machine | null> {
+  /** Starts the fork of the last entry from a copy of the current rows. */
+  async fork(): Promise<Machine> {
+    const fork = this.machine.takeFork()!;
     const child = await Machine.restoredFrom(this);
     // Unlike a snapshot, a checkpoint includes unowned rows.
     await child.engine.write(await this.engine.range(ALL_ROWS));
-    if (!(await fork.prepare(child.engine, child.#rows))) return null;
+    await fork.prepare(child.engine, child.#rows, async () => {});
     await child.#rows.writeNow();
     await child.reopen();
     child.#index = fork.index;

@@ -1,10 +1,10 @@
 /** Turns a checkpoint into the first state and log of a forked group. */
 
-import { asBuffer } from '../../byte-reader.js';
-import { type GroupId, type HardState, index, type SnapshotMeta, term } from '../../core/index.js';
-import type { EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../../ports.js';
-import { encodeMeta, META_KEY } from '../apply/applied-state.js';
-import { nameOf } from '../apply/row-reader.js';
+import { asBuffer } from '../byte-reader.js';
+import { type GroupId, type HardState, index, type SnapshotMeta, term } from '../core/index.js';
+import type { Clock, EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../ports.js';
+import { AppliedState, encodeMeta, META_KEY } from './apply/applied-state.js';
+import { nameOf } from './apply/row-reader.js';
 
 /** Ends the name of an engine that began as a checkpoint. */
 export const FORK_SUFFIX = '-fork';
@@ -19,15 +19,17 @@ const markerKey = (group: GroupId): Buffer => Buffer.from(`\0f${group}`);
 export const holdsSourceState = (group: GroupId, engineName: string, engine: Pick<StateEngine, 'get'>): boolean =>
   engineName.endsWith(FORK_SUFFIX) && engine.get(markerKey(group)) === undefined;
 
-/** Depends only on the fork, so it is equal on all members whatever the index and members of their checkpoints. */
 const startOf = (fork: Fork): SnapshotMeta => ({
   index: index(fork.index),
   term: term(1),
   conf: { voters: fork.members, outgoing: [], learners: [], learnersNext: [], autoLeave: false },
 });
 
-/** Durably writes the fork's changes to `checkpoint`. Returns false if the fork cannot be derived from it. */
-export async function writeForkState(fork: Fork, checkpoint: StateEngine): Promise<boolean> {
+/** Durably writes the fork's changes to `checkpoint`. */
+export async function writeForkState(fork: Fork, checkpoint: StateEngine, clock: Clock): Promise<void> {
+  // Replicas that began at different indexes would differ under the same log.
+  const at = AppliedState.readMeta(checkpoint)?.index;
+  if (at !== fork.index) throw new Error(`invariant: the checkpoint for entry ${fork.index} is at entry ${at}`);
   const ops = new Map<string, EngineOp>();
   const put = (key: Uint8Array, value: Uint8Array | null): void => void ops.set(nameOf(key), { key, value });
   const get: StateRows['get'] = (key) => {
@@ -35,12 +37,12 @@ export async function writeForkState(fork: Fork, checkpoint: StateEngine): Promi
     if (op === undefined) return checkpoint.get(key);
     return op.value === null ? undefined : asBuffer(op.value);
   };
-  if (!(await fork.prepare(checkpoint, { get, peek: get, put, delete: (key) => put(key, null) }))) return false;
+  const nextTurn = (): Promise<void> => new Promise((resolve) => clock.soon(resolve));
+  await fork.prepare(checkpoint, { get, peek: get, put, delete: (key) => put(key, null) }, nextTurn);
   put(markerKey(fork.group), Buffer.alloc(0));
   put(META_KEY, encodeMeta(startOf(fork)));
   await checkpoint.write([...ops.values()]);
   await checkpoint.sync();
-  return true;
 }
 
 /** Returns the log that binds the group to `engine`. It keeps the vote that the replica may have cast while `blank`. */
