@@ -12,12 +12,16 @@ import {
   eachSlot,
   FIRST_LEVEL,
   groupsOf,
+  intersectSlots,
   isFormed,
+  NO_SLOTS,
   type ShardEntry,
   type ShardMap,
   SLOT_COUNT,
   type SlotRanges,
+  subtractSlots,
   type Tombstone,
+  unionSlots,
 } from '../../../shardctrl/index.js';
 import { type ApiError, upgradeRequired } from '../../api/result.js';
 
@@ -26,8 +30,8 @@ const NO_NODES: readonly NodeId[] = [];
 export class ShardMapCache {
   #map: ShardMap | null = null;
   #owner = new Int32Array(SLOT_COUNT);
-  /** For each slot that a hint overrides, its owner according to the map. */
-  readonly #hinted = new Map<number, GroupId>();
+  /** The slots whose owner comes from a hint. Ranges, because requests are waiting while a hint is applied. */
+  #hinted = NO_SLOTS;
   #shards = new Map<GroupId, ShardEntry>();
   #members = new Map<GroupId, readonly NodeId[]>();
   #replicas = new Map<GroupId, readonly NodeId[]>();
@@ -91,28 +95,22 @@ export class ShardMapCache {
 
   /** Returns the shards that own any of these slots by a hint. */
   hintedOwners(slots: SlotRanges): ReadonlySet<GroupId> {
-    const owners = new Set<GroupId>();
-    for (const slot of this.#hinted.keys()) if (containsSlot(slots, slot)) owners.add(this.#owner[slot]!);
-    return owners;
+    return new Set(Array.from(eachSlot(intersectSlots(this.#hinted, slots)), (slot) => this.#owner[slot]!));
   }
 
   /** Routes the slots to `shard`. `epoch` is from before the cutover; the hint is ignored if the map is newer. */
   hintOwner(slots: SlotRanges, shard: GroupId, epoch: number): void {
-    if (epoch < this.epoch || !this.#shards.has(shard)) return;
-    for (const slot of eachSlot(slots)) {
-      const owner = this.#owner[slot]!;
-      if (owner === shard) continue;
-      if (!this.#hinted.has(slot)) this.#hinted.set(slot, owner);
-      this.#owner[slot] = shard;
-    }
+    const entry = this.#shards.get(shard);
+    if (epoch < this.epoch || entry === undefined) return;
+    this.#hinted = unionSlots(this.#hinted, subtractSlots(slots, entry.slots));
+    for (const [first, last] of slots) this.#owner.fill(shard, first, last + 1);
   }
 
   /** Reverts to the map's owner after the hinted shard has rejected the slot. */
   dropHint(slot: number, shard: GroupId): void {
-    const owner = this.#hinted.get(slot);
-    if (owner === undefined || this.#owner[slot] !== shard) return;
-    this.#hinted.delete(slot);
-    this.#owner[slot] = owner;
+    if (this.#owner[slot] !== shard || !containsSlot(this.#hinted, slot)) return;
+    this.#hinted = subtractSlots(this.#hinted, [[slot, slot]]);
+    this.#owner[slot] = this.#map!.shards.find(({ slots }) => containsSlot(slots, slot))?.id ?? 0;
   }
 
   shard(id: GroupId): ShardEntry | undefined {
@@ -149,11 +147,11 @@ export class ShardMapCache {
     const owner = new Int32Array(SLOT_COUNT);
     for (const shard of map.shards) for (const [first, last] of shard.slots) owner.fill(shard.id, first, last + 1);
     // Keep hints for slots that the next map leaves unchanged. After a skipped epoch the slots may have moved again.
-    const consecutive = map.epoch === this.epoch + 1;
-    for (const [slot, mapOwner] of this.#hinted) {
-      if (consecutive && owner[slot] === mapOwner) owner[slot] = this.#owner[slot]!;
-      else this.#hinted.delete(slot);
-    }
+    const hinted = map.epoch === this.epoch + 1 ? this.#hinted : NO_SLOTS;
+    const keptIn = ({ id, slots }: ShardEntry): SlotRanges =>
+      intersectSlots(intersectSlots(hinted, slots), this.#shards.get(id)?.slots ?? NO_SLOTS);
+    this.#hinted = map.shards.map(keptIn).reduce(unionSlots, NO_SLOTS);
+    for (const [first, last] of this.#hinted) owner.set(this.#owner.subarray(first, last + 1), first);
     this.#map = map;
     this.#retired = retired;
     this.#histories = new Map(histories.map((tombstone) => [tombstone.shard, tombstone]));

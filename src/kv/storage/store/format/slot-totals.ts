@@ -1,5 +1,5 @@
 /** Slot totals: the number of keys, idempotency records and bytes in a slot, and the digest of its records. */
-import type { SlotRanges, SlotTotals } from '../../../../shardctrl/index.js';
+import { SLOT_COUNT, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.js';
 import { addSum, digestText } from '../../../api/format/digest.js';
 
 /** The totals of all slots, indexed by slot. */
@@ -11,19 +11,38 @@ export interface SlotArrays {
   readonly digest: Uint32Array;
 }
 
-/** Adds up the totals of `slots`. */
-export function totalsOf(totals: SlotArrays, slots: SlotRanges): SlotTotals {
-  const digest = new Uint32Array(4);
-  let keys = 0;
-  let bytes = 0;
-  let idempotencyRecords = 0;
-  for (const [first, last] of slots) {
-    for (let slot = first; slot <= last; slot++) {
-      keys += totals.keys[slot]!;
-      bytes += totals.bytes[slot]!;
-      idempotencyRecords += totals.idempotency[slot]!;
-      addSum(digest, totals.digest, slot);
-    }
+export const newSlotArrays = (length = SLOT_COUNT): SlotArrays => ({
+  keys: new Float64Array(length),
+  bytes: new Float64Array(length),
+  idempotency: new Float64Array(length),
+  digest: new Uint32Array(length * 4),
+});
+
+export const copySlotArrays = ({ keys, bytes, idempotency, digest }: SlotArrays): SlotArrays => ({
+  keys: keys.slice(),
+  bytes: bytes.slice(),
+  idempotency: idempotency.slice(),
+  digest: digest.slice(),
+});
+
+/** Adds the entries `[first, end)` of `totals` to `sum`, which has one entry. */
+export function addTotals(sum: SlotArrays, totals: SlotArrays, first: number, end: number): SlotArrays {
+  for (let at = first; at < end; at++) {
+    sum.keys[0]! += totals.keys[at]!;
+    sum.bytes[0]! += totals.bytes[at]!;
+    sum.idempotency[0]! += totals.idempotency[at]!;
+    addSum(sum.digest, totals.digest, at);
   }
-  return { keys, bytes, digest: digestText(digest), idempotencyRecords };
+  return sum;
 }
+
+export const asTotals = ({ keys, bytes, idempotency, digest }: SlotArrays): SlotTotals => ({
+  keys: keys[0]!,
+  bytes: bytes[0]!,
+  digest: digestText(digest),
+  idempotencyRecords: idempotency[0]!,
+});
+
+/** Adds up the totals of `slots`. */
+export const totalsOf = (totals: SlotArrays, slots: SlotRanges): SlotTotals =>
+  asTotals(slots.reduce((sum, [first, last]) => addTotals(sum, totals, first, last + 1), newSlotArrays(1)));

@@ -10,7 +10,7 @@
  */
 
 import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { eachSlot, SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.js';
+import { SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { readList, writeList } from '../format/command-fields.js';
 import { Table } from '../format/key-layout.js';
@@ -54,9 +54,9 @@ const CLEAR_ROWS_MAX = 1_000;
 /** Deletes the rows of as many whole slots as fit the limit. Deterministic, because the row counts are replicated. */
 export function clearChanges({ rows }: StoreState, table: ChangeTable, slots: SlotRanges): void {
   let budget = CLEAR_ROWS_MAX;
-  for (const slot of eachSlot(slots)) {
+  for (const slot of table.changedSlots(slots)) {
     const count = table.count(slot);
-    if (count === 0 || count > budget) continue;
+    if (count > budget) continue;
     budget -= count;
     table.clear(rows, slot);
   }

@@ -74,7 +74,7 @@ export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
 });
 
 const verdictOf = (state: StoreState, { move, slots }: PageCommand): Verdict =>
-  checkSlots(slots, (slot) => checkPage(state.slots.control, slot, move));
+  checkSlots(state.slots.control, slots, (slot) => checkPage(state.slots.control, slot, move));
 
 /** Validates all records up front, so that a malformed page imports nothing. */
 function decodeItems({ records, slots }: PageCommand): PageItem[] | Malformed {

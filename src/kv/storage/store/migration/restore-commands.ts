@@ -33,7 +33,7 @@ const COMMON = { results: SLOT_RESULTS, ...MOVE_CODEC };
  * `aborted` once their records are discarded, `stale` once it has ended, and `busy` if the shard does not own them yet.
  */
 function progressOf({ slots: { control } }: StoreState, { move, slots }: Step) {
-  return checkSlots(slots, (slot) => {
+  return checkSlots(control, slots, (slot) => {
     const state = control.state[slot];
     if (move > control.highestMove[slot]!) return state === SlotState.Own ? 'do' : 'busy';
     if (move < control.highestMove[slot]! || state === SlotState.Own) return 'stale';

@@ -12,7 +12,6 @@
 
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import {
-  eachSlot,
   type MoveId,
   MoveOutcome,
   type SlotCommand,
@@ -62,7 +61,8 @@ function defineStep<Command extends SlotCommand>(spec: StepSpec<Command>): Comma
     ...spec.codec,
     apply(state, command, index) {
       const round = 'round' in command ? command.round : 0;
-      const verdict = checkSlots(command.slots, (slot) => spec.guard(state.slots.control, slot, command.move, round));
+      const { control } = state.slots;
+      const verdict = checkSlots(control, command.slots, (slot) => spec.guard(control, slot, command.move, round));
       return verdict === 'do' ? spec.apply(state, command, index) : resultOf(state, command.move, verdict);
     },
   });
@@ -105,7 +105,7 @@ export const beginExport = defineStep<Step<'begin_export'>>({
   guard: guards.checkBeginExport,
   apply(state, command, index) {
     const { move, slots } = command;
-    state.fork = forkOf(command, index);
+    state.fork = forkOf(state, command, index);
     clearChanges(state, state.dirtyKeys, slots);
     state.dirtyKeys.begin(slots);
     stepSlots(state, slots, startMove(SlotState.Exporting, move));
@@ -261,7 +261,7 @@ export const init = defineCommand<{ readonly kind: 'init'; readonly slots: SlotR
   read: (reader) => ({ slots: readSlots(reader) }),
   apply(state, { slots }) {
     const { control } = state.slots;
-    const verdict = checkSlots(slots, (slot) => {
+    const verdict = checkSlots(control, slots, (slot) => {
       if (control.highestMove[slot] !== 0) return 'stale';
       return control.state[slot] === SlotState.None ? 'do' : 'ok';
     });
@@ -282,5 +282,5 @@ function assertUnchangedSinceFreeze(state: StoreState, move: MoveId, slots: Slot
 
 export function endImport(state: StoreState, slots: SlotRanges): void {
   clearChanges(state, state.tombstones, slots);
-  for (const slot of eachSlot(slots)) state.importMarks.close(slot);
+  state.importMarks.close(slots);
 }

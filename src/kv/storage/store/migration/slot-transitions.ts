@@ -6,6 +6,7 @@ import {
   type SlotResponse,
   SlotState,
 } from '../../../../shardctrl/index.js';
+import type { SlotControl } from '../state/slot-control.js';
 import type { SlotStep } from '../state/slot-table.js';
 import type { StoreState } from '../state/store-state.js';
 
@@ -31,15 +32,15 @@ const REJECTIONS: readonly Verdict[] = ['stale', 'busy', 'round_over'];
 
 /**
  * Returns the verdict for a set of slots. They normally agree, because all commands of a move name the same slots. If
- * they disagree, the verdict is a rejection.
+ * they disagree, the verdict is a rejection. `guard` may depend only on the slot's entry in `control`.
  */
-export function checkSlots(slots: SlotRanges, guard: (slot: number) => Verdict): Verdict {
+export function checkSlots(control: SlotControl, slots: SlotRanges, guard: (slot: number) => Verdict): Verdict {
   let common: Verdict | null = null;
   for (const [first, last] of slots) {
-    for (let slot = first; slot <= last; slot++) {
+    control.eachRun(first, last + 1, (slot) => {
       const verdict = guard(slot);
       common = common === null || verdict === common ? verdict : rejectionFor(common, verdict);
-    }
+    });
   }
   return common ?? 'stale';
 }

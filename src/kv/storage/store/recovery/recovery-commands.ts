@@ -88,8 +88,8 @@ export const reassign = defineCommand<ReassignCommand, Outcome>({
       const owns = containsSlot(slots, slot);
       // Watchers cannot follow a slot that arrives or departs without a marker.
       breaksHistory ||= owns !== control.serves(slot) || control.state[slot] === Frozen;
-      state.importMarks.close(slot);
     }
+    state.importMarks.close(ALL_SLOTS);
     stepSlots(state, slots, { state: Own, outcome: MoveOutcome.Open, move: 0, highestMove: move });
     disownSlots(state, subtractSlots(ALL_SLOTS, slots), move, MoveOutcome.Open);
     for (const prepared of state.txns.allPrepared()) {

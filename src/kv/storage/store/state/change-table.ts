@@ -7,7 +7,7 @@
  * incremental copy resumes. Sequence numbers are local to this process and reassigned after a restart.
  */
 import type { EngineRow, StateRows } from '../../../../raft/index.js';
-import { eachSlot, type SlotRanges } from '../../../../shardctrl/index.js';
+import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
@@ -143,10 +143,15 @@ export class ChangeTable {
 
   /** Excludes existing rows from the move that is starting. After a restart they count again, which is harmless. */
   begin(slots: SlotRanges): void {
-    for (const slot of eachSlot(slots)) {
-      if (this.count(slot) > 0) this.#moveStart.set(slot, this.#sequence);
-      else this.#moveStart.delete(slot);
-    }
+    for (const slot of this.#moveStart.keys()) if (containsSlot(slots, slot)) this.#moveStart.delete(slot);
+    for (const slot of this.changedSlots(slots)) this.#moveStart.set(slot, this.#sequence);
+  }
+
+  /** Returns those of `slots` that have rows, in ascending order. */
+  changedSlots(slots: SlotRanges): Uint16Array {
+    return Uint16Array.from(this.#slots.keys())
+      .filter((slot) => containsSlot(slots, slot))
+      .sort();
   }
 
   clear(rows: StateRows, slot: number): void {
@@ -194,7 +199,7 @@ export class ChangeTable {
   /** Returns the subjects that changed in the current move after `sequence`. */
   after(slots: SlotRanges, sequence: number): TrackedChange[] {
     const found: TrackedChange[] = [];
-    for (const slot of eachSlot(slots)) {
+    for (const slot of this.changedSlots(slots)) {
       const from = this.#since(slot, sequence);
       for (const subject of this.#slots.get(slot)?.values() ?? []) if (subject.sequence > from) found.push(subject);
     }
@@ -204,7 +209,7 @@ export class ChangeTable {
   /** Counts what `after` would return. */
   countAfter(slots: SlotRanges, sequence: number): number {
     let count = 0;
-    for (const slot of eachSlot(slots)) {
+    for (const slot of this.changedSlots(slots)) {
       const from = this.#since(slot, sequence);
       if (from === 0) count += this.count(slot);
       else for (const subject of this.#slots.get(slot)?.values() ?? []) if (subject.sequence > from) count++;

@@ -1,7 +1,10 @@
 /**
  * Tracks the highest row key imported into each slot. A bulk copy arrives in that order, so a row above the mark cannot
- * exist yet and needs no lookup. Not persisted: after a restart every row is looked up, with the same result.
+ * exist yet and needs no lookup. Not persisted: after a restart every row is looked up, with the same result. The new
+ * shard of a split has no marks either, and must not: it starts with the rows of a checkpoint.
  */
+import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
+
 export class ImportHighWaterMarks {
   /** Latin-1 strings, which compare in byte order. Empty before the first key. */
   readonly #lastKeys = new Map<number, string>();
@@ -21,8 +24,8 @@ export class ImportHighWaterMarks {
     };
   }
 
-  close(slot: number): void {
-    this.#lastKeys.delete(slot);
+  close(slots: SlotRanges): void {
+    for (const slot of this.#lastKeys.keys()) if (containsSlot(slots, slot)) this.#lastKeys.delete(slot);
   }
 
   /** Returns true and advances the mark if the key is certainly absent. False means it may exist. */

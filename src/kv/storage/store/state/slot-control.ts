@@ -48,10 +48,11 @@ export class SlotControl {
    * run that it is given.
    */
   eachRun(first: number, end: number, visit: (first: number, end: number) => void): void {
+    const isOneRun = this.#isUniform(first, end);
     for (let slot = first; slot < end; ) {
       const limit = Math.min(end, (blockOf(slot) + 1) * BLOCK_SLOTS);
       let next = slot + 1;
-      if (next < limit && this.#isUniform(slot, limit)) next = limit;
+      if (isOneRun || this.#isUniform(slot, limit)) next = limit;
       while (next < limit && this.#same(slot, next)) next++;
       visit(slot, next);
       slot = next;
@@ -60,6 +61,7 @@ export class SlotControl {
 
   /** Compares each field with itself, shifted by one slot. Moves are too rare for V8 to have compiled a loop. */
   #isUniform(first: number, end: number): boolean {
+    if (end - first < 2) return true;
     return FIELDS.every((name) => {
       const { buffer, BYTES_PER_ELEMENT: size } = this[name];
       const bytesFrom = (slot: number): Uint8Array => new Uint8Array(buffer, slot * size, (end - first - 1) * size);

@@ -14,7 +14,7 @@ const unmovedHashes = new Uint32Array(SLOT_COUNT * 4);
 const unmovedCached = new Uint8Array(SLOT_COUNT);
 
 /** True if the slot is in its initial state. Such a slot hashes to zero, whether or not it has a stored row. */
-export function isBlank({ state, outcome, move, highestMove }: SlotControl, totals: SlotArrays, slot: number): boolean {
+function isBlank({ state, outcome, move, highestMove }: SlotControl, totals: SlotArrays, slot: number): boolean {
   return (
     state[slot] === SlotState.None &&
     outcome[slot] === 0 &&

@@ -14,10 +14,10 @@ import {
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { addHash, addSum, digestText, subtractHash, subtractSum } from '../../../api/format/digest.js';
 import { controlKey, Table, tableStart } from '../format/key-layout.js';
-import { totalsOf } from '../format/slot-totals.js';
+import { addTotals, asTotals, newSlotArrays } from '../format/slot-totals.js';
 import { DirtySlots } from './dirty-slots.js';
-import { blockOf, FIELDS, SlotControl } from './slot-control.js';
-import { hashSlot, isBlank } from './slot-hash.js';
+import { BLOCK_SLOTS, BLOCKS, blockOf, FIELDS, SlotControl } from './slot-control.js';
+import { hashSlot } from './slot-hash.js';
 import { type JournalSize, TotalsTable } from './totals-table.js';
 
 /** The fields of a slot that a migration step changes. */
@@ -38,10 +38,12 @@ export class SlotTable {
   readonly idempotency: Float64Array;
   /** Four 32-bit words per slot, least significant first. */
   readonly digest: Uint32Array;
+  /** The sums over each block. With them, the cutover of thousands of slots takes no longer than that of a few. */
+  readonly #blockTotals = newSlotArrays(BLOCKS);
   readonly #dirtyBlocks = new Set<number>();
   readonly #dirtyHashes = new DirtySlots();
-  /** Set by `open`, which leaves it to `stateHash` to find the slots to hash. */
-  #isUnhashed = false;
+  /** 1 for each block in which any slot may have changed since the last `stateHash`. */
+  readonly #unhashedBlocks = new Uint8Array(BLOCKS);
   readonly #hashes = new Uint32Array(SLOT_COUNT * 4);
   readonly #hash = new Uint32Array(4);
   readonly #slotsInState = new Int32Array(Object.keys(SlotState).length);
@@ -73,18 +75,27 @@ export class SlotTable {
     this.#slotsInState.fill(0);
     this.#moveRefCounts.clear();
     this.control.eachRun(0, SLOT_COUNT, (first, end) => this.#countRun(first, end, 1));
-    this.#isUnhashed = true;
+    for (let block = 0; block < BLOCKS; block++) this.#sumBlock(block);
+    this.#unhashedBlocks.fill(1);
+  }
+
+  #sumBlock(block: number): void {
+    const sum = addTotals(newSlotArrays(1), this, block * BLOCK_SLOTS, (block + 1) * BLOCK_SLOTS);
+    for (const name of ['keys', 'bytes', 'idempotency'] as const) this.#blockTotals[name].set(sum[name], block);
+    this.#blockTotals.digest.set(sum.digest, block * 4);
   }
 
   /** Adds a record to the totals. Its hash must be in `hash` (see digest.ts). */
   add(slot: number, bytes: number, isKey: boolean): void {
     addHash(this.digest, slot);
+    addHash(this.#blockTotals.digest, blockOf(slot));
     this.#count(slot, bytes, isKey, 1);
   }
 
   /** Subtracts a record from the totals. Its hash must be in `hash`. */
   subtract(slot: number, bytes: number, isKey: boolean): void {
     subtractHash(this.digest, slot);
+    subtractHash(this.#blockTotals.digest, blockOf(slot));
     this.#count(slot, -bytes, isKey, -1);
   }
 
@@ -92,6 +103,9 @@ export class SlotTable {
     const counts = isKey ? this.keys : this.idempotency;
     counts[slot] = counts[slot]! + delta;
     this.bytes[slot] = this.bytes[slot]! + bytes;
+    const sums = this.#blockTotals;
+    (isKey ? sums.keys : sums.idempotency)[blockOf(slot)]! += delta;
+    sums.bytes[blockOf(slot)]! += bytes;
     if (counts[slot]! < 0 || this.bytes[slot]! < 0)
       throw new CorruptStateError(`totals of slot ${slot} fell below zero`);
     this.#changed(slot);
@@ -133,7 +147,7 @@ export class SlotTable {
     for (const name of FIELDS) if (step[name] !== undefined) this.control[name].fill(step[name], first, end);
     this.#countRun(first, end, 1);
     this.#dirtyBlocks.add(blockOf(first));
-    for (let slot = first; slot < end; slot++) this.#dirtyHashes.add(slot);
+    this.#unhashedBlocks[blockOf(first)] = 1;
     return this.#moveRefCounts.has(before) ? 0 : before;
   }
 
@@ -143,16 +157,22 @@ export class SlotTable {
     const bytes = filled.reduce((sum, slot) => sum + this.bytes[slot]!, 0);
     for (const [first, last] of slots) this.#totals.zero(first, last + 1);
     for (const slot of filled) this.#changed(slot);
+    for (const block of new Set(filled.map(blockOf))) this.#sumBlock(block);
     return { filled, bytes };
   }
 
-  /** Writes the totals without a journal, the form that is fastest to open. */
-  writeMergedTotals(rows: StateRows): void {
-    this.#totals.mergeJournal(rows);
-  }
-
   rangeTotals(slots: SlotRanges): SlotTotals {
-    return totalsOf(this, slots);
+    const sum = newSlotArrays(1);
+    for (const [first, last] of slots) {
+      const [firstBlock, endBlock] = [Math.ceil(first / BLOCK_SLOTS), blockOf(last + 1)];
+      if (firstBlock > endBlock) addTotals(sum, this, first, last + 1);
+      else {
+        addTotals(sum, this, first, firstBlock * BLOCK_SLOTS);
+        addTotals(sum, this.#blockTotals, firstBlock, endBlock);
+        addTotals(sum, this, endBlock * BLOCK_SLOTS, last + 1);
+      }
+    }
+    return asTotals(sum);
   }
 
   /** Writes the rows of all slots that changed since the last call. */
@@ -165,11 +185,10 @@ export class SlotTable {
 
   /** Returns the hash of all slots, rehashing only those that changed since the last call. */
   stateHash(): string {
-    if (this.#isUnhashed) {
-      for (let slot = 0; slot < SLOT_COUNT; slot++)
-        if (!isBlank(this.control, this.#totals, slot)) this.#dirtyHashes.add(slot);
-      this.#isUnhashed = false;
+    for (const [block, isUnhashed] of this.#unhashedBlocks.entries()) {
+      if (isUnhashed) for (let i = 0; i < BLOCK_SLOTS; i++) this.#dirtyHashes.add(block * BLOCK_SLOTS + i);
     }
+    this.#unhashedBlocks.fill(0);
     for (const slot of this.#dirtyHashes.list) {
       subtractSum(this.#hash, this.#hashes, slot);
       hashSlot(this.control, this.#totals, slot, this.#hashes);

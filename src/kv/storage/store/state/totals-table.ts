@@ -15,6 +15,7 @@ import { SLOT_COUNT } from '../../../../shardctrl/index.js';
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { journalKey, numberOfJournal, totalsKey } from '../format/key-layout.js';
+import type { SlotArrays } from '../format/slot-totals.js';
 import { DirtySlots } from './dirty-slots.js';
 import { BLOCK_SLOTS, BLOCKS, blockOf } from './slot-control.js';
 
@@ -87,6 +88,14 @@ export class TotalsTable {
   zero(first: number, end: number): void {
     for (const counts of [this.keys, this.bytes, this.idempotency]) counts.fill(0, first, end);
     this.digest.fill(0, first * 4, end * 4);
+  }
+
+  /** Takes over the slots `[first, end)` of `totals`. They are stored by the next `mergeJournal`. */
+  adopt(totals: SlotArrays, first: number, end: number): void {
+    for (const name of ['keys', 'bytes', 'idempotency'] as const)
+      this[name].set(totals[name].subarray(first, end), first);
+    this.digest.set(totals.digest.subarray(first * 4, end * 4), first * 4);
+    this.#staleBlocks.fill(1, blockOf(first), blockOf(end - 1) + 1);
   }
 
   changed(slot: number): void {

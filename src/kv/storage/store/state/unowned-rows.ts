@@ -5,7 +5,7 @@
  *   marker := bytes:f64 history_end:f64 slots:2048    -- one bit per slot; framed by checked-row.ts
  */
 import type { EngineRow, StateRows } from '../../../../raft/index.js';
-import { eachSlot, SLOT_COUNT, type SlotRanges } from '../../../../shardctrl/index.js';
+import { SLOT_COUNT, type SlotRanges } from '../../../../shardctrl/index.js';
 import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
 import { historyKey, slotOfRow, Table, tableStart } from '../format/key-layout.js';
 
@@ -31,7 +31,11 @@ export class RowSet {
 
   hasAnySlot(slots: SlotRanges): boolean {
     if (this.isEmpty) return false;
-    for (const slot of eachSlot(slots)) if (this.hasSlot(slot)) return true;
+    for (const [first, last] of slots) {
+      // Skips eight slots at a time where none is set.
+      for (let slot = first; slot <= last; slot = this.bitmap[slot >> 3] === 0 ? (slot | 7) + 1 : slot + 1)
+        if (this.hasSlot(slot)) return true;
+    }
     return false;
   }
 

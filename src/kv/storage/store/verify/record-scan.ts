@@ -14,10 +14,11 @@ import {
   tableStart,
 } from '../format/key-layout.js';
 import type { SlotArrays } from '../format/slot-totals.js';
+import { newSlotArrays } from '../format/slot-totals.js';
 import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
 import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
-import { countRecord, newSlotArrays } from './slot-arrays.js';
+import { countRecord } from './slot-arrays.js';
 
 const TIME_BYTES = 9;
 const ID_BYTES_MIN = 5;

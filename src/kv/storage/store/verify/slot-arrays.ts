@@ -1,21 +1,6 @@
-/** Creates, copies and compares arrays of slot totals. */
-import { SLOT_COUNT } from '../../../../shardctrl/index.js';
+/** Fills and compares arrays of slot totals. */
 import { addHash } from '../../../api/format/digest.js';
 import type { SlotArrays } from '../format/slot-totals.js';
-
-export const newSlotArrays = (): SlotArrays => ({
-  keys: new Float64Array(SLOT_COUNT),
-  bytes: new Float64Array(SLOT_COUNT),
-  idempotency: new Float64Array(SLOT_COUNT),
-  digest: new Uint32Array(SLOT_COUNT * 4),
-});
-
-export const copySlotArrays = ({ keys, bytes, idempotency, digest }: SlotArrays): SlotArrays => ({
-  keys: keys.slice(),
-  bytes: bytes.slice(),
-  idempotency: idempotency.slice(),
-  digest: digest.slice(),
-});
 
 /** Adds a record to a slot's totals. If `hashed`, its hash must be in `hash` (see digest.ts). */
 export function countRecord(totals: SlotArrays, slot: number, bytes: number, isKey: boolean, hashed: boolean): void {

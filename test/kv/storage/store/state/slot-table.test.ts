@@ -1,6 +1,7 @@
 /** Tests the slot table's counters, leftovers and state hash. */
 import { describe, expect, it } from 'vitest';
 import { hashPair } from '../../../../../src/kv/api/format/digest.js';
+import { totalsOf } from '../../../../../src/kv/storage/store/format/slot-totals.js';
 import { FIELDS, SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
 import { type SlotStep, SlotTable } from '../../../../../src/kv/storage/store/state/slot-table.js';
 import type { StateEngine } from '../../../../../src/raft/index.js';
@@ -35,6 +36,17 @@ const made = (steps: readonly (readonly [number, SlotStep])[]): SlotTable => {
 };
 
 describe('SlotTable', () => {
+  it('sums ranges by block exactly as by slot, after changes, clearing and reopening', async () => {
+    const table = new SlotTable();
+    for (let slot = 0; slot < 1_100; slot += 5) add(table, slot, `record ${slot}`, slot % 2 === 0);
+    subtract(table, 300, 'record 300');
+    table.clearTotals([[500, 520]]);
+    const bounds = [0, 1, 255, 256, 257, 511, 512, 1_023, 1_099, SLOT_COUNT - 1];
+    const ranges = bounds.flatMap((first, i) => bounds.slice(i).map((last) => [first, last] as const));
+    for (const each of [table, await reopened(table)])
+      for (const range of ranges) expect(each.rangeTotals([range])).toEqual(totalsOf(each, [range]));
+  });
+
   it.each(FIELDS)('steps runs like single slots, wherever %s differs', async (field) => {
     const start = [10, 300, 767, 768, 999, 1_000].map((slot) => [slot, { [field]: 1 }] as const);
     const [byRun, bySlot] = [made(start), made(start)];
