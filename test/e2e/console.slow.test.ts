@@ -194,7 +194,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     await visit('');
     await client.get('bulk/1');
     await tab.sees(/of [\d,]+ slots moved/, `Plan ${id}`);
-    await tab.sees(/^(About|At least) \d/, `Plan ${id}`);
+    await tab.sees(/^[\d.]+ \w+ to [\d.]+ \w+$/, `Plan ${id}`);
     await tab.sees(/\d m?s \(1 request\)/, `Plan ${id}`);
     await expectAccessible();
     await tab.link('View plan').click();
