@@ -1,6 +1,7 @@
 /**
  * Limits how many automatic membership changes run together. A change occupies the nodes that get a new replica, and
- * the node that sends them a snapshot. A node that only loses a replica does no work, so a drain is parallel too.
+ * the node that sends them a snapshot. A node that only loses a replica does no work, so a drain is parallel too. The
+ * controller is exempt, because its snapshot is small.
  */
 
 import type { NodeId } from '../../raft/index.js';
@@ -21,15 +22,16 @@ const senderOf = (members: readonly NodeId[], stays: (node: NodeId) => boolean):
   members.find(stays) ?? members[0]!;
 
 /**
- * The limits while `running` are in flight.
+ * The limits while `changes` are in flight.
  * @param reserved How many changes may exceed each limit. Repairs pass 1, so that they need not wait for other moves.
  */
 export function moveLimits(
   map: ShardMap,
-  running: readonly MemberChange[],
+  changes: readonly MemberChange[],
   { movesMax, movesToNodeMax, movesFromNodeMax }: DriverSettings,
   reserved: number,
 ): MoveLimits {
+  const running = changes.filter(({ group }) => group !== CONTROLLER_GROUP);
   const receivers = running.flatMap(addedMembers).map(({ node }) => node);
   const senders = running.map(({ before, target }) =>
     senderOf(nodesOf({ members: before }), (node) => target.some((member) => member.node === node)),
@@ -41,6 +43,7 @@ export function moveLimits(
   return {
     mayReceive,
     mayStart({ group, add, remove }) {
+      if (group === CONTROLLER_GROUP) return true;
       if (!hasCapacity || !add.every(mayReceive)) return false;
       const sender = senderOf(nodesOf(groupOf(map, group)!), (node) => !remove.includes(node));
       return isBelow(movesFromNodeMax, senders, sender);

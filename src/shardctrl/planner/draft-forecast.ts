@@ -20,6 +20,8 @@ const SNAPSHOT_KEYS_PER_S = 50_000;
 const SNAPSHOT_BYTES_PER_S = 32 * 1024 * 1024;
 /** A key has a record and an entry in the slot index. */
 const ROWS_PER_KEY = 2;
+/** The steps of a membership change, without its snapshots. */
+const MEMBER_CHANGE_MS = 300;
 
 /** Under load, keys that change are copied again, and the marks that track them are deleted afterwards. */
 const CATCH_UP_FACTOR = 1.25;
@@ -130,17 +132,21 @@ function throttledCopyMs(
   return CATCH_UP_FACTOR * largestTotal(amounts);
 }
 
-/** Changes run one at a time, and each new replica needs a snapshot. */
+/** Each new replica needs a snapshot. Changes run in parallel, so the node that sends or receives the most decides. */
 function replicaChangesMs({ resizes, balance }: PlanDraft, throttledMs: ThrottledMs): number {
-  let totalMs = 0;
-  for (const { shard, before, after } of resizes) {
+  const amounts = resizes.flatMap(({ shard, before, after }) => {
     const size = balance.find((each) => each.shard === shard)!;
     const [keys, bytes] = [size.keys?.[1] ?? 0, size.bytes?.[1] ?? 0];
     const snapshotMs = Math.max(
       1_000 * (keys / SNAPSHOT_KEYS_PER_S + bytes / SNAPSHOT_BYTES_PER_S),
       throttledMs('snapshot', { rows: ROWS_PER_KEY * keys, bytes }),
     );
-    totalMs += DRIVER_DEFAULTS.repairIntervalMs + snapshotMs * after.filter((node) => !before.includes(node)).length;
-  }
-  return totalMs;
+    const added = after.filter((node) => !before.includes(node));
+    const sender = before.find((node) => after.includes(node)) ?? before[0];
+    return [
+      [`from ${sender}`, MEMBER_CHANGE_MS + added.length * snapshotMs] as const,
+      ...added.map((node) => [`to ${node}`, MEMBER_CHANGE_MS + snapshotMs] as const),
+    ];
+  });
+  return resizes.length === 0 ? 0 : DRIVER_DEFAULTS.repairIntervalMs + largestTotal(amounts);
 }

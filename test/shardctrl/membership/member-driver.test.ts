@@ -31,7 +31,7 @@ describe('MemberDriver', () => {
     expect(isInAnyGroup(world, 'n3')).toBe(true);
     let max = 0;
     world.controller.machine.onChange(() => {
-      max = Math.max(max, world.controller.machine.changes().length);
+      max = Math.max(max, world.controller.machine.changes().filter(({ group }) => group !== 0).length);
     });
     world.apply({ kind: 'change_settings', rebuildAfterMs: REBUILD_AFTER_MS });
     await world.until(() => !isInAnyGroup(world, 'n3') && world.isSettled(), 'n3 is not replaced');

@@ -70,8 +70,11 @@ describe('growing', () => {
   it('fills three new nodes at the same time', async () => {
     const cluster = await Cluster.start(3, 8);
     await cluster.join(4, 6);
+    // The controller grows to five members meanwhile, which must not hold them up.
+    await cluster.world.scheduler.runFor(1_500);
+    expect(cluster.moves.size).toBe(3);
     // Twelve moves of 2 to 3 s.
-    expect(await cluster.settle()).toBeLessThan(16_000);
+    expect(await cluster.settle()).toBeLessThan(13_000);
     expect(cluster.peak).toEqual({ total: 3, toNode: 1 });
     expect(cluster.counts).toEqual([4, 4, 4, 4, 4, 4]);
     expect(cluster.moves.size).toBe(12);

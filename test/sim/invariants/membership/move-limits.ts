@@ -4,6 +4,7 @@
  */
 import {
   addedMembers,
+  CONTROLLER_GROUP,
   type DriverSettings,
   groupOf,
   type MemberChange,
@@ -21,7 +22,7 @@ type Limits = Pick<DriverSettings, 'movesMax' | 'movesToNodeMax' | 'movesFromNod
 /** Returns the limit that `next` exceeds, or null. */
 export function checkMoveLimits(
   map: ShardMap,
-  running: readonly MemberChange[],
+  changes: readonly MemberChange[],
   next: MemberProposal,
   limits: Limits,
 ): string | null {
@@ -30,7 +31,9 @@ export function checkMoveLimits(
   if (group === undefined) return null;
   const isRepair = next.rebuild === true || group.rebuilds?.some(({ node }) => next.add.includes(node)) === true;
   const exceeds = (others: readonly unknown[], max: number): boolean => others.length >= max + Number(isRepair);
-  if (running.some((change) => change.group === next.group)) return 'it is changing already';
+  if (changes.some((change) => change.group === next.group)) return 'it is changing already';
+  if (next.group === CONTROLLER_GROUP) return null;
+  const running = changes.filter((change) => change.group !== CONTROLLER_GROUP);
   if (exceeds(running, limits.movesMax)) return `${running.length} changes are in flight`;
   for (const node of next.add) {
     const learners = running.flatMap(addedMembers).filter((member) => member.node === node);
