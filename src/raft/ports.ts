@@ -219,6 +219,8 @@ export interface EngineRange {
   readonly limit?: number;
   /** Stop after the row that brings the size of keys and values to this limit. */
   readonly maxBytes?: number;
+  /** The value that every row in the range has. The engine may return it instead of reading theirs. */
+  readonly value?: Buffer;
 }
 
 export interface EngineSnapshot {
@@ -399,6 +401,8 @@ export interface StateMachine {
   takeFork?(): Fork | null;
   /** Returns a filter for one outgoing snapshot. It receives the intact rows in order, and rejects local ones. */
   snapshotFilter?(): (row: EngineRow) => boolean;
+  /** A large range of rows that all have the same `value`, such as an index. A snapshot reads only their keys. */
+  readonly constantRows?: EngineRange;
   /** Approximate size of a snapshot. Absent if it is always small. */
   sizeBytes?(): number;
   /** A cheap digest that is equal on all replicas at the same applied index. */

@@ -17,6 +17,7 @@ export type RowIterator = Iterator<Db, Uint8Array, Buffer>;
 interface IteratorOptions {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
+  readonly values?: boolean;
   readonly highWaterMarkBytes: number;
 }
 

@@ -26,9 +26,15 @@ const BEFORE_SENTINEL = Buffer.concat([SENTINEL_KEY.subarray(1), Buffer.of(0)]);
 const ALL: EngineRange = { gte: Buffer.alloc(0), lt: SENTINEL_KEY };
 
 /** The iterator stays valid after `snapshot` is closed. */
-const iterate = (db: Db, { gte, lt, maxBytes = PAGE_BYTES }: EngineRange, snapshot: NativeSnapshot) =>
-  // The binding stops after exceeding the high-water mark; we want to stop on reaching `maxBytes`.
-  openIterator(db, snapshot, { gte, lt, highWaterMarkBytes: Math.max(0, Math.min(maxBytes, PAGE_BYTES) - 1) });
+const iterate = (db: Db, { gte, lt, maxBytes = PAGE_BYTES, value }: EngineRange, snapshot: NativeSnapshot) =>
+  openIterator(db, snapshot, {
+    gte,
+    lt,
+    // Most of the cost of a scan is the buffer that the binding allocates for each key and each value.
+    values: value === undefined,
+    // The binding stops after exceeding the high-water mark; we want to stop on reaching `maxBytes`.
+    highWaterMarkBytes: Math.max(0, Math.min(maxBytes, PAGE_BYTES) - 1),
+  });
 
 /** Reads a range. Rejects with LEVEL_CORRUPTION if it encounters an undecodable block. */
 export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnapshot | null): Promise<EngineRow[]> {
@@ -51,7 +57,7 @@ export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnap
  */
 async function readRows(
   iterator: RowIterator,
-  { lt, limit, maxBytes }: EngineRange,
+  { lt, limit, maxBytes, value: constant }: EngineRange,
   rows: EngineRow[],
   firstPage = PAGE_ROWS,
 ): Promise<Buffer | null> {
@@ -62,7 +68,8 @@ async function readRows(
     const page = await iterator.nextv(Math.min(pageRows, rowsMax - rows.length));
     if (page.length === 0) return null;
     const passesEnd = Buffer.compare(page[page.length - 1]![0], lt) >= 0;
-    for (const [key, value] of page) {
+    for (const [key, stored] of page) {
+      const value = constant ?? stored;
       if (passesEnd && Buffer.compare(key, lt) >= 0) return key as Buffer;
       // The binding returns Buffers for every binary encoding.
       rows.push({ key: key as Buffer, value });

@@ -33,7 +33,7 @@ import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
 import type { KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
 import type { History } from './state/history.js';
-import { isDue } from './state/record-table.js';
+import { isDue, SLOT_INDEX_ROWS } from './state/record-table.js';
 import { loadRow, queryRows } from './state/row-queries.js';
 import { slotsWhere } from './state/slot-sets.js';
 import { checkStoredLevel, StoreState } from './state/store-state.js';
@@ -48,6 +48,7 @@ type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 const MISSING: LookupResult = { kind: 'missing' };
 
 export class KvStateMachine implements StateMachine {
+  readonly constantRows = SLOT_INDEX_ROWS;
   #state: StoreState | null = null;
   #sweeper!: RowSweeper;
   #entries!: EntryLoader;

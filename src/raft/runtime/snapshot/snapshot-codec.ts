@@ -3,16 +3,20 @@
  * acknowledges cumulatively, after writing.
  *
  *   frame := version:u8(1) msgpack(SnapshotFrame)       property names are part of the format
+ *   rows  := (key_length:u32 value_length:u32 key value)*
+ *
+ * A page is one buffer, so that its checksum takes one call and MessagePack does not handle each row.
  */
-import { crc32c } from '@node-rs/crc32';
 import { Packr } from 'msgpackr';
 import type { ConfState, GroupId, Index, ReplicaId, Term } from '../../core/index.js';
+import type { EngineRow } from '../../ports.js';
 
 const VERSION = 1;
 /** Maximum number of unacknowledged frames. */
 export const WINDOW_FRAMES = 4;
-/** MessagePack type bytes. */
-const Type = { Pair: 0x92, Bin8: 0xc4, Bin32: 0xc6, Array32: 0xdd } as const;
+/** The MessagePack type of a buffer with a 32-bit length. */
+const BIN32 = 0xc6;
+const ROW_HEADER_BYTES = 8;
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
 export interface FrameHeader {
@@ -24,8 +28,6 @@ export interface FrameHeader {
   readonly seq: number;
 }
 
-export type SnapshotRow = readonly [key: Buffer, value: Buffer];
-
 export type SnapshotFrame = FrameHeader &
   (
     | {
@@ -35,52 +37,49 @@ export type SnapshotFrame = FrameHeader &
         readonly conf: ConfState;
         readonly leaderTerm: Term;
       }
-    | { readonly kind: 'rows'; readonly rows: readonly SnapshotRow[] }
+    | { readonly kind: 'rows'; readonly rows: Buffer }
     | { readonly kind: 'end'; readonly rowCount: number; readonly crc: number }
     /** `early` reports a gap: that frame arrived, but some before it did not. */
     | { readonly kind: 'ack'; readonly early?: number }
     | { readonly kind: 'refuse'; readonly reason: string }
   );
 
-export const bytesOfRows = (rows: readonly SnapshotRow[]): number =>
-  rows.reduce((sum, row) => sum + row[0].length + row[1].length, 0);
+export const bytesOfRows = (rows: readonly EngineRow[]): number =>
+  rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
 
-/** Continues `crc` over all keys and values. Joining them costs less than a native call for each. */
-export function crcOfRows(rows: readonly SnapshotRow[], crc: number): number {
-  const joined = Buffer.allocUnsafe(bytesOfRows(rows));
+export function packRows(rows: readonly EngineRow[]): Buffer {
+  const packed = Buffer.allocUnsafe(ROW_HEADER_BYTES * rows.length + bytesOfRows(rows));
   let at = 0;
-  for (const row of rows) at = append(joined, append(joined, at, row[0]), row[1]);
-  return at === 0 ? crc : crc32c(joined, crc);
-}
-
-function append(target: Buffer, at: number, bytes: Buffer): number {
-  target.set(bytes, at);
-  return at + bytes.length;
-}
-
-function appendBin(target: Buffer, at: number, bytes: Buffer): number {
-  const isShort = bytes.length <= 0xff;
-  target[at] = isShort ? Type.Bin8 : Type.Bin32;
-  return append(target, target.writeUIntBE(bytes.length, at + 1, isShort ? 1 : 4), bytes);
-}
-
-/** Several times faster than msgpackr, which searches its extension types for every buffer. */
-function packRows(rows: readonly SnapshotRow[]): Buffer {
-  const packed = Buffer.allocUnsafe(5 + 11 * rows.length + bytesOfRows(rows));
-  packed[0] = Type.Array32;
-  let at = packed.writeUInt32BE(rows.length, 1);
-  for (const row of rows) {
-    packed[at++] = Type.Pair;
-    at = appendBin(packed, appendBin(packed, at, row[0]), row[1]);
+  for (const { key, value } of rows) {
+    at = packed.writeUInt32BE(value.length, packed.writeUInt32BE(key.length, at));
+    packed.set(key, at);
+    packed.set(value, at + key.length);
+    at += key.length + value.length;
   }
-  return packed.subarray(0, at);
+  return packed;
+}
+
+/** Returns views into `packed`, or null if it is malformed. */
+export function unpackRows(packed: Buffer): EngineRow[] | null {
+  const rows: EngineRow[] = [];
+  for (let at = 0; at < packed.length; ) {
+    const keyAt = at + ROW_HEADER_BYTES;
+    if (keyAt > packed.length) return null;
+    const valueAt = keyAt + packed.readUInt32BE(at);
+    at = valueAt + packed.readUInt32BE(at + 4);
+    if (valueAt === keyAt || at > packed.length) return null;
+    rows.push({ key: packed.subarray(keyAt, valueAt), value: packed.subarray(valueAt, at) });
+  }
+  return rows;
 }
 
 export function encodeSnapshotFrame(frame: SnapshotFrame): Buffer {
   if (frame.kind !== 'rows') return Buffer.concat([Buffer.of(VERSION), packr.pack(frame)]);
   const { rows, ...header } = frame;
-  // The rows take the place of the null, which is the last byte.
-  return Buffer.concat([Buffer.of(VERSION), packr.pack({ ...header, rows: null }).subarray(0, -1), packRows(rows)]);
+  const length = Buffer.alloc(5, BIN32);
+  length.writeUInt32BE(rows.length, 1);
+  // The rows take the place of the null, which is the last byte. That saves a copy through the packer's buffer.
+  return Buffer.concat([Buffer.of(VERSION), packr.pack({ ...header, rows: null }).subarray(0, -1), length, rows]);
 }
 
 /** Returns null for a malformed frame or an unknown version. */
@@ -105,7 +104,7 @@ function isFrame(value: unknown): value is SnapshotFrame {
     case 'begin':
       return isCount(f['index']) && isCount(f['term']) && isCount(f['leaderTerm']) && isConf(f['conf']);
     case 'rows':
-      return Array.isArray(f['rows']) && f['rows'].every(isRow);
+      return Buffer.isBuffer(f['rows']);
     case 'end':
       return isCount(f['rowCount']) && isCount(f['crc']);
     case 'ack':
@@ -116,9 +115,6 @@ function isFrame(value: unknown): value is SnapshotFrame {
       return false;
   }
 }
-
-const isRow = (row: unknown): boolean =>
-  Array.isArray(row) && row.length === 2 && Buffer.isBuffer(row[0]) && row[0].length > 0 && Buffer.isBuffer(row[1]);
 
 function isConf(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false;

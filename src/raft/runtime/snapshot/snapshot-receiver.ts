@@ -2,10 +2,11 @@
  * Receives a snapshot stream into a new engine, and hands it to `SnapshotInstaller` once it is complete, verified and
  * flushed. Engine operations run serially. Out-of-order frames within the window are buffered.
  */
+import { crc32c } from '@node-rs/crc32';
 import type { GroupId, NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
 import type { Clock, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
 import { asError } from '../context/corruption.js';
-import { bytesOfRows, crcOfRows, encodeSnapshotFrame, type SnapshotFrame, WINDOW_FRAMES } from './snapshot-codec.js';
+import { bytesOfRows, encodeSnapshotFrame, type SnapshotFrame, unpackRows, WINDOW_FRAMES } from './snapshot-codec.js';
 
 export type BeginFrame = SnapshotFrame & { kind: 'begin' };
 
@@ -174,11 +175,12 @@ export class SnapshotReceiver {
     // The partial snapshot is deleted at once, because the other replicas need its space.
     if (stream.engine.full) return 'the disk is full';
     if (frame.kind === 'rows') {
-      const ops = frame.rows.map(([key, value]) => ({ key, value }));
-      stream.crc = crcOfRows(frame.rows, stream.crc);
-      stream.rowCount += ops.length;
-      this.#options.charge({ rows: ops.length, bytes: bytesOfRows(frame.rows) });
-      await stream.engine!.write(ops);
+      const rows = unpackRows(frame.rows);
+      if (rows === null) return 'malformed rows';
+      if (rows.length > 0) stream.crc = crc32c(frame.rows, stream.crc);
+      stream.rowCount += rows.length;
+      this.#options.charge({ rows: rows.length, bytes: bytesOfRows(rows) });
+      await stream.engine!.write(rows);
     } else if (frame.kind === 'end') {
       if (frame.rowCount !== stream.rowCount || frame.crc !== stream.crc) return 'row count or checksum mismatch';
       await stream.engine!.flush();

@@ -6,16 +6,17 @@
  * `end` frame are resent; the latter lets the receiver report other gaps. A slow receiver is tolerated indefinitely;
  * only a silent one fails the stream.
  */
+import { crc32c } from '@node-rs/crc32';
 import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
-import type { Clock, EngineRow, EngineSnapshot, ThrottledJob, Timer } from '../../ports.js';
+import type { Clock, EngineRange, EngineRow, EngineSnapshot, ThrottledJob, Timer } from '../../ports.js';
 import { ROWS_END } from '../apply/applied-state.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import {
-  crcOfRows,
+  bytesOfRows,
   encodeSnapshotFrame,
   type FrameHeader,
+  packRows,
   type SnapshotFrame,
-  type SnapshotRow,
   WINDOW_FRAMES,
 } from './snapshot-codec.js';
 
@@ -41,6 +42,8 @@ interface SnapshotSenderOptions {
   readonly checkRow: (row: EngineRow) => string | null;
   /** See `StateMachine.snapshotFilter`. */
   readonly includes?: ((row: EngineRow) => boolean) | undefined;
+  /** See `StateMachine.constantRows`. */
+  readonly constantRows?: EngineRange | undefined;
   /** Called after `done` if a row is corrupt or unreadable. */
   readonly failed: (error: Error) => void;
   /** Called with the size of each frame that the receiver acknowledges. */
@@ -116,18 +119,13 @@ export class SnapshotSender {
   }
 
   async #readPage(): Promise<EngineRow[]> {
-    const { snapshot, job } = this.#options;
+    const { snapshot, job, constantRows } = this.#options;
     const { rows: limit, bytes } = job?.step ?? { rows: PAGE_ROWS, bytes: PAGE_BYTES };
-    const rows = await snapshot.range({
-      gte: this.#cursor,
-      lt: ROWS_END,
-      maxBytes: Math.min(bytes, PAGE_BYTES),
-      limit,
-    });
-    await job?.pace({
-      rows: rows.length,
-      bytes: rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0),
-    });
+    const page = { gte: this.#cursor, maxBytes: Math.min(bytes, PAGE_BYTES), limit };
+    const isConstant = constantRows && page.gte.compare(constantRows.gte) >= 0 && page.gte.compare(constantRows.lt) < 0;
+    let rows = isConstant ? await snapshot.range({ ...constantRows, ...page }) : [];
+    if (rows.length === 0) rows = await snapshot.range({ ...page, lt: ROWS_END });
+    await job?.pace({ rows: rows.length, bytes: bytesOfRows(rows) });
     return rows;
   }
 
@@ -139,16 +137,17 @@ export class SnapshotSender {
       return;
     }
     this.#cursor = Buffer.concat([last.key, Buffer.from([0])]);
-    const page: SnapshotRow[] = [];
+    const page: EngineRow[] = [];
     for (const row of rows) {
       const fault = this.#options.checkRow(row);
       if (fault !== null) return this.#fail(`local row is corrupt: ${fault}`, new ReplicaCorruptError(fault));
       if (this.#options.includes?.(row) === false) continue;
-      page.push([row.key, row.value]);
+      page.push(row);
     }
-    this.#crc = crcOfRows(page, this.#crc);
+    const packed = packRows(page);
+    if (page.length > 0) this.#crc = crc32c(packed, this.#crc);
     this.#rowCount += page.length;
-    this.#push({ kind: 'rows', rows: page });
+    this.#push({ kind: 'rows', rows: packed });
     this.#fill();
   }
 
@@ -192,7 +191,8 @@ export class SnapshotSender {
       return;
     }
     // Keeps both ends from timing out while the next page waits for the throttle.
-    if (this.#unacked.length === 0 && nowMs - this.#ackedAtMs >= RESEND_MS) this.#push({ kind: 'rows', rows: [] });
+    if (this.#unacked.length === 0 && nowMs - this.#ackedAtMs >= RESEND_MS)
+      this.#push({ kind: 'rows', rows: packRows([]) });
     if (nowMs - Math.max(this.#progressAtMs, this.#resentAtMs) >= this.#resendTimeoutMs) this.#resend(nowMs);
     this.#timer = this.#options.clock.after(RESEND_MS, () => this.#tick());
   }

@@ -128,6 +128,7 @@ export class SnapshotSenders {
       clock: environment.clock,
       send: (peer, frame) => environment.sendSnapshot(peer, frame, group),
       checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : machine.checkRow(key, value)),
+      constantRows: machine.constantRows,
       includes: machine.snapshotFilter?.(),
       failed: (error) => this.#applier.engineFailed(engine, error),
       advanced: (bytes) => this.#catchUps.snapshotAdvanced(to, bytes),

@@ -1,4 +1,4 @@
-/** Tests that a flush succeeds while LevelDB is delaying writes or busy with compaction. */
+/** Tests that a flush succeeds while LevelDB is delaying writes or busy with compaction, and reads of keys only. */
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -69,4 +69,17 @@ it('completes a flush without waiting for other compactions', async () => {
   });
   await engine.flush();
   release();
+});
+
+it('returns the given value for a constant range, before and after a write', async () => {
+  const value = Buffer.from('same');
+  const rows = ['b1', 'b2', 'c'].map((key) => ({ key: Buffer.from(key), value }));
+  await engine.write(rows);
+  const snapshot = engine.snapshot();
+  const range = { gte: Buffer.from('b'), lt: Buffer.from('c'), value };
+  expect(await snapshot.range({ ...range, maxBytes: 1 })).toEqual(rows.slice(0, 1));
+  expect(await snapshot.range(range)).toEqual(rows.slice(0, 2));
+  await write('later');
+  expect(await snapshot.range(range)).toEqual(rows.slice(0, 2));
+  await snapshot.close();
 });

@@ -11,6 +11,8 @@ import {
   idempotencyRowKey,
   keyExpiryKey,
   slotIndexKey,
+  Table,
+  tableStart,
 } from '../format/key-layout.js';
 import type { StoreState } from './store-state.js';
 
@@ -29,6 +31,11 @@ export const recordsPerRead = (bytes: number): number =>
  * writes (`DisposeSliceBuffer` in classic-level 3.0.0), so it has one byte.
  */
 const INDEX_VALUE = Buffer.alloc(1);
+export const SLOT_INDEX_ROWS = {
+  gte: tableStart(Table.SlotIndex),
+  lt: tableStart(Table.SlotIndex + 1),
+  value: INDEX_VALUE,
+};
 
 /** Reads a record and verifies its header. Throws `CorruptStateError`. */
 export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
