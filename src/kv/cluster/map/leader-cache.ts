@@ -71,11 +71,13 @@ export class LeaderCache {
   }
 
   /**
-   * True if the replica is likely to get a read index from its leader, now or after an election. That needs a direct
-   * link: Raft messages are not relayed.
+   * True if the replica is likely to get a read index from its leader and to reach it soon, now or after an election.
+   * That needs a direct link: Raft messages are not relayed.
    */
   canConfirmRead(replica: Replica): boolean {
-    const { leaderNode } = replica;
+    const { id, conf, leaderNode, snapshotIncoming } = replica;
+    // A replica that is joining would hold the read until it has caught up, and one that is leaving gets no response.
+    if (snapshotIncoming || !conf.voters.some((voter) => voter.id === id)) return false;
     return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.needsRelay(leaderNode);
   }
 

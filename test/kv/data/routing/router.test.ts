@@ -34,6 +34,8 @@ const SLOT = slotOfKey(Buffer.from('k'));
 const FROZEN: NotServing = { kind: 'not_serving', slot: SLOT, state: SlotState.Frozen, move: 42 };
 
 class FakeReplica {
+  readonly id = 1;
+  readonly conf = { voters: [{ id: 1 }] };
   isLeader = false;
   isReadyLeader = false;
   leaderNode: string | null = null;

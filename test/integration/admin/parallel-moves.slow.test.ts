@@ -1,0 +1,58 @@
+/** Tests growing a simulated cluster from three to six nodes while clients use every node. */
+import { expect, it } from 'vitest';
+import { replicaCounts } from '../../../src/shardctrl/planner/placement.js';
+import { expectAll, expectSettled, fill, mapOf } from '../../support/membership.js';
+import { get, put, SimCluster, slowDown } from '../../support/sim-cluster.js';
+import { TestWatch } from '../watch/test-watch.js';
+
+const SNAPSHOT_MS = 1_500;
+
+/** Writes and reads through each node in turn until `isDone`. Returns the longest request. */
+async function longestRequestMs(cluster: SimCluster, client: number, isDone: () => boolean): Promise<number> {
+  let longestMs = 0;
+  for (let i = 0; !isDone(); i++) {
+    const nodes = [...cluster.machines.keys()].filter((id) => cluster.node(id).admin.readiness().ready);
+    const key = `client-${client}-${(i >> 1) % 50}`;
+    const startedMs = cluster.scheduler.nowMs;
+    const outcome = await cluster.send(nodes[(i >> 1) % nodes.length]!, i % 2 === 0 ? put(key, 'v') : get(key));
+    expect(outcome.kind).toBe(i % 2 === 0 ? 'stored' : 'found');
+    longestMs = Math.max(longestMs, cluster.scheduler.nowMs - startedMs);
+    await new Promise<void>((resolve) => cluster.scheduler.after(10, resolve));
+  }
+  return longestMs;
+}
+
+it('moves replicas to three new nodes at once, with one snapshot each and without stalling clients', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 8 });
+  await fill(cluster, 'n1');
+  for (const id of ['n4', 'n5', 'n6']) {
+    await cluster.join(id, ['n1']);
+    cluster.kill(id);
+    // A snapshot ends with a flush.
+    slowDown(cluster.machine(id), (operation) => (operation === 'flush' ? SNAPSHOT_MS : 0.2));
+    await cluster.start(id);
+  }
+  let isDone = false;
+  const clients = Promise.all([1, 2, 3, 4].map((client) => longestRequestMs(cluster, client, () => isDone)));
+  const learners = () => mapOf(cluster).shards.flatMap(({ joining }) => joining.map(({ node }) => node));
+  await cluster.until(() => new Set(learners()).size === 3, 'a learner on each new node');
+  const n4 = cluster.node('n4').host;
+  await cluster.until(() => n4.groups().some((id) => id !== 0 && n4.get(id)?.snapshotIncoming), 'a snapshot on n4');
+  const openedMs = cluster.scheduler.nowMs;
+  (await TestWatch.open(cluster, 'n4', 'prefix=key-')).stream.close();
+  expect(cluster.scheduler.nowMs - openedMs).toBeLessThan(100);
+  const isEven = () => [...replicaCounts(mapOf(cluster)).values()].every((count) => count === 4);
+  expect(await cluster.until(() => isEven() && learners().length === 0, 'an even spread')).toBeLessThan(
+    6 * SNAPSHOT_MS,
+  );
+  isDone = true;
+  // A request that meets a leadership transfer is retried after 20 to 40 ms.
+  expect(Math.max(...(await cluster.settle(clients)))).toBeLessThan(100);
+  const total = (outcome: 'sent' | 'failed') =>
+    cluster.nodes.reduce((sum, { host }) => sum + host.stats.snapshots[outcome], 0);
+  // Twelve for the shards and two for the controller.
+  expect([total('sent'), total('failed')]).toEqual([14, 0]);
+  await expectSettled(cluster);
+  await expectAll(cluster, 'n6');
+  expect(cluster.errors).toEqual([]);
+});
