@@ -112,8 +112,15 @@ class MemberReconciler {
         this.#repairNow = resolve;
       });
       await scope.supervise('membership repair', this.#repair());
-      if (!scope.ended) await Promise.race([moveEnded, scope.sleep(scope.settings.repairIntervalMs)]);
+      if (!scope.ended) await Promise.race([moveEnded, scope.sleep(this.#pauseMs())]);
     }
+  }
+
+  /** The pause between rounds ends early if the wait for more nodes does. */
+  #pauseMs(): number {
+    const { clock, settings } = this.#scope;
+    const leftMs = Math.ceil(this.#joinedMs + settings.joinSettleMs - clock.monotonicMs());
+    return leftMs > 0 ? Math.min(leftMs, settings.repairIntervalMs) : settings.repairIntervalMs;
   }
 
   async #repair(): Promise<void> {
