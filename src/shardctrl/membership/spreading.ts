@@ -14,7 +14,6 @@ import {
   preferredLeaderCounts,
   type ShardEntry,
   type ShardMap,
-  type ShardMember,
 } from '../model/shard-map.js';
 import { bestNode, colocation, eligibleNodes, replicaCounts } from '../planner/placement.js';
 import type { MoveLimits } from './move-limits.js';
@@ -65,34 +64,50 @@ export function nextSpreadMove(
  * joined. Each such move reduces colocation and count balancing never increases it, so spreading terminates.
  */
 function* colocationMoves(map: ShardMap, backedOff: ReadonlySet<NodeId>): Generator<MemberProposal> {
-  const load = replicaCounts(map);
+  // A group may need several moves, and can start only the first. Later groups see the load after all of them, as they
+  // would in sequence. Otherwise too many would leave the same node, which would then need replicas back.
+  const load = new Map(replicaCounts(map));
   const byId = new Map(map.nodes.map((node) => [node.id, node]));
   for (const [group, members] of groupsOf(map)) {
-    // The fullest node first, which saves a move for the counts. The newest replica comes last, since an operator may
-    // have placed it deliberately.
+    const candidates = (): NodeEntry[] => eligibleNodes(map, members).filter((node) => !backedOff.has(node.id));
+    // The newest replica leaves last, since an operator may have placed it deliberately.
     const newest = Math.max(REPLICAS_MAX, ...members.members.map(({ replica }) => replica));
-    const rank = ({ node, replica }: ShardMember): number => (replica === newest ? -1 : (load.get(node) ?? 0));
-    const hosts = members.members.toSorted((a, b) => rank(b) - rank(a)).flatMap(({ node }) => byId.get(node) ?? []);
-    for (const from of hosts) {
-      const others = hosts.filter((node) => node !== from);
-      const [host, zone] = colocation(from, others);
-      if (host + zone === 0) continue;
-      const candidates = eligibleNodes(map, members).filter((node) => !backedOff.has(node.id));
-      // Without this limit, a single node in a new zone would receive a replica of every shard.
-      const isNoBusier = ({ id }: NodeEntry): boolean => load.get(id)! <= load.get(from.id)!;
-      const to = bestNode(group === CONTROLLER_GROUP ? candidates : candidates.filter(isNoBusier), others, load);
-      if (to === null) continue;
-      const [hostAfter, zoneAfter] = colocation(to, others);
-      if (hostAfter > host || (hostAfter === host && zoneAfter >= zone)) continue;
-      yield {
-        group,
-        add: [to.id],
-        remove: [from.id],
-        cause: `${to.id} gives better host and zone isolation than ${from.id}`,
-      };
-      break;
+    const kept = members.members.find(({ replica }) => replica === newest)?.node;
+    const rank = ({ id }: NodeEntry): number => (id === kept ? -1 : load.get(id)!);
+    let hosts = members.members.flatMap(({ node }) => byId.get(node) ?? []);
+    for (let isFirst = true; ; isFirst = false) {
+      hosts.sort((a, b) => rank(b) - rank(a));
+      const move = isolatingMove(hosts, candidates, load, group === CONTROLLER_GROUP);
+      if (move === null) break;
+      const { from, to } = move;
+      const cause = `${to.id} gives better host and zone isolation than ${from.id}`;
+      if (isFirst) yield { group, add: [to.id], remove: [from.id], cause };
+      if (group === CONTROLLER_GROUP) break;
+      load.set(from.id, load.get(from.id)! - 1).set(to.id, load.get(to.id)! + 1);
+      hosts = hosts.map((node) => (node === from ? to : node));
     }
   }
+}
+
+/** Moves the first of `hosts` for which a candidate gives better isolation. Null if there is none. */
+function isolatingMove(
+  hosts: readonly NodeEntry[],
+  candidates: () => readonly NodeEntry[],
+  load: ReadonlyMap<NodeId, number>,
+  ignoresLoad: boolean,
+): { readonly from: NodeEntry; readonly to: NodeEntry } | null {
+  for (const from of hosts) {
+    const others = hosts.filter((node) => node !== from);
+    const [host, zone] = colocation(from, others);
+    if (host + zone === 0) continue;
+    // Without this limit, a single node in a new zone would receive a replica of every shard.
+    const isNoBusier = ({ id }: NodeEntry): boolean => ignoresLoad || load.get(id)! <= load.get(from.id)!;
+    const to = bestNode(candidates().filter(isNoBusier), others, load);
+    if (to === null) continue;
+    const [hostAfter, zoneAfter] = colocation(to, others);
+    if (hostAfter < host || (hostAfter === host && zoneAfter < zone)) return { from, to };
+  }
+  return null;
 }
 
 /**
