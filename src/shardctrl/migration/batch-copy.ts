@@ -27,6 +27,8 @@ const WRITE_DELAYS_MS = [0, 0, 4, 16, 64, 128, 256];
 const RATE_MARGIN = 1.5;
 /** A call below this share of its minimum rate was held back by something other than the throttle. */
 const MIN_RATE_REACHED = 0.8;
+/** The backlog, as a share of the bytes scanned, up to which the throttle alone sets the scan's rate. */
+const BACKLOG_SHARE_MAX = 1 / 4;
 /** Lock key that serializes rate-limited copies. No shard has id 0. */
 const RATE_LIMITED_COPIES = 0;
 
@@ -38,6 +40,8 @@ export class BatchCopy {
   #pressure = 0;
   /** The rate that the copy needs to outrun the writers, whatever the throttle allows. */
   #minRowsPerS = 0;
+  /** The rate that keeps the scan ahead of writers who rewrite much of the batch. */
+  #leadRowsPerS = 0;
   #hasSlowedWriters = false;
 
   constructor(context: BatchContext, lock: CutoverLock) {
@@ -76,8 +80,9 @@ export class BatchCopy {
       const { scan } = copied;
       if (scan === undefined) throw new Error('invariant: a bulk copy did not report its progress');
       const dirtied = copied.left - (last ?? copied).left;
+      await this.#progress.add(scan, { ...copied, dirtiedBytes: copied.leftBytes - (last ?? copied).leftBytes });
       last = copied;
-      await this.#progress.add(scan, { ...copied, dirtied });
+      this.#keepLead(copied);
       if (scan.cursor === null) return copied;
       const allowed = this.#dirtyKeysAllowed(this.#progress.bytes, scan);
       if (copied.left > allowed) {
@@ -89,6 +94,16 @@ export class BatchCopy {
         if (this.#pressure === 0) this.#minRowsPerS = 0;
       }
     }
+  }
+
+  /**
+   * A scan that is no faster than the writers is in vain, because the catch-up must then copy everything again. Their
+   * highest rate counts, since they appear to slow down once most of the keys that they write are already dirty.
+   */
+  #keepLead({ leftBytes }: Copied): void {
+    const { bytes, writersRowsPerS } = this.#progress;
+    const isBehind = leftBytes > BACKLOG_SHARE_MAX * bytes;
+    this.#leadRowsPerS = isBehind ? Math.max(this.#leadRowsPerS, Math.ceil(2 * writersRowsPerS)) : 0;
   }
 
   /**
@@ -122,13 +137,13 @@ export class BatchCopy {
     const { cutoverThreshold, catchUpPassesMax } = scope.settings;
     let last = first;
     for (let losses = 0; last.left > cutoverThreshold && losses < catchUpPassesMax; ) {
-      const leftBytes = last.left * this.#progress.recordBytes;
-      const throttled = last.left >= THROTTLED_CHANGES_MIN.records || leftBytes >= THROTTLED_CHANGES_MIN.bytes;
+      const throttled = last.left >= THROTTLED_CHANGES_MIN.records || last.leftBytes >= THROTTLED_CHANGES_MIN.bytes;
       const copied = await this.copyChanges(last.changeCursor, untilPlanEnds, throttled);
       if (copied?.kind !== 'copied') return copied;
       const dirtied = copied.records + copied.left - last.left;
+      const dirtiedBytes = copied.bytes + copied.leftBytes - last.leftBytes;
       last = copied;
-      if (throttled) await this.#progress.addChanges({ ...copied, dirtied });
+      if (throttled) await this.#progress.addChanges({ ...copied, dirtiedBytes });
       if (2 * dirtied < copied.records) continue;
       // The backlog no longer shrinks, but it may be small enough: a cutover takes about as long as this call, plus the
       // Freeze.
@@ -146,7 +161,8 @@ export class BatchCopy {
     const { scope, batch, trace } = this.#context;
     const { from, to, move, slots } = batch;
     const writeDelayMs = WRITE_DELAYS_MS[this.#pressure]!;
-    const request = { from, to, move, slots, ...what, minRowsPerS: this.#minRowsPerS, writeDelayMs };
+    const minRowsPerS = Math.max(this.#minRowsPerS, this.#leadRowsPerS);
+    const request = { from, to, move, slots, ...what, minRowsPerS, writeDelayMs };
     const copied = await trace.step('copy', this.#retry(request, limit));
     const { dirtyKeysMax } = scope.settings;
     if (copied?.kind !== 'copied' || copied.left <= dirtyKeysMax) return copied;

@@ -13,9 +13,9 @@ interface Call {
   readonly records: number;
   readonly bytes: number;
   readonly tookMs: number;
-  /** Records that writers added to the backlog meanwhile, and its size afterwards. */
-  readonly dirtied: number;
-  readonly left: number;
+  /** What writers added to the backlog meanwhile, and its size afterwards. */
+  readonly dirtiedBytes: number;
+  readonly leftBytes: number;
 }
 
 /** The time constant of the measured rates. It spans a probe of the throttle, but soon follows a change of speed. */
@@ -29,7 +29,7 @@ export class ProgressRecorder {
   /** What the log holds, if anything. */
   #logged: BatchProgress | undefined;
   /** Sums over the recent calls, in which older ones count less. */
-  #recent = { records: 0, bytes: 0, dirtied: 0, tookMs: 0 };
+  #recent = { records: 0, bytes: 0, dirtiedBytes: 0, tookMs: 0 };
   #mayRecord = true;
 
   constructor(context: BatchContext) {
@@ -48,9 +48,10 @@ export class ProgressRecorder {
     return this.#progress.bytes;
   }
 
-  /** The average size of the records that were copied recently. */
-  get recordBytes(): number {
-    return this.#recent.records === 0 ? 0 : this.#recent.bytes / this.#recent.records;
+  /** How many records per second the copy must send to move as many bytes as writers have recently changed. */
+  get writersRowsPerS(): number {
+    const { records, bytes, dirtiedBytes, tookMs } = this.#recent;
+    return bytes === 0 ? 0 : (1_000 * records * Math.max(0, dirtiedBytes)) / bytes / Math.max(1, tookMs);
   }
 
   async add({ cursor, keys, bytes }: ScanProgress, call: Call): Promise<void> {
@@ -75,18 +76,18 @@ export class ProgressRecorder {
   }
 
   #measure(call: Call): CopyOutlook {
-    const decayed = (field: Exclude<keyof Call, 'left'>): number =>
+    const decayed = (field: Exclude<keyof Call, 'leftBytes'>): number =>
       this.#recent[field] * Math.exp(-call.tookMs / RATE_WINDOW_MS) + call[field];
     this.#recent = {
       records: decayed('records'),
       bytes: decayed('bytes'),
-      dirtied: decayed('dirtied'),
+      dirtiedBytes: decayed('dirtiedBytes'),
       tookMs: decayed('tookMs'),
     };
-    const { records, bytes, dirtied, tookMs } = this.#recent;
-    const gain = Math.min(1, Math.max(MIN_GAIN, 1 - dirtied / Math.max(1, records)));
+    const { bytes, dirtiedBytes, tookMs } = this.#recent;
+    const gain = Math.min(1, Math.max(MIN_GAIN, 1 - dirtiedBytes / Math.max(1, bytes)));
     return {
-      backlogBytes: Math.round(call.left * this.recordBytes),
+      backlogBytes: call.leftBytes,
       bytesPerS: Math.round((1_000 * gain * bytes) / Math.max(1, tookMs)),
     };
   }

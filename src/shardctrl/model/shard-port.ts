@@ -146,6 +146,8 @@ export type CopyResponse =
       readonly changeCursor: ChangeCursor;
       /** Dirty keys and idempotency records that remain to be copied. */
       readonly left: number;
+      /** An estimate of their size. */
+      readonly leftBytes: number;
       /** Set by a bulk copy. */
       readonly scan?: ScanProgress | undefined;
     }

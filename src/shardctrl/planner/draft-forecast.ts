@@ -23,8 +23,8 @@ const ROWS_PER_KEY = 2;
 /** The steps of a membership change, without its snapshots. */
 const MEMBER_CHANGE_MS = 300;
 
-/** Under load, keys that change are copied again, and the marks that track them are deleted afterwards. */
-const CATCH_UP_FACTOR = 1.25;
+/** Keys that change are copied again. At worst that doubles the work, since the driver then speeds the copy up. */
+const CATCH_UP_FACTOR = { expectedMs: 1.25, longestMs: 2 };
 /** Hardware and data make a plan faster or slower by about this factor, apart from the throttle. */
 const UNCERTAINTY = 2.5;
 const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
@@ -61,7 +61,14 @@ export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftFo
   const best = forecastWith(draft, unthrottled, () => 0);
   if (best === null) return null;
   const throttled = (estimate: 'expectedMs' | 'longestMs'): PlanForecast =>
-    limits.fast ? best : forecastWith(draft, inputs, (kind, work) => throttle.forecast(kind, work)[estimate])!;
+    limits.fast
+      ? best
+      : forecastWith(
+          draft,
+          inputs,
+          (kind, work) =>
+            throttle.forecast(kind, work)[estimate] * (kind === 'snapshot' ? 1 : CATCH_UP_FACTOR[estimate]),
+        )!;
   const expected = throttled('expectedMs');
   const copiedBytes = draft.moves.reduce((sum, { split, slots }) => sum + (split ? 0 : sizes.sum(slots)!.bytes), 0);
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * copiedBytes) / limits.maxRate;
@@ -129,7 +136,7 @@ function throttledCopyMs(
       [leaderOf(to) ?? to, throttledMs('import', { rows, bytes })],
     ] as const;
   });
-  return CATCH_UP_FACTOR * largestTotal(amounts);
+  return largestTotal(amounts);
 }
 
 /** Each new replica needs a snapshot. Changes run in parallel, so the node that sends or receives the most decides. */

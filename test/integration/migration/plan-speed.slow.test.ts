@@ -108,6 +108,7 @@ it('forecasts a large slot with four writers within its range, and corrects the 
   };
   expectWithin(32_000 + remainingMs, predicted!.time_ms_min, predicted!.time_ms_max);
   expectWithin(17_000 + remainingMs, early.eta_ms! / 1.4, early.eta_ms! * 1.1);
-  expectWithin(remainingMs, catchingUp.eta_ms! / 2, catchingUp.eta_ms! * 2);
+  // The scan has ended. The estimate does not know that the last changes go faster.
+  expectWithin(catchingUp.eta_ms!, remainingMs, remainingMs + 5_000);
   expectWithin(17_000 + remainingMs, early.eta_ms_min, early.eta_ms_max);
 });

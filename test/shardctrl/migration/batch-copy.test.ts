@@ -34,7 +34,15 @@ async function callsFor({ allowed, capacity, keys, dirtied, probes }: Source) {
     left += Math.floor((dirtied(writeDelayMs) * records) / rate) - (since === null ? 0 : records);
     if (since === null) scanned += records;
     const scan = { cursor: scanned < keys ? 'EA==' : null, keys: records, bytes: records, totalBytes: keys };
-    return { kind: 'copied', records, bytes: records, changeCursor: { issuer: 'n1', sequence: 0 }, left, scan };
+    return {
+      kind: 'copied',
+      records,
+      bytes: records,
+      changeCursor: { issuer: 'n1', sequence: 0 },
+      left,
+      leftBytes: left,
+      scan,
+    };
   };
   const scope = new LeaderScope({
     clock: { monotonicMs: () => nowMs },
@@ -46,7 +54,7 @@ async function callsFor({ allowed, capacity, keys, dirtied, probes }: Source) {
   const context = new BatchContext(scope, memory.machine.batches()[0]!, () => {});
   expect(await new BatchCopy(context, new CutoverLock()).prepareCutover(null, 50)).toMatchObject({ kind: 'copied' });
   const highest = (field: 'rate' | 'delayMs'): number => Math.max(...calls.map((call) => call[field]));
-  return { rate: highest('rate'), delayMs: highest('delayMs'), left };
+  return { rate: highest('rate'), delayMs: highest('delayMs'), left, nowMs };
 }
 
 const SOURCE = { allowed: 250, capacity: 20_000, keys: 30_000 };
@@ -65,6 +73,11 @@ it.each([200, 2_000])('goes only as fast as it must to outrun %i changes per sec
   expect([delayMs, left < 256]).toEqual([0, true]);
 });
 
+it('does not spend time on a scan that writers undo', async () => {
+  // At the throttle's rate, the scan alone would take 40 s.
+  expect((await callsFor({ ...SOURCE, keys: 10_000, dirtied: () => 300 })).nowMs).toBeLessThan(35_000);
+});
+
 it.each([30_000, 300_000])('slows writers that no rate can outrun while it copies %i keys', async (keys) => {
   const dirtied = (delayMs: number): number => 8_000 / (1 + delayMs / 4);
   const { delayMs, left } = await callsFor({ ...SOURCE, keys, capacity: 5_000, dirtied });
@@ -74,5 +87,5 @@ it.each([30_000, 300_000])('slows writers that no rate can outrun while it copie
 
 it('slows writers more after each futile pass, and finally attempts the cutover', async () => {
   const source = { allowed: 1_000, capacity: 1_000, keys: 1_000, dirtied: () => 1_000 };
-  expect(await callsFor(source)).toEqual({ rate: 1_000, delayMs: 256, left: 1_000 });
+  expect(await callsFor(source)).toMatchObject({ rate: 1_000, delayMs: 256, left: 1_000 });
 });

@@ -49,7 +49,7 @@ it('copies no faster than the throttle allows', async () => {
 it("gives a range from below the idle duration to that at the throttle's minimum", async () => {
   const { shortestMs, durationMs: expectedMs, longestMs } = await forecast(2, 1, { rowMs: 1 });
   expect(shortestMs).toBeLessThan(await durationMs(2, 1));
-  expect(longestMs).toBe(4 * expectedMs);
+  expect([expectedMs, longestMs]).toEqual([1.25 * 81_920, 2 * 4 * 81_920]);
 });
 
 it('ignores the throttle for a fast plan', async () => {

@@ -408,6 +408,7 @@ export class PlanWorld {
         changeCursor: { issuer: this.exporter, sequence: upTo },
         ...(since === null && { scan: { cursor: null, keys, bytes: keys * 10, totalBytes: keys * 10 } }),
         left,
+        leftBytes: left,
       };
     };
     const pacedMs = maxRate === null ? 0 : (keys * 10 * 1000) / maxRate;

@@ -93,6 +93,7 @@ const copyResponse = z.discriminatedUnion('kind', [
     bytes: count,
     changeCursor,
     left: count,
+    leftBytes: count,
     scan: scan.optional(),
   }),
   z.object({ kind: z.literal('rejected'), reason: slotResponse }),

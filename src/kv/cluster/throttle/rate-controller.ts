@@ -50,6 +50,8 @@ const STARTUP_ELEVATED_SHARE = 0.03;
 const UNUSED_TICKS = 40;
 /** For forecasts: the rate that a job typically reaches if its clients leave the event loop idle. */
 const TYPICAL_RATE = 8 * 1024 * 1024;
+/** Even a busy event loop usually has room for some work, because it then handles requests in larger batches. */
+const MIN_IDLE_SHARE = 1 / 4;
 /** The weight of one tick in the averages over time. */
 const SMOOTHING = 1 / 16;
 
@@ -145,7 +147,7 @@ export class RateController {
 
   /** An estimate of the average rate of a job that starts now and has clients, including the probes. */
   get expectedRate(): number {
-    const idleShare = Math.max(0, 1 - (this.#restUtilization ?? 0) / SATURATED);
+    const idleShare = Math.max(MIN_IDLE_SHARE, 1 - (this.#restUtilization ?? 0) / SATURATED);
     const rate = this.#isStartingUp ? TYPICAL_RATE * idleShare ** 2 : this.#rate;
     return Math.max(this.guaranteedRate, rate * (1 - PROBE_TICKS / PROBE_PERIOD_TICKS));
   }

@@ -133,8 +133,8 @@ export class MigrationSource {
         if ('kind' in result) return { kind: 'install_sent', response: result };
         if (stream.rejection !== null) return { kind: 'rejected', reason: stream.rejection };
         const { upTo, ...scan } = result;
-        const left = machine.changesAfter(slots, upTo);
-        return { kind: 'copied', ...stream.sent, ...scan, changeCursor: { issuer, sequence: upTo }, left };
+        const backlog = { left: machine.changesAfter(slots, upTo), leftBytes: machine.changedBytesAfter(slots, upTo) };
+        return { kind: 'copied', ...stream.sent, ...scan, changeCursor: { issuer, sequence: upTo }, ...backlog };
       });
       // An install is final, even if this replica has lost leadership since.
       const isInstalled = value?.kind === 'install_sent' && value.response.kind === 'installed';

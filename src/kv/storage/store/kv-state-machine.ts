@@ -32,6 +32,7 @@ import { RowSweeper } from './migration/row-sweeper.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
 import type { KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
+import { SubjectKind, type TrackedChange } from './state/change-table.js';
 import type { History } from './state/history.js';
 import { isDue, SLOT_INDEX_ROWS } from './state/record-table.js';
 import { loadRow, queryRows } from './state/row-queries.js';
@@ -341,6 +342,14 @@ export class KvStateMachine implements StateMachine {
   /** Counts the keys and idempotency records in `slots` that changed after `sequence`. */
   changesAfter(slots: SlotRanges, sequence: number): number {
     return this.#opened.dirtyKeys.countAfter(slots, sequence);
+  }
+
+  /** Estimates the size of those changes from the average record of the slots. */
+  changedBytesAfter(slots: SlotRanges, sequence: number): number {
+    const { keys, bytes } = this.slotTotals(slots);
+    const sizeOf = ({ kind, key, token }: TrackedChange): number =>
+      kind === SubjectKind.Key ? bytes / Math.max(1, keys) : key.length + token.length;
+    return Math.round(this.#opened.dirtyKeys.after(slots, sequence).reduce((sum, change) => sum + sizeOf(change), 0));
   }
 
   nextForgetCommand(limit: number): ForgetCommand | null {
