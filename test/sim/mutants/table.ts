@@ -409,7 +409,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'frozen-batch-resumable',
     property: 'a new driver resumes only batches that were never frozen',
     file: 'src/shardctrl/migration/progress-recorder.ts',
-    find: 'if (this.#logged !== undefined && this.#logged.cursor !== null) await this.#record(this.#progress);',
+    find: 'if (isResumable({ ...batch, ...(this.#logged && { progress: this.#logged }) })) await this.#record(this.#progress);',
     replace: '',
     seed: 60,
   },
