@@ -192,6 +192,14 @@ export const MUTANTS: readonly Mutant[] = [
 
   // Membership
   {
+    name: 'unlimited-moves',
+    property: 'a node sends and receives a limited number of replicas at a time',
+    file: 'src/shardctrl/membership/move-limits.ts',
+    find: 'nodes.filter((other) => other === node).length < max + reserved',
+    replace: 'true',
+    seed: 13,
+  },
+  {
     name: 'joint-commit-by-new-voters',
     property: 'a joint configuration commits with a majority of both halves',
     file: 'src/raft/core/leadership.ts',
