@@ -19,9 +19,14 @@ const PROBE_TICKS = 4;
 
 /** The share of requests that may miss the target. Below 1%, to leave room for overshoot. */
 const SLOW_BUDGET = 0.006;
-/** Where requests miss the target even at rest, the budget is this multiple of their share, up to the maximum. */
-const BUDGET_PER_REST_SHARE = 1.5;
-const MAX_SLOW_BUDGET = 0.02;
+/**
+ * The largest share of one tick's requests that is blamed on work at 1 MiB/s. It grows with the square of the rate. A
+ * stall of the machine delays most of a tick's requests at any rate, and would otherwise outweigh many seconds without
+ * a slow request, and keep the rate at its minimum.
+ */
+const BLAME_AT_1_MIB = 0.02;
+/** However low the rate, one page can delay this many. */
+const MIN_BLAMED_REQUESTS = 2;
 /** Allows for the error of the baseline. */
 const MARGIN = 0.9;
 /** Smaller latencies are dominated by the network and the client, which a node cannot observe. */
@@ -64,9 +69,9 @@ export interface ThrottleSettings {
 
 /** Part of the peer protocol. */
 export const throttleReportSchema = z.object({
-  /** The sender's client requests in the last second, and how many of them missed its target. */
+  /** The sender's client requests in the last second, and how many of them missed its target, by tick. */
   requests: z.number().min(0),
-  slow: z.number().min(0),
+  slow: z.array(z.number().min(0)).max(WINDOW_TICKS),
   /** Those that took more than half of the target. */
   elevated: z.number().min(0),
   /** The recent ticks in which the sender did background work. */
@@ -81,7 +86,7 @@ interface RateControllerOptions {
   readonly clusterMs: () => number;
   /** Total time that the event loop has been busy. */
   readonly busyMs: () => number;
-  /** A cutover or split is not charged, but the node is not at rest either. */
+  /** A cutover is not charged, but the node is not at rest either. */
   readonly isCuttingOver: () => boolean;
 }
 
@@ -118,8 +123,6 @@ export class RateController {
   #ticksSinceRest = 0;
   /** Slow requests beyond the budget, in multiples of one tick's budget. */
   #overdraftTicks = 0;
-  /** Below 1 if requests miss the target even at rest, which no rate would prevent. */
-  #slowWeight = 1;
   #hasClients = false;
   #isStartingUp = true;
   #unusedTicks = 0;
@@ -174,7 +177,7 @@ export class RateController {
     tick.latencies.record(latencyMs);
     // Without a target, a request neither raises nor lowers the rate.
     if (this.targetMs === null) tick.slow += SLOW_BUDGET;
-    else if (latencyMs > this.targetMs) tick.slow += this.#slowWeight;
+    else if (latencyMs > this.targetMs) tick.slow++;
     if (latencyMs > (this.targetMs ?? 0) / 2) tick.elevated++;
   }
 
@@ -188,7 +191,7 @@ export class RateController {
     const window = this.#window();
     return {
       requests: sum(window, ({ latencies }) => latencies.total),
-      slow: sum(window, ({ slow }) => slow),
+      slow: window.map(({ slow }) => slow),
       elevated: sum(window, ({ elevated }) => elevated),
       worked: this.#ticks.filter(({ cost }) => cost > 0).map(({ number }) => number),
     };
@@ -234,20 +237,29 @@ export class RateController {
   }
 
   #adjustRate(reports: readonly ThrottleReport[], now: Tick): void {
-    const shareOf = (count: 'slow' | 'elevated'): number =>
-      sum(reports, (report) => report[count]) / sum(reports, ({ requests }) => requests);
+    const requests = sum(reports, (report) => report.requests);
+    const slowShare = sum(reports, (report) => this.#blamedRequests(report)) / requests;
+    const elevatedShare = sum(reports, ({ elevated }) => elevated) / requests;
     const utilization = utilizationBetween(this.#window().at(-1)!, now);
     const isSaturated = utilization > Math.max(SATURATED, (this.#restUtilization ?? 0) + MIN_SPARE_UTILIZATION);
-    const error = isSaturated ? -MAX_DECREASE : 1 - shareOf('slow') / SLOW_BUDGET;
+    const error = isSaturated ? -MAX_DECREASE : 1 - slowShare / SLOW_BUDGET;
     this.#overdraftTicks = Math.min(MAX_OVERDRAFT_TICKS, Math.max(0, this.#overdraftTicks - error));
     // Requests that are slow even at the minimum are not the work's doing, and there is nothing to make up for.
     if (this.#rate <= this.minRate) this.#overdraftTicks = 0;
     const peakRate = this.#peakRate();
     // A trickle of work does not explain slow requests, and must not lower the rate for the next job.
     if (error > 0 ? this.#rate > MAX_HEADROOM * peakRate : peakRate < this.minRate / 2) return;
-    if (this.#isStartingUp && this.#startUp(error, shareOf('elevated'))) return;
-    const speed = this.#overdraftTicks > 0 && shareOf('elevated') >= CALM_SHARE ? OVERDRAWN_SPEED : 1;
+    if (this.#isStartingUp && this.#startUp(error, elevatedShare)) return;
+    const speed = this.#overdraftTicks > 0 && elevatedShare >= CALM_SHARE ? OVERDRAWN_SPEED : 1;
     this.#scaleRate(Math.exp(GAIN * (error > 0 ? error * speed : Math.max(-MAX_DECREASE, error))));
+  }
+
+  #blamedRequests({ requests, slow }: ThrottleReport): number {
+    const limit = Math.max(
+      MIN_BLAMED_REQUESTS,
+      (BLAME_AT_1_MIB * (this.#rate / 2 ** 20) ** 2 * requests) / WINDOW_TICKS,
+    );
+    return sum(slow, (count) => Math.min(count, limit));
   }
 
   /** Returns true if it has set the rate. */
@@ -295,7 +307,5 @@ export class RateController {
     const { p99Ms } = this.#baseline;
     if (p99Ms === null) return;
     this.targetMs = Math.max(MIN_TARGET_MS, (MARGIN * p99Ms * this.#options.settings.latencyPercent) / 100);
-    const budget = Math.min(MAX_SLOW_BUDGET, BUDGET_PER_REST_SHARE * this.#baseline.shareAbove(this.targetMs));
-    this.#slowWeight = SLOW_BUDGET / Math.max(SLOW_BUDGET, budget);
   }
 }

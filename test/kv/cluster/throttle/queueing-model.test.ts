@@ -149,6 +149,22 @@ it.each([1_000, 10_000])('keeps working on a machine that stalls about every %i 
   expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 5);
 });
 
+it('does not fall to the minimum because of long stalls that its baseline has missed', async () => {
+  const { model } = await working();
+  model.addStalls(4_000, 80);
+  await model.run(30);
+  expect((await model.run(90)).rowsPerS).toBeGreaterThan(4 * MIN_ROWS_PER_S);
+});
+
+it('does not raise its target for a heavier load that has ended', async () => {
+  const model = new Model();
+  await Object.assign(model, { requestsPerS: 950 }).run(20);
+  const rest = await Object.assign(model, { requestsPerS: 300 })
+    .run(2)
+    .then(() => model.run(15));
+  expect(model.gateway.targetMs).toBeLessThan(2.2 * rest.p99Ms);
+});
+
 it('follows a workload that becomes slower, and then faster, during the work', { tags: 'slow' }, async () => {
   const { model, rest } = await working();
   await model.run(20);
