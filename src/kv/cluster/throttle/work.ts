@@ -20,7 +20,7 @@ export const WORK_KINDS = {
   import: { weight: 1 / 4, share: 4 },
   backup: { weight: 1 / 16, share: 2 },
   verify: { weight: 1 / 16, share: 2 },
-  cleanup: { weight: 1 / 4, share: 1 },
+  cleanup: { weight: 1 / 8, share: 1 },
   /** Cleanup for which an import is waiting. Charged below its cost, so that the plan does not stall. */
   expedited_cleanup: { weight: 1 / 16, share: 4 },
   reclaim: { weight: 1 / 4, share: 1 },
@@ -43,7 +43,7 @@ const STEPS_PER_S = 16;
 
 /** With clients, a step occupies the event loop for a millisecond or two. `rate` is infinite without them. */
 export function stepOf(kind: WorkKind, rate: number): Work {
-  const rows = WORK_KINDS[kind].weight >= 1 / 4 ? 128 : 512;
+  const rows = WORK_KINDS[kind].weight >= 1 / 8 ? 128 : 512;
   const bytes = 128 * 1024;
   if (!Number.isFinite(rate)) return { rows: 8 * rows, bytes: 8 * bytes };
   const affordable = Math.floor(rate / STEPS_PER_S / costOf(kind, { rows: 1, bytes: 0 }));
