@@ -1,6 +1,7 @@
 /**
  * Limits the number of active batches, in total and per node. A batch counts against every member of its source and
- * destination, since each of them writes or deletes the data.
+ * destination, since each of them writes or deletes the data. A split takes all of its nodes' capacity: its forks
+ * cannot be throttled, and would lengthen the pause of any cutover next to them.
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
@@ -14,6 +15,7 @@ interface ConcurrencyLimits {
 export interface Route {
   readonly from: GroupId;
   readonly to: GroupId;
+  readonly split?: true;
 }
 
 export class ConcurrencyLimiter {
@@ -29,12 +31,16 @@ export class ConcurrencyLimiter {
 
   hasCapacity(route: Route): boolean {
     if (this.#total >= this.#limits.total) return false;
-    return this.#nodesOf(route).every((node) => (this.#byNode.get(node) ?? 0) < this.#limits.perNode);
+    return this.#nodesOf(route).every((node) => this.#loadWith(route, node) <= this.#limits.perNode);
   }
 
   add(route: Route): void {
     this.#total++;
-    for (const node of this.#nodesOf(route)) this.#byNode.set(node, (this.#byNode.get(node) ?? 0) + 1);
+    for (const node of this.#nodesOf(route)) this.#byNode.set(node, this.#loadWith(route, node));
+  }
+
+  #loadWith({ split }: Route, node: NodeId): number {
+    return (this.#byNode.get(node) ?? 0) + (split ? this.#limits.perNode : 1);
   }
 
   #nodesOf({ from, to }: Route): readonly NodeId[] {

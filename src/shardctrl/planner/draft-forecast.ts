@@ -116,10 +116,8 @@ function largestTotal(amounts: readonly (readonly [key: unknown, amount: number]
 /** How many splits run one after another under the driver's concurrency limits. */
 function splitRounds(splits: readonly SlotMove[], { map, limits }: ForecastInputs): number {
   if (limits.maxRate !== null) return splits.length;
-  const { batchesMax, batchesPerNodeMax } = DRIVER_DEFAULTS;
-  const perSource = largestTotal(splits.map(({ from }) => [from, 1]));
   const perNode = largestTotal(splits.flatMap(({ from }) => nodesOf(groupOf(map, from)!)).map((node) => [node, 1]));
-  return Math.ceil(Math.max(perSource, perNode / batchesPerNodeMax, splits.length / batchesMax));
+  return Math.ceil(Math.max(perNode, splits.length / DRIVER_DEFAULTS.batchesMax));
 }
 
 /** A copy is paced by the node that leads its source, whose rate also pays for the pages that it receives. */

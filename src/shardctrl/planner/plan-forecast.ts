@@ -31,8 +31,8 @@ export interface SplitCost {
   readonly pauseMs: number;
 }
 
-/** Measured with two splits at a time, on three busy nodes sharing two cores with their clients. */
-export const SPLIT_COST_DEFAULT: SplitCost = { plan: null, durationMs: 3_000, pauseMs: 900 };
+/** Measured on three busy nodes sharing two cores with their clients. */
+export const SPLIT_COST_DEFAULT: SplitCost = { plan: null, durationMs: 1_000, pauseMs: 30 };
 
 /** The cost of the plan's median split. Null if it has published none. */
 export function splitCostOf({ id, moves }: PlanState): SplitCost | null {

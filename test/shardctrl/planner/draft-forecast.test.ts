@@ -34,8 +34,8 @@ async function forecast(from: number, shards: number, { keysPerSlot = 10, rowMs 
 const durationMs = async (...args: Parameters<typeof forecast>) => (await forecast(...args)).durationMs;
 
 it.each([
-  [2, 4, 1],
-  [3, 6, 2],
+  [2, 4, 2],
+  [3, 6, 3],
   [1, 8, 7],
 ])('splits %i shards into %i in %i rounds at any size and load', async (from, to, rounds) => {
   expect(await durationMs(from, to, { keysPerSlot: 1e6, rowMs: 1 })).toBe(rounds * SPLIT_COST_DEFAULT.durationMs);
