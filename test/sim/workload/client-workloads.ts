@@ -26,7 +26,7 @@ interface Options {
 export class ClientWorkloads {
   readonly #options: Options;
   readonly #workloads: (readonly [string, ClientWorkload])[];
-  #bursts = 0;
+  readonly #bursts: Promise<void>[] = [];
   #lastMs = 0;
 
   constructor(options: Options) {
@@ -70,9 +70,15 @@ export class ClientWorkloads {
   }
 
   /** Runs transactions on new keys, some of them in `slots`. The periodic steps hardly ever meet a cutover. */
-  async burst(slots: SlotRanges, createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
-    const kind = ++this.#bursts % 2 === 0 ? 'multi-key' : 'bank';
-    const name = `moving-${kind}-${this.#bursts}`;
+  burst(slots: SlotRanges, createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
+    const burst = this.#burst(this.#bursts.length + 1, slots, createClient, running);
+    this.#bursts.push(burst);
+    return burst;
+  }
+
+  async #burst(number: number, ...[slots, createClient, running]: Parameters<this['burst']>): Promise<void> {
+    const kind = number % 2 === 0 ? 'multi-key' : 'bank';
+    const name = `moving-${kind}-${number}`;
     // The prefix is also the hash tag of two keys.
     const env = this.#environment(name, keysIn(slots, 1, `${name}/`)[0]!);
     const workload = WORKLOADS[kind](env);
@@ -85,6 +91,8 @@ export class ClientWorkloads {
   }
 
   async finish(client: QuorateClient): Promise<void> {
+    // A write in flight is not in the history yet, although the final read may see it.
+    await Promise.all(this.#bursts);
     for (const [, workload] of this.#workloads) await workload.finish(client);
   }
 
