@@ -126,7 +126,7 @@ export const configSchema = z.strictObject({
     .prefault({}),
   throttle: z
     .strictObject({
-      min_rate_bytes: size('64KiB', '1TiB').default(262_144),
+      min_rate_bytes: size('64KiB', '1TiB').default(524_288),
       latency_percent: integer(110, 10_000).default(200),
     })
     .prefault({}),
