@@ -76,7 +76,7 @@ export class ClientWorkloads {
     return burst;
   }
 
-  async #burst(number: number, ...[slots, createClient, running]: Parameters<this['burst']>): Promise<void> {
+  async #burst(number: number, ...[slots, createClient, running]: Parameters<ClientWorkloads['burst']>): Promise<void> {
     const kind = number % 2 === 0 ? 'multi-key' : 'bank';
     const name = `moving-${kind}-${number}`;
     // The prefix is also the hash tag of two keys.
