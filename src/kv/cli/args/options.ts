@@ -82,7 +82,7 @@ export const ENC_OPTION = {
 };
 
 export const PLAN_LIMIT_OPTIONS = {
-  'max-pause': valueOption('Target pause per copied batch, e.g. 50ms (best effort)'),
+  'max-pause': valueOption('Target pause per cutover, e.g. 50ms (best effort)'),
   'max-rate': valueOption('Maximum copy rate per second, e.g. 10MiB'),
   fast: booleanOption("Work at full speed, whatever it does to the clients' latency"),
 } as const;

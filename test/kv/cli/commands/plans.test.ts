@@ -103,9 +103,11 @@ describe('reshard --dry-run', () => {
     expect(parse(inYaml.out)).toEqual(DRAFT);
   });
 
-  test.each(['--max-rate=1KiB', '--max-pause=5ms'])('warns that splits ignore %s', async (limit) => {
+  test('warns that splits ignore --max-rate, but not --max-pause', async () => {
+    expect((await runAgainst(() => json(200, DRAFT), [...args, '--max-pause=5ms'])).err).toBe('');
+    const limit = '--max-rate=1KiB';
     const { err } = await runAgainst(() => json(200, DRAFT), [...args, limit]);
-    expect(err).toMatch(/^warning: .* do not apply to splits; use --method copy/);
+    expect(err).toMatch(/^warning: --max-rate does not apply to splits; use --method copy/);
     const copying = plan('planned', [move('m1', 'planned', { method: 'copy' })]);
     expect((await runAgainst(() => json(200, copying), [...args, limit])).err).toBe('');
   });

@@ -67,7 +67,7 @@ const speed = (yargs: Argv<GlobalOptions>) =>
     (command) =>
       command.positional('id', PLAN_ID).option('fast', {
         type: 'boolean',
-        demandOption: 'pass --fast or --no-fast',
+        demandOption: '(pass --fast or --no-fast)',
         describe: "Work at full speed; --no-fast protects the clients' latency again",
       }),
     async (args) => {

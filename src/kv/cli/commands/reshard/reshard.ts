@@ -36,7 +36,7 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
   };
 }
 
-const LIMITS_IGNORED = '--max-rate and --max-pause do not apply to splits; use --method copy to limit every move';
+const RATE_IGNORED = '--max-rate does not apply to splits; use --method copy to limit every move';
 
 const OPTIONS = localOptions({
   shards: valueOption('Target number of shards'),
@@ -44,7 +44,7 @@ const OPTIONS = localOptions({
   method: {
     choices: RESHARD_METHODS,
     requiresArg: true,
-    describe: 'Split where possible (auto, the default) or copy; splits ignore --max-pause and --max-rate',
+    describe: 'Split where possible (auto, the default) or copy; splits ignore --max-rate',
   },
   by: { choices: SHARE_BY, requiresArg: true, describe: 'Quantity to distribute evenly (default: slots)' },
   weight: valueOption('Persistent shard weight, e.g. s1=2 (repeatable)'),
@@ -82,7 +82,6 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       const replicas =
         args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, CLUSTER_REPLICAS_MAX);
       const limits = parsePlanLimits(args);
-      const hasLimits = limits.maxPauseMs !== undefined || limits.maxRateBytes !== undefined;
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {
         const shards = requested ?? (await client.map()).shards.length;
@@ -99,7 +98,8 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
               ...limits,
               ...distribution,
             });
-            if (dryRun && hasLimits && plan.moves.some(({ method }) => method === 'split')) warn(LIMITS_IGNORED);
+            if (dryRun && args.maxRate !== undefined && plan.moves.some(({ method }) => method === 'split'))
+              warn(RATE_IGNORED);
             return plan;
           },
         });
