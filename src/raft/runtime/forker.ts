@@ -48,7 +48,7 @@ export class Forker {
   }
 
   async #run(source: Replica, child: Replica, fork: Fork): Promise<void> {
-    const { clock, engines, event, newEngineName } = this.#environment;
+    const { clock, event, newEngineName } = this.#environment;
     const { group } = fork;
     const startMs = clock.monotonicMs();
     const name = newEngineName(group) + FORK_SUFFIX;
@@ -65,12 +65,20 @@ export class Forker {
     this.inFlight.delete(group);
     if (!isStarted) {
       await engine?.close();
-      return engines.remove(name);
+      return this.#discard(group, name);
     }
     if (child.id === fork.members[0]!.id) this.#host.get(group)?.campaignAsPreferredLeader();
     const fields = { group, source: source.group, duration_ms: Math.round(clock.monotonicMs() - startMs) };
     event('info', 'replica forked from a checkpoint', fields);
-    for (const other of obsolete) await engines.remove(other);
+    for (const other of obsolete) await this.#discard(group, other);
+  }
+
+  /** A fault that fails a fork is likely to affect all members, so it must not stop the node. A restart deletes the rest. */
+  async #discard(group: GroupId, name: string): Promise<void> {
+    const { engines, event } = this.#environment;
+    await engines.remove(name).catch((error: unknown) => {
+      event('warn', `cannot delete the unused engine ${name}: ${asError(error).message}`, { group });
+    });
   }
 
   /** Returns an open engine that durably holds the fork's state, or null. Requests the checkpoint before it yields. */

@@ -201,6 +201,16 @@ it('stays blank and leaves nothing behind if checkpoints run out of space', asyn
   for (const node of world.nodes) expect(childEngines(node)).toHaveLength(1);
 });
 
+it('keeps the node running if a failed checkpoint cannot be deleted', async () => {
+  const [world, n1] = await ForkWorld.prepared('undeletable');
+  for (const method of ['checkpoint', 'remove'] as const)
+    vi.spyOn(n1.engines, method).mockRejectedValueOnce(new Error('EPERM'));
+  await world.fork();
+  await world.writeChild('1');
+  expect(n1.events.join()).toContain('cannot delete the unused engine');
+  await world.end();
+});
+
 it("reports a child as corrupt if its engine has reverted to the source's state", async () => {
   const [world, , , n3] = await ForkWorld.prepared('reverted');
   await world.fork();
