@@ -212,8 +212,11 @@ class PlanReconciler {
         ?.shards.find(({ id }) => id === to);
     if (child === undefined) return;
     const prepared = await shards.splitStep('prepare', from, child);
-    if (prepared.filter(Boolean).length * 2 <= prepared.length)
-      throw new ShardUnavailable(`too few members of ${shardName(from)} are ready for a checkpoint`);
+    const unready = child.members.filter((_, i) => !prepared[i]).map(({ node }) => node);
+    if (unready.length * 2 < prepared.length) return;
+    const reason = `${unready.join(', ')} could not create a replica of ${shardName(to)} or flush ${shardName(from)}`;
+    this.#scope.event('warn', `the split of ${shardName(from)} is waiting`, { event: 'split_waiting', reason });
+    throw new ShardUnavailable(reason);
   }
 
   /** Returns the slots of the move's next batch, or null if there are none or the plan is ending. */

@@ -125,6 +125,12 @@ it.each(['forking', 'importing'] as const)('is cancelled while the new shard is 
   expect(await cluster.value('n1', 'a')).toBe('0');
 });
 
+it('says why a split is waiting', async () => {
+  cluster = await oneShard();
+  await stallSplit(cluster, 'planned');
+  await cluster.until(() => cluster.warnings.join().includes('the split of s1 is waiting'), 'a warning');
+});
+
 it('resumes with the same shard if the controller gets a new leader during the forks', async () => {
   cluster = await oneShard();
   const resume = await stallSplit(cluster, 'forking');
