@@ -76,7 +76,10 @@ export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftFo
   return {
     ...expected,
     shortestMs: Math.floor(Math.max(limitedMs, best.durationMs / UNCERTAINTY)),
-    longestMs: Math.round(Math.max(UNCERTAINTY * measured.durationMs, throttled('longestMs').durationMs)),
+    // A batch waits for the throttle, and then for its cutover.
+    longestMs: Math.round(
+      UNCERTAINTY * measured.durationMs + (throttle.isLimiting && !limits.fast ? throttled('longestMs').durationMs : 0),
+    ),
   };
 }
 

@@ -49,7 +49,9 @@ it('copies no faster than the throttle allows', async () => {
 it("gives a range from below the idle duration to that at the throttle's minimum", async () => {
   const { shortestMs, durationMs: expectedMs, longestMs } = await forecast(2, 1, { rowMs: 1 });
   expect(shortestMs).toBeLessThan(await durationMs(2, 1));
-  expect([expectedMs, longestMs]).toEqual([1.25 * 81_920, 2 * 4 * 81_920]);
+  expect(expectedMs).toBe(1.25 * 81_920);
+  // The batches are smaller than without clients, which adds a few cutovers.
+  expect(longestMs / (2 * 4 * 81_920 + (await forecast(2, 1)).longestMs)).toBeCloseTo(1, 3);
 });
 
 it('ignores the throttle for a fast plan', async () => {
