@@ -66,9 +66,9 @@ describe('a plan with two replicas per shard', { tags: 'slow' }, () => {
       .controller()
       .map()!
       .shards[1]!.members.map(({ node }) => node);
-    expect(
-      cluster.warnings.filter((text) => text.includes('s2 has two replicas')).map((text) => text.slice(0, 2)),
-    ).toEqual(expect.arrayContaining(hosts));
+    const hasWarned = (node: string): boolean =>
+      cluster.warnings.some((text) => text.startsWith(node) && text.includes('s2 has two replicas'));
+    await cluster.until(() => hosts.every(hasWarned), 'a warning on each member', 10_000);
   });
 });
 

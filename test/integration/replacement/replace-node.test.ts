@@ -133,6 +133,9 @@ describe('replacing a node', () => {
     }
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()!.status).toBe('done');
+    // A shard that was split off while its source lacked n3 grows after the plan.
+    const hasAllMembers = () => mapOf(cluster).shards.every(({ members }) => members.length === 3);
+    await cluster.until(hasAllMembers, 'the new shards to grow', 10_000);
     await expectRestored(cluster, 'n3');
   });
 });
