@@ -242,6 +242,8 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
   });
 
   it('shows killed nodes go down and return, and loads without a quorum', async () => {
+    // The overview polls for a running plan until it learns that the controller has no leader.
+    provoked = /503.*admin\/plans/;
     await visit('');
     await tab.sees('3 healthy nodes', 'Health');
     await cluster.kill(cluster.node('n3'));
