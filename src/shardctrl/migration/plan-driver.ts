@@ -17,7 +17,7 @@ import {
   shardsAwaitingSplit,
   slotsToStart,
 } from '../model/plan.js';
-import { shardName } from '../model/shard-map.js';
+import { groupOf, shardName } from '../model/shard-map.js';
 import { type MoveId, ShardUnavailable } from '../model/shard-port.js';
 import { firstSlots, formatSlots, type SlotRanges } from '../model/slot-ranges.js';
 import { batchSizesFor, packBatch } from '../planner/batch-packing.js';
@@ -204,14 +204,9 @@ class PlanReconciler {
     // A new shard must reach the level of the source before it imports any of its rows.
     if (level > FIRST_LEVEL) await shards.ready(split ? from : to, timeoutMs, level);
     await shards.probeWritable(split ? from : to, timeoutMs);
-    const child =
-      split &&
-      controller
-        .state()
-        .map()
-        ?.shards.find(({ id }) => id === to);
+    const child = split && groupOf(controller.state().map()!, to);
     if (child === undefined) return;
-    const prepared = await shards.splitStep('prepare', from, child);
+    const prepared = await shards.splitStep('prepare', from, { id: to, members: child.members });
     const unready = child.members.filter((_, i) => !prepared[i]).map(({ node }) => node);
     if (unready.length * 2 < prepared.length) return;
     const reason = `${unready.join(', ')} could not create a replica of ${shardName(to)} or flush ${shardName(from)}`;
