@@ -23,6 +23,8 @@ import { PauseTimer } from './pause-timer.js';
 
 /** The purge poll interval, as a fraction of the time already waited. */
 const PURGE_POLL_FRACTION = 1 / 4;
+/** After a fork, the nodes count as calm once the latest `calmProbes` took at most `factor` times the quickest. */
+const SETTLE = { intervalMs: 50, probesMin: 10, calmProbes: 4, factor: 2.5 } as const;
 
 export class BatchRun {
   readonly #scope: LeaderScope;
@@ -91,8 +93,32 @@ export class BatchRun {
   async #waitForChild(child: ChildShard): Promise<Abort | null> {
     const { from } = this.#batch;
     const forks = await this.#scope.shards.splitStep('fork', from, child);
-    if (forks.some((hasStarted) => hasStarted !== false)) return this.#context.waitForDestination();
-    return abort(`no node could take a checkpoint of ${shardName(from)}; see their logs, or use the method "copy"`);
+    if (forks.every((hasStarted) => hasStarted === false))
+      return abort(`no node could take a checkpoint of ${shardName(from)}; see their logs, or use the method "copy"`);
+    return (await this.#context.waitForDestination()) ?? this.#settle();
+  }
+
+  /**
+   * A fork is followed by compactions on every node, during which a cutover would pause clients several times as long.
+   * This waits for a calm moment, which it recognizes by timing commits of the new shard.
+   */
+  async #settle(): Promise<Abort | null> {
+    const context = this.#context;
+    const endMs = context.nowMs + this.#scope.settings.forkSettleMaxMs;
+    const commitsMs: number[] = [];
+    const isCalm = (): boolean =>
+      commitsMs.length >= SETTLE.probesMin &&
+      Math.max(...commitsMs.slice(-SETTLE.calmProbes)) <= SETTLE.factor * Math.min(...commitsMs);
+    const protectsClients = (): boolean =>
+      this.#scope.hasClients() && this.#scope.runningPlan(this.#batch.plan)?.fast !== true;
+    while (protectsClients() && !isCalm() && context.nowMs < endMs) {
+      await this.#scope.sleep(SETTLE.intervalMs);
+      const startedMs = context.nowMs;
+      const aborted = await context.waitForDestination();
+      if (aborted !== null) return aborted;
+      commitsMs.push(context.nowMs - startedMs);
+    }
+    return null;
   }
 
   async #publish(frozen: FreezeReceipt, installed: Installed): Promise<BatchOutcome> {

@@ -73,13 +73,13 @@ export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftFo
   const copiedBytes = draft.moves.reduce((sum, { split, slots }) => sum + (split ? 0 : sizes.sum(slots)!.bytes), 0);
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * copiedBytes) / limits.maxRate;
   const measured = forecastWith(draft, inputs, () => 0)!;
+  const splits = draft.moves.filter(({ split }) => split);
+  const waitingMs = throttled('longestMs').durationMs + splitRounds(splits, inputs) * DRIVER_DEFAULTS.forkSettleMaxMs;
   return {
     ...expected,
     shortestMs: Math.floor(Math.max(limitedMs, best.durationMs / UNCERTAINTY)),
     // A batch waits for the throttle, and then for its cutover.
-    longestMs: Math.round(
-      UNCERTAINTY * measured.durationMs + (throttle.isLimiting && !limits.fast ? throttled('longestMs').durationMs : 0),
-    ),
+    longestMs: Math.round(UNCERTAINTY * measured.durationMs + (throttle.isLimiting && !limits.fast ? waitingMs : 0)),
   };
 }
 
@@ -96,6 +96,9 @@ function forecastWith(draft: PlanDraft, inputs: ForecastInputs, throttledMs: Thr
   );
   if (copying === null || splits.some(({ slots }) => sizes.sum(slots) === null)) return null;
   const { durationMs: splitMs, pauseMs: splitPauseMs } = throughput.split ?? SPLIT_COST_DEFAULT;
+  // A measured split already includes its wait for calm nodes.
+  const settles = throughput.split === undefined && throttle.isLimiting && !limits.fast;
+  const settleMs = settles ? DRIVER_DEFAULTS.forkSettleMaxMs / 2 : 0;
   const restMs = Math.max(
     copying.durationMs,
     throttledCopyMs(copies, inputs, throttledMs),
@@ -103,7 +106,7 @@ function forecastWith(draft: PlanDraft, inputs: ForecastInputs, throttledMs: Thr
   );
   return {
     batches: splits.length + copying.batches,
-    durationMs: Math.round(splitRounds(splits, inputs) * splitMs + restMs),
+    durationMs: Math.round(splitRounds(splits, inputs) * (splitMs + settleMs) + restMs),
     medianPauseMs: splits.length > copying.batches ? splitPauseMs : copying.medianPauseMs,
     maxPauseMs: Math.max(copying.maxPauseMs, splits.length > 0 ? splitPauseMs : 0),
   };

@@ -37,8 +37,14 @@ it.each([
   [2, 4, 2],
   [3, 6, 3],
   [1, 8, 7],
-])('splits %i shards into %i in %i rounds at any size and load', async (from, to, rounds) => {
-  expect(await durationMs(from, to, { keysPerSlot: 1e6, rowMs: 1 })).toBe(rounds * SPLIT_COST_DEFAULT.durationMs);
+])('splits %i shards into %i in %i rounds at any size', async (from, to, rounds) => {
+  expect(await durationMs(from, to, { keysPerSlot: 1e6 })).toBe(rounds * SPLIT_COST_DEFAULT.durationMs);
+});
+
+it('allows for the time that splits wait for calm nodes if there are clients', async () => {
+  const [idle, busy] = [await forecast(2, 4), await forecast(2, 4, { keysPerSlot: 1e6, rowMs: 1 })];
+  expect(busy.durationMs).toBe(idle.durationMs + 2 * 2_000);
+  expect(busy.longestMs).toBeGreaterThan(idle.longestMs + 2 * 4_000);
 });
 
 it('copies no faster than the throttle allows', async () => {
