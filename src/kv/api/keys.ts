@@ -129,6 +129,8 @@ export interface KvRecord {
   readonly version: number;
   /** Unix time on the shard's replicated clock, or 0 for no expiry. The list RPC serializes this name. */
   readonly expiresMs: number;
+  /** The name of the lease to which the key is attached (see leases.ts). Such a key has no expiry time. */
+  readonly lease?: string | undefined;
 }
 
 interface Found extends Omit<KvRecord, 'expiresMs'> {

@@ -82,6 +82,7 @@ export const itemSchema = component('Item', {
   version: z.int(),
   content_type: z.string(),
   expires_in: z.int().optional().describe('Milliseconds'),
+  lease: z.string().optional().describe('The id of the lease to which the key is attached'),
 });
 
 export const opResultSchema = component('Result', {

@@ -6,6 +6,7 @@
  * locks the key later also commits after the read began, and the read is ordered before it.
  */
 import type { Clock } from '../../../raft/index.js';
+import { RESERVED_START } from '../../api/reserved-keys.js';
 import type { ListRequest, Prepared, TxnView } from '../../storage/store/index.js';
 import { withTimeout } from '../rpc/waiting.js';
 import { LOCK_WAIT_MS } from './lock-queue.js';
@@ -27,7 +28,7 @@ export async function awaitRangeUnlock(
 ): Promise<Buffer | null> {
   const stuck = await Promise.all(
     txns.allPrepared().map(async (holder) => {
-      const first = holder.keys.find(({ key }) => key.compare(start) >= 0 && (end === null || key.compare(end) < 0));
+      const first = holder.keys.find(({ key }) => key.compare(start) >= 0 && key.compare(end ?? RESERVED_START) < 0);
       return first === undefined || (await awaitUnlock(clock, txns, holder)) ? [] : [first.key];
     }),
   );

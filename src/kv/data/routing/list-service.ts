@@ -104,6 +104,7 @@ export const listItemSchema = z.object({
   revision: z.number(),
   version: z.number(),
   expiresMs: z.number(),
+  lease: z.string().optional(),
 });
 
 /** Null if the replica cannot serve the request now. */

@@ -8,6 +8,7 @@ import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { decodeCheckedRecord, decodeRecord, headFault, slotOf } from '../../../api/format/record-codec.js';
 import type { ListItem } from '../../../api/keys.js';
+import { RESERVED_START } from '../../../api/reserved-keys.js';
 import { keyAfter, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
 import type { ListPage, ListRequest } from '../format/types.js';
 import { isDue } from '../state/record-table.js';
@@ -99,7 +100,7 @@ async function readView(snapshot: EngineSnapshot): Promise<View> {
 
 async function collect(snapshot: EngineSnapshot, view: View, request: ListRequest): Promise<Omit<ListPage, 'served'>> {
   const items: ListItem[] = [];
-  const lt = request.end === null ? tableStart(Table.Record + 1) : recordKey(request.end);
+  const lt = recordKey(request.end ?? RESERVED_START);
   let bytes = 0;
   // After a read in which every row was skipped, expect more of the same and read in large batches.
   let allSkipped = false;
