@@ -27,6 +27,8 @@ export const JSON_VALUES_MAX = 16_384;
 export const STALENESS_MS_MAX = 10_000;
 /** 100 years, which keeps expiry times far below 2^53. */
 export const DURATION_MS_MAX = 36_500 * 86_400_000;
+/** The end of the year 9999 in Unix milliseconds. A present date in microseconds is above it. */
+export const EXPIRES_AT_MAX = 253_402_300_799_999;
 
 /** Distinct keys in a transaction. */
 export const TXN_KEYS_MAX = 100;

@@ -24,29 +24,35 @@ export interface KeyWrite {
   readonly idempotency: Idempotency | null;
 }
 
-export interface PutCommand extends KeyWrite {
+/** When a written key expires. At most one field is set; with none, it never does. */
+export interface Expiry {
+  /** The time to live, or 0. */
+  readonly ttlMs: number;
+  /** Unix time in a request. The leader converts it, so in the log it is cluster time. */
+  readonly expiresAtMs?: number;
+  /** Only in a put: an existing key keeps its expiry. */
+  readonly keepsExpiry?: true;
+}
+
+export interface PutCommand extends KeyWrite, Expiry {
   readonly kind: 'put';
   readonly value: Uint8Array;
   readonly contentType: string;
-  /** 0 if the key never expires. */
-  readonly ttlMs: number;
 }
 
 export interface DeleteCommand extends KeyWrite {
   readonly kind: 'delete';
 }
 
-export interface IncrCommand extends KeyWrite {
+/** The expiry applies only if the key is created. */
+export interface IncrCommand extends KeyWrite, Expiry {
   readonly kind: 'incr';
   /** A signed 64-bit integer. */
   readonly by: bigint;
-  /** Applies only if the key is created. 0 for no expiry. */
-  readonly ttlMs: number;
 }
 
-export interface TouchCommand extends KeyWrite {
+export interface TouchCommand extends KeyWrite, Expiry {
   readonly kind: 'touch';
-  readonly ttlMs: number;
 }
 
 /** A write to one key. Each kind is defined by a module in `store/commands/`. */
@@ -56,7 +62,14 @@ export type WriteCommand = PutCommand | DeleteCommand | IncrCommand | TouchComma
 export type WriteResult =
   | { readonly kind: 'stored'; readonly created: boolean; readonly revision: number; readonly version: number }
   | { readonly kind: 'deleted'; readonly revision: number }
-  | { readonly kind: 'incremented'; readonly value: string; readonly revision: number; readonly version: number }
+  | {
+      readonly kind: 'incremented';
+      readonly value: string;
+      readonly revision: number;
+      readonly version: number;
+      /** The TTL that remained when the increment was applied. Absent if the key never expires. */
+      readonly expiresInMs?: number;
+    }
   | { readonly kind: 'touched'; readonly revision: number; readonly version: number }
   /** The value or the sum is not a 64-bit integer. */
   | { readonly kind: 'not_a_number' }

@@ -1,17 +1,38 @@
 /** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
 import * as z from 'zod';
 import { component, components, type Infer, keyEncoding } from './admin/schemas.js';
-import { CONTENT_TYPE, IDEMPOTENCY_KEY, KEY_CHARS_MAX } from './cluster-limits.js';
+import { CONTENT_TYPE, EXPIRES_AT_MAX, IDEMPOTENCY_KEY, KEY_CHARS_MAX } from './cluster-limits.js';
 import { INT64_PATTERN } from './counter.js';
 import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
 import { ERRORS } from './errors.js';
 
 const encoding = keyEncoding.optional().describe('Default: utf8');
-const ttl = z.string().regex(DURATION_PATTERN, DURATION_RULE).describe('Time to live; at most 36500d');
 
 /** Accepts a JSON number as well as a string, although only a string is exact beyond 2^53. */
 const numeric = (pattern: RegExp, integer: z.ZodInt, rule: string) =>
   z.union([z.string().regex(pattern, rule), integer], rule);
+
+/** A duration, or one of `words`. */
+function ttlOr(description: string, ...words: string[]) {
+  const pattern = new RegExp([DURATION_PATTERN.source, ...words.map((word) => `^${word}$`)].join('|'));
+  const rule = [DURATION_RULE, ...words].join(', or ');
+  return z.string().regex(pattern, rule).optional().describe(description);
+}
+
+const EXPIRES_AT_RULE = 'must be a Unix time in milliseconds';
+const expiresAt = numeric(/^[1-9][0-9]{0,14}$/, z.int().min(1).max(EXPIRES_AT_MAX, EXPIRES_AT_RULE), EXPIRES_AT_RULE)
+  .optional()
+  .describe('Instead of ttl: the Unix time in milliseconds at which the key expires');
+
+/** The fields that set an expiry, by operation. Single requests have them as query parameters. */
+export const expiryFields = {
+  put: {
+    ttl: ttlOr('Time to live, at most 36500d. `keep`: as before. Default: `none`', 'keep', 'none'),
+    expires_at: expiresAt,
+  },
+  incr: { ttl: ttlOr('Time to live if the key is created; at most 36500d'), expires_at: expiresAt },
+  touch: { ttl: ttlOr('Time to live, at most 36500d. `none` removes the expiry', 'none'), expires_at: expiresAt },
+};
 
 export const keyFields = {
   key: z.string().meta({ minLength: 1, maxLength: KEY_CHARS_MAX, description: '1 to 1,024 bytes' }),
@@ -31,10 +52,10 @@ function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(rea
     z.strictObject({ op: z.literal(name), ...keyFields, ...shape });
   return [
     op('get', read),
-    op('put', { ...valueFields, content_type: contentType, ttl: ttl.optional(), ...write }),
+    op('put', { ...valueFields, content_type: contentType, ...expiryFields.put, ...write }),
     op('delete', write),
-    op('incr', { by, ttl: ttl.optional(), ...write }),
-    op('touch', { ttl, ...write }),
+    op('incr', { by, ...expiryFields.incr, ...write }),
+    op('touch', { ...expiryFields.touch, ...write }),
   ] as const;
 }
 

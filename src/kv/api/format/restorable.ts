@@ -26,7 +26,12 @@ const writeResults = <Shape extends z.ZodRawShape>(more: Shape) =>
   [
     result('stored', { created: z.boolean(), ...written, ...more }),
     result('deleted', { revision: count, ...more }),
-    result('incremented', { value: z.string().regex(INT64_PATTERN), ...written, ...more }),
+    result('incremented', {
+      value: z.string().regex(INT64_PATTERN),
+      ...written,
+      expiresInMs: count.optional(),
+      ...more,
+    }),
     result('touched', { ...written, ...more }),
     result('missing', more),
     result('precondition_failed', { revision: count.nullable(), ...more }),

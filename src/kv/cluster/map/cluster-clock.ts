@@ -301,6 +301,11 @@ export class ClusterClock {
     return this.#unixOffsetMs ?? 0;
   }
 
+  /** False until `unixOffsetMs` has been measured, which can be a second after this node first has the time. */
+  get hasUnixTime(): boolean {
+    return this.#unixOffsetMs !== null;
+  }
+
   /** Returns the Unix time in whole milliseconds according to most nodes, ignoring brief jumps of their clocks. */
   unixMs(): number {
     return this.nowMs() + this.unixOffsetMs;

@@ -4,7 +4,7 @@
  * monotonic clock, so that an unconfirmed estimate cannot expire keys.
  */
 import type { NodeId } from '../../../raft/index.js';
-import { hasIdempotencyKey, hasTtl } from '../../storage/store/index.js';
+import { hasExpiryTime, hasIdempotencyKey, hasTtl } from '../../storage/store/index.js';
 import type { ClusterClock } from './cluster-clock.js';
 
 /** The most that a forward jump may take from the ten-minute lifetime of an idempotency record. */
@@ -44,6 +44,7 @@ export class ProposalClock {
    */
   mustDefer(write: Buffer, appliedMs: number): boolean {
     const expires = hasTtl(write);
+    if (expires && !this.#cluster.hasUnixTime && hasExpiryTime(write)) return true;
     if ((!expires && !hasIdempotencyKey(write)) || this.#followCluster()) return false;
     return expires || this.#cluster.latestMs() - this.next(appliedMs) > MAX_JUMP_MS;
   }

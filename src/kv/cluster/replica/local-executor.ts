@@ -9,6 +9,7 @@ import type { Span } from '../../api/tracing.js';
 import {
   addsData,
   decodeCommand,
+  hasExpiryTime,
   isTxn,
   type KvResult,
   LOCKED,
@@ -18,6 +19,7 @@ import {
   lockKey,
   setTimestamp,
   type TxnPart,
+  toClusterTime,
   writeTarget,
 } from '../../storage/store/index.js';
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
@@ -126,7 +128,10 @@ export class LocalExecutor {
     if (addsData(command) && !diskGuard.mayAppend(replica.group)) return waiter.rejected('disk_full');
     const clock = proposalClockOf(replica.group);
     if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');
-    const entry = buffer === 'owned' ? command : Buffer.from(command);
+    let entry = command;
+    // The leader converts, because it has just checked its clock. The node that received the request may have none yet.
+    if (hasExpiryTime(command)) entry = toClusterTime(command, clock.unixOffsetMs);
+    else if (buffer === 'shared') entry = Buffer.from(command);
     setTimestamp(entry, clock.next(machine.clockMs));
     replica.propose(entry, waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter));
   }

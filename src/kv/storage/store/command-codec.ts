@@ -2,7 +2,7 @@
 
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
 import { FIRST_LEVEL } from '../../../shardctrl/index.js';
-import type { Idempotency } from '../../api/keys.js';
+import type { Idempotency, TxnOp } from '../../api/keys.js';
 import {
   COMMAND_HEAD_BYTES,
   COMMAND_VERSION,
@@ -12,7 +12,7 @@ import {
   Trait,
 } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';
-import { writeHasToken, writeHasTtl } from './format/write-codec.js';
+import { writeHasExpiryTime, writeHasToken, writeHasTtl } from './format/write-codec.js';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
 
 interface TimestampedCommand {
@@ -73,9 +73,31 @@ export const isTxn = (command: Uint8Array): boolean => traitsOf(command)?.kind =
 export const addsData = (command: Uint8Array): boolean =>
   traitsOf(command)?.addsData === true || hasTrait(command, Trait.AddsData);
 
-/** True for a write with a TTL, whose effect depends on an accurate timestamp. */
+/** True for a write that sets an expiry, whose effect depends on an accurate timestamp. */
 export const hasTtl = (command: Buffer): boolean =>
   (traitsOf(command)?.takesTtl === true && writeHasTtl(command)) || hasTrait(command, Trait.HasTtl);
+
+/** True if the command must pass `toClusterTime` before it is proposed. */
+export const hasExpiryTime = (command: Buffer): boolean =>
+  (traitsOf(command)?.takesTtl === true && writeHasExpiryTime(command)) || hasTrait(command, Trait.HasExpiryTime);
+
+/**
+ * Returns a copy of a client's write or transaction whose expiry times are cluster times instead of Unix times.
+ * @param unixOffsetMs Unix time minus cluster time
+ */
+export function toClusterTime(data: Buffer, unixOffsetMs: number): Buffer {
+  const decoded = decodeCommand(data);
+  // The replica rejects it.
+  if (!('command' in decoded)) return Buffer.from(data);
+  const { command, timestampMs } = decoded;
+  const convert = <Op extends TxnOp>(op: Op): Op =>
+    'expiresAtMs' in op ? { ...op, expiresAtMs: Math.max(1, op.expiresAtMs - unixOffsetMs) } : op;
+  if (isWrite(command)) return encodeCommand(convert(command), timestampMs);
+  if (!('part' in command)) throw new Error(`invariant: ${command.kind} has an expiry time`);
+  const { part } = command;
+  const converted = { ...part, success: part.success.map(convert), failure: part.failure.map(convert) };
+  return encodeCommand({ ...command, part: converted }, timestampMs);
+}
 
 export const hasIdempotencyKey = (command: Buffer): boolean =>
   (traitsOf(command)?.isWrite === true && writeHasToken(command)) || hasTrait(command, Trait.HasToken);

@@ -14,11 +14,13 @@ export {
   addsData,
   decodeCommand,
   encodeCommand,
+  hasExpiryTime,
   hasIdempotencyKey,
   hasTtl,
   isTxn,
   levelOf,
   setTimestamp,
+  toClusterTime,
   writeTarget,
 } from './command-codec.js';
 export type { ExpireCommand } from './commands/expire.js';

@@ -1,14 +1,14 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
 import { decodeText } from '../../../api/base64.js';
-import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import { parseInt64 } from '../../../api/counter.js';
-import { formatDuration, parseDuration } from '../../../api/duration.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { BatchOp, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
+import { parseExpiry } from '../keys/expiry.js';
 import { withIdempotency } from '../keys/fingerprint.js';
 import { errorOf } from '../keys/key-response.js';
-import { keyMembers, recordMembers, revisionMembers } from '../keys/key-text.js';
+import { expiryMember, keyMembers, recordMembers, revisionMembers } from '../keys/key-text.js';
 import { LINEARIZABLE } from '../keys/request.js';
 import { CONTENT_TYPE_DEFAULT, revisionCondition } from '../server/request-headers.js';
 import { problemJson } from '../server/response.js';
@@ -68,24 +68,22 @@ function parseWrite(op: WriteOp, key: Buffer, at: string, valueBytes: number): R
   }
   const condition = conditionOf(op);
   if (op.op === 'delete') return ok({ kind: 'delete', key, condition, idempotency: null });
-  const ttlMs = op.ttl === undefined ? 0 : parseDuration(op.ttl);
-  if (ttlMs === null || ttlMs > DURATION_MS_MAX) {
-    return fail('invalid_body', `${at}.ttl: must be at most ${formatDuration(DURATION_MS_MAX)}`);
-  }
+  const expiry = parseExpiry(op.op, op.ttl ?? null, op.expires_at?.toString() ?? null, at);
+  if (!expiry.ok) return expiry;
   switch (op.op) {
     case 'touch':
-      return ok({ kind: 'touch', key, ttlMs, condition, idempotency: null });
+      return ok({ kind: 'touch', key, condition, idempotency: null, ...expiry.value });
     case 'incr': {
       const by = parseInt64(String(op.by ?? 1));
       if (by === null) return fail('invalid_body', `${at}.by: must be a 64-bit integer`);
-      return ok({ kind: 'incr', key, by, ttlMs, condition, idempotency: null });
+      return ok({ kind: 'incr', key, by, condition, idempotency: null, ...expiry.value });
     }
     case 'put': {
       const value = parseValue(op, at, valueBytes);
       if (!value.ok) return value;
       // HTTP strips the spaces around a header value.
       const contentType = op.content_type?.trim() || CONTENT_TYPE_DEFAULT;
-      return ok({ kind: 'put', key, value: value.value, contentType, ttlMs, condition, idempotency: null });
+      return ok({ kind: 'put', key, value: value.value, contentType, condition, idempotency: null, ...expiry.value });
     }
   }
 }
@@ -112,7 +110,10 @@ export function renderResult(key: Buffer, outcome: KvOutcome, ifNoneMatch?: stri
     case 'touched':
       return result(200, revisionMembers(outcome));
     case 'incremented':
-      return result(200, `"value":"${outcome.value}","encoding":"utf8",${revisionMembers(outcome)}`);
+      return result(
+        200,
+        `"value":"${outcome.value}","encoding":"utf8",${revisionMembers(outcome)}${expiryMember(outcome)}`,
+      );
     case 'deleted':
       return result(200, `"revision":"${outcome.revision}","deleted":true`);
     default: {

@@ -4,6 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import type { KvWrite } from '../../../api/index.js';
+import type { Expiry } from '../../../api/keys.js';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
 
 /**
@@ -16,7 +17,7 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
   // JSON keeps the boundaries between the fields unambiguous.
   const fields = JSON.stringify([
     kind.toUpperCase(),
-    kind === 'delete' ? 0 : write.ttlMs,
+    kind === 'delete' ? 0 : expiryField(write),
     condition.kind,
     condition.kind === 'revision' ? condition.revision : '',
     kind === 'put' ? write.contentType : headerType,
@@ -25,6 +26,10 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
     kind === 'put' ? Buffer.concat([Buffer.from(fields), write.value]) : fields + (kind === 'incr' ? write.by : '');
   return { ...write, idempotency: { key, fingerprint: digest(input) } };
 }
+
+/** The time is the client's own. Converted to cluster time, it could differ between a request and its retry. */
+const expiryField = ({ ttlMs, expiresAtMs, keepsExpiry }: Expiry): number | string =>
+  keepsExpiry ? 'keep' : expiresAtMs === undefined ? ttlMs : `at ${expiresAtMs}`;
 
 /** @param body the validated body, whose fields are in the order of its schema */
 export const txnFingerprint = (body: object): Uint8Array => digest(JSON.stringify(['TXN', body]));

@@ -4,7 +4,7 @@ import type { ApiError, KvOutcome } from '../../../api/index.js';
 import { notANumber } from '../../../api/result.js';
 import { matchesRevision } from '../server/request-headers.js';
 import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
-import { keyMembers, revisionMembers } from './key-text.js';
+import { expiryMember, keyMembers, revisionMembers } from './key-text.js';
 
 type Outcome<Kind> = Extract<KvOutcome, { kind: Kind }>;
 
@@ -19,8 +19,12 @@ export function renderKvOutcome(key: Buffer, outcome: KvOutcome, epoch: number, 
       const body = `{${keyMembers(key)},${revisionMembers(outcome)},"shard":"${outcome.shard}"}`;
       return withEtag(jsonResponse(outcome.created ? 201 : 200, body, epoch), outcome);
     }
-    case 'incremented':
-      return withEtag(jsonResponse(200, `{"value":"${outcome.value}",${revisionMembers(outcome)}}`, epoch), outcome);
+    case 'incremented': {
+      const body = `{"value":"${outcome.value}",${revisionMembers(outcome)}${expiryMember(outcome)}}`;
+      const response = withEtag(jsonResponse(200, body, epoch), outcome);
+      if (outcome.expiresInMs !== undefined) response.headers.push('X-Quorate-Expires-In', String(outcome.expiresInMs));
+      return response;
+    }
     case 'touched':
       return withEtag(jsonResponse(200, `{${revisionMembers(outcome)}}`, epoch), outcome);
     case 'deleted':

@@ -5,9 +5,9 @@ import { component } from '../../../api/admin/schemas.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../../api/allowance.js';
 import { INT64_PATTERN } from '../../../api/counter.js';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
-import { itemSchema, revision } from '../../../api/ops.js';
+import { expiryFields, itemSchema, revision } from '../../../api/ops.js';
 import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.js';
-import { duration, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
+import { enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
 import { withIdempotency } from './fingerprint.js';
 import { renderKvOutcome } from './key-response.js';
 import { parseRead, parseUpdate, parseWrite } from './request.js';
@@ -16,7 +16,12 @@ const written = itemSchema.pick({ key: true, key_encoding: true, revision: true 
 const stored = component('Stored', { ...written, version: z.int(), shard: z.string() });
 const deleted = component('Deleted', { ...written, deleted: z.literal(true) });
 const int64 = z.string().regex(INT64_PATTERN).optional();
-const updated = component('Updated', { value: int64.describe('The sum, for op=incr'), revision, version: z.int() });
+const updated = component('Updated', {
+  value: int64.describe('The sum, for op=incr'),
+  revision,
+  version: z.int(),
+  expires_in: z.int().optional().describe('For op=incr on a key that expires: the remaining milliseconds'),
+});
 
 const ETAG = { ETag: z.string().describe('The revision, in quotes') };
 const RECORD_HEADERS = {
@@ -94,17 +99,25 @@ const put = defineRoute({
   method: 'PUT',
   path: KEY_PATH,
   summary: 'Store a value',
-  query: { enc, ttl: duration.describe('Time to live, at most 36500d; default: no expiry') },
+  query: { enc, ...expiryFields.put },
   headers: WRITE_HEADERS,
   body: 'value',
   responses: () => ({ 200: tagged(json('Replaced', stored)), 201: tagged(json('Created', stored)) }),
   errors: WRITE_ERRORS,
-  parse: parseWrite,
+  parse: (head) => parseWrite(head),
   permission: ({ key }) => [toWrite(key)],
   keyOf: ({ key }) => key,
   operations: () => 1,
-  run(kv, { key, contentType, ttlMs, condition, idempotencyKey }, call) {
-    const write: KvWrite = { kind: 'put', key, value: call.value, contentType, ttlMs, condition, idempotency: null };
+  run(kv, { key, contentType, expiry, condition, idempotencyKey }, call) {
+    const write: KvWrite = {
+      kind: 'put',
+      key,
+      value: call.value,
+      contentType,
+      condition,
+      idempotency: null,
+      ...expiry,
+    };
     execute(kv, withIdempotency(write, idempotencyKey), call);
   },
 });
@@ -113,12 +126,13 @@ const update = defineRoute({
   name: 'update',
   method: 'POST',
   path: KEY_PATH,
-  summary: 'Increment a counter, or set a new expiry',
+  summary: 'Increment a counter, or change an expiry',
   query: {
     enc,
     op: z.enum(['incr', 'touch']),
     by: int64.describe('For incr: a 64-bit integer; default 1'),
-    ttl: duration.describe('At most 36500d. Required for touch; incr applies it only when it creates the key'),
+    ttl: expiryFields.touch.ttl.describe('At most 36500d. For touch also `none`; incr applies it only to a new key'),
+    expires_at: expiryFields.touch.expires_at,
   },
   headers: WRITE_HEADERS,
   body: z.strictObject({}, 'the body must be empty; op, by and ttl are query parameters'),
@@ -138,7 +152,7 @@ const deleteKey = defineRoute({
   headers: WRITE_HEADERS,
   responses: () => ({ 200: json('Deleted', deleted) }),
   errors: [...WRITE_ERRORS, 'key_not_found'],
-  parse: parseWrite,
+  parse: (head) => parseWrite(head),
   permission: ({ key }) => [toWrite(key)],
   run(kv, { key, contentType, condition, idempotencyKey }, call) {
     const write: KvWrite = { kind: 'delete', key, condition, idempotency: null };

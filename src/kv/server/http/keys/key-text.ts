@@ -72,10 +72,14 @@ function isText(value: Buffer): boolean {
 export const revisionMembers = ({ revision, version }: Pick<ListedItem, 'revision' | 'version'>): string =>
   `"revision":"${revision}","version":${version}`;
 
+/** Returns `,"expires_in":…`, or nothing for a key that never expires. */
+export const expiryMember = ({ expiresInMs = null }: { readonly expiresInMs?: number | null }): string =>
+  expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(expiresInMs))}`;
+
 /** Returns the members of a list item other than its key, without braces. */
 export function recordMembers(record: Omit<ListedItem, 'key' | 'expiresMs'>, withValue: boolean): string {
   const value = withValue ? `${valueMembers(record.value)},` : '';
-  const expiry = record.expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(record.expiresInMs))}`;
+  const expiry = expiryMember(record);
   return `${value}${revisionMembers(record)},"content_type":${JSON.stringify(record.contentType)}${expiry}`;
 }
 

@@ -2,6 +2,7 @@
 import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import { parseInt64 } from '../../../api/counter.js';
 import type { Condition, GetRequest, KvWrite, ReadMode } from '../../../api/index.js';
+import type { Expiry } from '../../../api/keys.js';
 import { fail, ok } from '../../../api/result.js';
 import { KEY_PREFIX, type RequestHead } from '../data/route.js';
 import {
@@ -13,6 +14,7 @@ import {
   textParameter,
 } from '../server/query.js';
 import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.js';
+import { parseExpiry } from './expiry.js';
 import { withIdempotency } from './fingerprint.js';
 import { decodeKey, type KeyDecoding } from './key-text.js';
 
@@ -64,15 +66,18 @@ interface WriteHead {
   readonly condition: Condition;
   readonly idempotencyKey: string | null;
   readonly contentType: string;
-  /** 0 if no `ttl` was given. */
-  readonly ttlMs: number;
+  readonly expiry: Expiry;
 }
 
-export function parseWrite(head: RequestHead): Parsed<WriteHead> {
+export function parseWrite(head: RequestHead, kind: 'put' | 'incr' | 'touch' = 'put'): Parsed<WriteHead> {
   const decoded = parsePathKey(head);
   if (!decoded.ok) return decoded;
-  const ttl = durationParameter(head.query, 'ttl', DURATION_MS_MAX, '36500d');
+  const ttl = textParameter(head.query, 'ttl');
   if (!ttl.ok) return ttl;
+  const expiresAt = textParameter(head.query, 'expires_at');
+  if (!expiresAt.ok) return expiresAt;
+  const expiry = parseExpiry(kind, ttl.value, expiresAt.value, null);
+  if (!expiry.ok) return expiry;
   const condition = parseCondition(head.headers);
   if (!condition.ok) return condition;
   const idempotencyKey = parseIdempotencyKey(head.headers, head.idempotencyScope);
@@ -84,28 +89,26 @@ export function parseWrite(head: RequestHead): Parsed<WriteHead> {
     condition: condition.value,
     idempotencyKey: idempotencyKey.value,
     contentType: contentType.value,
-    ttlMs: ttl.value ?? 0,
+    expiry: expiry.value,
   });
 }
 
 /** Parses a POST, whose `op` parameter selects the kind of write. */
 export function parseUpdate(head: RequestHead): Parsed<KvWrite> {
-  const parsed = parseWrite(head);
+  const kind = head.query.get('op');
+  if (kind !== 'incr' && kind !== 'touch') {
+    return fail('invalid_argument', 'op must be incr or touch; use PUT to store a value');
+  }
+  const parsed = parseWrite(head, kind);
   if (!parsed.ok) return parsed;
   const byText = textParameter(head.query, 'by');
   if (!byText.ok) return byText;
-  const { key, ttlMs, condition, idempotencyKey } = parsed.value;
-  switch (head.query.get('op')) {
-    case 'incr': {
-      const by = parseInt64(byText.value ?? '1');
-      if (by === null) return fail('invalid_argument', 'by must be a 64-bit integer');
-      return ok(withIdempotency({ kind: 'incr', key, by, ttlMs, condition, idempotency: null }, idempotencyKey));
-    }
-    case 'touch':
-      if (ttlMs === 0) return fail('invalid_argument', 'op=touch requires ttl');
-      if (byText.value !== null) return fail('invalid_argument', 'by requires op=incr');
-      return ok(withIdempotency({ kind: 'touch', key, ttlMs, condition, idempotency: null }, idempotencyKey));
-    default:
-      return fail('invalid_argument', 'op must be incr or touch; use PUT to store a value');
+  const { key, expiry, condition, idempotencyKey } = parsed.value;
+  if (kind === 'touch') {
+    if (byText.value !== null) return fail('invalid_argument', 'by requires op=incr');
+    return ok(withIdempotency({ kind, key, condition, idempotency: null, ...expiry }, idempotencyKey));
   }
+  const by = parseInt64(byText.value ?? '1');
+  if (by === null) return fail('invalid_argument', 'by must be a 64-bit integer');
+  return ok(withIdempotency({ kind, key, by, condition, idempotency: null, ...expiry }, idempotencyKey));
 }

@@ -6,7 +6,6 @@ import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-co
 import type { WriteCommand } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
 import type { KeyAccess } from '../commands/write.js';
-import { timeAfter } from '../state/store-state.js';
 import type { TxnView } from '../state/txn-table.js';
 import { decodePart } from '../txn/part-codec.js';
 import type { Commit } from '../txn/participant-commands.js';
@@ -43,7 +42,7 @@ export function rowAfter({ key, op, revision, clockMs }: UnfinishedWrite, before
     revision: record?.revision ?? null,
     version,
     read: () => record,
-    expiryFor: (ttlMs) => (ttlMs === 0 ? 0 : timeAfter(ttlMs, clockMs)),
+    clockMs,
     put(value, contentType, expiresMs) {
       row = encodeRecord(key, { slot: slotOfKey(key), contentType, revision, version: version + 1, expiresMs }, value);
       return revision;

@@ -3,7 +3,7 @@
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { isInt64, parseInt64 } from '../../../api/counter.js';
 import type { IncrCommand } from '../../../api/keys.js';
-import { defineWrite } from './write.js';
+import { defineWrite, expiryTime } from './write.js';
 
 /** One more than the longest counter, so that a large value is rejected without decoding all of it. */
 const EXAMINED_BYTES = 21;
@@ -23,13 +23,15 @@ export const incr = defineWrite<IncrCommand>({
     if (payload.length !== 8) throw new DecodeError(`has an increment of ${payload.length} bytes`);
     return { kind: 'incr', key, by: payload.readBigInt64LE(), ttlMs, condition, idempotency };
   },
-  apply(key, { by, ttlMs }) {
+  apply(key, command) {
+    const { by } = command;
     const old = key.read();
     const count = old === null ? 0n : parseInt64(old.value.toString('latin1', 0, EXAMINED_BYTES));
     if (count === null || !isInt64(count + by)) return { kind: 'not_a_number' };
     const value = String(count + by);
-    const expiresMs = old?.expiresMs ?? key.expiryFor(ttlMs);
+    const expiresMs = old?.expiresMs ?? expiryTime(command, key.clockMs);
     const revision = key.put(Buffer.from(value), old?.contentType ?? 'text/plain', expiresMs);
-    return { kind: 'incremented', value, revision, version: key.version };
+    const result = { kind: 'incremented', value, revision, version: key.version } as const;
+    return expiresMs === 0 ? result : { ...result, expiresInMs: expiresMs - key.clockMs };
   },
 });

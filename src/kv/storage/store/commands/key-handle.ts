@@ -8,14 +8,14 @@ import type { KvRecord } from '../../../api/keys.js';
 import { recordKey } from '../format/key-layout.js';
 import { keySubject } from '../state/change-table.js';
 import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
-import { type StoreState, timeAfter } from '../state/store-state.js';
+import type { StoreState } from '../state/store-state.js';
 
 export class KeyHandle {
+  readonly clockMs: number;
   readonly #state: StoreState;
   readonly #slot: number;
   readonly #key: Uint8Array;
   readonly #rowKey: Buffer;
-  readonly #clockMs: number;
   readonly #fixedRevision: number | undefined;
   /** The stored row, which may have expired. */
   #stored: Buffer | undefined;
@@ -31,7 +31,7 @@ export class KeyHandle {
     this.#state = state;
     this.#slot = slot;
     this.#key = key;
-    this.#clockMs = clockMs;
+    this.clockMs = clockMs;
     this.#fixedRevision = revision;
     this.#rowKey = recordKey(key);
     this.#stored = readRecord(state, key, this.#rowKey);
@@ -51,11 +51,6 @@ export class KeyHandle {
   /** Returns the record after verifying its value's checksum, or null if the key does not exist. */
   read(): KvRecord | null {
     return this.#live === undefined ? null : decodeCheckedRecord(this.#key, this.#live);
-  }
-
-  /** Converts a TTL to an expiry time for `put`. In both, 0 means no expiry. */
-  expiryFor(ttlMs: number): number {
-    return ttlMs === 0 ? 0 : timeAfter(ttlMs, this.#clockMs);
   }
 
   /** Stores a value and returns its revision. */

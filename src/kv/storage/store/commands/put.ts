@@ -1,6 +1,6 @@
-/** The `put` command: stores a value, replacing the key's content type and expiry. */
+/** The `put` command: stores a value, replacing the key's content type and, unless told to keep it, its expiry. */
 import type { PutCommand } from '../../../api/keys.js';
-import { defineWrite } from './write.js';
+import { defineWrite, expiryTime } from './write.js';
 
 export const put = defineWrite<PutCommand>({
   kind: 'put',
@@ -13,9 +13,11 @@ export const put = defineWrite<PutCommand>({
   build(key, condition, idempotency, value, ttlMs, contentType) {
     return { kind: 'put', key, value, contentType, ttlMs, condition, idempotency };
   },
-  apply(key, { value, contentType, ttlMs }) {
+  apply(key, command) {
     const created = key.revision === null;
-    const revision = key.put(value, contentType, key.expiryFor(ttlMs));
+    const kept = command.keepsExpiry ? key.read() : null;
+    const expiresMs = kept?.expiresMs ?? expiryTime(command, key.clockMs);
+    const revision = key.put(command.value, command.contentType, expiresMs);
     return { kind: 'stored', created, revision, version: key.version };
   },
 });

@@ -1,6 +1,6 @@
-/** The `touch` command: replaces a key's expiry and keeps its value. Like any write, it takes a new revision. */
+/** The `touch` command: replaces or removes a key's expiry and keeps its value. It takes a new revision. */
 import type { TouchCommand } from '../../../api/keys.js';
-import { defineWrite } from './write.js';
+import { defineWrite, expiryTime } from './write.js';
 
 export const touch = defineWrite<TouchCommand>({
   kind: 'touch',
@@ -8,10 +8,10 @@ export const touch = defineWrite<TouchCommand>({
   results: ['touched', 'missing'],
   takesTtl: true,
   build: (key, condition, idempotency, _payload, ttlMs) => ({ kind: 'touch', key, ttlMs, condition, idempotency }),
-  apply(key, { ttlMs }) {
+  apply(key, command) {
     const old = key.read();
     if (old === null) return { kind: 'missing' };
-    const revision = key.put(old.value, old.contentType, key.expiryFor(ttlMs));
+    const revision = key.put(old.value, old.contentType, expiryTime(command, key.clockMs));
     return { kind: 'touched', revision, version: key.version };
   },
 });

@@ -3,17 +3,17 @@
  * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
  */
 import { FIRST_LEVEL, slotOfKey } from '../../../../shardctrl/index.js';
-import type { Condition, WriteResult } from '../../../api/keys.js';
+import type { Condition, Expiry, WriteResult } from '../../../api/keys.js';
 import { recordKey } from '../format/key-layout.js';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
 import { decodeWrite, encodeWrite, type WriteCodec, type WriteFields } from '../format/write-codec.js';
-import type { StoreState } from '../state/store-state.js';
+import { type StoreState, timeAfter } from '../state/store-state.js';
 import type { CommandDefinition, Tagged } from './definition.js';
 import { type Conflict, IdempotencyHandle, tokenRowKey } from './idempotency.js';
 import { KeyHandle } from './key-handle.js';
 
 /** What a write may do to its key. */
-export type KeyAccess = Pick<KeyHandle, 'revision' | 'version' | 'read' | 'expiryFor' | 'put' | 'delete'>;
+export type KeyAccess = Pick<KeyHandle, 'revision' | 'version' | 'clockMs' | 'read' | 'put' | 'delete'>;
 
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,
@@ -67,6 +67,15 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
       return result;
     },
   };
+}
+
+/**
+ * Returns the expiry time for `put`, or 0 for none. A time in the past becomes the present: the key is expired either
+ * way, but must not count as one that the shard has long failed to delete.
+ */
+export function expiryTime({ ttlMs, expiresAtMs }: Expiry, clockMs: number): number {
+  if (expiresAtMs !== undefined) return Math.max(expiresAtMs, clockMs);
+  return ttlMs === 0 ? 0 : timeAfter(ttlMs, clockMs);
 }
 
 function holds(condition: Condition, revision: number | null): boolean {

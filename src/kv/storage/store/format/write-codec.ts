@@ -3,7 +3,8 @@
  * through it on every replica.
  *
  *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [text] [token] payload
- *   flags := bits 0-1: the condition (none, exists, absent, revision); bit 2: a token follows
+ *   flags := bits 0-1: the condition (none, exists, absent, revision); bit 2: a token follows;
+ *            bit 3: `ttl_ms` is the time of expiry; bit 4: the key keeps its expiry
  *   text  := length:u16 utf8                  -- the content type, if `type` is 255 (see content-type.ts)
  *   token := length:u8 ascii fingerprint:16   -- the idempotency key
  *
@@ -20,7 +21,7 @@ import {
 } from '../../../api/format/content-type.js';
 import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
 import { checkKeyLength } from '../../../api/format/page-codec.js';
-import type { Condition, Idempotency, KeyWrite } from '../../../api/keys.js';
+import type { Condition, Expiry, Idempotency, KeyWrite } from '../../../api/keys.js';
 import { COMMAND_HEAD_BYTES } from './command-fields.js';
 
 const FLAGS_AT = COMMAND_HEAD_BYTES;
@@ -30,6 +31,9 @@ const TTL_AT = 14;
 const REVISION_AT = 22;
 const KEY_AT = 30;
 const HAS_TOKEN = 4;
+const HAS_EXPIRY_TIME = 8;
+const KEEPS_EXPIRY = 16;
+const FLAGS_END = 32;
 
 const CONDITIONS = ['none', 'exists', 'absent', 'revision'] as const;
 const NONE: Condition = { kind: 'none' };
@@ -37,14 +41,13 @@ const EXISTS: Condition = { kind: 'exists' };
 const ABSENT: Condition = { kind: 'absent' };
 const EMPTY = Buffer.alloc(0);
 
-export interface WriteFields extends KeyWrite {
-  readonly ttlMs?: number;
+export interface WriteFields extends KeyWrite, Partial<Expiry> {
   readonly contentType?: string;
 }
 
 /** Maps one kind of write to the shared encoding. */
 export interface WriteCodec<Command> {
-  /** The command has a `ttlMs` field. */
+  /** The command has the fields of `Expiry`. */
   readonly takesTtl?: boolean;
   /** The command has a `contentType` field. */
   readonly takesContentType?: boolean;
@@ -63,21 +66,28 @@ export interface WriteCodec<Command> {
 
 export const writeHasTtl = (bytes: Buffer): boolean => bytes.length >= KEY_AT && bytes.readDoubleLE(TTL_AT) > 0;
 
+export const writeHasExpiryTime = (bytes: Buffer): boolean =>
+  bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_EXPIRY_TIME) !== 0;
+
 export const writeHasToken = (bytes: Buffer): boolean => bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_TOKEN) !== 0;
 
 /** Encodes a write, leaving the command header unset. */
 export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Command>, command: Command): Buffer {
-  const { key, condition, idempotency, contentType = '', ttlMs = 0 } = command;
+  const { key, condition, idempotency, contentType = '', ttlMs = 0, expiresAtMs, keepsExpiry } = command;
   const type = codec.takesContentType ? contentTypeCode(contentType) : 0;
   const textLength = type === EXPLICIT_TYPE ? 2 + Buffer.byteLength(contentType) : 0;
   const payload = codec.payload?.(command) ?? EMPTY;
   checkWrite(command, textLength);
   const tokenLength = idempotency === null ? 0 : 1 + idempotency.key.length + FINGERPRINT_BYTES;
   const bytes = Buffer.allocUnsafe(KEY_AT + key.length + textLength + tokenLength + payload.length);
-  bytes[FLAGS_AT] = CONDITIONS.indexOf(condition.kind) | (idempotency === null ? 0 : HAS_TOKEN);
+  bytes[FLAGS_AT] =
+    CONDITIONS.indexOf(condition.kind) |
+    (idempotency === null ? 0 : HAS_TOKEN) |
+    (expiresAtMs === undefined ? 0 : HAS_EXPIRY_TIME) |
+    (keepsExpiry ? KEEPS_EXPIRY : 0);
   bytes[TYPE_AT] = type;
   bytes.writeUInt16LE(key.length, KEY_LENGTH_AT);
-  bytes.writeDoubleLE(codec.takesTtl ? ttlMs : 0, TTL_AT);
+  bytes.writeDoubleLE(codec.takesTtl ? (expiresAtMs ?? ttlMs) : 0, TTL_AT);
   bytes.writeDoubleLE(condition.kind === 'revision' ? condition.revision : 0, REVISION_AT);
   bytes.set(key, KEY_AT);
   let at = KEY_AT + key.length;
@@ -110,7 +120,7 @@ function checkWrite(command: KeyWrite, textLength: number): void {
 export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer): Command {
   if (bytes.length < KEY_AT) throw new DecodeError('is truncated in its header');
   const flags = bytes[FLAGS_AT]!;
-  if (flags >= HAS_TOKEN * 2) throw new DecodeError(`has unknown flags ${flags}`);
+  if (flags >= FLAGS_END) throw new DecodeError(`has unknown flags ${flags}`);
   const keyLength = bytes.readUInt16LE(KEY_LENGTH_AT);
   checkKeyLength(keyLength);
   const keyEnd = KEY_AT + keyLength;
@@ -123,7 +133,15 @@ export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer):
   if (codec.payload === undefined && payload.length > 0) throw new DecodeError(`has ${payload.length} trailing bytes`);
   const contentType = codec.takesContentType ? decodeType(bytes, keyEnd, typeEnd) : '';
   const ttlMs = codec.takesTtl ? wholeNumber(bytes.readDoubleLE(TTL_AT), 'ttl') : 0;
-  return codec.build(bytes.subarray(KEY_AT, keyEnd), condition, idempotency, payload, ttlMs, contentType);
+  const command = codec.build(bytes.subarray(KEY_AT, keyEnd), condition, idempotency, payload, ttlMs, contentType);
+  return flags < HAS_EXPIRY_TIME ? command : { ...command, ...decodeExpiry(flags, ttlMs) };
+}
+
+function decodeExpiry(flags: number, ms: number): Expiry {
+  const keepsExpiry = (flags & KEEPS_EXPIRY) !== 0;
+  if ((flags & HAS_EXPIRY_TIME) === 0) return keepsExpiry ? { ttlMs: ms, keepsExpiry } : { ttlMs: ms };
+  if (keepsExpiry || ms === 0) throw new DecodeError('has an invalid expiry');
+  return { ttlMs: 0, expiresAtMs: ms };
 }
 
 function decodeCondition(code: number, bytes: Buffer): Condition {

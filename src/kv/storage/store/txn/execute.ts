@@ -103,7 +103,7 @@ function dryRun(key: KeyHandle): KeyAccess {
     revision: key.revision,
     version: key.version,
     read: () => key.read(),
-    expiryFor: (ttlMs: number) => key.expiryFor(ttlMs),
+    clockMs: key.clockMs,
     delete: () => (key.revision === null ? null : 0),
     put() {
       access.version++;

@@ -65,6 +65,7 @@ function traitsOf({ success, failure, idempotency }: TxnPart): number {
   for (const op of [...success, ...failure]) {
     if (op.kind !== 'get' && WRITES[op.kind].addsData) traits |= Trait.AddsData;
     if ('ttlMs' in op && op.ttlMs > 0) traits |= Trait.HasTtl;
+    if ('expiresAtMs' in op) traits |= Trait.HasTtl | Trait.HasExpiryTime;
   }
   return traits;
 }

@@ -1,0 +1,47 @@
+/** Parses `ttl` and `expires_at`, which mean the same in a query and in an operation of a batch or transaction. */
+import { DURATION_MS_MAX, EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
+import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
+import type { Expiry } from '../../../api/keys.js';
+import { fail, ok, type Result } from '../../../api/result.js';
+import { parseInteger } from '../server/query.js';
+
+const NO_EXPIRY: Result<Expiry> = ok({ ttlMs: 0 });
+
+/**
+ * @param at the position of the operation in the body, such as `ops[3]`, or null for query parameters
+ */
+export function parseExpiry(
+  kind: 'put' | 'incr' | 'touch',
+  ttl: string | null,
+  expiresAt: string | null,
+  at: string | null,
+): Result<Expiry> {
+  if (ttl === null && expiresAt === null) {
+    return kind === 'touch' ? invalid(at, 'ttl', 'is missing: touch requires ttl or expires_at') : NO_EXPIRY;
+  }
+  if (ttl === null) return parseTime(expiresAt!, at);
+  if (expiresAt !== null) return invalid(at, 'expires_at', 'cannot be combined with ttl');
+  if (ttl === 'keep') {
+    return kind === 'put' ? ok({ ttlMs: 0, keepsExpiry: true }) : invalid(at, 'ttl', 'can be keep only in a put');
+  }
+  // An increment never changes the expiry of an existing key, so it could not do what `none` asks for.
+  if (ttl === 'none') return kind === 'incr' ? invalid(at, 'ttl', 'can be none only in a put or touch') : NO_EXPIRY;
+  const ttlMs = parseDuration(ttl);
+  if (ttlMs === null) return invalid(at, 'ttl', DURATION_RULE);
+  if (ttlMs > DURATION_MS_MAX) return invalid(at, 'ttl', `must be at most ${formatDuration(DURATION_MS_MAX)}`);
+  return ok({ ttlMs });
+}
+
+/** Does not consult a clock: a retry must be as valid as the first attempt, even if the time has passed meanwhile. */
+function parseTime(text: string, at: string | null): Result<Expiry> {
+  const expiresAtMs = parseInteger(text);
+  if (!(expiresAtMs >= 1 && expiresAtMs <= EXPIRES_AT_MAX)) {
+    return invalid(at, 'expires_at', `must be a Unix time in milliseconds, from 1 to ${EXPIRES_AT_MAX}`);
+  }
+  // Any present date in seconds has ten digits. As milliseconds it lies in 1970, and the write would delete the key.
+  if (text.length === 10) return invalid(at, 'expires_at', 'must be in milliseconds, but looks like seconds');
+  return ok({ ttlMs: 0, expiresAtMs });
+}
+
+const invalid = (at: string | null, field: string, rule: string) =>
+  at === null ? fail('invalid_argument', `${field} ${rule}`) : fail('invalid_body', `${at}.${field}: ${rule}`);
