@@ -161,7 +161,8 @@ describe('command encoding', () => {
     expect(problem('0101', '000000000000e03f', '0000', '0100', ZERO, ZERO, text('k'))).toContain(
       'timestamp is not a whole',
     );
-    expect(problem(head, '0800', '0100', ZERO, ZERO, text('k'))).toBe('command has unknown flags 8');
+    expect(problem(head, '8000', '0100', ZERO, ZERO, text('k'))).toBe('command has unknown flags 128');
+    expect(problem(head, '0800', '0100', ZERO, ZERO, text('k'))).toBe('command has an invalid expiry');
     expect(problem(head, '0000', '0000', ZERO, ZERO, text('k'))).toBe('command has a key of 0 bytes');
     expect(problem(head, '0000', '0104', ZERO, ZERO, 'aa'.repeat(1_025))).toBe('command has a key of 1025 bytes');
     expect(problem(head, '0000', '0004', ZERO, ZERO, 'aa'.repeat(1_024))).toBe('none');
