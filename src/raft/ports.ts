@@ -308,6 +308,8 @@ export interface RowHold {
    * exception at the first row that is not in memory: wait for the returned load, then try again.
    */
   attempt(query: () => void): Promise<void> | null;
+  /** Counts the rows added so far, and the size of those that have been loaded, whether or not they were kept. */
+  totals(): { readonly rows: number; readonly bytes: number };
   release(): void;
 }
 

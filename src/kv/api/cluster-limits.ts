@@ -31,12 +31,20 @@ export const DURATION_MS_MAX = 36_500 * 86_400_000;
 export const EXPIRES_AT_MAX = 253_402_300_799_999;
 
 /** Distinct keys in a transaction. */
-export const TXN_KEYS_MAX = 100;
+export const TXN_KEYS_MAX = 1_000;
+/** A transaction with more keys than this is *wide*, and has limits of its own. */
+export const TXN_NARROW_KEYS_MAX = 100;
+/** Total size of the records that a wide transaction names on one shard. Every replica must load them. */
+export const TXN_STORED_BYTES_MAX = 100 * 1_048_576;
 /** Comparisons, or operations in one branch. Allows a get and a write of every key. */
 export const TXN_LIST_MAX = 2 * TXN_KEYS_MAX;
-/** Total size of the values that a transaction reads, without and with an idempotency key. */
+/** `JSON_VALUES_MAX` for a transaction. The largest has 38,000. */
+export const TXN_JSON_VALUES_MAX = 40_960;
+/** Total size of the values that a transaction reads. */
 export const TXN_RESULT_BYTES_MAX = 4 * 1024 * 1024;
-export const TXN_RECORDED_BYTES_MAX = 64 * 1024;
+/** The same with an idempotency key, whose record holds the values: 64 KiB for every 100 keys that a branch reads. */
+export const txnRecordedBytesMax = (gets: number): number =>
+  64 * 1024 * Math.max(1, Math.ceil(Math.min(gets, TXN_KEYS_MAX) / TXN_NARROW_KEYS_MAX));
 
 /** The quantities that a reshard can distribute evenly. */
 export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;

@@ -195,6 +195,8 @@ export interface TxnRequest {
   readonly success: readonly TxnOp[];
   readonly failure: readonly TxnOp[];
   readonly idempotency: Idempotency | null;
+  /** Subjects it to `TXN_STORED_BYTES_MAX`. Set for a client's wide transaction; an internal one must not fail. */
+  readonly limitsStoredBytes?: boolean;
 }
 
 export type TxnOutcome =

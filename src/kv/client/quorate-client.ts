@@ -94,7 +94,7 @@ export class QuorateClient extends KeyClient {
   }
 
   /**
-   * Reads up to 100 keys at one instant, in a read-only transaction. A missing key gives null.
+   * Reads up to 1,000 keys at one instant, in a read-only transaction. A missing key gives null.
    * @example const [from, to] = await client.snapshot(['accounts/ada', 'accounts/bob']);
    */
   async snapshot<const Keys extends readonly KeyInput[]>(

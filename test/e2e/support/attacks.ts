@@ -69,6 +69,19 @@ export const ATTACKS = {
         JSON.stringify({ compare: times(100, (i) => ({ key: bigKey(i), exists: true })) }),
       ),
   },
+  'wide transactions that compare large values and write every key': {
+    connections: 100,
+    reads: true,
+    send: ({ token }, n) =>
+      withBody(
+        'POST /v1/txn',
+        token,
+        JSON.stringify({
+          compare: times(2_000, (i) => ({ key: bigKey(n % 2 === 0 ? i : 0), exists: true })),
+          success: times(1_000 - BIG_VALUES, (i) => ({ op: 'put', key: `big/wide/${i}`, value: 'v' })),
+        }),
+      ),
+  },
   'full batches of large reads': {
     connections: 100,
     reads: true,

@@ -110,8 +110,8 @@ it('accepts an empty transaction', async () => {
 
 it.each([
   ['success[1].key', transfer('k', 'k')],
-  ['101 keys', readAll(Array.from({ length: 101 }, (_, i) => `k${i}`))],
-  ['success', readAll(Array(201).fill('k'))],
+  ['1001 keys', readAll(Array.from({ length: 1_001 }, (_, i) => `k${i}`))],
+  ['success', readAll(Array(2_001).fill('k'))],
   ['compare[0]', { compare: [{ key: 'k' }] }],
   ['compare[0]', { compare: [{ key: 'k', exists: true, value: '' }] }],
   ['compare[0].key', { compare: [{ key: '', exists: true }] }],

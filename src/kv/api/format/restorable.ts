@@ -14,8 +14,8 @@ export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;
 
 /** Leaves room to count further without exceeding the safe integers. */
 const VERSION_MAX = 2 ** 52;
-/** Several times the largest recorded result of a transaction. */
-const IDEMPOTENCY_ROW_BYTES_MAX = 512 * 1024;
+/** Above the largest recorded result of a transaction, which has 1.6 MiB if JSON escapes all of its content types. */
+const IDEMPOTENCY_ROW_BYTES_MAX = 2 * 1024 * 1024;
 
 const count = z.int().min(0);
 const written = { revision: count, version: count };

@@ -69,7 +69,7 @@ export async function sendTxn(
 }
 
 /**
- * An atomic, strictly serializable transaction over up to 100 keys on any shards. If all conditions hold, its
+ * An atomic, strictly serializable transaction over up to 1,000 keys on any shards. If all conditions hold, its
  * operations run; otherwise those given to `else()`. Every method adds to this builder and returns it.
  */
 export class Transaction<Then extends Results = [], Else extends Results = []> {

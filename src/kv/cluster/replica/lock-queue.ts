@@ -7,6 +7,7 @@
  */
 import type { Clock, Replica, Timer } from '../../../raft/index.js';
 import { containsSlot, type SlotRanges } from '../../../shardctrl/index.js';
+import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
 import type { LockKey, Prepared, TxnView } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import { withTimeout } from '../rpc/waiting.js';
@@ -17,7 +18,11 @@ import { WriteBrake } from './write-brake.js';
 export const LOCK_WAIT_MS = 500;
 /** For waits that must outlast the holder of a lock, which may itself be waiting for locks on other shards. */
 const LONG_WAIT_MS = 3 * LOCK_WAIT_MS;
-/** Limit on the queue. It counts keys instead of requests, because every change to the queue visits all of them. */
+/**
+ * Limit on the queue. It counts keys instead of requests, because every change to the queue visits all of them. It
+ * applies to wide and narrow requests separately: four wide ones would otherwise displace all younger narrow ones, and
+ * single writes, which go first, could displace a wide one again and again.
+ */
 const MAX_WAITING_KEYS = 4_096;
 /** Limit on the proposals in flight that return values. Each is small, but may produce megabytes. */
 const MAX_READING = 32;
@@ -44,6 +49,8 @@ interface Drain {
   readonly slots: SlotRanges;
   readonly drained: () => void;
 }
+
+const isWide = ({ keys }: LockRequest): boolean => keys.length > TXN_NARROW_KEYS_MAX;
 
 export class LockQueue {
   /** Requests pass the brake before they enter the queue. */
@@ -82,11 +89,14 @@ export class LockQueue {
     if (!this.#waiting.includes(entry)) return;
     if (!mayWait) return this.#evict(entry);
     entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#timeOut(entry));
-    while (this.#waitingKeys > MAX_WAITING_KEYS) this.#evict(this.#waiting.at(-1)!);
+    for (let excess = this.#excess(request); excess !== undefined; excess = this.#excess(request)) this.#evict(excess);
   }
 
-  get #waitingKeys(): number {
-    return this.#waiting.reduce((sum, { request }) => sum + request.keys.length, 0);
+  /** Returns the youngest waiter that is as wide or narrow as `like`, if those have too many keys. */
+  #excess(like: LockRequest): Waiting | undefined {
+    const alike = this.#waiting.filter(({ request }) => isWide(request) === isWide(like));
+    const keys = alike.reduce((sum, { request }) => sum + request.keys.length, 0);
+    return keys > MAX_WAITING_KEYS ? alike.at(-1) : undefined;
   }
 
   /** Reports that the request's proposal was applied or has failed. */

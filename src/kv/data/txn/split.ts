@@ -9,12 +9,13 @@ export interface ShardPart {
   readonly part: TxnPart;
 }
 
-export const emptyPart = ({ startedMs }: TxnPart) => ({
+export const emptyPart = ({ startedMs, limitsStoredBytes = false }: TxnPart) => ({
   compare: [] as Compare[],
   success: [] as TxnOp[],
   failure: [] as TxnOp[],
   idempotency: null,
   startedMs,
+  limitsStoredBytes,
 });
 
 /**

@@ -1,12 +1,12 @@
 /** The changes that a mirror applies in one transaction. */
-import { TXN_KEYS_MAX } from '../../api/cluster-limits.js';
+import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
 import type { Item } from '../import/bulk-writer.js';
 
 /** The new state of a key. A null value deletes it. */
 export type Change = Item | { readonly key: Buffer; readonly value: null };
 
-/** One key of the transaction is the checkpoint. */
-const KEYS_MAX = TXN_KEYS_MAX - 1;
+/** One key of the transaction is the checkpoint. A wide one would be rejected if the values it replaces are large. */
+const KEYS_MAX = TXN_NARROW_KEYS_MAX - 1;
 /** Leaves room for one more value of 2 MiB in a request of 4 MiB, in base64. */
 const FULL_BYTES = 512 * 1024;
 

@@ -26,6 +26,8 @@ interface HeldRow {
   /** A load in progress counts as one. */
   holders: number;
   loadedBytes: number;
+  /** The size of a value that was loaded but not kept. */
+  droppedBytes: number;
   isPrefetched: boolean;
   /** Null unless the row is loading. */
   waiters: { resolve(): void; reject(error: Error): void }[] | null;
@@ -129,6 +131,10 @@ export class RowReader implements RowLoader {
     return {
       add,
       attempt: (query) => add(this.#missingFor(query)),
+      totals: () => ({
+        rows: rows.length,
+        bytes: rows.reduce((sum, { value, droppedBytes }) => sum + (value?.length ?? droppedBytes), 0),
+      }),
       release: () => {
         while (rows.length > 0) this.#release(rows.pop()!);
       },
@@ -153,7 +159,7 @@ export class RowReader implements RowLoader {
     let row = this.#held.get(name);
     if (row === undefined) {
       const value = this.#inMemory(key, name);
-      row = { key, name, value, holders: 0, loadedBytes: 0, isPrefetched: false, waiters: null };
+      row = { key, name, value, holders: 0, loadedBytes: 0, droppedBytes: 0, isPrefetched: false, waiters: null };
       this.#held.set(name, row);
       if (value === undefined) this.#startLoad(row);
     }
@@ -182,6 +188,8 @@ export class RowReader implements RowLoader {
       row.value = value;
       row.loadedBytes = value?.length ?? 0;
       this.#heldBytes += row.loadedBytes;
+    } else if (!wasWritten) {
+      row.droppedBytes = value?.length ?? 0;
     }
     for (const { resolve } of this.#endLoad(row)) resolve();
   }

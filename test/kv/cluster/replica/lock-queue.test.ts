@@ -66,6 +66,13 @@ it('evicts the youngest request when full', () => {
   expect(events).toEqual([42, -41]);
 });
 
+it('has separate room for wide requests, enough for two of 2,000 keys', () => {
+  const keys = (length: number) => Array.from({ length }, (_, i) => `k${i}`);
+  for (const startedMs of [1, 2, 3, 4]) enter(startedMs, keys(2_000));
+  for (let startedMs = 5; startedMs <= 45; startedMs++) enter(startedMs, keys(100));
+  expect(events).toEqual([1, -4, -45]);
+});
+
 it('limits the proposals in flight that return values', () => {
   const [end] = Array.from({ length: 40 }, (_, i) => enter(i, 'a', { takesLocks: false, readsValues: true }));
   expect(events).toHaveLength(32);

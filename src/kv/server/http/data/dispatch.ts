@@ -159,7 +159,7 @@ async function runInTurn(
 
 function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {
   if (typeof route.body !== 'object') return { ok: true, value: input };
-  const json = parseJson(body);
+  const json = parseJson(body, route.jsonValuesMax);
   const valid = json.ok ? validate(route.body, json.value, 'invalid_body') : json;
   return valid.ok ? route.parse(head, valid.value) : valid;
 }

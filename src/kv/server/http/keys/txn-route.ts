@@ -5,10 +5,12 @@ import { boundedArray, component, components } from '../../../api/admin/schemas.
 import { UNLIMITED } from '../../../api/allowance.js';
 import {
   IDEMPOTENCY_KEY,
+  TXN_JSON_VALUES_MAX,
   TXN_KEYS_MAX,
   TXN_LIST_MAX,
-  TXN_RECORDED_BYTES_MAX,
+  TXN_NARROW_KEYS_MAX,
   TXN_RESULT_BYTES_MAX,
+  txnRecordedBytesMax,
 } from '../../../api/cluster-limits.js';
 import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
 import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
@@ -40,7 +42,8 @@ const compareSchema = z
 const branchSchema = boundedArray(opSchema, TXN_LIST_MAX).optional();
 const txnResults = component('TxnResults', { succeeded: z.boolean(), results: z.array(opResultSchema) });
 
-type ParsedTxn = Pick<TxnRequest, 'compare' | 'idempotency'> & Record<'success' | 'failure', readonly KvRequest[]>;
+type ParsedTxn = Pick<TxnRequest, 'compare' | 'idempotency' | 'limitsStoredBytes'> &
+  Record<'success' | 'failure', readonly KvRequest[]>;
 
 export const txnRoute = defineRoute({
   name: 'txn',
@@ -54,6 +57,7 @@ export const txnRoute = defineRoute({
     success: branchSchema,
     failure: branchSchema,
   }),
+  jsonValuesMax: TXN_JSON_VALUES_MAX,
   responses: () => ({ 200: json('Whether all comparisons held, and the results of the branch taken', txnResults) }),
   errors: [
     'invalid_key',
@@ -80,7 +84,8 @@ export const txnRoute = defineRoute({
       return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${TXN_KEYS_MAX}`);
     }
     const idempotency = token.value === null ? null : { key: token.value, fingerprint: txnFingerprint(body) };
-    return ok({ compare: compare.value, success: success.value, failure: failure.value, idempotency });
+    const txn = { compare: compare.value, success: success.value, failure: failure.value, idempotency };
+    return ok(size > TXN_NARROW_KEYS_MAX ? { ...txn, limitsStoredBytes: true } : txn);
   },
   // This also covers a replay: the fingerprint ties a recorded response to exactly these keys.
   permission: requirementsOf,
@@ -88,6 +93,8 @@ export const txnRoute = defineRoute({
   operations: ({ compare, success, failure }) => compare.length + Math.max(success.length, failure.length),
   async run(kv, txn, call) {
     const { caller, context, valueBytes, respond } = call;
+    // Otherwise wide transactions would be a way around a role's rate limit.
+    if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / TXN_NARROW_KEYS_MAX));
     // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
     const mayRecord = writesOrCould(txn, caller);
     const request = mayRecord ? txn : { ...txn, idempotency: null };
@@ -108,18 +115,22 @@ export const txnRoute = defineRoute({
 /**
  * A result cannot be dropped once the transaction has committed, so the largest possible one is reserved. Every replica
  * also loads the value of each key named, and meanwhile applies nothing else. Transactions of many keys, and those of a
- * client that has just read much, therefore reserve more than they need, so that few of them run at once.
+ * client that has just read much, therefore reserve more than they need, so that few of them run at once. A wide
+ * one loads no more than the largest narrow one, so it reserves no more either.
  */
 function reservationFor(txn: TxnRequest, valueBytes: number, recentBytes = TXN_RESULT_BYTES_MAX): number {
-  const { compare, success, failure, idempotency } = txn;
+  const { success, failure, idempotency } = txn;
   const gets = Math.max(...[success, failure].map((ops) => ops.filter(({ kind }) => kind === 'get').length));
-  const keys = Math.max(compare.length, success.length, failure.length);
+  const keys = Math.min(longestList(txn), TXN_NARROW_KEYS_MAX);
   return Math.max(
-    Math.min(gets * valueBytes, idempotency === null ? TXN_RESULT_BYTES_MAX : TXN_RECORDED_BYTES_MAX),
+    Math.min(gets * valueBytes, idempotency === null ? TXN_RESULT_BYTES_MAX : txnRecordedBytesMax(gets)),
     gets === 0 ? 0 : RECENT_FACTOR * recentBytes,
     (keys - FEW_KEYS) * BYTES_PER_KEY,
   );
 }
+
+const longestList = ({ compare, success, failure }: TxnRequest): number =>
+  Math.max(compare.length, success.length, failure.length);
 
 function firstKeyOf({ compare, success, failure }: ParsedTxn): Buffer | undefined {
   return (compare[0] ?? success[0] ?? failure[0])?.key;

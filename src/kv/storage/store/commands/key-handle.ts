@@ -48,6 +48,11 @@ export class KeyHandle {
     return this.#live === undefined ? 0 : versionOf(this.#live);
   }
 
+  /** The size of the row that was loaded, even if it has expired. */
+  get storedBytes(): number {
+    return this.#stored?.length ?? 0;
+  }
+
   /** Returns the record after verifying its value's checksum, or null if the key does not exist. */
   read(): KvRecord | null {
     return this.#live === undefined ? null : decodeCheckedRecord(this.#key, this.#live);

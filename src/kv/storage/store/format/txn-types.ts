@@ -83,7 +83,7 @@ export interface Committed {
   readonly positions: readonly LogPosition[];
 }
 
-/** The chosen branch cannot run. Nothing was applied, and nothing is recorded for a retry. */
+/** The transaction or its chosen branch cannot run. Nothing was applied, and nothing is recorded for a retry. */
 export interface Invalid {
   readonly kind: 'txn_invalid';
   readonly code: 'not_a_number' | 'value_too_large';

@@ -1,7 +1,7 @@
 /** Combines the evaluations of a transaction's parts into its result. */
 import type { GroupId } from '../../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../../shardctrl/index.js';
-import { TXN_RECORDED_BYTES_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { TXN_RESULT_BYTES_MAX, txnRecordedBytesMax } from '../../../api/cluster-limits.js';
 import type { TxnOp, TxnRequest } from '../../../api/keys.js';
 import type { Committed, Evaluation, Invalid, StepResult } from '../format/txn-types.js';
 
@@ -32,7 +32,8 @@ export function conclude(
   const succeeded = parts.every(({ vote }) => vote.holds);
   const branch = succeeded ? 'success' : 'failure';
   const revision = commitRevision(parts);
-  const maxBytes = txn.idempotency === null ? TXN_RESULT_BYTES_MAX : TXN_RECORDED_BYTES_MAX;
+  const gets = txn[branch].filter(({ kind }) => kind === 'get').length;
+  const maxBytes = txn.idempotency === null ? TXN_RESULT_BYTES_MAX : txnRecordedBytesMax(gets);
   const byOp = new Map<TxnOp, Committed['results'][number]>();
   for (const { shard, part, vote } of parts) {
     const results = vote[branch];
@@ -52,11 +53,11 @@ const atRevision = (result: StepResult, revision: number): StepResult =>
   result.kind !== 'found' && 'revision' in result ? { ...result, revision } : result;
 
 function tooLarge(branch: string, maxBytes: number): Invalid {
-  const cause = maxBytes === TXN_RECORDED_BYTES_MAX ? ', the limit with an Idempotency-Key' : '';
+  const cause = maxBytes < TXN_RESULT_BYTES_MAX ? ', the limit with an Idempotency-Key' : '';
   return invalid('value_too_large', `${branch}: the values read exceed ${maxBytes} bytes${cause}`);
 }
 
-const invalid = (code: Invalid['code'], detail: string): Invalid => ({
+export const invalid = (code: Invalid['code'], detail: string): Invalid => ({
   kind: 'txn_invalid',
   code,
   detail: `${detail}; nothing was applied`,

@@ -2,22 +2,30 @@
  * The steps that one shard takes for its part of a transaction: admit, evaluate and write. The last two see the keys as
  * of the same time, so that a key cannot expire between them.
  */
+import type { RowHold } from '../../../../raft/index.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import { TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX, TXN_STORED_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { Compare, TxnOp } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
 import { type Conflict, IdempotencyHandle, tokenRowKey } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
-import { keysOf, type LockKey } from '../format/txn-keys.js';
-import type { Committed, Decision, Evaluation, StepResult, TxnPart } from '../format/txn-types.js';
+import { keysOf, type LockKey, lockName } from '../format/txn-keys.js';
+import type { Committed, Decision, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
-import { resultBytes } from './conclude.js';
+import { invalid, resultBytes } from './conclude.js';
 
 /** The result of a part that was not evaluated. `Committed` is the replayed result of an earlier request. */
-export type NotAdmitted = Blocked | Conflict | Committed;
+export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
+
+/** How many rows of a wide part are loaded between two checks of their size. */
+const ROWS_PER_LOAD = 64;
+const TOO_MUCH_STORED = invalid(
+  'value_too_large',
+  `the keys hold more than ${TXN_STORED_BYTES_MAX} bytes on one shard, the limit with over ${TXN_NARROW_KEYS_MAX} keys`,
+);
 
 /** Lists the rows that any step of the part may read. */
 export function rowsOfPart(part: TxnPart): Buffer[] {
@@ -26,8 +34,45 @@ export function rowsOfPart(part: TxnPart): Buffer[] {
   return rows;
 }
 
+/** By part, because loading one takes several calls. */
+const rowsInOrder = new WeakMap<TxnPart, Buffer[]>();
+
+/** Returns the distinct rows of a part in the order in which `admit` reads them. */
+function admittedRows(part: TxnPart): Buffer[] {
+  let rows = rowsInOrder.get(part);
+  if (rows !== undefined) return rows;
+  const keys = keysOf(part);
+  rows = keys.map(({ key }) => recordKey(key));
+  if (part.idempotency !== null && rows.length > 0) rows.unshift(tokenRowKey(keys[0]!.key, part.idempotency.key));
+  rowsInOrder.set(part, rows);
+  return rows;
+}
+
+/**
+ * Loads the rows of a command that calls `admit`. A small request can name a thousand of the largest values, and the
+ * shard applies nothing while they load. So a wide part is loaded in steps, and no further than `admit` will read.
+ */
+export const partLoading = {
+  reads: (_: StoreState, { part }: { readonly part: TxnPart }): Buffer[] =>
+    part.limitsStoredBytes ? admittedRows(part).slice(0, ROWS_PER_LOAD) : rowsOfPart(part),
+  load(_: StoreState, { part }: { readonly part: TxnPart }, hold: RowHold): Promise<void> | null {
+    if (!part.limitsStoredBytes) return hold.add(rowsOfPart(part));
+    const rows = admittedRows(part);
+    for (
+      let held = hold.totals();
+      held.rows < rows.length && held.bytes <= TXN_STORED_BYTES_MAX;
+      held = hold.totals()
+    ) {
+      const load = hold.add(rows.slice(held.rows, held.rows + ROWS_PER_LOAD));
+      if (load !== null) return load;
+    }
+    return null;
+  },
+};
+
 /** Returns null if the part may run, after removing those of its keys that have expired. */
-export function admit(state: StoreState, { idempotency }: TxnPart, keys: readonly LockKey[]): NotAdmitted | null {
+export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]): NotAdmitted | null {
+  const { idempotency, limitsStoredBytes } = part;
   const unserved = keys.find(({ slot }) => !state.slots.control.serves(slot));
   // The idempotency record is stored with the anchor, which is the first key. Look for it before any other check, so
   // that the retry of a committed transaction gets its result even if other keys are now locked or have moved.
@@ -37,7 +82,13 @@ export function admit(state: StoreState, { idempotency }: TxnPart, keys: readonl
   }
   if (unserved !== undefined) return { kind: 'blocked', cause: 'slot_moving', slot: unserved.slot };
   if (keys.some(({ name }) => state.txns.locks.has(name))) return LOCKED;
-  for (const { slot, key } of keys) new KeyHandle(state, slot, key).removeIfExpired();
+  let storedBytes = 0;
+  for (const { slot, key } of keys) {
+    const handle = new KeyHandle(state, slot, key);
+    storedBytes += handle.storedBytes;
+    if (limitsStoredBytes && storedBytes > TXN_STORED_BYTES_MAX) return TOO_MUCH_STORED;
+    handle.removeIfExpired();
+  }
   return null;
 }
 
@@ -67,7 +118,19 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Eva
     }
     return results;
   };
-  const holds = part.compare.every((compare) => matches(open(compare.key), compare));
+  // A large value is read from the engine each time, and 2,000 comparisons may all name the same one.
+  const revisions = new Map<string, number | null>();
+  const revisionOf = (key: Uint8Array): number | null => {
+    const name = lockName(key);
+    if (!revisions.has(name)) revisions.set(name, open(key).revision);
+    return revisions.get(name) ?? null;
+  };
+  const matches = (compare: Compare): boolean => {
+    if ('exists' in compare) return (revisionOf(compare.key) !== null) === compare.exists;
+    if ('revision' in compare) return (revisionOf(compare.key) ?? 0) === compare.revision;
+    return open(compare.key).read()?.value.equals(compare.value) === true;
+  };
+  const holds = part.compare.every(matches);
   return { holds, success: holds ? run(part.success) : null, failure: run(part.failure), revision: state.revision };
 }
 
@@ -81,12 +144,6 @@ export function write(
   for (const op of succeeded ? part.success : part.failure) {
     if (op.kind !== 'get') applyWrite(new KeyHandle(state, slotOfKey(op.key), op.key, clockMs, revision), op);
   }
-}
-
-function matches(key: KeyHandle, compare: Compare): boolean {
-  if ('exists' in compare) return (key.revision !== null) === compare.exists;
-  if ('revision' in compare) return (key.revision ?? 0) === compare.revision;
-  return key.read()?.value.equals(compare.value) === true;
 }
 
 function read(key: KeyHandle, clockMs: number): StepResult {

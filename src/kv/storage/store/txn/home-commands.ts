@@ -16,7 +16,7 @@ import { readDecision, readId, writeDecision, writeId } from '../format/txn-code
 import { isEmpty } from '../format/txn-keys.js';
 import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
-import { type NotAdmitted, remember, rowsOfPart } from './execute.js';
+import { type NotAdmitted, partLoading, remember, rowsOfPart } from './execute.js';
 import { decodePart, readPart, writePart } from './part-codec.js';
 import { commitPart, prepare } from './participant-commands.js';
 
@@ -54,11 +54,11 @@ interface Resolved {
 export const txnBegin = defineCommand<BeginCommand, Begun | NotAdmitted>({
   kind: 'txn_begin',
   tag: 26,
-  results: ['begun', 'committed', 'blocked', 'conflict'],
+  results: ['begun', 'committed', 'txn_invalid', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { home, part }) => writePart(writer, part).u32(home),
   read: (reader) => ({ part: readPart(reader), home: reader.u32('home') }),
-  reads: (_, { part }) => rowsOfPart(part),
+  ...partLoading,
   apply(state, { home, part }, index) {
     const id = { home, index };
     const vote = isEmpty(part) ? null : prepare(state, id, part, index);

@@ -41,7 +41,8 @@ export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
 }
 
 export function readPart(reader: ByteReader): TxnPart {
-  const hasToken = (reader.u8('traits') & Trait.HasToken) !== 0;
+  const traits = reader.u8('traits');
+  const hasToken = (traits & Trait.HasToken) !== 0;
   return {
     startedMs: reader.count('start time'),
     idempotency: hasToken
@@ -50,6 +51,7 @@ export function readPart(reader: ByteReader): TxnPart {
     compare: readList(reader, () => readCompare(reader)),
     success: readList(reader, () => readOp(reader)),
     failure: readList(reader, () => readOp(reader)),
+    ...((traits & Trait.LimitsStoredBytes) !== 0 && { limitsStoredBytes: true }),
   };
 }
 
@@ -60,8 +62,8 @@ export function readNonEmptyPart(reader: ByteReader): TxnPart {
 }
 
 /** Lets the leader check disk space and its clock before proposing, without decoding the operations. */
-function traitsOf({ success, failure, idempotency }: TxnPart): number {
-  let traits = idempotency === null ? 0 : Trait.HasToken;
+function traitsOf({ success, failure, idempotency, limitsStoredBytes }: TxnPart): number {
+  let traits = (idempotency === null ? 0 : Trait.HasToken) | (limitsStoredBytes ? Trait.LimitsStoredBytes : 0);
   for (const op of [...success, ...failure]) {
     if (op.kind !== 'get' && WRITES[op.kind].addsData) traits |= Trait.AddsData;
     if ('ttlMs' in op && op.ttlMs > 0) traits |= Trait.HasTtl;

@@ -11,7 +11,7 @@ import { keysOf } from '../format/txn-keys.js';
 import type { Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
 import type { Prepared } from '../state/txn-table.js';
-import { admit, evaluate, type NotAdmitted, rowsOfPart, write } from './execute.js';
+import { admit, evaluate, type NotAdmitted, partLoading, write } from './execute.js';
 import { decodePart, encodePart, readNonEmptyPart, writePart } from './part-codec.js';
 
 interface PrepareCommand {
@@ -58,11 +58,11 @@ export function commitPart(
 export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({
   kind: 'txn_prepare',
   tag: 27,
-  results: ['voted', 'committed', 'blocked', 'conflict'],
+  results: ['voted', 'committed', 'txn_invalid', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { id, part }) => writeId(writePart(writer, part), id),
   read: (reader) => ({ part: readNonEmptyPart(reader), id: readId(reader) }),
-  reads: (_, { part }) => rowsOfPart(part),
+  ...partLoading,
   apply: (state, { id, part }, index) => prepare(state, id, part, index),
 });
 

@@ -7,9 +7,9 @@
 import type { GroupId } from '../../../../raft/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { keysOf } from '../format/txn-keys.js';
-import type { Invalid, TxnPart } from '../format/txn-types.js';
+import type { TxnPart } from '../format/txn-types.js';
 import { commitRevision, conclude } from './conclude.js';
-import { admit, evaluate, type NotAdmitted, remember, rowsOfPart, write } from './execute.js';
+import { admit, evaluate, type NotAdmitted, partLoading, remember, write } from './execute.js';
 import { readNonEmptyPart, writePart } from './part-codec.js';
 
 interface TxnCommand {
@@ -19,14 +19,14 @@ interface TxnCommand {
   readonly shard: GroupId;
 }
 
-export const txn = defineCommand<TxnCommand, NotAdmitted | Invalid>({
+export const txn = defineCommand<TxnCommand, NotAdmitted>({
   kind: 'txn',
   tag: 25,
   results: ['committed', 'txn_invalid', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { part, shard }) => writePart(writer, part).u32(shard),
   read: (reader) => ({ part: readNonEmptyPart(reader), shard: reader.u32('shard') }),
-  reads: (_, { part }) => rowsOfPart(part),
+  ...partLoading,
   apply(state, { part, shard }) {
     const keys = keysOf(part);
     const notAdmitted = admit(state, part, keys);
