@@ -1,6 +1,7 @@
 /** Takes a backup of a simulated cluster into memory. The real writer compresses on threads, outside simulated time. */
 import { deepStrictEqual, ok } from 'node:assert';
 import { decodeStoredItem, RecordTally, splitRecords } from '../../src/kv/api/format/backup-page.js';
+import { encodeKeyRecord, type PageRecord } from '../../src/kv/api/format/page-codec.js';
 import { decodeRecord } from '../../src/kv/api/format/record-codec.js';
 import type { KvRecord } from '../../src/kv/storage/store/index.js';
 import type { Manifest } from '../../src/kv/tools/backup/archive/manifest.js';
@@ -11,6 +12,8 @@ import { clientClock } from './sim-http.js';
 export interface CollectedBackup {
   readonly manifest: Manifest;
   readonly records: ReadonlyMap<string, KvRecord>;
+  /** The same keys, as a backup stores them. */
+  readonly pages: readonly PageRecord[];
 }
 
 export interface CollectOptions extends Omit<CreateOptions, 'clock' | 'openWriter' | 'access'> {
@@ -21,15 +24,17 @@ export interface CollectOptions extends Omit<CreateOptions, 'clock' | 'openWrite
 /** Rejects with an `AssertionError` if a key appears twice or a shard's records differ from its totals. */
 export async function collectBackup(scheduler: SimScheduler, options: CollectOptions): Promise<CollectedBackup> {
   let records = new Map<string, KvRecord>();
+  let pages: PageRecord[] = [];
   const openWriter = async (): Promise<Writer> => {
     records = new Map();
-    return collector(records, options);
+    pages = [];
+    return collector(records, pages, options);
   };
   const manifest = await createBackup({ ...options, clock: clientClock(scheduler), openWriter, access: null });
-  return { manifest, records };
+  return { manifest, records, pages };
 }
 
-function collector(records: Map<string, KvRecord>, { beforePart }: CollectOptions): Writer {
+function collector(records: Map<string, KvRecord>, encoded: PageRecord[], { beforePart }: CollectOptions): Writer {
   const tallies = new Map<string, RecordTally>();
   return {
     async part(shard, pages) {
@@ -42,6 +47,7 @@ function collector(records: Map<string, KvRecord>, { beforePart }: CollectOption
           if (item.kind !== 'key') continue;
           ok(!records.has(String(item.key)), `${item.key} appears twice`);
           records.set(String(item.key), decodeRecord(item.row));
+          encoded.push(encodeKeyRecord(item.key, item.row));
         }
       }
     },

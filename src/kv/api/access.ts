@@ -3,8 +3,8 @@ import type { KeyRange } from './keys.js';
 import type { ApiError, Failure } from './result.js';
 
 /**
- * `authenticated` is any valid token, and `keys` one with at least one grant. `monitor` routes change nothing and
- * reveal no keys. The `admin` role has every permission.
+ * `authenticated` is any valid token, `keys` one with at least one grant, and `writes` one that may write some key.
+ * `monitor` routes change nothing and reveal no keys. The `admin` role has every permission.
  */
 export type Permission = 'authenticated' | 'keys' | 'monitor' | 'admin';
 
@@ -26,7 +26,7 @@ export interface Limits {
 }
 
 /** A permission, or access to a key or to all of a range. */
-export type Requirement = Permission | { readonly access: Access; readonly keys: Buffer | KeyRange };
+export type Requirement = Permission | 'writes' | { readonly access: Access; readonly keys: Buffer | KeyRange };
 
 export const toRead = (keys: Buffer | KeyRange): Requirement => ({ access: 'read', keys });
 export const toWrite = (keys: Buffer | KeyRange): Requirement => ({ access: 'readwrite', keys });

@@ -63,3 +63,11 @@ export const STATS_KEPT_S = 300;
 /** The latency of clients during a plan is compared with that in this period before it. */
 export const LATENCY_BEFORE_PLAN_S = 10;
 export const EVENTS_KEPT = 1_000;
+
+export const LEASE_TTL_MS_MIN = 1_000;
+/** The keys and locks of one lease. */
+export const LEASE_KEYS_MAX = 999;
+export const LOCK_WAIT_MS_MAX = 3_600_000;
+export const LOCK_HOLDER_BYTES_MAX = 16_384;
+/** The waiters of one lock. Each takes about 100 bytes and the description of its holder. */
+export const LOCK_QUEUE_BYTES_MAX = 1_048_576;

@@ -12,6 +12,8 @@ interface ErrorDefinition {
 
 export const ERRORS = {
   key_not_found: { status: 404, title: 'Key not found', retryable: false },
+  lease_not_found: { status: 404, title: 'Lease not found', retryable: false },
+  lock_not_found: { status: 404, title: 'Lock not found', retryable: false },
   not_found: { status: 404, title: 'Not found', retryable: false },
   method_not_allowed: { status: 405, title: 'Method not allowed', retryable: false },
   invalid_key: { status: 400, title: 'Invalid key', retryable: false },
@@ -28,6 +30,8 @@ export const ERRORS = {
   conflict: { status: 409, title: 'Conflict', retryable: false },
   upgrade_required: { status: 409, title: 'Upgrade required', retryable: false },
   not_a_number: { status: 409, title: 'Not a number', retryable: false },
+  lease_full: { status: 409, title: 'Lease full', retryable: false },
+  lock_held: { status: 409, title: 'Lock held', retryable: false },
   unauthenticated: { status: 401, title: 'Unauthenticated', retryable: false },
   permission_denied: { status: 403, title: 'Permission denied', retryable: false },
   overloaded: { status: 429, title: 'Overloaded', retryable: true },

@@ -17,6 +17,7 @@ export type * from './admin/verification.js';
 export type * from './errors.js';
 export type * from './keys.js';
 export type * from './kv-service.js';
+export type * from './leases.js';
 export type * from './ops.js';
 export type * from './result.js';
 export type * from './watch.js';

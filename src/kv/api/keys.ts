@@ -30,7 +30,7 @@ export interface Expiry {
   readonly ttlMs: number;
   /** Unix time in a request. The leader converts it, so in the log it is cluster time. */
   readonly expiresAtMs?: number;
-  /** Only in a put: an existing key keeps its expiry. */
+  /** Only in a put: an existing key keeps its expiry or lease. */
   readonly keepsExpiry?: true;
 }
 
@@ -38,6 +38,8 @@ export interface PutCommand extends KeyWrite, Expiry {
   readonly kind: 'put';
   readonly value: Uint8Array;
   readonly contentType: string;
+  /** The name of the lease to attach the key to, instead of an expiry. */
+  readonly lease?: string | undefined;
 }
 
 export interface DeleteCommand extends KeyWrite {
@@ -55,11 +57,59 @@ export interface TouchCommand extends KeyWrite, Expiry {
   readonly kind: 'touch';
 }
 
+/** A key that may name a lease, or a lock that the lease may hold or wait for. */
+export interface LeaseMember {
+  readonly key: Buffer;
+  readonly isLock: boolean;
+}
+
+/** `key` is the reserved key of the lease's members. */
+export interface AttachCommand extends KeyWrite {
+  readonly kind: 'attach';
+  readonly members: readonly LeaseMember[];
+}
+
+/** `key` is the lock's name, and `ttlMs` how long the lease stays in the queue, unless it keeps its place. */
+export interface AcquireCommand extends KeyWrite {
+  readonly kind: 'acquire';
+  readonly lease: string;
+  readonly holder: string;
+  readonly ttlMs: number;
+  readonly keepsPlace: boolean;
+}
+
+export interface WithdrawCommand extends KeyWrite {
+  readonly kind: 'withdraw';
+  readonly lease: string;
+  /** From the result of the `acquire` whose wait has ended. */
+  readonly untilMs: number;
+}
+
+export interface ReleaseKeyCommand extends KeyWrite {
+  readonly kind: 'release_key';
+  readonly lease: string;
+  readonly isLock: boolean;
+}
+
+/** The writes that requests name. */
+export type ClientWrite = PutCommand | DeleteCommand | IncrCommand | TouchCommand;
+
 /** A write to one key. Each kind is defined by a module in `store/commands/`. */
-export type WriteCommand = PutCommand | DeleteCommand | IncrCommand | TouchCommand;
+export type WriteCommand = ClientWrite | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
+
+/** The results that only the commands of leases and locks have. */
+export type LeaseResult =
+  /** The lease has just got the lock, or held it before. */
+  | { readonly kind: 'granted'; readonly revision: number }
+  | { readonly kind: 'held'; readonly token: number }
+  | { readonly kind: 'queued'; readonly untilMs: number }
+  | { readonly kind: 'dequeued' }
+  /** Makes its transaction fail as a whole. */
+  | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail'> };
 
 /** The result of an applied write. Must survive JSON serialization: it is forwarded and recorded for retries. */
 export type WriteResult =
+  | LeaseResult
   | { readonly kind: 'stored'; readonly created: boolean; readonly revision: number; readonly version: number }
   | { readonly kind: 'deleted'; readonly revision: number }
   | {
@@ -127,6 +177,8 @@ export interface RequestContext {
   allowance?: Allowance | undefined;
   /** True once the client has gone or has lost its access. Work that waits or retries polls it, and then fails. */
   isCancelled?: (() => boolean) | undefined;
+  /** The write does no harm if it is applied twice, so it may be retried without an idempotency key. */
+  readonly isRepeatable?: boolean;
 }
 
 export type KvWrite = WriteCommand & { readonly key: Buffer };
@@ -186,7 +238,7 @@ export type Compare = { readonly key: Buffer } & (
   | { readonly value: Buffer }
 );
 
-/** The condition and idempotency key of a write are ignored. */
+/** The idempotency key of a write is ignored. A condition that fails skips only its own write. */
 export type TxnOp = WriteCommand | { readonly kind: 'get'; readonly key: Uint8Array };
 
 /** Runs `success` if all comparisons hold and `failure` otherwise. A branch writes each key at most once. */
@@ -195,7 +247,7 @@ export interface TxnRequest {
   readonly success: readonly TxnOp[];
   readonly failure: readonly TxnOp[];
   readonly idempotency: Idempotency | null;
-  /** Subjects it to `TXN_STORED_BYTES_MAX`. Set for a client's wide transaction; an internal one must not fail. */
+  /** Subjects it to `TXN_STORED_BYTES_MAX`. Set for a wide transaction. */
   readonly limitsStoredBytes?: boolean;
 }
 

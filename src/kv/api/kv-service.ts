@@ -12,10 +12,12 @@ import type {
   TxnOutcome,
   TxnRequest,
 } from './keys.js';
+import type { LeaseService } from './leases.js';
 import type { Result } from './result.js';
 import type { WatchRequest, WatchStream } from './watch.js';
 
 export interface KvService {
+  readonly leases: LeaseService;
   /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
   epoch(): number;
   /** Returns the id that every response carries as `X-Quorate-Cluster`, or null until the node has joined a cluster. */

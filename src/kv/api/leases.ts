@@ -5,10 +5,16 @@
  *   id   := ttl_ms:12 random:20    -- hexadecimal digits
  *   name := id scope               -- the owner's idempotency scope, which is empty without a token
  */
+import type { RequestContext } from './keys.js';
+import type { ApiError, Result } from './result.js';
 
 const TTL_DIGITS = 12;
 const ID_DIGITS = 32;
-export const LEASE_ID = /^[0-9a-f]{32}$/;
+const LEASE_ID = /^[0-9a-f]{32}$/;
+export const LEASE_NAME = /^[0-9a-f]{32}(?:[0-9a-f]{16} )?$/;
+/** What a write may give as an id. It has no space, so it cannot end in the scope of another token. */
+export const LEASE_ID_TEXT = /^[\x21-\x7e]{1,64}$/;
+const SCOPE = /[0-9a-f]{16} $/;
 
 export const newLeaseId = (ttlMs: number, randomHex: string): string =>
   ttlMs.toString(16).padStart(TTL_DIGITS, '0') + randomHex.slice(0, ID_DIGITS - TTL_DIGITS);
@@ -16,4 +22,55 @@ export const newLeaseId = (ttlMs: number, randomHex: string): string =>
 /** Takes an id or a name. */
 export const leaseTtlMs = (lease: string): number => Number.parseInt(lease.slice(0, TTL_DIGITS), 16);
 
-export const leaseIdOf = (name: string): string => name.slice(0, ID_DIGITS);
+export const leaseIdOf = (name: string): string => name.replace(SCOPE, '');
+
+/** Returns null if `id` is malformed. */
+export const leaseName = (id: string, scope: string): string | null => (LEASE_ID.test(id) ? id + scope : null);
+
+/** The same for a lease that is malformed, has ended or belongs to another token, which must not learn that it exists. */
+export const leaseNotFound = (id: string): ApiError => ({
+  code: 'lease_not_found',
+  detail: `the lease ${JSON.stringify(id.slice(0, 2 * ID_DIGITS))} has ended, or was not granted to this token`,
+});
+
+export interface LeaseState {
+  /** Until the deadline. A lease that is past it, but has not ended yet, has 1. */
+  readonly expiresInMs: number;
+  readonly keys: readonly Buffer[];
+}
+
+export interface LockTarget {
+  readonly name: Buffer;
+  readonly lease: string;
+}
+
+export interface AcquireRequest extends LockTarget {
+  readonly holder: string;
+  /** 0 to fail at once if the lock is held. The wait comes on top of the request's timeout. */
+  readonly waitMs: number;
+  /** Leaves the lease in the queue after the wait. */
+  readonly keepsPlace: boolean;
+}
+
+export interface LockState {
+  /** Null between a deletion of the lock's key and the next grant. */
+  readonly holder: { readonly description: string | null; readonly token: number } | null;
+  readonly waiters: number;
+}
+
+type Call<Input, Output> = (input: Input, context: RequestContext) => Promise<Result<Output>>;
+
+/** Leases are given by name. Every call is safe to repeat. See docs/design/leases.md. */
+export interface LeaseService {
+  /** Returns the id. */
+  readonly grant: Call<{ readonly ttlMs: number; readonly scope: string }, string>;
+  readonly renew: Call<string, null>;
+  readonly describe: Call<string, LeaseState>;
+  /** Resolves once the keys are deleted and the locks released. */
+  readonly revoke: Call<string, null>;
+  /** Returns the fencing token. */
+  readonly acquire: Call<AcquireRequest, number>;
+  /** Returns true if the lease held the lock, and false if it was waiting. */
+  readonly release: Call<LockTarget, boolean>;
+  readonly describeLock: Call<Buffer, LockState>;
+}

@@ -5,6 +5,7 @@ import { CONTENT_TYPE, EXPIRES_AT_MAX, IDEMPOTENCY_KEY, KEY_CHARS_MAX } from './
 import { INT64_PATTERN } from './counter.js';
 import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
 import { ERRORS } from './errors.js';
+import { LEASE_ID_TEXT } from './leases.js';
 
 const encoding = keyEncoding.optional().describe('Default: utf8');
 
@@ -29,6 +30,11 @@ export const expiryFields = {
   put: {
     ttl: ttlOr('Time to live, at most 36500d. `keep`: as before. Default: `none`', 'keep', 'none'),
     expires_at: expiresAt,
+    lease: z
+      .string()
+      .regex(LEASE_ID_TEXT, 'must be the id of a lease')
+      .optional()
+      .describe('Instead of ttl: the lease with which the key is deleted'),
   },
   incr: { ttl: ttlOr('Time to live if the key is created; at most 36500d'), expires_at: expiresAt },
   touch: { ttl: ttlOr('Time to live, at most 36500d. `none` removes the expiry', 'none'), expires_at: expiresAt },

@@ -21,7 +21,12 @@ export const Reserved = {
 export type Reserved = (typeof Reserved)[keyof typeof Reserved];
 
 const SUBJECT_AT = RESERVED_START.length + 1;
-export const STORED_KEY_BYTES_MAX = SUBJECT_AT + KEY_BYTES_MAX;
+
+/** True if a user's key or a reserved key can have this length. */
+export function isStoredKeyLength(length: number): boolean {
+  const ownLength = length > SUBJECT_AT ? length - SUBJECT_AT : length;
+  return ownLength >= 1 && ownLength <= KEY_BYTES_MAX;
+}
 
 export const isReserved = (key: Uint8Array): boolean => key.length > KEY_BYTES_MAX;
 

@@ -63,6 +63,7 @@ export function createPrincipal(
   const permissions = {
     authenticated: true,
     keys: roles.some(({ grants }) => grants.length > 0),
+    writes: roles.some(({ readwrite }) => readwrite.length > 0),
     monitor: admin || identity.roles.includes('monitor'),
     admin,
   };
@@ -89,6 +90,7 @@ function lowestLimits(roles: readonly Role[]): Limits {
 /** Explains an unmet requirement. Mentions only what the caller has sent. */
 export function describeUnmet(required: Requirement): string {
   if (required === 'keys') return 'the token has no access to keys';
+  if (required === 'writes') return 'the token may not write any key';
   if (typeof required === 'string') return `this request needs the ${required} role`;
   const verb = required.access === 'read' ? 'read' : 'write';
   return Buffer.isBuffer(required.keys)

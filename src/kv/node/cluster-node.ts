@@ -103,9 +103,10 @@ export class ClusterNode {
     this.auth = createAuthenticator(context, setup, hooks, () => this.#peers.decommission.reason !== null);
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
     this.#watches = new WatchServices(context, setup);
-    this.#keys = new KeyServices(context, setup, this.#watches.service);
-    const { meter, router } = this.#keys;
-    this.#shards = new ShardServices(context, this.#watches, () => router.wake(), this.#keys.transactions.recovery);
+    this.#keys = new KeyServices(context, setup, this.#watches.service, ports.secretBytes);
+    const { meter, router, transactions, coordination } = this.#keys;
+    const keyTasks = [transactions.recovery, ...coordination.expiry.tasks];
+    this.#shards = new ShardServices(context, this.#watches, () => router.wake(), keyTasks);
     const shards = this.#shards.port;
     this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({
@@ -288,6 +289,10 @@ export class ClusterNode {
 
   get transactions(): Transactions {
     return this.#keys.transactions;
+  }
+
+  get coordination(): KeyServices['coordination'] {
+    return this.#keys.coordination;
   }
 
   get cacheReads(): KeyServices['cacheReads'] {

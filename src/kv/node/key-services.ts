@@ -3,6 +3,8 @@
 import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
+import { Coordination } from '../data/lease/coordination.js';
+import { isLeasedPut, type LeasedWrites } from '../data/lease/leased-writes.js';
 import { runBatch } from '../data/routing/batch.js';
 import { deleteRange } from '../data/routing/delete-range.js';
 import { serveForwarded } from '../data/routing/forward-service.js';
@@ -23,9 +25,10 @@ export class KeyServices {
   readonly router: Router;
   readonly cacheReads: LocalExecutor['cacheReads'];
   readonly transactions: Transactions;
+  readonly coordination: Coordination;
   readonly kv: KvService;
 
-  constructor(context: NodeContext, setup: NodeSetup, watches: WatchService) {
+  constructor(context: NodeContext, setup: NodeSetup, watches: WatchService, randomBytes: (length: number) => Buffer) {
     const { raft, maxOperations, inflightBytes } = setup;
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
       context;
@@ -59,15 +62,35 @@ export class KeyServices {
       describeUnhealthy: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
     });
     const lists = new ListService({ self, clock, clusterClock, host, rpc, maps, leaders });
+    const shardOf: KvService['shardOf'] = (key) =>
+      (maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null;
+    this.coordination = new Coordination({
+      ...context,
+      kv: {
+        execute: (request, context, done) => this.router.execute(request, context, done),
+        transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
+      },
+      watch: (request, context) => watches.watch(request, context),
+      shardOf,
+      randomBytes,
+      heartbeatMs: raft.heartbeatMs,
+      nowMs: () => clusterClock.nowMs(),
+    });
+    const { writes, service } = this.coordination;
+    const routerWith = (putLeased: LeasedWrites['execute']): Pick<Router, 'execute'> => ({
+      execute: (request, context, done, batch) =>
+        isLeasedPut(request) ? putLeased(request, context, done) : this.router.execute(request, context, done, batch),
+    });
     this.kv = {
+      leases: service,
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
-      shardOf: (key) => ((maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null),
+      shardOf,
       openSession: (token) => openSession(maps, token),
-      execute: (request, context, done) => this.router.execute(request, context, done),
+      execute: routerWith((put, context, done) => writes.execute(put, context, done)).execute,
       batch: (requests, context) =>
-        runBatch({ clock, rpc, router: this.router, shardOf: this.kv.shardOf }, requests, context),
-      transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
+        runBatch({ clock, rpc, router: routerWith(writes.forBatch()), shardOf }, requests, context),
+      transact: (request, context) => writes.transact(request, context),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
       list: async (request, context) => {
@@ -81,9 +104,11 @@ export class KeyServices {
 
   start(): void {
     this.meter.start();
+    this.coordination.expiry.start();
   }
 
   close(): void {
+    this.coordination.close();
     this.router.close();
     this.meter.close();
   }

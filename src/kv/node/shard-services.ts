@@ -29,7 +29,12 @@ export class ShardServices {
   readonly #maintenance: ShardMaintenance;
 
   /** @param onSlotsChanged wakes requests that are waiting for a slot */
-  constructor(context: NodeContext, watches: WatchServices, onSlotsChanged: () => void, txnRecovery: MaintenanceTask) {
+  constructor(
+    context: NodeContext,
+    watches: WatchServices,
+    onSlotsChanged: () => void,
+    keyTasks: readonly MaintenanceTask[],
+  ) {
     const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
@@ -53,7 +58,7 @@ export class ShardServices {
       expiryTask,
       watches.retention.trimTask,
       orphans.adoptionTask,
-      txnRecovery,
+      ...keyTasks,
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
     this.#scans = new ScanService(context);

@@ -28,8 +28,12 @@ export function crc16(bytes: Uint8Array, start = 0, end = bytes.length): number 
   return crc;
 }
 
+/** Keys that are longer than this are the store's own. They have the slot of what follows these bytes. */
+const RESERVED_PREFIX_BYTES = 1_026;
+
 /** Returns the key's slot, 0 to 16,383. If the key's first `{…}` is not empty, only its content is hashed. */
 export function slotOfKey(key: Uint8Array): number {
+  if (key.length > RESERVED_PREFIX_BYTES) return slotOfKey(key.subarray(RESERVED_PREFIX_BYTES));
   const open = key.indexOf(OPEN_BRACE);
   if (open !== -1) {
     const close = key.indexOf(CLOSE_BRACE, open + 1);

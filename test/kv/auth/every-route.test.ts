@@ -27,20 +27,35 @@ const ALLOWED = {
   keys: ['other', 'reader', 'app', ...ADMINS],
   read: ['reader', 'app', ...ADMINS],
   write: ['app', ...ADMINS],
+  writes: ['other', 'app', ...ADMINS],
   monitor: ['monitor', ...ADMINS],
   admin: ADMINS,
 };
 
 const PUT = { op: 'put', key: 'app/k', value: 'v' };
 /** What makes a request of a data route valid, by route name. */
-const BODIES: Record<string, object> = { batch: { ops: [PUT] }, txn: { success: [PUT] } };
-const queryOf = (query: object): string => ('prefix' in query ? 'prefix=app/' : 'op' in query ? 'op=incr' : '');
+const BODIES: Record<string, object> = { batch: { ops: [PUT] }, txn: { success: [PUT] }, leaseGrant: { ttl: '1s' } };
+const LEASE = '1'.repeat(32);
+const queryOf = (query: object): string =>
+  'prefix' in query
+    ? 'prefix=app/'
+    : 'op' in query
+      ? 'op=incr'
+      : 'lease' in query && !('ttl' in query)
+        ? `lease=${LEASE}`
+        : '';
+
+function needsOf(method: string, path: string): keyof typeof ALLOWED {
+  // A lease belongs to its token, so using it takes no grant.
+  if (path.startsWith('/v1/leases')) return path.includes('{id}') ? 'keys' : 'writes';
+  return method === 'GET' || method === 'HEAD' ? 'read' : 'write';
+}
 
 const endpoints = createEndpoints(api.admin.service, () => 0);
 const cases: { line: string; needs: keyof typeof ALLOWED; body?: object | undefined }[] = [
   ...DATA_ROUTES.map(({ name, method, path, query }) => ({
-    line: `${method} ${path.replace('{key}', 'app/k')}?${queryOf(query)}`,
-    needs: method === 'GET' || method === 'HEAD' ? ('read' as const) : ('write' as const),
+    line: `${method} ${path.replace(/\{(key|name)\}/, 'app/k').replace('{id}', LEASE)}?${queryOf(query)}`,
+    needs: needsOf(method, path),
     body: BODIES[name],
   })),
   ...endpoints.map(({ method, path, permission }) => ({

@@ -12,7 +12,7 @@
 
 import { asBuffer, ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { KEY_BYTES_MAX } from '../cluster-limits.js';
+import { isStoredKeyLength } from '../reserved-keys.js';
 import { CorruptStateError } from './corrupt-state-error.js';
 import {
   idempotencyFault,
@@ -103,7 +103,7 @@ export function decodePageRecord(bytes: Uint8Array): PageItem {
 }
 
 export function checkKeyLength(length: number): void {
-  if (length < 1 || length > KEY_BYTES_MAX) throw new DecodeError(`has a key of ${length} bytes`);
+  if (!isStoredKeyLength(length)) throw new DecodeError(`has a key of ${length} bytes`);
 }
 
 function itemOf(kind: number, slot: number, key: Buffer, token: string, body: Buffer): PageItem {

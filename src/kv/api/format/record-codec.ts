@@ -1,9 +1,10 @@
 /**
  * Encodes the stored record of a key. Numbers are little-endian, and `f64` is an integer stored as a double.
  *
- *   record := version:u8=1 type:u8 slot:u16 head_crc:u32 value_crc:u32 value_length:u32
- *             revision:f64 version:f64 expires_ms:f64 [text] value
+ *   record := format:u8 type:u8 slot:u16 head_crc:u32 value_crc:u32 value_length:u32
+ *             revision:f64 version:f64 expires_ms:f64 [text] [lease] value
  *   text   := length:u16 utf8    -- the content type, if `type` is 255 (see content-type.ts)
+ *   lease  := length:u8 ascii    -- the name of the key's lease, if `format` is 2 instead of 1
  *
  * `head_crc` covers the key and the header, so it also detects a record stored under the wrong key. The value has its
  * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
@@ -16,6 +17,7 @@ import { CorruptStateError } from './corrupt-state-error.js';
 import { hashPair } from './digest.js';
 
 const FORMAT = 1;
+const LEASED_FORMAT = 2;
 const HEAD_CRC_AT = 4;
 const VALUE_CRC_AT = 8;
 const VALUE_LENGTH_AT = 12;
@@ -32,14 +34,17 @@ interface RecordFields {
   readonly version: number;
   /** 0 for no expiry. */
   readonly expiresMs: number;
+  readonly lease?: string | undefined;
 }
 
 export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8Array): Buffer {
   const type = contentTypeCode(fields.contentType);
   const textLength = type === EXPLICIT_TYPE ? Buffer.byteLength(fields.contentType) : 0;
-  const valueAt = type === EXPLICIT_TYPE ? TEXT_AT + 2 + textLength : TEXT_AT;
+  const { lease } = fields;
+  const leaseAt = type === EXPLICIT_TYPE ? TEXT_AT + 2 + textLength : TEXT_AT;
+  const valueAt = lease === undefined ? leaseAt : leaseAt + 1 + lease.length;
   const row = Buffer.allocUnsafe(valueAt + value.length);
-  row[0] = FORMAT;
+  row[0] = lease === undefined ? FORMAT : LEASED_FORMAT;
   row[1] = type;
   row[2] = fields.slot & 0xff;
   row[3] = fields.slot >>> 8;
@@ -52,6 +57,7 @@ export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8
     row.writeUInt16LE(textLength, TEXT_AT);
     row.write(fields.contentType, TEXT_AT + 2);
   }
+  if (lease !== undefined) row[leaseAt] = row.write(lease, leaseAt + 1, lease.length, 'latin1');
   row.set(value, valueAt);
   row.writeUInt32LE(headCrc(key, row, valueAt), HEAD_CRC_AT);
   return row;
@@ -76,18 +82,17 @@ function headCrc(key: Uint8Array, row: Buffer, valueAt: number): number {
 
 /** Returns the value's offset, or -1 if the row's lengths are inconsistent. */
 function valueStart(row: Buffer): number {
-  if (row.length < TEXT_AT || row[0] !== FORMAT) return -1;
-  let at = TEXT_AT;
-  if (row[1] === EXPLICIT_TYPE) {
-    if (row.length < TEXT_AT + 2) return -1;
-    at = TEXT_AT + 2 + row.readUInt16LE(TEXT_AT);
-  }
+  if (row.length < (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 : TEXT_AT)) return -1;
+  let at = textEnd(row);
+  if (row[0] === LEASED_FORMAT) at += 1 + (row[at] ?? 0);
   return at + row.readUInt32LE(VALUE_LENGTH_AT) === row.length ? at : -1;
 }
 
+const textEnd = (row: Buffer): number => (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 + row.readUInt16LE(TEXT_AT) : TEXT_AT);
+
 /** Describes the corruption in a record's header, or returns null if it is intact. */
 export function headFault(key: Uint8Array, row: Buffer): string | null {
-  if (row.length > 0 && row[0] !== FORMAT) return `record format ${row[0]}, expected ${FORMAT}`;
+  if (row.length > 0 && row[0] !== FORMAT && row[0] !== LEASED_FORMAT) return `unknown record format ${row[0]}`;
   const at = valueStart(row);
   if (at === -1) return 'record lengths do not add up';
   if (row.readUInt32LE(HEAD_CRC_AT) !== headCrc(key, row, at)) return 'checksum of the record head does not match';
@@ -107,6 +112,8 @@ export const slotOf = (row: Buffer): number => row.readUInt16LE(2);
 export const revisionOf = (row: Buffer): number => row.readDoubleLE(REVISION_AT);
 export const versionOf = (row: Buffer): number => row.readDoubleLE(VERSION_AT);
 export const expiresOf = (row: Buffer): number => row.readDoubleLE(EXPIRES_AT);
+export const leaseOf = (row: Buffer): string | undefined =>
+  row[0] === LEASED_FORMAT ? row.toString('latin1', textEnd(row) + 1, valueStart(row)) : undefined;
 
 /** Validates the fields of a record received from another shard. Returns the problem, or null. */
 export function contentFault(row: Buffer): string | null {
@@ -124,15 +131,17 @@ const isCount = (value: number): boolean => Number.isSafeInteger(value) && value
 export function decodeRecord(row: Buffer): KvRecord {
   const at = valueStart(row);
   const type = row[1]!;
-  const contentType = type === EXPLICIT_TYPE ? row.toString('utf8', TEXT_AT + 2, at) : contentTypeOfCode(type);
+  const contentType =
+    type === EXPLICIT_TYPE ? row.toString('utf8', TEXT_AT + 2, textEnd(row)) : contentTypeOfCode(type);
   if (contentType === undefined) throw new Error(`invariant: a record with the unknown content type ${type}`);
-  return {
+  const record = {
     value: row.subarray(at),
     contentType,
     revision: row.readDoubleLE(REVISION_AT),
     version: row.readDoubleLE(VERSION_AT),
     expiresMs: row.readDoubleLE(EXPIRES_AT),
   };
+  return row[0] === LEASED_FORMAT ? { ...record, lease: leaseOf(row) } : record;
 }
 
 /** Hashes the key and header, which includes the value's checksum, into `hash` (see digest.ts). */

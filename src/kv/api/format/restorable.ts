@@ -6,7 +6,10 @@ import * as z from 'zod';
 import { boundedArray, shardId } from '../admin/schemas.js';
 import { CONTENT_TYPE, TXN_LIST_MAX, VALUE_BYTES_MAX } from '../cluster-limits.js';
 import { INT64_PATTERN } from '../counter.js';
+import { LEASE_NAME } from '../leases.js';
+import { isReserved } from '../reserved-keys.js';
 import { recordedResult } from './idempotency-codec.js';
+import { isValidReserved } from './lease-codec.js';
 import type { PageItem } from './page-codec.js';
 import { decodeRecord } from './record-codec.js';
 
@@ -34,6 +37,10 @@ const writeResults = <Shape extends z.ZodRawShape>(more: Shape) =>
     }),
     result('touched', { ...written, ...more }),
     result('missing', more),
+    result('granted', { revision: count, ...more }),
+    result('held', { token: count, ...more }),
+    result('queued', { untilMs: count, ...more }),
+    result('dequeued', more),
     result('precondition_failed', { revision: count.nullable(), ...more }),
   ] as const;
 
@@ -44,6 +51,7 @@ const stepResult = z.discriminatedUnion('kind', [
     contentType: z.string().regex(CONTENT_TYPE),
     ...written,
     expiresInMs: z.number().nullable(),
+    lease: z.string().regex(LEASE_NAME).optional(),
     shard: shardId,
   }),
 ]);
@@ -52,15 +60,19 @@ const recorded = z.discriminatedUnion('kind', [
   ...writeResults({}),
   result('committed', {
     succeeded: z.boolean(),
-    results: boundedArray(stepResult, TXN_LIST_MAX),
+    // Each put may come with the attachment to its lease.
+    results: boundedArray(stepResult, 2 * TXN_LIST_MAX),
     positions: boundedArray(z.tuple([count, count])),
   }),
 ]);
 
 /** Describes why a record with valid checksums must not be restored, or returns null. */
-export function restoreFault({ kind, row }: StoredItem): string | null {
+export function restoreFault({ kind, key, row }: StoredItem): string | null {
   if (kind === 'idempotency') return hasValidResult(row) ? null : 'an idempotency record with an invalid result';
-  const { value, contentType, version } = decodeRecord(row);
+  const record = decodeRecord(row);
+  const { value, contentType, version, lease } = record;
+  if (isReserved(key) && !isValidReserved(key, record)) return 'an invalid record of a lease or lock';
+  if (lease !== undefined && !LEASE_NAME.test(lease)) return 'a record with an invalid lease';
   if (value.length > VALUE_BYTES_MAX) return `a value of ${value.length} bytes`;
   if (!CONTENT_TYPE.test(contentType)) return 'a record with an invalid content type';
   return version >= 1 && version <= VERSION_MAX ? null : `a record with the version ${version}`;

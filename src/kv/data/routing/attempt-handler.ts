@@ -3,6 +3,7 @@
  * has an idempotency key.
  */
 import { SlotState, shardName } from '../../../shardctrl/index.js';
+import { isReserved } from '../../api/reserved-keys.js';
 import { notANumber } from '../../api/result.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
@@ -167,9 +168,10 @@ export class AttemptHandler implements AttemptOwner {
     }
   }
 
-  /** True if the key is overdue for expiry. Always false for stale reads. */
+  /** True if the key is overdue for expiry. Always false for stale reads, and for leases, which have a grace period. */
   #isOverdue({ request }: Operation, expiresMs: number): boolean {
-    return request.kind === 'get' && request.consistency !== 'stale' && this.#options.clusterClock.isOverdue(expiresMs);
+    if (request.kind !== 'get' || request.consistency === 'stale' || isReserved(request.key)) return false;
+    return this.#options.clusterClock.isOverdue(expiresMs);
   }
 
   #expiresInMs(expiresMs: number, clockMs: number): number {

@@ -143,9 +143,14 @@ export class Operation {
     return 'value' in this.request ? this.request.value.length : 0;
   }
 
-  /** True for a read, or a write with an idempotency key. */
+  /** True for a read, or a write that has an idempotency key or is harmless to repeat. */
   get isIdempotent(): boolean {
-    return this.request.kind === 'get' || this.request.idempotency !== null || this.#isReadOnlyTxn;
+    return (
+      this.request.kind === 'get' ||
+      this.request.idempotency !== null ||
+      this.context.isRepeatable === true ||
+      this.#isReadOnlyTxn
+    );
   }
 
   get #isReadOnlyTxn(): boolean {

@@ -10,8 +10,8 @@ export const writeOutcome = (result: WriteResult, shard: GroupId): KvOutcome => 
 });
 
 export function foundOutcome(record: KvRecord, expiresInMs: number | null, shard: GroupId): KvOutcome {
-  const { value, contentType, revision, version } = record;
-  return { kind: 'found', value, contentType, revision, version, expiresInMs, shard: shardName(shard) };
+  const { value, contentType, revision, version, lease } = record;
+  return { kind: 'found', value, contentType, revision, version, expiresInMs, lease, shard: shardName(shard) };
 }
 
 export function txnOutcome({ succeeded, results }: Committed): TxnOutcome {

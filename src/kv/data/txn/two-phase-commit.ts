@@ -10,6 +10,7 @@ import {
   type Blocked,
   commitRevision,
   conclude,
+  keysOfOp,
   lockName,
   type TxnId,
   type TxnPart,
@@ -166,8 +167,8 @@ export class TwoPhaseCommit {
 
 /** Returns nothing for a part that only compares or reads. */
 function writtenPart({ shard, part, vote }: ShardPart & { readonly vote: Vote }, succeeded: boolean): WrittenPart[] {
-  const keys = (succeeded ? part.success : part.failure).flatMap(({ kind, key }) =>
-    kind === 'get' ? [] : lockName(key),
+  const keys = (succeeded ? part.success : part.failure).flatMap((op) =>
+    op.kind === 'get' ? [] : keysOfOp(op).map(lockName),
   );
   return keys.length === 0 ? [] : [{ shard, index: vote.index, keys }];
 }

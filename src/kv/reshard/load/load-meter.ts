@@ -13,6 +13,7 @@
 
 import type { Clock, Random, Timer } from '../../../raft/index.js';
 import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
+import { isReserved } from '../../api/reserved-keys.js';
 import type { RequestCounter } from '../../cluster/replica/local-executor.js';
 import { SpaceSaving } from './space-saving.js';
 
@@ -92,6 +93,7 @@ export class LoadMeter implements RequestCounter {
   }
 
   sampleKey(key: Uint8Array): void {
+    if (isReserved(key)) return;
     const bytes = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
     this.#keys.add(bytes.toString('latin1'), SAMPLE_INTERVAL * this.#weight);
   }

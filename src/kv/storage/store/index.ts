@@ -23,12 +23,12 @@ export {
   toClusterTime,
   writeTarget,
 } from './command-codec.js';
-export type { ExpireCommand } from './commands/expire.js';
+export type { DueRecord, ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export type { PinnedRecords } from './commands/list.js';
 export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
-export { keysOf, type LockKey, lockKey, lockName } from './format/txn-keys.js';
+export { keysOf, keysOfOp, type LockKey, lockKey, lockName } from './format/txn-keys.js';
 export type { Committed, CommittedTxn, Decision, TxnId, TxnPart, Vote, WrittenPart } from './format/txn-types.js';
 export type { ListPage, ListRequest, LookupResult, NotServing } from './format/types.js';
 export { type Blocked, LOCKED } from './format/types.js';

@@ -18,9 +18,10 @@ import {
   slotOfKey,
 } from '../../../shardctrl/index.js';
 import { decodeCheckedRecord } from '../../api/format/record-codec.js';
+import { isReserved, type Reserved } from '../../api/reserved-keys.js';
 import { BackupView } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
-import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
+import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
 import { EntryLoader } from './entry-loader.js';
 import { recordKey } from './format/key-layout.js';
@@ -175,7 +176,9 @@ export class KvStateMachine implements StateMachine {
     if (row === undefined) return MISSING;
     const record = decodeCheckedRecord(key, row);
     // A locked key does not expire, because its transaction has seen it and may still renew it.
-    return isDue(state.clockMs, row) && !state.txns.isLocked(key) ? MISSING : { kind: 'found', record };
+    return isDue(state.clockMs, row) && !state.txns.isLocked(key) && !isReserved(key)
+      ? MISSING
+      : { kind: 'found', record };
   }
 
   /** Loads the record for `lookup`. See `loadRow`. */
@@ -372,5 +375,14 @@ export class KvStateMachine implements StateMachine {
 
   nextExpireCommand(nowMs: number, limit: number): Promise<ExpireCommand | null> {
     return nextExpireCommand(this.#opened, nowMs, limit);
+  }
+
+  /** False if `dueRecords` would find nothing. Does not read the engine. */
+  mayHaveDue(kind: Reserved, nowMs: number): boolean {
+    return this.#opened.due.keys[kind]!.mayBeDue(nowMs);
+  }
+
+  dueRecords(kind: Reserved, nowMs: number, limit: number): Promise<DueRecord[]> {
+    return dueRecords(this.#opened, kind, nowMs, limit);
   }
 }

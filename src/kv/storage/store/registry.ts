@@ -1,10 +1,12 @@
 /** Lists every command that a shard's log can contain. Encoding, dispatch and the union types derive from this list. */
 
 import type { WriteCommand, WriteResult } from '../../api/keys.js';
+import { attach } from './commands/attach.js';
 import type { CommandDefinition } from './commands/definition.js';
 import { deleteKey } from './commands/delete.js';
 import { expire } from './commands/expire.js';
 import { incr } from './commands/incr.js';
+import { acquire, releaseKey, withdraw } from './commands/lock-commands.js';
 import { put } from './commands/put.js';
 import { setLevel } from './commands/set-level.js';
 import { touch } from './commands/touch.js';
@@ -50,6 +52,9 @@ const COMMANDS = [
   setLevel,
   incr,
   touch,
+  attach,
+  acquire,
+  withdraw,
   txn,
   txnBegin,
   txnPrepare,
@@ -58,6 +63,7 @@ const COMMANDS = [
   txnFinish,
   txnForget,
   trim,
+  releaseKey,
   restoreClose,
   restoreOpen,
   restoreCancel,

@@ -7,7 +7,8 @@
  *   deleted             := revision:f64
  *   precondition_failed := revision:f64                -- 0: there is no such key
  *   not_serving         := slot:u16 state:u8 move:f64
- *   found               := type:u8 revision:f64 version:f64 expires_ms:f64 [length:u16 utf8] value
+ *   found               := type:u8 revision:f64 version:f64 expires_ms:f64 lease [length:u16 utf8] value
+ *   lease               := length:u8 ascii             -- empty without one
  *   malformed           := utf8
  *   missing, conflict   :=
  *   json                := JSON of any other result
@@ -104,18 +105,17 @@ export function encodeLookup(result: LookupResult): Buffer {
     case 'not_serving':
       return encodeNotServing(result);
     case 'found': {
-      const { contentType, revision, version, expiresMs, value } = result.record;
+      const { contentType, revision, version, expiresMs, value, lease = '' } = result.record;
       const type = contentTypeCode(contentType);
       const text = type === EXPLICIT_TYPE ? Buffer.from(contentType) : null;
-      const bytes = allocate(25 + (text === null ? 0 : 2 + text.length) + value.length, Kind.Found);
+      const textAt = 28 + lease.length;
+      const bytes = allocate(textAt - 2 + (text === null ? 0 : 2 + text.length) + value.length, Kind.Found);
       bytes[2] = type;
       bytes.writeDoubleLE(revision, 3);
       bytes.writeDoubleLE(version, 11);
       bytes.writeDoubleLE(expiresMs, 19);
-      if (text !== null) {
-        bytes.writeUInt16LE(text.length, 27);
-        bytes.set(text, 29);
-      }
+      bytes[27] = lease === '' ? 0 : bytes.write(lease, 28, 'latin1');
+      if (text !== null) bytes.set(text, bytes.writeUInt16LE(text.length, textAt));
       bytes.set(value, bytes.length - value.length);
       return bytes;
     }
@@ -196,11 +196,13 @@ function readFound(reader: ByteReader): LookupResult {
   const revision = reader.count('revision');
   const version = reader.count('version');
   const expiresMs = reader.count('expiry');
+  const leaseBytes = reader.u8('lease');
+  const lease = leaseBytes === 0 ? undefined : reader.raw(leaseBytes, 'lease').toString('latin1');
   const contentType =
     type === EXPLICIT_TYPE ? reader.bytes16('content type').toString('utf8') : contentTypeOfCode(type);
   if (contentType === undefined) throw new DecodeError(`has unknown content type ${type}`);
   const value = reader.raw(reader.remaining, 'value');
-  return { kind: 'found', record: { value, contentType, revision, version, expiresMs } };
+  return { kind: 'found', record: { value, contentType, revision, version, expiresMs, lease } };
 }
 
 const readText = (reader: ByteReader): string => reader.raw(reader.remaining, 'text').toString('utf8');

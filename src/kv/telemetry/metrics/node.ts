@@ -4,7 +4,7 @@ import { authMetrics } from './auth.js';
 import { clusterMetrics, planMetrics } from './cluster.js';
 import type { Metric } from './metric.js';
 import { raftMetrics } from './raft.js';
-import { requestMetrics, transactionMetrics, watchMetrics } from './requests.js';
+import { leaseMetrics, requestMetrics, transactionMetrics, watchMetrics } from './requests.js';
 import type { MetricSources } from './sources.js';
 import { storageMetrics } from './storage.js';
 import { throttleMetrics } from './throttle.js';
@@ -13,6 +13,7 @@ export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage):
   ...requestMetrics(node),
   ...transactionMetrics(node),
   ...watchMetrics(node),
+  ...leaseMetrics(node),
   ...authMetrics(node),
   ...clusterMetrics(self, node),
   ...raftMetrics(node),

@@ -61,3 +61,8 @@ export const watchMetrics = (node: MetricSources): Metric[] => [
     perShard(node, ({ history }) => history.bytes),
   ),
 ];
+
+export const leaseMetrics = (node: MetricSources): Metric[] => [
+  counter('quorate_leases_ended_total', 'Leases ended', () => byLabel('cause', node.coordination.leases.ended)),
+  gauge('quorate_lock_waiters', 'Requests that are waiting for a lock', () => node.coordination.locks.waits.size),
+];

@@ -9,6 +9,7 @@ import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { RateController } from '../../cluster/throttle/rate-controller.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
+import type { Coordination } from '../../data/lease/coordination.js';
 import type { Router } from '../../data/routing/router.js';
 import type { Transactions } from '../../data/txn/transactions.js';
 import type { WatchService } from '../../data/watch/watch-service.js';
@@ -32,6 +33,7 @@ export interface MetricSources {
   readonly load: LoadMeter;
   readonly transactions: Transactions;
   readonly watches: WatchService;
+  readonly coordination: Coordination;
 }
 
 /** Omits retired shards, whose replicas remain to serve their change history, and those that await their split. */

@@ -29,6 +29,10 @@ const KINDS: Readonly<Partial<Record<ApiOperation, 'reads' | 'writes' | 'batches
   delete: 'writes',
   deletePrefix: 'writes',
   txn: 'writes',
+  leaseGrant: 'writes',
+  leaseRenew: 'writes',
+  leaseRevoke: 'writes',
+  lockRelease: 'writes',
   batch: 'batches',
 };
 

@@ -36,6 +36,10 @@ const maps = new ShardMapCache();
 const clock = { monotonicMs: () => 0 };
 
 export class FakeKv implements KvService {
+  /** Leases are tested against a simulated cluster. */
+  readonly leases = new Proxy({} as KvService['leases'], {
+    get: () => async () => ({ ok: false, error: { code: 'unavailable', detail: 'no leases' } }),
+  });
   readonly records = new Map<string, Stored>();
   readonly requests: { request: KvRequest; context: RequestContext }[] = [];
   readonly lists: { request: ListRangeRequest; context: RequestContext }[] = [];

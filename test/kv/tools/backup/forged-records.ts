@@ -1,13 +1,20 @@
 /** Records with valid checksums that no request could have stored. */
 import { VALUE_BYTES_MAX } from '../../../../src/kv/api/cluster-limits.js';
+import { leaseKey, membersKey, queueKey } from '../../../../src/kv/api/format/lease-codec.js';
 import { encodeRemoval, type PageRecord } from '../../../../src/kv/api/format/page-codec.js';
 import { idempotencyRecord, keyRecord } from './sample-backup.js';
 
+const LEASE = '1'.repeat(32);
 const replaying = (result: object) => () => idempotencyRecord('k', 'once', 9e15, result);
 const committed = { kind: 'committed', succeeded: true, results: [], positions: [] };
 
 export const FORGED_RECORDS: Readonly<Record<string, () => PageRecord>> = {
   'a long key': () => keyRecord('k'.repeat(1_025)),
+  'a long key that is not reserved': () => keyRecord('k'.repeat(1_100)),
+  'a key with a malformed lease': () => keyRecord('k', 0, { lease: 'a\r\nb' }),
+  'a lease that never expires': () => keyRecord(leaseKey(LEASE)),
+  'a lease with truncated members': () => keyRecord(membersKey(LEASE), 0, { value: Buffer.of(0, 5, 0) }),
+  'a queue that is not an array': () => keyRecord(queueKey(Buffer.from('k')), 0, { value: Buffer.from('{}') }),
   'a key in another slot': () => keyRecord('k', 0, { slot: 1 }),
   'a large value': () => keyRecord('k', 0, { value: Buffer.alloc(VALUE_BYTES_MAX + 1) }),
   'a content type with a line break': () => keyRecord('k', 0, { contentType: 'a\r\nSet-Cookie: b' }),

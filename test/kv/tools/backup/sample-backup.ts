@@ -17,10 +17,11 @@ interface Overrides {
   readonly contentType?: string;
   readonly version?: number;
   readonly slot?: number;
+  readonly lease?: string;
   readonly value?: Buffer;
 }
 
-export function keyRecord(name: string, expiresMs = 0, { value, ...overrides }: Overrides = {}): PageRecord {
+export function keyRecord(name: string | Buffer, expiresMs = 0, { value, ...overrides }: Overrides = {}): PageRecord {
   const key = Buffer.from(name);
   const fields = {
     slot: slotOfKey(key),

@@ -22,8 +22,13 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     return fail('unavailable', removal.reason);
   };
   const failed = (detail: string) => ({ kind: 'failed', error: { code: 'unavailable', detail } }) as const;
+  const leases = Object.entries(kv.leases).map(([name, call]) => [
+    name,
+    async (...args: unknown[]) => (removal.reason === null ? call(...args) : fail('unavailable', removal.reason)),
+  ]);
   return {
     kv: {
+      leases: Object.fromEntries(leases),
       epoch: () => kv.epoch(),
       clusterId: () => kv.clusterId(),
       shardOf: (key) => kv.shardOf(key),

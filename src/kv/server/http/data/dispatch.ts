@@ -22,7 +22,16 @@ import {
   rejectionResponse,
 } from '../server/response.js';
 import { guardStream } from './guarded-stream.js';
-import { type DataRoute, KEY_PATH, KEY_PREFIX, type RequestHead, type RouteCall } from './route.js';
+import {
+  type DataRoute,
+  KEY_PATH,
+  KEY_PREFIX,
+  LEASE_PATH,
+  LOCK_PATH,
+  LOCK_PREFIX,
+  type RequestHead,
+  type RouteCall,
+} from './route.js';
 import { DATA_ROUTES } from './routes.js';
 import { waitForRoom } from './wait-for-room.js';
 
@@ -37,8 +46,11 @@ for (const route of DATA_ROUTES) {
 }
 
 /** Returns undefined if no data route has the target's path. */
-export const resourceOf = (target: string): Resource | undefined =>
-  RESOURCES.get(target.startsWith(KEY_PREFIX) ? KEY_PATH : target.slice(0, pathEnd(target)));
+export function resourceOf(target: string): Resource | undefined {
+  if (target.startsWith(KEY_PREFIX)) return RESOURCES.get(KEY_PATH);
+  if (target.startsWith(LOCK_PREFIX)) return RESOURCES.get(LOCK_PATH);
+  return RESOURCES.get(target.slice(0, pathEnd(target)).replace(/^\/v1\/leases\/[^/]+/, LEASE_PATH));
+}
 
 /** A request that is valid apart from its body. */
 export interface Accepted {

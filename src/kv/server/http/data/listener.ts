@@ -37,7 +37,8 @@ export class DataListener {
     }
     request.head.context.span = spanOf(req);
     request.head.context.allowance = claimOf(req);
-    const call: Call = { req, res, operation: request.route.name, requestId: request.head.context.requestId, startMs };
+    const { name: operation, isLongPoll: longPoll = false } = request.route;
+    const call: Call = { req, res, operation, requestId: request.head.context.requestId, startMs, longPoll };
     if (request.route.body === undefined) this.#run(call, request, EMPTY_BODY);
     else this.#readAndRun(call, request);
   }
@@ -86,8 +87,11 @@ export class DataListener {
       this.#responder.logFailure(call, error);
       respond(internalError(this.#kv.epoch()));
     };
+    // The server restores the socket's timeout after the response.
+    if (call.longPoll) call.req.socket.setTimeout(0);
+    const isCancelled = (): boolean => isClientGone(call.res) || (call.longPoll === true && this.#responder.isClosing);
     try {
-      dispatch(this.#kv, request, body, respond, () => isClientGone(call.res))?.catch(onError);
+      dispatch(this.#kv, request, body, respond, isCancelled)?.catch(onError);
     } catch (error) {
       onError(error);
     }

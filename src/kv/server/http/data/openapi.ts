@@ -3,11 +3,16 @@ import * as z from 'zod';
 import { KEY_CHARS_MAX } from '../../../api/cluster-limits.js';
 import { SESSION_TOKEN } from '../../../api/session-token.js';
 import { json, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
-import { type DataRoute, KEY_PATH } from './route.js';
+import type { DataRoute } from './route.js';
 import { DATA_ROUTES } from './routes.js';
 
 const key = z.string().min(1).max(KEY_CHARS_MAX).describe('1 to 1,024 bytes, percent-encoded; `/` needs no escape');
 const session = z.string().regex(SESSION_TOKEN).optional().describe('The same header of an earlier response');
+
+function pathParameters({ path }: DataRoute): Record<string, z.ZodType> {
+  const name = /\{(\w+)\}/.exec(path)?.[1];
+  return name === undefined ? {} : { [name]: name === 'id' ? z.string() : key };
+}
 
 function requestBody({ body }: DataRoute): object | undefined {
   if (body !== 'value') return body && { ...json('At most 4 MiB', body), required: !body.safeParse({}).success };
@@ -35,7 +40,7 @@ export const dataOperations = (): Operation[] =>
     summary: route.summary,
     tags: ['data'],
     parameters: [
-      ...parameters('path', route.path === KEY_PATH ? { key } : {}),
+      ...parameters('path', pathParameters(route)),
       ...parameters('query', { ...route.query, timeout }),
       ...parameters('header', { ...route.headers, 'X-Quorate-Session': session }),
     ],

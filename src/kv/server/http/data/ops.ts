@@ -54,7 +54,7 @@ export function parseOps(
     if (op.op === 'get') {
       requests.push({ kind: 'get', key: key.value, ...mode });
     } else {
-      const write = parseWrite(op, key.value, at, valueBytes);
+      const write = parseWrite(op, key.value, at, valueBytes, idempotencyScope);
       if (!write.ok) return write;
       requests.push(withIdempotency(write.value, op.idempotency_key ? idempotencyScope + op.idempotency_key : null));
     }
@@ -62,13 +62,14 @@ export function parseOps(
   return ok(requests);
 }
 
-function parseWrite(op: WriteOp, key: Buffer, at: string, valueBytes: number): Result<KvWrite> {
+function parseWrite(op: WriteOp, key: Buffer, at: string, valueBytes: number, scope: string): Result<KvWrite> {
   if (op.if_match !== undefined && op.if_none_match !== undefined) {
     return fail('invalid_body', `${at}.if_match: cannot be combined with if_none_match`);
   }
   const condition = conditionOf(op);
   if (op.op === 'delete') return ok({ kind: 'delete', key, condition, idempotency: null });
-  const expiry = parseExpiry(op.op, op.ttl ?? null, op.expires_at?.toString() ?? null, at);
+  const lease = op.op === 'put' && op.lease !== undefined ? op.lease + scope : undefined;
+  const expiry = parseExpiry(op.op, op.ttl ?? null, op.expires_at?.toString() ?? null, at, lease);
   if (!expiry.ok) return expiry;
   switch (op.op) {
     case 'touch':

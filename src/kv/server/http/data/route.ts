@@ -7,8 +7,11 @@ import type { RequestHeaders } from '../server/request-headers.js';
 import type { HttpResponse } from '../server/response.js';
 
 export const KEY_PREFIX = '/v1/kv/';
-/** The only path with a parameter. */
 export const KEY_PATH = `${KEY_PREFIX}{key}`;
+export const LOCK_PREFIX = '/v1/locks/';
+export const LOCK_PATH = `${LOCK_PREFIX}{name}`;
+export const LEASE_PREFIX = '/v1/leases/';
+export const LEASE_PATH = `${LEASE_PREFIX}{id}`;
 
 /** A request without its body. */
 export interface RequestHead {
@@ -53,6 +56,8 @@ export interface DataRoute<Input = unknown, Body = unknown> {
   responses(): Record<number, object>;
   /** The error codes besides those that every route can return. */
   readonly errors: readonly ErrorCode[];
+  /** The request can wait for longer than its timeout. It is cancelled when the node stops. */
+  readonly isLongPoll?: boolean;
   /** Validates the request. Runs after a JSON body has been read, but before a raw value is. */
   parse(head: RequestHead, body: Body): Parsed<Input>;
   /** Returns the access that the request needs. It is checked before `run`, and for as long as a response streams. */

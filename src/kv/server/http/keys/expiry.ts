@@ -1,9 +1,11 @@
-/** Parses `ttl` and `expires_at`, which mean the same in a query and in an operation of a batch or transaction. */
+/** Parses `ttl`, `expires_at` and `lease`, which mean the same in a query and in an operation of a batch or transaction. */
 import { DURATION_MS_MAX, EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
 import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
-import type { Expiry } from '../../../api/keys.js';
+import type { Expiry, PutCommand } from '../../../api/keys.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { parseInteger } from '../server/query.js';
+
+export type Lifetime = Expiry & Pick<PutCommand, 'lease'>;
 
 const NO_EXPIRY: Result<Expiry> = ok({ ttlMs: 0 });
 
@@ -15,7 +17,12 @@ export function parseExpiry(
   ttl: string | null,
   expiresAt: string | null,
   at: string | null,
-): Result<Expiry> {
+  lease?: string,
+): Result<Lifetime> {
+  if (lease !== undefined) {
+    const isAlone = ttl === null && expiresAt === null;
+    return isAlone ? ok({ ttlMs: 0, lease }) : invalid(at, 'lease', 'cannot be combined with ttl or expires_at');
+  }
   if (ttl === null && expiresAt === null) {
     return kind === 'touch' ? invalid(at, 'ttl', 'is missing: touch requires ttl or expires_at') : NO_EXPIRY;
   }

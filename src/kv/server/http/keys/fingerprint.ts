@@ -4,8 +4,8 @@
  */
 import { hash } from 'node:crypto';
 import type { KvWrite } from '../../../api/index.js';
-import type { Expiry } from '../../../api/keys.js';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
+import type { Lifetime } from './expiry.js';
 
 /**
  * Returns the write with the idempotency key and its fingerprint, or unchanged if the key is null.
@@ -17,7 +17,7 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
   // JSON keeps the boundaries between the fields unambiguous.
   const fields = JSON.stringify([
     kind.toUpperCase(),
-    kind === 'delete' ? 0 : expiryField(write),
+    'ttlMs' in write ? expiryField(write) : 0,
     condition.kind,
     condition.kind === 'revision' ? condition.revision : '',
     kind === 'put' ? write.contentType : headerType,
@@ -28,8 +28,8 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
 }
 
 /** The time is the client's own. Converted to cluster time, it could differ between a request and its retry. */
-const expiryField = ({ ttlMs, expiresAtMs, keepsExpiry }: Expiry): number | string =>
-  keepsExpiry ? 'keep' : expiresAtMs === undefined ? ttlMs : `at ${expiresAtMs}`;
+const expiryField = ({ ttlMs, expiresAtMs, keepsExpiry, lease }: Lifetime): number | string =>
+  lease ?? (keepsExpiry ? 'keep' : expiresAtMs === undefined ? ttlMs : `at ${expiresAtMs}`);
 
 /** @param body the validated body, whose fields are in the order of its schema */
 export const txnFingerprint = (body: object): Uint8Array => digest(JSON.stringify(['TXN', body]));

@@ -1,6 +1,7 @@
 /** Renders the outcome of a request to `/v1/kv/{key}`. */
 
 import type { ApiError, KvOutcome } from '../../../api/index.js';
+import { leaseIdOf } from '../../../api/leases.js';
 import { notANumber } from '../../../api/result.js';
 import { matchesRevision } from '../server/request-headers.js';
 import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
@@ -36,7 +37,7 @@ export function renderKvOutcome(key: Buffer, outcome: KvOutcome, epoch: number, 
   }
 }
 
-export function errorOf(outcome: Outcome<'failed' | 'missing' | 'not_a_number' | 'precondition_failed'>): ApiError {
+export function errorOf(outcome: KvOutcome): ApiError {
   if (outcome.kind === 'failed') return outcome.error;
   const { shard } = outcome;
   switch (outcome.kind) {
@@ -48,6 +49,8 @@ export function errorOf(outcome: Outcome<'failed' | 'missing' | 'not_a_number' |
       const state = outcome.revision === null ? 'does not exist' : `is at revision ${outcome.revision}`;
       return { code: 'precondition_failed', detail: `condition not met: the key ${state}`, shard };
     }
+    default:
+      throw new Error(`invariant: ${outcome.kind} is not the error of a request on a key`);
   }
 }
 
@@ -77,6 +80,7 @@ function renderFound(outcome: Outcome<'found'>, epoch: number, ifNoneMatch: stri
   ];
   if (outcome.expiresInMs !== null)
     headers.push('X-Quorate-Expires-In', String(Math.max(0, Math.ceil(outcome.expiresInMs))));
+  if (outcome.lease !== undefined) headers.push('X-Quorate-Lease', leaseIdOf(outcome.lease));
   if (notModified) return { status: 304, headers, body: EMPTY_BODY };
   headers.push('Content-Type', contentType, 'Content-Length', String(outcome.value.length));
   if (DOWNLOAD_ONLY.test(contentType)) headers.push('Content-Disposition', 'attachment');

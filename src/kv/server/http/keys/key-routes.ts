@@ -29,6 +29,7 @@ const RECORD_HEADERS = {
   'X-Quorate-Version': z.int(),
   'X-Quorate-Shard': z.string(),
   'X-Quorate-Expires-In': z.int().optional().describe('Milliseconds'),
+  'X-Quorate-Lease': z.string().optional(),
 };
 const NO_FORWARD = {
   'X-Quorate-No-Forward': z.enum(['0', '1']).optional().describe('`1`: fail with wrong_shard instead of forwarding'),
@@ -103,7 +104,7 @@ const put = defineRoute({
   headers: WRITE_HEADERS,
   body: 'value',
   responses: () => ({ 200: tagged(json('Replaced', stored)), 201: tagged(json('Created', stored)) }),
-  errors: WRITE_ERRORS,
+  errors: [...WRITE_ERRORS, 'lease_not_found', 'lease_full'],
   parse: (head) => parseWrite(head),
   permission: ({ key }) => [toWrite(key)],
   keyOf: ({ key }) => key,

@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { decodeBase64 } from '../../../api/base64.js';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { ListedItem } from '../../../api/index.js';
+import { leaseIdOf } from '../../../api/leases.js';
 import { fail } from '../../../api/result.js';
 import { decodePercent } from '../server/percent.js';
 import type { Query } from '../server/query.js';
@@ -79,7 +80,7 @@ export const expiryMember = ({ expiresInMs = null }: { readonly expiresInMs?: nu
 /** Returns the members of a list item other than its key, without braces. */
 export function recordMembers(record: Omit<ListedItem, 'key' | 'expiresMs'>, withValue: boolean): string {
   const value = withValue ? `${valueMembers(record.value)},` : '';
-  const expiry = expiryMember(record);
+  const expiry = record.lease === undefined ? expiryMember(record) : `,"lease":"${leaseIdOf(record.lease)}"`;
   return `${value}${revisionMembers(record)},"content_type":${JSON.stringify(record.contentType)}${expiry}`;
 }
 

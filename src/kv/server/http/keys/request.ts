@@ -2,9 +2,9 @@
 import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import { parseInt64 } from '../../../api/counter.js';
 import type { Condition, GetRequest, KvWrite, ReadMode } from '../../../api/index.js';
-import type { Expiry } from '../../../api/keys.js';
 import { fail, ok } from '../../../api/result.js';
 import { KEY_PREFIX, type RequestHead } from '../data/route.js';
+import { leaseParameter } from '../leases/lease-request.js';
 import {
   durationParameter,
   encodingParameter,
@@ -14,17 +14,17 @@ import {
   textParameter,
 } from '../server/query.js';
 import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.js';
-import { parseExpiry } from './expiry.js';
+import { type Lifetime, parseExpiry } from './expiry.js';
 import { withIdempotency } from './fingerprint.js';
 import { decodeKey, type KeyDecoding } from './key-text.js';
 
 const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', bytesMax: KEY_BYTES_MAX };
 const KEY_BASE64URL = { ...KEY_LITERAL, base64url: true };
 
-function parsePathKey({ target, query }: RequestHead): KeyDecoding {
+export function parsePathKey({ target, query }: RequestHead, prefix = KEY_PREFIX): KeyDecoding {
   const base64url = encodingParameter(query);
   if (!base64url.ok) return base64url;
-  const decoded = decodeKey(target, KEY_PREFIX.length, pathEnd(target), base64url.value ? KEY_BASE64URL : KEY_LITERAL);
+  const decoded = decodeKey(target, prefix.length, pathEnd(target), base64url.value ? KEY_BASE64URL : KEY_LITERAL);
   if (decoded.ok && decoded.key.length === 0)
     return fail('invalid_key', 'the key is empty; it must be 1 to 1,024 bytes');
   return decoded;
@@ -66,7 +66,7 @@ interface WriteHead {
   readonly condition: Condition;
   readonly idempotencyKey: string | null;
   readonly contentType: string;
-  readonly expiry: Expiry;
+  readonly expiry: Lifetime;
 }
 
 export function parseWrite(head: RequestHead, kind: 'put' | 'incr' | 'touch' = 'put'): Parsed<WriteHead> {
@@ -76,7 +76,9 @@ export function parseWrite(head: RequestHead, kind: 'put' | 'incr' | 'touch' = '
   if (!ttl.ok) return ttl;
   const expiresAt = textParameter(head.query, 'expires_at');
   if (!expiresAt.ok) return expiresAt;
-  const expiry = parseExpiry(kind, ttl.value, expiresAt.value, null);
+  const lease = leaseParameter(head);
+  if (!lease.ok) return lease;
+  const expiry = parseExpiry(kind, ttl.value, expiresAt.value, null, lease.value);
   if (!expiry.ok) return expiry;
   const condition = parseCondition(head.headers);
   if (!condition.ok) return condition;

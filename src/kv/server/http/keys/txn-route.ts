@@ -64,6 +64,8 @@ export const txnRoute = defineRoute({
     'key_too_large',
     'conflict',
     'not_a_number',
+    'lease_not_found',
+    'lease_full',
     'upgrade_required',
     'wrong_shard',
     'outcome_unknown',
@@ -75,9 +77,9 @@ export const txnRoute = defineRoute({
     if (!token.ok) return token;
     const compare = parseCompares(body.compare ?? [], valueBytes);
     if (!compare.ok) return compare;
-    const success = parseBranch(body.success ?? [], 'success', valueBytes);
+    const success = parseBranch(body.success ?? [], 'success', valueBytes, idempotencyScope);
     if (!success.ok) return success;
-    const failure = parseBranch(body.failure ?? [], 'failure', valueBytes);
+    const failure = parseBranch(body.failure ?? [], 'failure', valueBytes, idempotencyScope);
     if (!failure.ok) return failure;
     const { size } = new Set([...compare.value, ...success.value, ...failure.value].map(nameOf));
     if (size > TXN_KEYS_MAX) {
@@ -174,8 +176,8 @@ function parseCompares(inputs: readonly z.output<typeof compareSchema>[], valueB
   return ok(compares);
 }
 
-function parseBranch(inputs: readonly Op[], field: string, valueBytes: number): Result<KvRequest[]> {
-  const ops = parseOps(inputs, field, valueBytes);
+function parseBranch(inputs: readonly Op[], field: string, valueBytes: number, scope: string): Result<KvRequest[]> {
+  const ops = parseOps(inputs, field, valueBytes, undefined, scope);
   if (!ops.ok) return ops;
   const written = new Set<string>();
   for (const [i, op] of ops.value.entries()) {

@@ -12,6 +12,7 @@ const EXPOSED = [
   'X-Quorate-Cluster',
   'X-Quorate-Epoch',
   'X-Quorate-Expires-In',
+  'X-Quorate-Lease',
   'X-Quorate-Session',
   'X-Quorate-Shard',
   'X-Quorate-Version',

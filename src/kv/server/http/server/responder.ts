@@ -63,6 +63,10 @@ export class Responder {
     if (clusterId !== null) headers.push('X-Quorate-Cluster', clusterId);
   }
 
+  get isClosing(): boolean {
+    return this.#closing;
+  }
+
   /** Ends all streams and makes every further response close its connection. */
   beginClosing(): void {
     this.#closing = true;

@@ -14,7 +14,7 @@ import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart
 import { lockName } from '../format/txn-keys.js';
 import type { Commit } from '../txn/participant-commands.js';
 import { readStoredState } from '../verify/stored-state.js';
-import { rowAfter, type UnfinishedWrite, unfinishedWrites } from './unfinished-writes.js';
+import { rowChange, type UnfinishedWrite, unfinishedWrites } from './unfinished-writes.js';
 
 const WRITE_CURSOR_BYTES = 5;
 
@@ -69,8 +69,7 @@ export class BackupView {
     let { revision } = meta;
     for (const write of this.#writes) {
       const { key } = write;
-      const before = await this.#rowOf(key);
-      const after = rowAfter(write, before);
+      const { before, after } = await rowChange(write, this.#rowOf);
       if (before !== undefined) {
         hashRecord(key, before);
         totals.subtract(slotOf(before), key.length + before.length, true);
@@ -103,7 +102,7 @@ export class BackupView {
     let at = first;
     for (let bytes = 0; at < end && bytes < limit.bytes; at++) {
       const write = this.#writes[at]!;
-      const row = rowAfter(write, await this.#rowOf(write.key));
+      const { after: row } = await rowChange(write, this.#rowOf);
       if (row === undefined) continue;
       records.push(encodePageRecord(PageKind.Key, write.key, '', row));
       bytes += write.key.length + row.length;
@@ -113,11 +112,11 @@ export class BackupView {
     return { records, rowsRead: at - first, keys: records.length, next };
   }
 
-  async #rowOf(key: Buffer): Promise<Buffer | undefined> {
+  readonly #rowOf = async (key: Buffer): Promise<Buffer | undefined> => {
     const gte = recordKey(key);
     const [row] = await this.#snapshot.range({ gte, lt: keyAfter(gte), limit: 1 });
     return row?.value;
-  }
+  };
 
   /** Reads within the table of `gte`. `next` is null at its end. */
   async #scan(

@@ -6,6 +6,7 @@ import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-co
 import type { WriteCommand } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
 import type { KeyAccess } from '../commands/write.js';
+import { keysOfOp, lockName } from '../format/txn-keys.js';
 import type { TxnView } from '../state/txn-table.js';
 import { decodePart } from '../txn/part-codec.js';
 import type { Commit } from '../txn/participant-commands.js';
@@ -26,32 +27,45 @@ export function unfinishedWrites(txns: TxnView, commits: readonly Commit[]): Unf
     if (commit === undefined) return [];
     const ops = decodePart(part)[commit.succeeded ? 'success' : 'failure'];
     const { revision } = commit;
-    return ops.flatMap((op) => (op.kind === 'get' ? [] : [{ key: asBuffer(op.key), op, revision, clockMs }]));
+    return ops.flatMap((op) =>
+      op.kind === 'get' ? [] : keysOfOp(op).map((key) => ({ key: asBuffer(key), op, revision, clockMs })),
+    );
   });
 }
 
 /**
- * Returns the key's row as `txn_finish` will leave it, or undefined if there will be none. `before` is live, because a
- * prepare removes expired keys. Throws `CorruptStateError`.
+ * Returns the key's row before and after `txn_finish`, each undefined if there is none. Stored rows are live, because a
+ * prepare removes expired keys. Rejects with `CorruptStateError`.
  */
-export function rowAfter({ key, op, revision, clockMs }: UnfinishedWrite, before?: Buffer): Buffer | undefined {
-  const record = before === undefined ? null : decodeCheckedRecord(key, before);
-  const version = record?.version ?? 0;
-  let row = before;
-  const access: KeyAccess = {
-    revision: record?.revision ?? null,
-    version,
-    read: () => record,
-    clockMs,
-    put(value, contentType, expiresMs) {
-      row = encodeRecord(key, { slot: slotOfKey(key), contentType, revision, version: version + 1, expiresMs }, value);
-      return revision;
-    },
-    delete() {
-      row = undefined;
-      return revision;
-    },
+export async function rowChange(
+  { key, op, revision, clockMs }: UnfinishedWrite,
+  rowOf: (key: Buffer) => Promise<Buffer | undefined>,
+): Promise<{ readonly before: Buffer | undefined; readonly after: Buffer | undefined }> {
+  const rows = new Map<string, Buffer | undefined>();
+  for (const each of keysOfOp(op)) rows.set(lockName(each), await rowOf(asBuffer(each)));
+  const before = rows.get(lockName(key));
+  const open = (opened: Uint8Array): KeyAccess => {
+    const row = rows.get(lockName(opened));
+    const record = row === undefined ? null : decodeCheckedRecord(opened, row);
+    const version = record?.version ?? 0;
+    return {
+      revision: record?.revision ?? null,
+      version,
+      lease: record?.lease,
+      clockMs,
+      open,
+      read: () => record,
+      put(value, contentType, expiresMs, lease) {
+        const fields = { slot: slotOfKey(opened), contentType, revision, version: version + 1, expiresMs, lease };
+        rows.set(lockName(opened), encodeRecord(opened, fields, value));
+        return revision;
+      },
+      delete() {
+        rows.set(lockName(opened), undefined);
+        return revision;
+      },
+    };
   };
-  applyWrite(access, op);
-  return row;
+  applyWrite(open(op.key), op);
+  return { before, after: rows.get(lockName(key)) };
 }

@@ -1,7 +1,9 @@
 /** Evaluates any kind of write against a key, so that transactions run the same code as single writes. */
 import type { WriteCommand, WriteResult } from '../../../api/keys.js';
+import { attach } from './attach.js';
 import { deleteKey } from './delete.js';
 import { incr } from './incr.js';
+import { acquire, releaseKey, withdraw } from './lock-commands.js';
 import { put } from './put.js';
 import { touch } from './touch.js';
 import type { KeyAccess, WriteDefinition } from './write.js';
@@ -11,8 +13,12 @@ export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>>
   delete: deleteKey,
   incr,
   touch,
+  attach,
+  acquire,
+  withdraw,
+  release_key: releaseKey,
 };
 
-/** Ignores the command's condition and idempotency key. */
+/** Ignores the command's idempotency key. */
 export const applyWrite = (key: KeyAccess, command: WriteCommand): WriteResult =>
   WRITES[command.kind].applyTo(key, command);

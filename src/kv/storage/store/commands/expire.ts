@@ -16,7 +16,6 @@ import {
   keyExpiryKey,
   recordKey,
   subjectOfExpiry,
-  tableStart,
   timeOfExpiry,
 } from '../format/key-layout.js';
 import type { DueHint } from '../state/due-hint.js';
@@ -68,7 +67,7 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
 
 /** False if `nextExpireCommand` would find nothing. */
 export const mayBeDue = ({ due }: StoreState, nowMs: number): boolean =>
-  due.keys.mayBeDue(nowMs) || due.idempotency.mayBeDue(nowMs);
+  due.keys[0]!.mayBeDue(nowMs) || due.idempotency.mayBeDue(nowMs);
 
 /**
  * Collects up to `limit` keys and idempotency records of served slots that are due at `nowMs`. Returns null if there
@@ -79,18 +78,9 @@ export async function nextExpireCommand(
   nowMs: number,
   limit: number,
 ): Promise<ExpireCommand | null> {
-  const keys: { key: Buffer; revision: number }[] = [];
+  const keys = (await dueRecords(state, 0, nowMs, limit)).map(({ key, revision }) => ({ key, revision }));
   const idempotency: { key: Buffer; idempotencyKey: string }[] = [];
   const hasCapacity = (): boolean => keys.length + idempotency.length < limit;
-  await scanDue(state, state.due.keys, keyExpiryKey, nowMs, (row, value) => {
-    const entry = decodeKeyExpiry(value);
-    if (entry === null) throw new CorruptStateError('corrupt expiry index row');
-    if (!state.slots.control.serves(entry.slot)) return 'skipped';
-    const key = subjectOfExpiry(row);
-    // A locked key counts as taken, so that the next scan returns to it.
-    if (!state.txns.isLocked(key)) keys.push({ key, revision: entry.revision });
-    return hasCapacity() ? 'taken' : 'last';
-  });
   if (hasCapacity()) {
     await scanDue(state, state.due.idempotency, idempotencyExpiryKey, nowMs, (row) => {
       const { slot, key, token } = parseIdempotencyId(subjectOfExpiry(row));
@@ -100,6 +90,29 @@ export async function nextExpireCommand(
     });
   }
   return keys.length + idempotency.length === 0 ? null : { kind: 'expire', keys, idempotency };
+}
+
+export interface DueRecord {
+  readonly key: Buffer;
+  readonly slot: number;
+  readonly revision: number;
+  readonly expiresMs: number;
+}
+
+/** Returns up to `limit` due and unlocked records of served slots. `kind` is that of reserved keys, or 0 for others. */
+export async function dueRecords(state: StoreState, kind: number, nowMs: number, limit: number): Promise<DueRecord[]> {
+  const records: DueRecord[] = [];
+  const startOf = (timeMs: number): Buffer => keyExpiryKey(timeMs, undefined, kind);
+  await scanDue(state, state.due.keys[kind]!, startOf, nowMs, (row, value) => {
+    const entry = decodeKeyExpiry(value);
+    if (entry === null) throw new CorruptStateError('corrupt expiry index row');
+    if (!state.slots.control.serves(entry.slot)) return 'skipped';
+    const key = subjectOfExpiry(row);
+    // A locked key counts as taken, so that the next scan returns to it.
+    if (!state.txns.isLocked(key)) records.push({ ...entry, key, expiresMs: timeOfExpiry(row) });
+    return records.length < limit ? 'taken' : 'last';
+  });
+  return records;
 }
 
 /** `skipped`: the row's slot is not served. `last`: the row was taken and the command is full. */
@@ -133,9 +146,9 @@ async function scanDue(
   }
 }
 
-/** Returns the expiry time of the first row from `gte` on, or Infinity. */
+/** Returns the expiry time of the first row of the same index and kind from `gte` on, or Infinity. */
 async function firstFrom(state: StoreState, gte: Buffer): Promise<number> {
-  const [first] = await state.engine.range({ gte, lt: tableStart(gte[0]! + 1), limit: 1 });
+  const [first] = await state.engine.range({ gte, lt: Buffer.of(gte[0]!, gte[1]! + 1), limit: 1 });
   return first === undefined ? Number.POSITIVE_INFINITY : timeOfExpiry(first.key);
 }
 

@@ -1,4 +1,4 @@
-/** The `incr` command: adds to a counter. A missing key counts as 0; an existing one keeps its type and expiry. */
+/** The `incr` command: adds to a counter. A missing key counts as 0; an existing one keeps its type, expiry and lease. */
 
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { isInt64, parseInt64 } from '../../../api/counter.js';
@@ -30,7 +30,7 @@ export const incr = defineWrite<IncrCommand>({
     if (count === null || !isInt64(count + by)) return { kind: 'not_a_number' };
     const value = String(count + by);
     const expiresMs = old?.expiresMs ?? expiryTime(command, key.clockMs);
-    const revision = key.put(Buffer.from(value), old?.contentType ?? 'text/plain', expiresMs);
+    const revision = key.put(Buffer.from(value), old?.contentType ?? 'text/plain', expiresMs, old?.lease);
     const result = { kind: 'incremented', value, revision, version: key.version } as const;
     return expiresMs === 0 ? result : { ...result, expiresInMs: expiresMs - key.clockMs };
   },

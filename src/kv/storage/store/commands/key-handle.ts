@@ -3,8 +3,9 @@
  * assigns the revision, tracks the change for a running migration and appends it to the history.
  */
 
-import { decodeCheckedRecord, encodeRecord, revisionOf, versionOf } from '../../../api/format/record-codec.js';
+import { decodeCheckedRecord, encodeRecord, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.js';
 import type { KvRecord } from '../../../api/keys.js';
+import { isReserved } from '../../../api/reserved-keys.js';
 import { recordKey } from '../format/key-layout.js';
 import { keySubject } from '../state/change-table.js';
 import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
@@ -35,7 +36,18 @@ export class KeyHandle {
     this.#fixedRevision = revision;
     this.#rowKey = recordKey(key);
     this.#stored = readRecord(state, key, this.#rowKey);
-    this.#live = this.#stored !== undefined && isDue(clockMs, this.#stored) ? undefined : this.#stored;
+    // A lease stays until its leader ends it, so that a late renewal can still save it.
+    const hasExpired = this.#stored !== undefined && isDue(clockMs, this.#stored) && !isReserved(key);
+    this.#live = hasExpired ? undefined : this.#stored;
+  }
+
+  /** Opens another key of the same slot, as of the same time. */
+  open(key: Uint8Array): KeyHandle {
+    return new KeyHandle(this.#state, this.#slot, key, this.clockMs, this.#fixedRevision);
+  }
+
+  get lease(): string | undefined {
+    return this.#live && leaseOf(this.#live);
   }
 
   /** Null if the key does not exist. */
@@ -59,9 +71,9 @@ export class KeyHandle {
   }
 
   /** Stores a value and returns its revision. */
-  put(value: Uint8Array, contentType: string, expiresMs: number): number {
+  put(value: Uint8Array, contentType: string, expiresMs: number, lease?: string): number {
     const revision = this.#state.nextRevision(this.#fixedRevision);
-    const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs };
+    const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs, lease };
     const row = encodeRecord(this.#key, fields, value);
     putRecord(this.#state, this.#slot, this.#key, this.#rowKey, this.#stored, row);
     this.#changed('put', revision, row);
@@ -96,6 +108,6 @@ export class KeyHandle {
     this.#stored = row;
     this.#live = row;
     if (state.exporting(slot)) state.dirtyKeys.record(state.rows, slot, keySubject(key), revision);
-    state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
+    if (!isReserved(key)) state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
   }
 }

@@ -145,6 +145,6 @@ function isServed(view: View, key: Buffer, row: Buffer): boolean {
 
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {
   const record = keysOnly ? decodeRecord(row) : decodeCheckedRecord(key, row);
-  const { value, contentType, revision, version, expiresMs } = record;
-  return { key, value: keysOnly ? NO_VALUE : value, contentType, revision, version, expiresMs };
+  const { value, contentType, revision, version, expiresMs, lease } = record;
+  return { key, value: keysOnly ? NO_VALUE : value, contentType, revision, version, expiresMs, lease };
 }

@@ -1,4 +1,4 @@
-/** The `put` command: stores a value, replacing the key's content type and, unless told to keep it, its expiry. */
+/** The `put` command: stores a value, replacing the key's content type and, unless told to keep it, its expiry or lease. */
 import type { PutCommand } from '../../../api/keys.js';
 import { defineWrite, expiryTime } from './write.js';
 
@@ -10,14 +10,15 @@ export const put = defineWrite<PutCommand>({
   takesTtl: true,
   takesContentType: true,
   payload: (command) => command.value,
-  build(key, condition, idempotency, value, ttlMs, contentType) {
-    return { kind: 'put', key, value, contentType, ttlMs, condition, idempotency };
+  build(key, condition, idempotency, value, ttlMs, contentType, lease) {
+    const command = { kind: 'put', key, value, contentType, ttlMs, condition, idempotency } as const;
+    return lease === undefined ? command : { ...command, lease };
   },
   apply(key, command) {
     const created = key.revision === null;
     const kept = command.keepsExpiry ? key.read() : null;
     const expiresMs = kept?.expiresMs ?? expiryTime(command, key.clockMs);
-    const revision = key.put(command.value, command.contentType, expiresMs);
+    const revision = key.put(command.value, command.contentType, expiresMs, kept?.lease ?? command.lease);
     return { kind: 'stored', created, revision, version: key.version };
   },
 });

@@ -3,17 +3,22 @@
  * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
  */
 import { FIRST_LEVEL, slotOfKey } from '../../../../shardctrl/index.js';
-import type { Condition, Expiry, WriteResult } from '../../../api/keys.js';
+import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/keys.js';
 import { recordKey } from '../format/key-layout.js';
+import { keysOfOp } from '../format/txn-keys.js';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
-import { decodeWrite, encodeWrite, type WriteCodec, type WriteFields } from '../format/write-codec.js';
+import { decodeWrite, encodeWrite, type WriteCodec } from '../format/write-codec.js';
 import { type StoreState, timeAfter } from '../state/store-state.js';
 import type { CommandDefinition, Tagged } from './definition.js';
 import { type Conflict, IdempotencyHandle, tokenRowKey } from './idempotency.js';
 import { KeyHandle } from './key-handle.js';
 
 /** What a write may do to its key. */
-export type KeyAccess = Pick<KeyHandle, 'revision' | 'version' | 'clockMs' | 'read' | 'put' | 'delete'>;
+export interface KeyAccess
+  extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'delete'> {
+  /** Opens another of the keys that `keysOfOp` returns. */
+  open(key: Uint8Array): KeyAccess;
+}
 
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,
@@ -24,18 +29,20 @@ interface WriteSpec<Command extends Tagged>
 
 export interface WriteDefinition<Command extends Tagged>
   extends CommandDefinition<Command, WriteResult | Conflict | NotServing | Blocked> {
-  /** Performs the write without the shared steps. */
+  /** Checks the condition and performs the write, without the other shared steps. */
   applyTo(key: KeyAccess, command: Command): WriteResult;
 }
 
 /** Defines a client's write to one key. */
-export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpec<Command>): WriteDefinition<Command> {
+export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Command>): WriteDefinition<Command> {
+  function applyTo(key: KeyAccess, command: Command): WriteResult {
+    const { revision } = key;
+    return holds(command.condition, revision) ? spec.apply(key, command) : { kind: 'precondition_failed', revision };
+  }
+
   function execute(state: StoreState, slot: number, command: Command): WriteResult {
     const key = new KeyHandle(state, slot, command.key);
-    const { revision } = key;
-    const result: WriteResult = holds(command.condition, revision)
-      ? spec.apply(key, command)
-      : { kind: 'precondition_failed', revision };
+    const result = applyTo(key, command);
     key.removeIfExpired();
     return result;
   }
@@ -50,9 +57,13 @@ export function defineWrite<Command extends WriteFields & Tagged>(spec: WriteSpe
     takesTtl: spec.takesTtl ?? false,
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
-    applyTo: spec.apply,
-    reads: (_, { key, idempotency }) =>
-      idempotency === null ? [recordKey(key)] : [recordKey(key), tokenRowKey(key, idempotency.key)],
+    applyTo,
+    reads(_, command) {
+      const { key, idempotency } = command;
+      const rows = keysOfOp(command).map(recordKey);
+      if (idempotency !== null) rows.push(tokenRowKey(key, idempotency.key));
+      return rows;
+    },
     apply(state, command) {
       const { key, idempotency } = command;
       const slot = slotOfKey(key);

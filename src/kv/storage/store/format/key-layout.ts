@@ -13,7 +13,8 @@
  *   0x10 key                record (record-codec.ts)
  *   0x11 slot:u16 key       slot index; value ignored, written when the key is created
  *   0x12 id                 idempotency record (idempotency-codec.ts)
- *   0x13 time_ms:u64 key    key expiry index; value slot:u16 revision:f64, little-endian
+ *   0x13 time_ms:u64 key    key expiry index; value slot:u16 revision:f64, little-endian. For a reserved key, the first
+ *                           byte of the time is its kind, so that each kind can be scanned by itself.
  *   0x14 time_ms:u64 id     idempotency expiry index; value ignored
  *   0x15 subject            dirty key; value revision:f64 crc:u32 (change-table.ts)
  *   0x16 subject            tombstone; same value
@@ -26,6 +27,7 @@
  *   token   := the idempotency key in ASCII
  */
 import { slotOfKey } from '../../../../shardctrl/index.js';
+import { reservedKindOf } from '../../../api/reserved-keys.js';
 
 export const LAYOUT_VERSION = 2;
 
@@ -134,11 +136,16 @@ function timeKey(table: number, timeMs: number, rest: Uint8Array): Buffer {
   return row;
 }
 
-export const keyExpiryKey = (timeMs: number, key: Uint8Array = NO_KEY): Buffer => timeKey(Table.KeyExpiry, timeMs, key);
+export function keyExpiryKey(timeMs: number, key: Uint8Array = NO_KEY, kind = reservedKindOf(key)): Buffer {
+  const row = timeKey(Table.KeyExpiry, timeMs, key);
+  row[1] = kind;
+  return row;
+}
+
 export const idempotencyExpiryKey = (timeMs: number, id: Uint8Array = NO_KEY): Buffer =>
   timeKey(Table.IdempotencyExpiry, timeMs, id);
 
-export const timeOfExpiry = (row: Buffer): number => readCount(row, 1);
+export const timeOfExpiry = (row: Buffer): number => row[2]! * 2 ** 48 + row.readUIntBE(3, 6);
 /** Returns the key or idempotency id in an expiry row key. */
 export const subjectOfExpiry = (row: Buffer): Buffer => row.subarray(9);
 

@@ -2,7 +2,8 @@
 
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import type { TxnRequest } from '../../../api/keys.js';
+import { queueKey } from '../../../api/format/lease-codec.js';
+import type { Compare, TxnOp, TxnRequest } from '../../../api/keys.js';
 
 export interface LockKey {
   readonly key: Buffer;
@@ -19,9 +20,15 @@ export const lockKey = (key: Uint8Array): LockKey => ({
   slot: slotOfKey(key),
 });
 
+/** Returns the keys that an operation may read or write: its own and, for a lock, the queue in the same slot. */
+export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
+  const isLock = 'kind' in op && (op.kind === 'acquire' || op.kind === 'withdraw' || ('isLock' in op && op.isLock));
+  return isLock ? [op.key, queueKey(op.key)] : [op.key];
+}
+
 /** Returns the distinct keys of the comparisons and both branches in byte order. The first is the anchor. */
 export function keysOf({ compare, success, failure }: TxnRequest): LockKey[] {
-  const keys = [...compare, ...success, ...failure].map(({ key }) => key).sort(Buffer.compare);
+  const keys = [...compare, ...success, ...failure].flatMap(keysOfOp).sort(Buffer.compare);
   return keys.filter((key, i) => i === 0 || Buffer.compare(key, keys[i - 1]!) !== 0).map(lockKey);
 }
 

@@ -2,6 +2,7 @@
 
 import type { GroupId } from '../../../../raft/index.js';
 import type { LogPosition } from '../../../../shardctrl/index.js';
+import type { ErrorCode } from '../../../api/errors.js';
 import type { KvRecord, TxnRequest, WriteResult } from '../../../api/keys.js';
 
 /** A transaction, or the part of one that concerns one shard. Only the home's part has the idempotency key. */
@@ -86,6 +87,6 @@ export interface Committed {
 /** The transaction or its chosen branch cannot run. Nothing was applied, and nothing is recorded for a retry. */
 export interface Invalid {
   readonly kind: 'txn_invalid';
-  readonly code: 'not_a_number' | 'value_too_large';
+  readonly code: ErrorCode;
   readonly detail: string;
 }

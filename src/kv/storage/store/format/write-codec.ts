@@ -2,9 +2,10 @@
  * The log encoding shared by all writes to a key. It uses fixed offsets and a single buffer because every write passes
  * through it on every replica.
  *
- *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [text] [token] payload
+ *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [lease] [text] [token] payload
  *   flags := bits 0-1: the condition (none, exists, absent, revision); bit 2: a token follows;
- *            bit 3: `ttl_ms` is the time of expiry; bit 4: the key keeps its expiry
+ *            bit 3: `ttl_ms` is the time of expiry; bit 4: the key keeps its expiry; bit 5: a lease follows
+ *   lease := length:u8 ascii
  *   text  := length:u16 utf8                  -- the content type, if `type` is 255 (see content-type.ts)
  *   token := length:u8 ascii fingerprint:16   -- the idempotency key
  *
@@ -12,7 +13,6 @@
  */
 
 import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import {
   CONTENT_TYPE_MAX_BYTES,
   contentTypeCode,
@@ -22,6 +22,7 @@ import {
 import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
 import { checkKeyLength } from '../../../api/format/page-codec.js';
 import type { Condition, Expiry, Idempotency, KeyWrite } from '../../../api/keys.js';
+import { isStoredKeyLength } from '../../../api/reserved-keys.js';
 import { COMMAND_HEAD_BYTES } from './command-fields.js';
 
 const FLAGS_AT = COMMAND_HEAD_BYTES;
@@ -33,7 +34,8 @@ const KEY_AT = 30;
 const HAS_TOKEN = 4;
 const HAS_EXPIRY_TIME = 8;
 const KEEPS_EXPIRY = 16;
-const FLAGS_END = 32;
+const HAS_LEASE = 32;
+const FLAGS_END = 64;
 
 const CONDITIONS = ['none', 'exists', 'absent', 'revision'] as const;
 const NONE: Condition = { kind: 'none' };
@@ -43,6 +45,7 @@ const EMPTY = Buffer.alloc(0);
 
 export interface WriteFields extends KeyWrite, Partial<Expiry> {
   readonly contentType?: string;
+  readonly lease?: string | undefined;
 }
 
 /** Maps one kind of write to the shared encoding. */
@@ -61,6 +64,7 @@ export interface WriteCodec<Command> {
     payload: Buffer,
     ttlMs: number,
     contentType: string,
+    lease: string | undefined,
   ): Command;
 }
 
@@ -73,24 +77,30 @@ export const writeHasToken = (bytes: Buffer): boolean => bytes.length >= KEY_AT 
 
 /** Encodes a write, leaving the command header unset. */
 export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Command>, command: Command): Buffer {
-  const { key, condition, idempotency, contentType = '', ttlMs = 0, expiresAtMs, keepsExpiry } = command;
+  const { key, condition, idempotency, contentType = '', ttlMs = 0, expiresAtMs, keepsExpiry, lease } = command;
   const type = codec.takesContentType ? contentTypeCode(contentType) : 0;
   const textLength = type === EXPLICIT_TYPE ? 2 + Buffer.byteLength(contentType) : 0;
   const payload = codec.payload?.(command) ?? EMPTY;
   checkWrite(command, textLength);
   const tokenLength = idempotency === null ? 0 : 1 + idempotency.key.length + FINGERPRINT_BYTES;
-  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + textLength + tokenLength + payload.length);
+  const leaseLength = lease === undefined ? 0 : 1 + lease.length;
+  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + leaseLength + textLength + tokenLength + payload.length);
   bytes[FLAGS_AT] =
     CONDITIONS.indexOf(condition.kind) |
     (idempotency === null ? 0 : HAS_TOKEN) |
     (expiresAtMs === undefined ? 0 : HAS_EXPIRY_TIME) |
-    (keepsExpiry ? KEEPS_EXPIRY : 0);
+    (keepsExpiry ? KEEPS_EXPIRY : 0) |
+    (lease === undefined ? 0 : HAS_LEASE);
   bytes[TYPE_AT] = type;
   bytes.writeUInt16LE(key.length, KEY_LENGTH_AT);
   bytes.writeDoubleLE(codec.takesTtl ? (expiresAtMs ?? ttlMs) : 0, TTL_AT);
   bytes.writeDoubleLE(condition.kind === 'revision' ? condition.revision : 0, REVISION_AT);
   bytes.set(key, KEY_AT);
   let at = KEY_AT + key.length;
+  if (lease !== undefined) {
+    bytes.write(lease, bytes.writeUInt8(lease.length, at), 'latin1');
+    at += leaseLength;
+  }
   if (textLength > 0) {
     bytes.writeUInt16LE(textLength - 2, at);
     bytes.write(contentType, at + 2);
@@ -108,7 +118,7 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
 
 function checkWrite(command: KeyWrite, textLength: number): void {
   const { key, idempotency } = command;
-  if (key.length < 1 || key.length > KEY_BYTES_MAX) throw new Error(`invariant: a key of ${key.length} bytes`);
+  if (!isStoredKeyLength(key.length)) throw new Error(`invariant: a key of ${key.length} bytes`);
   if (textLength > CONTENT_TYPE_MAX_BYTES) throw new Error('invariant: an overlong content type');
   if (idempotency === null) return;
   if (!isIdempotencyKey(idempotency.key)) throw new Error('invariant: an invalid idempotency key');
@@ -126,15 +136,19 @@ export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer):
   const keyEnd = KEY_AT + keyLength;
   if (keyEnd > bytes.length) throw new DecodeError('is truncated in its key');
   const condition = decodeCondition(flags & 3, bytes);
-  const typeEnd = codec.takesContentType && bytes[TYPE_AT] === EXPLICIT_TYPE ? textEnd(bytes, keyEnd) : keyEnd;
+  const leaseEnd = (flags & HAS_LEASE) === 0 ? keyEnd : keyEnd + 1 + (bytes[keyEnd] ?? 0);
+  if (leaseEnd > bytes.length) throw new DecodeError('is truncated in its lease');
+  const lease = leaseEnd === keyEnd ? undefined : bytes.toString('latin1', keyEnd + 1, leaseEnd);
+  const typeEnd = codec.takesContentType && bytes[TYPE_AT] === EXPLICIT_TYPE ? textEnd(bytes, leaseEnd) : leaseEnd;
   const idempotency = (flags & HAS_TOKEN) === 0 ? null : decodeToken(bytes, typeEnd);
   const end = idempotency === null ? typeEnd : typeEnd + 1 + idempotency.key.length + FINGERPRINT_BYTES;
   const payload = end === bytes.length ? EMPTY : bytes.subarray(end);
   if (codec.payload === undefined && payload.length > 0) throw new DecodeError(`has ${payload.length} trailing bytes`);
-  const contentType = codec.takesContentType ? decodeType(bytes, keyEnd, typeEnd) : '';
+  const contentType = codec.takesContentType ? decodeType(bytes, leaseEnd, typeEnd) : '';
   const ttlMs = codec.takesTtl ? wholeNumber(bytes.readDoubleLE(TTL_AT), 'ttl') : 0;
-  const command = codec.build(bytes.subarray(KEY_AT, keyEnd), condition, idempotency, payload, ttlMs, contentType);
-  return flags < HAS_EXPIRY_TIME ? command : { ...command, ...decodeExpiry(flags, ttlMs) };
+  const key = bytes.subarray(KEY_AT, keyEnd);
+  const command = codec.build(key, condition, idempotency, payload, ttlMs, contentType, lease);
+  return (flags & (HAS_EXPIRY_TIME | KEEPS_EXPIRY)) === 0 ? command : { ...command, ...decodeExpiry(flags, ttlMs) };
 }
 
 function decodeExpiry(flags: number, ms: number): Expiry {

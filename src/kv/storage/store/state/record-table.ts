@@ -5,6 +5,7 @@
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../../../api/format/idempotency-codec.js';
 import { expiresOf, hashRecord, headFault, revisionOf } from '../../../api/format/record-codec.js';
+import { reservedKindOf } from '../../../api/reserved-keys.js';
 import {
   encodeKeyExpiry,
   idempotencyExpiryKey,
@@ -81,7 +82,7 @@ export function putRecord(
   rows.put(rowKey, row);
   if (expiresMs !== 0) {
     rows.put(keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
-    state.due.keys.rowAdded(expiresMs);
+    state.due.keys[reservedKindOf(key)]!.rowAdded(expiresMs);
   }
   hashRecord(key, row);
   slots.add(slot, key.length + row.length, true);

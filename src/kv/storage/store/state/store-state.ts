@@ -11,6 +11,7 @@ import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.j
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { digestText } from '../../../api/format/digest.js';
+import { Reserved } from '../../../api/reserved-keys.js';
 import { keyOfRecord, LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
 import type { NotServing } from '../format/types.js';
 import { ChangeTable } from './change-table.js';
@@ -50,7 +51,11 @@ export class StoreState {
   clockMs = 0;
   /** The feature level that the shard has logged. Commands branch on this, never on the build. */
   level: number = FIRST_LEVEL;
-  readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
+  /** `keys` has one hint for the users' keys and then one for each kind of reserved key. */
+  readonly due = {
+    keys: [0, ...Object.values(Reserved)].map(() => new DueHint()),
+    idempotency: new DueHint(),
+  } as const;
   /** Set by an entry that starts a split, until the runtime takes it. */
   fork: Fork | null = null;
   onMark: ((token: string, index: number) => void) | undefined;

@@ -43,6 +43,8 @@ export function conclude(
       byOp.set(op, { ...atRevision(results[i]!, revision), shard: shardName(shard) });
   }
   const results = txn[branch].map((op) => byOp.get(op)!);
+  const refused = results.find((result) => result.kind === 'refused');
+  if (refused !== undefined) return invalid(refused.error.code, refused.error.detail);
   const failed = results.findIndex(({ kind }) => kind === 'not_a_number');
   if (failed >= 0) return invalid('not_a_number', `${branch}[${failed}]: the value or the sum is not a decimal int64`);
   if (results.reduce((sum, result) => sum + resultBytes(result), 0) > maxBytes) return tooLarge(branch, maxBytes);
@@ -50,7 +52,9 @@ export function conclude(
 }
 
 const atRevision = (result: StepResult, revision: number): StepResult =>
-  result.kind !== 'found' && 'revision' in result ? { ...result, revision } : result;
+  result.kind !== 'found' && result.kind !== 'precondition_failed' && 'revision' in result
+    ? { ...result, revision }
+    : result;
 
 function tooLarge(branch: string, maxBytes: number): Invalid {
   const cause = maxBytes < TXN_RESULT_BYTES_MAX ? ', the limit with an Idempotency-Key' : '';

@@ -11,7 +11,7 @@ import { type Conflict, IdempotencyHandle, tokenRowKey } from '../commands/idemp
 import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
-import { keysOf, type LockKey, lockName } from '../format/txn-keys.js';
+import { keysOf, keysOfOp, type LockKey, lockName } from '../format/txn-keys.js';
 import type { Committed, Decision, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
@@ -29,7 +29,7 @@ const TOO_MUCH_STORED = invalid(
 
 /** Lists the rows that any step of the part may read. */
 export function rowsOfPart(part: TxnPart): Buffer[] {
-  const rows = [...part.compare, ...part.success, ...part.failure].map(({ key }) => recordKey(key));
+  const rows = [...part.compare, ...part.success, ...part.failure].flatMap(keysOfOp).map(recordKey);
   if (part.idempotency !== null && rows.length > 0) rows.push(tokenRowKey(keysOf(part)[0]!.key, part.idempotency.key));
   return rows;
 }
@@ -149,9 +149,9 @@ export function write(
 function read(key: KeyHandle, clockMs: number): StepResult {
   const record = key.read();
   if (record === null) return { kind: 'missing' };
-  const { value, contentType, revision, version, expiresMs } = record;
+  const { value, expiresMs, ...fields } = record;
   const expiresInMs = expiresMs === 0 ? null : expiresMs - clockMs;
-  return { kind: 'found', base64: value.toString('base64'), contentType, revision, version, expiresInMs };
+  return { kind: 'found', base64: value.toString('base64'), ...fields, expiresInMs };
 }
 
 /** Lets one write compute its result without storing anything. Its revision is 0 until `conclude` sets it. */
@@ -160,7 +160,9 @@ function dryRun(key: KeyHandle): KeyAccess {
     revision: key.revision,
     version: key.version,
     read: () => key.read(),
+    lease: key.lease,
     clockMs: key.clockMs,
+    open: (other: Uint8Array) => dryRun(key.open(other)),
     delete: () => (key.revision === null ? null : 0),
     put() {
       access.version++;

@@ -329,6 +329,10 @@ describe('service errors', () => {
     const statuses = Object.fromEntries(Object.entries(ERRORS).map(([code, { status }]) => [code, status]));
     expect(statuses).toEqual({
       key_not_found: 404,
+      lease_not_found: 404,
+      lock_not_found: 404,
+      lease_full: 409,
+      lock_held: 409,
       not_found: 404,
       method_not_allowed: 405,
       invalid_key: 400,

@@ -309,8 +309,8 @@ describe('result encoding', () => {
       bytesOf('0106', '3412', '03', TWO),
       bytesOf('0107', text('x')),
       bytesOf('010a', text('{"kind":"busy"}')),
-      bytesOf('0108', 'ff', TWO, THREE, FIVE, '0300', text('a/b'), text('v')),
-      bytesOf('0108', '01', TWO, THREE, FIVE, text('v')),
+      bytesOf('0108', 'ff', TWO, THREE, FIVE, '00', '0300', text('a/b'), text('v')),
+      bytesOf('0108', '01', TWO, THREE, FIVE, '00', text('v')),
       '0103',
     ]);
   });
@@ -330,7 +330,7 @@ describe('result encoding', () => {
     for (const response of ['null', '1', '{}', '{"kind":"found"}']) {
       expect(result('010a', text(response)), response).toEqual(wrong('result has an unknown JSON kind'));
     }
-    expect(lookup('0108', '08', TWO, THREE, FIVE)).toEqual(wrong('result has unknown content type 8'));
+    expect(lookup('0108', '08', TWO, THREE, FIVE, '00')).toEqual(wrong('result has unknown content type 8'));
     expect(lookup('0108', '00', TWO, THREE)).toEqual(wrong('result is truncated in expiry'));
   });
 

@@ -168,7 +168,7 @@ describe('a record', () => {
   });
 
   it('is checked for format, lengths and checksums', () => {
-    expect(headFault(AB, Buffer.of(2))).toBe('record format 2, expected 1');
+    expect(headFault(AB, Buffer.of(3))).toBe('unknown record format 3');
     for (const length of [0, 1, 39, 40, 41, row.length - 1]) {
       expect(headFault(AB, row.subarray(0, length))).toBe('record lengths do not add up');
     }

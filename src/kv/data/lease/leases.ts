@@ -1,0 +1,128 @@
+/** Grants, renews and ends leases. Any node can do so, through its router. See docs/design/leases.md. */
+import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
+import type { Compare, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
+import { leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/leases.js';
+import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import { filterMembers, namesLease } from './members.js';
+import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
+
+/** How long the node that has ended a lease has to delete its keys, before the leader of the lease's shard tries too. */
+const TAKE_OVER_MS = 1_000;
+const GROUP_KEYS = TXN_NARROW_KEYS_MAX / 2;
+const EMPTY = {
+  ...UNCONDITIONAL,
+  kind: 'put',
+  value: Buffer.alloc(0),
+  contentType: 'application/octet-stream',
+} as const;
+
+export const notFound = (lease: string): Failure => ({ ok: false, error: leaseNotFound(leaseIdOf(lease)) });
+
+export class Leases {
+  /** Counts the leases that this node has ended, by cause. */
+  readonly ended = { expired: 0, revoked: 0 };
+  readonly #options: StoreOptions;
+
+  constructor(options: StoreOptions) {
+    this.#options = options;
+  }
+
+  async grant(ttlMs: number, scope: string, context: RequestContext): Promise<Result<string>> {
+    const calls = new StoreCalls(this.#options, context);
+    const id = newLeaseId(ttlMs, this.#options.randomBytes(16).toString('hex'));
+    const success = [
+      { ...EMPTY, key: leaseKey(id + scope), ttlMs },
+      { ...EMPTY, key: membersKey(id + scope), ttlMs: 0 },
+    ];
+    // Without the idempotency key, a delayed attempt could bring back the lease after it has been revoked.
+    const outcome = await calls.transact({ success, idempotency: calls.newIdempotency() });
+    if (outcome.kind !== 'failed') return ok(id);
+    // Nobody learns the id, so a lease that was granted after all only expires.
+    if (outcome.error.code === 'outcome_unknown') return fail('unavailable', 'the lease was not granted in time');
+    return { ok: false, error: outcome.error };
+  }
+
+  async renew(lease: string, context: RequestContext): Promise<Result<null>> {
+    const touch = { ...UNCONDITIONAL, kind: 'touch', key: leaseKey(lease), ttlMs: leaseTtlMs(lease) } as const;
+    const outcome = await new StoreCalls(this.#options, context).execute(touch, { isRepeatable: true });
+    if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
+    return outcome.kind === 'touched' ? ok(null) : notFound(lease);
+  }
+
+  async describe(lease: string, context: RequestContext): Promise<Result<LeaseState>> {
+    const calls = new StoreCalls(this.#options, context);
+    const list = await calls.get(membersKey(lease));
+    if (!list.ok) return list;
+    if (list.value === null) return notFound(lease);
+    const used = await filterMembers(calls, decodeMembers(list.value.value), ({ key }) =>
+      namesLease(calls, key, lease),
+    );
+    if (!used.ok) return used;
+    // Read last: if the lease is still live, none of its keys was missing because it had ended.
+    const head = await calls.get(leaseKey(lease));
+    if (!head.ok) return head;
+    if (head.value === null) return notFound(lease);
+    return ok({ expiresInMs: head.value.expiresInMs!, keys: used.value.map(({ key }) => key).sort(Buffer.compare) });
+  }
+
+  async revoke(lease: string, context: RequestContext): Promise<Result<null>> {
+    const calls = new StoreCalls(this.#options, context);
+    // With the idempotency key, a retry learns that the lease existed even if its keys have been deleted since.
+    const outcome = await calls.transact({
+      compare: [{ key: leaseKey(lease), exists: true }],
+      success: endingOps(lease),
+      failure: [{ ...UNCONDITIONAL, kind: 'touch', key: membersKey(lease), ttlMs: TAKE_OVER_MS }],
+      idempotency: calls.newIdempotency(),
+    });
+    if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
+    if (outcome.results.at(-1)!.kind === 'missing') return notFound(lease);
+    if (outcome.succeeded) this.ended.revoked++;
+    const deleted = await this.deleteKeys(lease, calls);
+    if (deleted.ok) return deleted;
+    // Every other error promises that the request had no effect.
+    return fail('outcome_unknown', `the lease has ended, and its keys will be deleted later: ${deleted.error.detail}`);
+  }
+
+  /**
+   * Ends a lease unless it has been renewed since it had `revision`. Resolves to true if so. Only the leader of the
+   * lease's shard may decide that, so the request is not forwarded to a successor, which owes the holder its own grace.
+   */
+  async expire(lease: string, revision: number, calls: StoreCalls): Promise<boolean> {
+    const compare: Compare[] = [{ key: leaseKey(lease), revision }];
+    const outcome = await calls.transact({ compare, success: endingOps(lease) }, { noForward: true });
+    const hasEnded = outcome.kind === 'transacted' && outcome.succeeded;
+    if (hasEnded) this.ended.expired++;
+    return hasEnded;
+  }
+
+  /** Deletes the keys of a lease that has ended, releases its locks and forgets it, all in one transaction. */
+  async deleteKeys(lease: string, calls: StoreCalls): Promise<Result<null>> {
+    const list = await calls.get(membersKey(lease));
+    if (!list.ok) return list;
+    if (list.value === null) return ok(null);
+    const success = decodeMembers(list.value.value).map(
+      (member): TxnOp => ({ ...UNCONDITIONAL, kind: 'release_key', lease, ...member }),
+    );
+    success.push({ ...UNCONDITIONAL, kind: 'delete', key: membersKey(lease) });
+    const limitsStoredBytes = success.length > TXN_NARROW_KEYS_MAX;
+    const outcome = await calls.transact({ success, limitsStoredBytes }, { isRepeatable: true });
+    if (outcome.kind !== 'failed') return ok(null);
+    return outcome.error.code === 'value_too_large' ? inGroups(calls, success) : { ok: false, error: outcome.error };
+  }
+}
+
+/** For keys with more data than a shard can load at once without stalling. A repeat finds the deleted ones missing. */
+async function inGroups(calls: StoreCalls, ops: readonly TxnOp[]): Promise<Result<null>> {
+  for (let i = 0; i < ops.length; i += GROUP_KEYS) {
+    const outcome = await calls.transact({ success: ops.slice(i, i + GROUP_KEYS) }, { isRepeatable: true });
+    if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
+  }
+  return ok(null);
+}
+
+/** After these, renewals and attachments fail, so the members are final. Both records are in one slot. */
+const endingOps = (lease: string): TxnOp[] => [
+  { ...UNCONDITIONAL, kind: 'delete', key: leaseKey(lease) },
+  { ...UNCONDITIONAL, kind: 'touch', key: membersKey(lease), ttlMs: TAKE_OVER_MS },
+];

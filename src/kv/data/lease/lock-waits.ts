@@ -1,0 +1,127 @@
+/**
+ * Holds the requests that wait for locks on this node. Those of one lock share a watch on its key, and one read after
+ * each change, so the cost of a handover does not depend on their number. The queue itself is replicated: nothing here
+ * is needed for safety, and a wait that loses its watch falls back to polling.
+ */
+import { decodeQueue, queueKey } from '../../api/format/lease-codec.js';
+import type { KvService, WatchStream } from '../../api/index.js';
+import type { Deadline } from '../../cluster/rpc/deadline.js';
+import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
+import { background, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
+
+/** Only polling finds a waiter that has been removed from the queue, since that does not change the lock's key. */
+const POLL_MS = 1_000;
+/** With many locks, the interval grows so that the node polls at most this many per second. */
+const POLLS_PER_S = 200;
+const TIMEOUT_MS = 2_000;
+
+/** The fencing token, `gone` if the lease is no longer in the queue, or `expired` at the deadline. */
+type WaitOutcome = number | 'gone' | 'expired';
+
+interface Wait {
+  readonly lease: string;
+  end(outcome: WaitOutcome): void;
+}
+
+interface AwaitedLock {
+  readonly name: Buffer;
+  readonly waits: Set<Wait>;
+  stream: WatchStream | null;
+  /** Makes the lock be read again. */
+  wake: () => void;
+}
+
+export interface LockWaitsOptions extends StoreOptions {
+  readonly watch: KvService['watch'];
+  readonly failed: (error: unknown) => void;
+}
+
+export class LockWaits {
+  /** The number of waiting requests. */
+  size = 0;
+  readonly #options: LockWaitsOptions;
+  readonly #locks = new Map<string, AwaitedLock>();
+
+  constructor(options: LockWaitsOptions) {
+    this.#options = options;
+  }
+
+  /** Call after the lease has joined the queue. */
+  wait(name: Buffer, lease: string, deadline: Deadline): Promise<WaitOutcome> {
+    const id = name.toString('latin1');
+    const lock = this.#locks.get(id) ?? { name, waits: new Set(), stream: null, wake() {} };
+    return new Promise((resolve) => {
+      const end = (outcome: WaitOutcome): void => {
+        if (!lock.waits.delete(wait)) return;
+        this.size--;
+        timer.cancel();
+        resolve(outcome);
+        if (lock.waits.size > 0) return;
+        this.#locks.delete(id);
+        lock.stream?.close();
+        lock.wake();
+      };
+      const wait = { lease, end };
+      const timer = deadline.onExpiry(() => end('expired'));
+      lock.waits.add(wait);
+      this.size++;
+      // The lock may have been granted since the lease joined.
+      if (this.#locks.has(id)) return lock.wake();
+      this.#locks.set(id, lock);
+      Promise.all([this.#follow(lock), this.#watch(lock)]).catch(this.#options.failed);
+    });
+  }
+
+  close(): void {
+    for (const { waits } of this.#locks.values()) for (const wait of waits) wait.end('expired');
+  }
+
+  get #pollMs(): number {
+    return Math.max(POLL_MS, (1_000 * this.#locks.size) / POLLS_PER_S);
+  }
+
+  async #watch(lock: AwaitedLock): Promise<void> {
+    const request = { filter: { kind: 'key', bytes: lock.name }, cursor: null, initial: false } as const;
+    while (lock.waits.size > 0) {
+      const opened = await this.#options.watch({ ...request, encode: ({ kind }) => kind }, background(TIMEOUT_MS));
+      if (opened.ok) {
+        lock.stream = opened.value;
+        while (lock.waits.size > 0 && (await opened.value.next()) !== null) lock.wake();
+        opened.value.close();
+      }
+      if (lock.waits.size > 0) await delay(this.#options.clock, this.#pollMs);
+    }
+  }
+
+  async #follow(lock: AwaitedLock): Promise<void> {
+    const { clock } = this.#options;
+    for (let pollAtMs = clock.monotonicMs() + this.#pollMs; lock.waits.size > 0; ) {
+      const woken = new Promise<void>((resolve) => {
+        lock.wake = resolve;
+      });
+      const isPoll = clock.monotonicMs() >= pollAtMs;
+      if (isPoll) pollAtMs = clock.monotonicMs() + this.#pollMs;
+      await this.#check(lock, isPoll);
+      await withTimeout(clock, woken, Math.max(1, Math.ceil(pollAtMs - clock.monotonicMs())), undefined);
+    }
+  }
+
+  /** An event may be older than a request, and show an earlier grant to the same lease. Only a later read can tell. */
+  async #check({ name, waits }: AwaitedLock, readsQueue: boolean): Promise<void> {
+    const earlier = [...waits];
+    const calls = new StoreCalls(this.#options, background(TIMEOUT_MS));
+    // Read first, because a waiter moves from the queue to the key.
+    const queue = readsQueue ? await calls.get(queueKey(name)) : null;
+    const holder = await calls.get(name);
+    if (!holder.ok) return;
+    const queued = queue?.ok ? new Set(decodeQueue(queue.value?.value).map(({ lease }) => lease)) : null;
+    for (const { lease, end } of earlier) {
+      if (holder.value?.lease === lease) end(holder.value.revision);
+      else if (queued?.has(lease) === false) end('gone');
+    }
+    if (holder.value !== null) return;
+    // The key has expired or was deleted like any other, which grants nothing. No place has the time 0, so this does.
+    const grant = { ...UNCONDITIONAL, kind: 'withdraw', key: name, lease: earlier[0]!.lease, untilMs: 0 } as const;
+    await calls.execute(grant, { isRepeatable: true });
+  }
+}

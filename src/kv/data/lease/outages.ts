@@ -1,0 +1,60 @@
+/**
+ * Records when a shard could not renew leases, as far as one replica can tell. That time does not count against a lease.
+ * Followers record it too, so a new leader does not start the grace period over, and a series of elections cannot keep
+ * a lease alive. Times are monotonic.
+ */
+import type { Replica } from '../../../raft/index.js';
+import { containsSlot, type SlotRanges, subtractSlots } from '../../../shardctrl/index.js';
+
+/** Only outages this close to a deadline count, or a lease with a long TTL would outlive it by as long. */
+const WINDOW_MS_MAX = 10_000;
+/** After an outage, the holder gets as long again to find a working node, but at most this. */
+const RECONNECT_MS = 3_000;
+const OUTAGES_KEPT = 64;
+
+type Observed = Pick<Replica, 'stalenessMs'> & Readonly<Record<'applied' | 'lastIndex', number>>;
+
+export class Outages {
+  readonly #minMs: number;
+  #outages: { fromMs: number; readonly toMs: number }[] = [];
+  /** The latest time at which the shard is known to have been working. */
+  #workingMs = Number.NEGATIVE_INFINITY;
+  /** The end of the log at some time, until it has been applied. A stalled disk does not stop heartbeats. */
+  #pending = { index: 0, sinceMs: 0 };
+  #served: SlotRanges = [];
+  #arrivals: { readonly slots: SlotRanges; readonly atMs: number }[] = [];
+
+  /** @param minMs shorter interruptions cannot be told from the interval between heartbeats */
+  constructor(minMs: number) {
+    this.#minMs = minMs;
+  }
+
+  /** Call several times per `minMs`. A longer gap counts as an outage, since the process may have been paused. */
+  observe(nowMs: number, replica: Observed, served: SlotRanges): void {
+    const { applied, lastIndex } = replica;
+    if (applied >= Math.min(this.#pending.index, lastIndex)) this.#pending = { index: lastIndex, sinceMs: nowMs };
+    const workingMs = Math.min(nowMs - replica.stalenessMs(), this.#pending.sinceMs);
+    if (workingMs - this.#workingMs > this.#minMs) this.#outages.push({ fromMs: this.#workingMs, toMs: workingMs });
+    this.#workingMs = Math.max(this.#workingMs, workingMs);
+    if (this.#outages.length > OUTAGES_KEPT) {
+      this.#outages.shift();
+      this.#outages[0]!.fromMs = Number.NEGATIVE_INFINITY;
+    }
+    if (served === this.#served) return;
+    const arrival = { slots: subtractSlots(served, this.#served), atMs: nowMs };
+    this.#arrivals = [...this.#arrivals.filter(({ atMs }) => nowMs - atMs < RECONNECT_MS), arrival];
+    this.#served = served;
+  }
+
+  /** True if the holder of an overdue lease has had its chance to renew it. */
+  mayEnd(nowMs: number, { slot, ttlMs, overdueMs }: { slot: number; ttlMs: number; overdueMs: number }): boolean {
+    if (nowMs - this.#workingMs > this.#minMs) return false;
+    // This replica cannot know for how long a slot was frozen before it arrived.
+    if (this.#arrivals.some(({ slots, atMs }) => nowMs - atMs < RECONNECT_MS && containsSlot(slots, slot)))
+      return false;
+    const startMs = nowMs - overdueMs - Math.min(ttlMs, WINDOW_MS_MAX);
+    const lengthsMs = this.#outages.map(({ fromMs, toMs }) => Math.max(0, toMs - Math.max(fromMs, startMs)));
+    const lostMs = lengthsMs.reduce((sum, lengthMs) => sum + lengthMs, 0);
+    return overdueMs >= lostMs + Math.min(RECONNECT_MS, Math.max(0, ...lengthsMs));
+  }
+}

@@ -1,0 +1,80 @@
+/** The reads and writes from which leases and locks are built. All steps of a request share its deadline. */
+import type { Clock } from '../../../raft/index.js';
+import { FINGERPRINT_BYTES } from '../../api/format/idempotency-codec.js';
+import type {
+  Idempotency,
+  KvOutcome,
+  KvRequest,
+  KvService,
+  RequestContext,
+  TxnOutcome,
+  TxnRequest,
+} from '../../api/index.js';
+import { ok, type Result } from '../../api/result.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+
+export type Found = Extract<KvOutcome, { kind: 'found' }>;
+
+export interface StoreOptions {
+  readonly clock: Clock;
+  /** Without the handling of leases. */
+  readonly kv: Pick<KvService, 'execute' | 'transact'>;
+  readonly randomBytes: (length: number) => Buffer;
+}
+
+export const UNCONDITIONAL = { condition: { kind: 'none' }, idempotency: null } as const;
+
+export const background = (timeoutMs: number): RequestContext => ({ timeoutMs, noForward: false, requestId: 'lease' });
+
+export class StoreCalls {
+  readonly context: RequestContext;
+  readonly deadline: Deadline;
+  readonly #options: StoreOptions;
+
+  constructor(options: StoreOptions, context: RequestContext) {
+    this.#options = options;
+    this.context = context;
+    this.deadline = new Deadline(options.clock, context.timeoutMs, context.isCancelled);
+  }
+
+  /** The steps go to several shards, so they are forwarded unless `more` says otherwise. */
+  #step(more?: Partial<RequestContext>): RequestContext {
+    return { ...this.context, noForward: false, timeoutMs: this.deadline.limit(this.context.timeoutMs), ...more };
+  }
+
+  /** Lets the router retry a write that must not take effect twice. */
+  newIdempotency(): Idempotency {
+    return { key: this.#options.randomBytes(12).toString('hex'), fingerprint: new Uint8Array(FINGERPRINT_BYTES) };
+  }
+
+  execute(request: KvRequest, more?: Partial<RequestContext>): Promise<KvOutcome> {
+    return new Promise((resolve) => this.#options.kv.execute(request, this.#step(more), resolve));
+  }
+
+  transact(txn: Partial<TxnRequest>, more?: Partial<RequestContext>): Promise<TxnOutcome> {
+    return this.#options.kv.transact(
+      { compare: [], success: [], failure: [], idempotency: null, ...txn },
+      this.#step(more),
+    );
+  }
+
+  /** Reads linearizably. The value is null if the key does not exist. */
+  async get(key: Buffer): Promise<Result<Found | null>> {
+    const outcome = await this.execute({ kind: 'get', key, consistency: 'linearizable', maxStalenessMs: null });
+    if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
+    return ok(outcome.kind === 'found' ? outcome : null);
+  }
+}
+
+/** Runs `work` on every item, on at most `concurrency` at a time. */
+export async function forEachLimited<T>(
+  items: readonly T[],
+  concurrency: number,
+  work: (item: T) => Promise<void>,
+): Promise<void> {
+  const queue = items.values();
+  const worker = async (): Promise<void> => {
+    for (const item of queue) await work(item);
+  };
+  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker));
+}

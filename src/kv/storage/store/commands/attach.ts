@@ -1,0 +1,43 @@
+/**
+ * The `attach` command: adds keys and locks to the members of a lease. It runs in the transaction that writes those
+ * keys, which fails as a whole if the lease has ended. A key that names a lease is therefore always among its members.
+ */
+import { asBuffer } from '../../../../raft/byte-reader.js';
+import { LEASE_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { decodeMembers, encodeMembers } from '../../../api/format/lease-codec.js';
+import type { AttachCommand, LeaseMember } from '../../../api/keys.js';
+import { leaseIdOf, leaseNotFound } from '../../../api/leases.js';
+import { subjectOf } from '../../../api/reserved-keys.js';
+import { lockName } from '../format/txn-keys.js';
+import { defineWrite } from './write.js';
+
+export const attach = defineWrite<AttachCommand>({
+  kind: 'attach',
+  tag: 22,
+  results: ['touched', 'refused'],
+  addsData: true,
+  payload: ({ members }) => encodeMembers(members),
+  build: (key, condition, idempotency, payload) => ({
+    kind: 'attach',
+    key,
+    members: decodeMembers(payload),
+    condition,
+    idempotency,
+  }),
+  apply(key, command) {
+    const id = leaseIdOf(subjectOf(asBuffer(command.key)).toString());
+    const old = key.read();
+    if (old === null || old.expiresMs !== 0) return { kind: 'refused', error: leaseNotFound(id) };
+    const members = new Map<string, LeaseMember>();
+    for (const member of [...decodeMembers(old.value), ...command.members]) {
+      if (!members.get(lockName(member.key))?.isLock) members.set(lockName(member.key), member);
+    }
+    if (members.size > LEASE_KEYS_MAX) {
+      const detail = `the lease "${id}" would have ${members.size} keys and locks; the limit is ${LEASE_KEYS_MAX}`;
+      return { kind: 'refused', error: { code: 'lease_full', detail } };
+    }
+    // Written even if nothing is new: the revision tells a concurrent pruning that a member may be in use again.
+    const revision = key.put(encodeMembers(members.values()), old.contentType, 0);
+    return { kind: 'touched', revision, version: key.version };
+  },
+});

@@ -1,0 +1,150 @@
+/**
+ * The commands that change a lock. The holder is the key with the lock's name, and the waiters are one record in the
+ * same slot. Each command ends by granting a free lock to the first waiter. See docs/design/leases.md.
+ *
+ *   acquire  := keeps_place:u8 holder:utf8    -- the payloads; the wait is stored as the TTL
+ *   withdraw := until_ms:f64
+ *   release  := is_lock:u8
+ */
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
+import { LOCK_QUEUE_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { ByteWriter } from '../../../api/format/byte-writer.js';
+import { decodeQueue, encodeQueue, queueKey, type Waiter } from '../../../api/format/lease-codec.js';
+import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/keys.js';
+import { leaseIdOf } from '../../../api/leases.js';
+import { defineWrite, type KeyAccess } from './write.js';
+
+const JSON_TYPE = 'application/json';
+const FOREVER_MS = Number.MAX_SAFE_INTEGER;
+const MISSING: WriteResult = { kind: 'missing' };
+const QUEUE_FULL: WriteResult = {
+  kind: 'refused',
+  error: { code: 'overloaded', detail: `the waiters of this lock take more than ${LOCK_QUEUE_BYTES_MAX} bytes` },
+};
+
+/** One change of a lock. It writes each record at most once, as a transaction requires. */
+class LockChange {
+  /** In order of arrival, and without those whose wait has passed. */
+  waiters: Waiter[];
+  readonly #key: KeyAccess;
+  readonly #queue: KeyAccess;
+  readonly #stored: Buffer | undefined;
+
+  constructor(key: KeyAccess, name: Uint8Array) {
+    this.#key = key;
+    this.#queue = key.open(queueKey(name));
+    this.#stored = this.#queue.read()?.value;
+    this.waiters = decodeQueue(this.#stored).filter(({ untilMs }) => untilMs > key.clockMs);
+  }
+
+  /** Makes the first waiter the holder. Returns null if there is none. */
+  grant(): { readonly lease: string; readonly revision: number } | null {
+    const first = this.waiters.shift();
+    if (first === undefined) return null;
+    const value = Buffer.from(JSON.stringify({ id: leaseIdOf(first.lease), holder: first.holder }));
+    return { lease: first.lease, revision: this.#key.put(value, JSON_TYPE, 0, first.lease) };
+  }
+
+  /** Returns true if the lease was waiting. */
+  remove(lease: string): boolean {
+    const { length } = this.waiters;
+    this.waiters = this.waiters.filter((waiter) => waiter.lease !== lease);
+    return this.waiters.length < length;
+  }
+
+  /** Grants the lock if it is free, and returns where `lease` stands. It stays in the queue only if `stays` says so. */
+  settle(lease: string, stays: (waiter: Waiter) => boolean): WriteResult {
+    const { revision, lease: holder } = this.#key;
+    const granted = revision === null ? this.grant() : null;
+    const waiter = this.waiters.find((each) => each.lease === lease);
+    const isWaiting = waiter !== undefined && holder !== lease && stays(waiter);
+    if (!isWaiting) this.remove(lease);
+    this.save();
+    if (granted?.lease === lease) return { kind: 'granted', revision: granted.revision };
+    if (holder === lease) return { kind: 'held', token: revision! };
+    return isWaiting ? { kind: 'queued', untilMs: waiter.untilMs } : MISSING;
+  }
+
+  save(): void {
+    const value = encodeQueue(this.waiters);
+    if (this.waiters.length === 0) this.#queue.delete();
+    else if (!this.#stored?.equals(value)) this.#queue.put(value, JSON_TYPE, 0);
+  }
+}
+
+function required(lease: string | undefined): string {
+  if (lease === undefined) throw new DecodeError('has no lease');
+  return lease;
+}
+
+/** Joins the queue, or renews the lease's place in it. Runs in a transaction with `attach`. */
+export const acquire = defineWrite<AcquireCommand>({
+  kind: 'acquire',
+  tag: 23,
+  results: ['granted', 'held', 'queued', 'missing', 'refused'],
+  addsData: true,
+  takesTtl: true,
+  payload: ({ keepsPlace, holder }) => Buffer.concat([Buffer.of(Number(keepsPlace)), Buffer.from(holder)]),
+  build: (key, condition, idempotency, payload, ttlMs, _type, lease) => ({
+    kind: 'acquire',
+    key,
+    lease: required(lease),
+    keepsPlace: payload[0] === 1,
+    holder: payload.toString('utf8', 1),
+    ttlMs,
+    condition,
+    idempotency,
+  }),
+  apply(key, { key: name, lease, holder, ttlMs, keepsPlace }) {
+    const change = new LockChange(key, name);
+    const untilMs = keepsPlace ? FOREVER_MS : Math.min(FOREVER_MS, key.clockMs + ttlMs);
+    const at = change.waiters.findIndex((waiter) => waiter.lease === lease);
+    change.waiters[at < 0 ? change.waiters.length : at] = { lease, holder, untilMs };
+    const stays = untilMs > key.clockMs;
+    if (stays && encodeQueue(change.waiters).length > LOCK_QUEUE_BYTES_MAX) return QUEUE_FULL;
+    return change.settle(lease, () => stays);
+  },
+});
+
+/** Gives up the place that one request took. A repeated request has set another time, and keeps the place. */
+export const withdraw = defineWrite<WithdrawCommand>({
+  kind: 'withdraw',
+  tag: 24,
+  results: ['granted', 'held', 'queued', 'missing'],
+  payload: ({ untilMs }) => new ByteWriter().f64(untilMs).done(),
+  build: (key, condition, idempotency, payload, _ttlMs, _type, lease) => ({
+    kind: 'withdraw',
+    key,
+    lease: required(lease),
+    untilMs: new ByteReader(payload).count('time'),
+    condition,
+    idempotency,
+  }),
+  apply: (key, { key: name, lease, untilMs }) =>
+    new LockChange(key, name).settle(lease, (waiter) => waiter.untilMs !== untilMs),
+});
+
+/** Deletes a key if it names the lease. For a lock, it also leaves the queue and hands the lock to the next waiter. */
+export const releaseKey = defineWrite<ReleaseKeyCommand>({
+  kind: 'release_key',
+  tag: 33,
+  results: ['deleted', 'dequeued', 'missing'],
+  payload: ({ isLock }) => Buffer.of(Number(isLock)),
+  build: (key, condition, idempotency, payload, _ttlMs, _type, lease) => ({
+    kind: 'release_key',
+    key,
+    lease: required(lease),
+    isLock: payload[0] === 1,
+    condition,
+    idempotency,
+  }),
+  apply(key, { key: name, lease, isLock }) {
+    const isHolder = key.lease === lease;
+    const change = isLock ? new LockChange(key, name) : null;
+    const wasWaiting = change?.remove(lease) === true;
+    const granted = isHolder || key.revision === null ? change?.grant() : null;
+    change?.save();
+    if (isHolder) return { kind: 'deleted', revision: granted?.revision ?? key.delete()! };
+    return wasWaiting ? { kind: 'dequeued' } : MISSING;
+  },
+});
