@@ -4,7 +4,7 @@ import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
 import { Coordination } from '../data/lease/coordination.js';
-import { isLeasedPut, type LeasedWrites } from '../data/lease/leased-writes.js';
+import { isLeasedPut } from '../data/lease/leased-writes.js';
 import { runBatch } from '../data/routing/batch.js';
 import { deleteRange } from '../data/routing/delete-range.js';
 import { serveForwarded } from '../data/routing/forward-service.js';
@@ -77,19 +77,18 @@ export class KeyServices {
       nowMs: () => clusterClock.nowMs(),
     });
     const { writes, service } = this.coordination;
-    const routerWith = (putLeased: LeasedWrites['execute']): Pick<Router, 'execute'> => ({
-      execute: (request, context, done, batch) =>
-        isLeasedPut(request) ? putLeased(request, context, done) : this.router.execute(request, context, done, batch),
-    });
+    const execute: Router['execute'] = (request, context, done, batch) =>
+      isLeasedPut(request)
+        ? writes.execute(request, context, done)
+        : this.router.execute(request, context, done, batch);
     this.kv = {
       leases: service,
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       shardOf,
       openSession: (token) => openSession(maps, token),
-      execute: routerWith((put, context, done) => writes.execute(put, context, done)).execute,
-      batch: (requests, context) =>
-        runBatch({ clock, rpc, router: routerWith(writes.forBatch()), shardOf }, requests, context),
+      execute,
+      batch: (requests, context) => runBatch({ clock, rpc, router: { execute }, shardOf }, requests, context),
       transact: (request, context) => writes.transact(request, context),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),

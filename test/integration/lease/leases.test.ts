@@ -141,14 +141,15 @@ describe('a put with a lease', () => {
     expect(results).toMatchObject([{ error: refused }, { status: 201 }]);
   });
 
-  it('succeeds beside many others for the same lease', async () => {
+  it('shares a transaction with others, until the lease is full', { tags: 'slow' }, async () => {
     const cluster = await LeaseCluster.start();
     const lease = await cluster.grant();
-    const puts = names(60).map((key, i) =>
+    const puts = names(LEASE_KEYS_MAX + 3).map((key, i) =>
       cluster.send(`PUT /v1/kv/${key}?lease=${lease}`, { node: `n${(i % 3) + 1}` }),
     );
-    expect(new Set((await cluster.sim.settle(Promise.all(puts))).map(({ status }) => status))).toEqual(new Set([201]));
-    expect((await cluster.call(`GET /v1/leases/${lease}`)).keys).toHaveLength(60);
+    const responses = await cluster.sim.settle(Promise.all(puts), 2_000);
+    expect(responses.map(({ status }) => status).filter((status) => status !== 201)).toEqual([409, 409, 409]);
+    expect((await cluster.call(`GET /v1/leases/${lease}`)).keys).toHaveLength(LEASE_KEYS_MAX);
   });
 });
 

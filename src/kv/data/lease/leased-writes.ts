@@ -1,5 +1,7 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
 import { asBuffer } from '../../../raft/byte-reader.js';
+import type { Timer } from '../../../raft/index.js';
+import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
 import { membersKey } from '../../api/format/lease-codec.js';
 import type {
   ApiError,
@@ -13,19 +15,29 @@ import type {
   TxnOutcome,
   TxnRequest,
 } from '../../api/index.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import { prune } from './members.js';
 import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
 /** The share of its timeout for which a put waits for its turn. The rest is for its transaction. */
 const TURN_SHARE = 3 / 4;
+const GROUP_BYTES = 1024 * 1024;
 const NO_TURN: ApiError = {
   code: 'overloaded',
   detail: 'too many writes are waiting to attach keys to this lease; attach many keys with one transaction',
 };
 
-export type LeasedPut = KvWrite & { readonly kind: 'put'; readonly lease: string };
+type LeasedPut = KvWrite & { readonly kind: 'put'; readonly lease: string };
 type Done = (outcome: KvOutcome) => void;
+
+interface QueuedPut {
+  readonly put: LeasedPut;
+  readonly context: RequestContext;
+  readonly done: Done;
+  readonly deadlineMs: number;
+  /** Ends its wait. */
+  readonly timer: Timer;
+}
 
 export const isLeasedPut = (request: KvRequest): request is LeasedPut =>
   request.kind === 'put' && request.lease !== undefined;
@@ -57,8 +69,8 @@ interface LeasedWritesOptions extends StoreOptions {
 
 export class LeasedWrites {
   readonly #options: LeasedWritesOptions;
-  /** Resolves once the puts that have been queued for a lease and shard have ended. */
-  readonly #turns = new Map<string, Promise<unknown>>();
+  /** The waiting puts of each lease and shard that has a transaction in flight. */
+  readonly #queues = new Map<string, Set<QueuedPut>>();
 
   constructor(options: LeasedWritesOptions) {
     this.#options = options;
@@ -72,9 +84,9 @@ export class LeasedWrites {
       : this.#options.kv.transact(txn, context);
   }
 
-  async #transact(calls: StoreCalls, txn: TxnRequest): Promise<TxnOutcome> {
+  async #transact(calls: StoreCalls, txn: TxnRequest, mayPrune = true): Promise<TxnOutcome> {
     const full = { ...txn, success: withAttachments(txn.success), failure: withAttachments(txn.failure) };
-    for (let hasRoom = true; ; ) {
+    for (let hasRoom = mayPrune; ; ) {
       const outcome = await calls.transact(full, { noForward: calls.context.noForward });
       if (outcome.kind === 'transacted') {
         const { length } = outcome.succeeded ? txn.success : txn.failure;
@@ -98,60 +110,75 @@ export class LeasedWrites {
     return hasRoom;
   }
 
-  /** Like `KvService.execute`. */
-  execute(put: LeasedPut, context: RequestContext, done: Done): void {
-    this.#putAll([{ put, done }], context);
-  }
-
   /**
-   * Returns an `execute` for the puts of one batch. Those that start together share a transaction if they have the same
-   * lease and shard. One with an idempotency key runs alone, because a transaction records only one such key.
+   * Like `KvService.execute`. All transactions of a lease lock its members, so running them at once would only make them
+   * abort each other. Its puts therefore queue, and those that have waited together share a transaction.
    */
-  forBatch(): LeasedWrites['execute'] {
-    const groups = new Map<string, { put: LeasedPut; done: Done }[]>();
-    return (put, context, done) => {
-      if (put.idempotency !== null) return this.execute(put, context, done);
-      const lane = this.#laneOf(put);
-      if (groups.get(lane)?.push({ put, done })) return;
-      groups.set(lane, [{ put, done }]);
-      queueMicrotask(() => {
-        this.#putAll(groups.get(lane)!, context);
-        groups.delete(lane);
-      });
-    };
+  execute(put: LeasedPut, context: RequestContext, done: Done): void {
+    const { clock, shardOf } = this.#options;
+    // By shard, so that one which is down holds up no others.
+    const lane = `${put.lease} ${shardOf(put.key)} ${context.noForward}`;
+    const queue = this.#queues.get(lane) ?? new Set();
+    const turn = new Deadline(clock, TURN_SHARE * context.timeoutMs, context.isCancelled);
+    const timer = turn.onExpiry(() => queue.delete(queued) && done({ kind: 'failed', error: NO_TURN }));
+    const queued = { put, context, done, timer, deadlineMs: clock.monotonicMs() + context.timeoutMs };
+    queue.add(queued);
+    if (this.#queues.has(lane)) return;
+    this.#queues.set(lane, queue);
+    // Starts after the caller has returned, so that the puts of a batch are all in the queue.
+    queueMicrotask(() => void this.#drain(lane, queue));
   }
 
-  /** Includes the key's shard, so that one which is down holds up no others. */
-  #laneOf({ key, lease }: LeasedPut): string {
-    return `${lease} ${this.#options.shardOf(key)}`;
+  async #drain(lane: string, queue: Set<QueuedPut>): Promise<void> {
+    while (queue.size > 0) await this.#putAll(takeGroup(queue)).catch(this.#options.failed);
+    this.#queues.delete(lane);
   }
 
-  /** All transactions of a lease lock its members, so running them at once would only make them abort each other. */
-  #putAll(puts: readonly { put: LeasedPut; done: Done }[], context: RequestContext): void {
+  async #putAll(group: readonly QueuedPut[], mayPrune = true): Promise<void> {
     const { clock, failed } = this.#options;
-    const calls = new StoreCalls(this.#options, context);
-    const { put: first } = puts[0]!;
-    const lane = this.#laneOf(first);
-    const previous = this.#turns.get(lane);
-    const run = async (): Promise<TxnOutcome> => {
-      const isLate =
-        previous && (await withTimeout(clock, previous, TURN_SHARE * context.timeoutMs, 'late')) === 'late';
-      if (isLate || calls.deadline.isExpired()) return { kind: 'failed', error: NO_TURN };
-      const success = puts.map(({ put }) => ({ ...put, idempotency: null }));
-      return this.#transact(calls, { compare: [], success, failure: [], idempotency: first.idempotency });
+    const { put: first, context } = group[0]!;
+    const timeoutMs = Math.min(...group.map(({ deadlineMs }) => deadlineMs)) - clock.monotonicMs();
+    const observe = (position: string): void => {
+      for (const each of group) each.context.session?.observe(position);
     };
-    const running = run()
-      .catch((error: unknown): TxnOutcome => {
-        failed(error);
-        return { kind: 'failed', error: { code: 'internal', detail: 'the write failed; see the log of this node' } };
-      })
-      .then((outcome) => {
-        for (const [i, { done }] of puts.entries()) done(outcome.kind === 'failed' ? outcome : outcome.results[i]!);
-      })
-      .catch(failed);
-    const turn: Promise<unknown> = Promise.all([previous, running]).then(
-      () => this.#turns.get(lane) === turn && this.#turns.delete(lane),
-    );
-    this.#turns.set(lane, turn);
+    const calls = new StoreCalls(this.#options, {
+      ...context,
+      timeoutMs: Math.max(1, Math.floor(timeoutMs)),
+      session: { observe, requiredIndex: () => null, token: () => null },
+      isCancelled: () => group.every((each) => each.context.isCancelled?.()),
+    });
+    const success = group.map(({ put }) => ({ ...put, idempotency: null }));
+    const txn = { compare: [], success, failure: [], idempotency: first.idempotency };
+    const outcome = await this.#transact(calls, txn, mayPrune).catch((error: unknown): TxnOutcome => {
+      failed(error);
+      return { kind: 'failed', error: { code: 'internal', detail: 'the write failed; see the log of this node' } };
+    });
+    if (isFull(outcome) && group.length > 1) {
+      // Some of the keys may still fit.
+      const half = group.length >> 1;
+      await this.#putAll(group.slice(0, half), false);
+      return this.#putAll(group.slice(half), false);
+    }
+    for (const [i, { done }] of group.entries()) done(outcome.kind === 'failed' ? outcome : outcome.results[i]!);
   }
+}
+
+/**
+ * Removes the first puts that can share a transaction. One with an idempotency key runs alone, because a transaction
+ * records only one such key.
+ */
+function takeGroup(queue: Set<QueuedPut>): QueuedPut[] {
+  const group = new Map<string, QueuedPut>();
+  let bytes = 0;
+  for (const queued of queue) {
+    const { key, value, idempotency } = queued.put;
+    const name = key.toString('latin1');
+    bytes += value.length;
+    if (group.size > 0 && (idempotency !== null || group.has(name) || bytes > GROUP_BYTES)) break;
+    group.set(name, queued);
+    queue.delete(queued);
+    queued.timer.cancel();
+    if (idempotency !== null || group.size === TXN_NARROW_KEYS_MAX) break;
+  }
+  return [...group.values()];
 }

@@ -37,7 +37,7 @@ const clock = { monotonicMs: () => 0 };
 
 export class FakeKv implements KvService {
   /** Leases are tested against a simulated cluster. */
-  readonly leases = new Proxy({} as KvService['leases'], {
+  leases = new Proxy({} as KvService['leases'], {
     get: () => async () => ({ ok: false, error: { code: 'unavailable', detail: 'no leases' } }),
   });
   readonly records = new Map<string, Stored>();

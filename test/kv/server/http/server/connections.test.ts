@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
+import type { KvService } from '../../../../../src/kv/api/index.js';
 import { ApiFixture, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.js';
 
 let api: ApiFixture;
@@ -483,4 +484,20 @@ describe('close', () => {
     expect(await stuck.untilClosed()).toBe('');
     await api.api.close();
   });
+});
+
+it('lets a wait for a lock outlast the socket timeout, and cancels it when the server closes', async () => {
+  await start();
+  let isWaiting = false;
+  const acquire: KvService['leases']['acquire'] = async (_, { isCancelled }) => {
+    isWaiting = true;
+    await eventually(isCancelled!);
+    return { ok: false, error: { code: 'outcome_unknown', detail: 'interrupted' } };
+  };
+  api.kv.leases = { ...api.kv.leases, acquire };
+  const reply = api.call('POST', '/v1/locks/l?lease=1&wait=1h');
+  await eventually(() => isWaiting);
+  expect(api.connections.at(-1)!.timeout).toBe(0);
+  await api.api.close();
+  expect((await reply).status).toBe(504);
 });
