@@ -50,6 +50,7 @@ export { type Duration, type KeyInput, keyBytes, type ValueInput } from './argum
 export type { Election } from './coordination/election.js';
 export type { Lock } from './coordination/lock.js';
 export type { LockOptions } from './coordination/lock-request.js';
+export type { TransactScope, TransactValue } from './coordination/transact.js';
 export type { Transaction, TxnJson, TxnResult, TxnResultJson } from './coordination/transaction.js';
 export type { WatchOptions } from './coordination/watch.js';
 export type { WatchEvent } from './coordination/watch-events.js';

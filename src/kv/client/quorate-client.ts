@@ -1,9 +1,10 @@
 /** The public client. Adds updates, transactions, watches and locks to the methods for keys and administration. */
-import { checkOptions, checkType, FUNCTION, type KeyInput, type ValueInput } from './arguments.js';
+import { CALL_OPTIONS, checkOptions, checkType, FUNCTION, type KeyInput, type ValueInput } from './arguments.js';
 import { type ClientContext, createContext } from './context.js';
 import { Election } from './coordination/election.js';
 import type { Lock } from './coordination/lock.js';
 import { type LockOptions, LockRequest } from './coordination/lock-request.js';
+import { type TransactScope, transact } from './coordination/transact.js';
 import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
 import { Watch, type WatchOptions } from './coordination/watch.js';
 import type { WatchEvent } from './coordination/watch-events.js';
@@ -40,7 +41,7 @@ export class QuorateClient extends KeyClient {
   }
 
   /**
-   * Atomically replaces a value with a function of it. Keeps the key's remaining TTL and content type by default.
+   * Atomically replaces a value with a function of it. Keeps the key's expiry and content type by default.
    * @param updater runs again if another writer changes the key first; throw from it to write nothing
    * @throws QuorateError `precondition_failed` if conflicts continue until the timeout
    * @example await client.update('log', (text) => `${text ?? ''}started\n`);
@@ -74,6 +75,20 @@ export class QuorateClient extends KeyClient {
     };
     const stored = await this.update(key, updateBytes, asJson(updateOptions));
     return { ...stored, value };
+  }
+
+  /**
+   * Runs `work` as a strictly serializable transaction over up to 1,000 keys, and returns its result. If a key that it
+   * read has changed by the commit, nothing is written and `work` runs again, so it should have no other effects.
+   * @param work may see keys as of different times, but its result or error counts only if they were consistent
+   * @throws QuorateError `precondition_failed` if conflicts continue until the timeout
+   * @throws OutcomeUnknown if the writes may have been applied, as a whole
+   * @example await client.transact(async (tx) => { if (!(await tx.get('owner'))) tx.put('owner', 'ada'); });
+   */
+  async transact<T>(work: (tx: TransactScope) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
+    checkType('work', work, FUNCTION);
+    checkOptions(options, CALL_OPTIONS);
+    return transact(this.#context, this, work, options);
   }
 
   /**

@@ -47,6 +47,9 @@ function bytes(fields: Fields, name: string, encodingName: string): Buffer {
 }
 
 const written = (fields: Fields) => ({ revision: text(fields, 'revision'), version: number(fields, 'version') });
+const expiry = (fields: Fields) => ({
+  expiresInMs: fields['expires_in'] === undefined ? null : number(fields, 'expires_in'),
+});
 
 /** A single write's response has the same fields as its result in a batch or a transaction. */
 const DECODERS: { [Op in keyof OperationResults]: (fields: Fields, status: unknown) => OperationResults[Op] } = {
@@ -55,11 +58,11 @@ const DECODERS: { [Op in keyof OperationResults]: (fields: Fields, status: unkno
     contentType: text(fields, 'content_type'),
     ...written(fields),
     shard: text(fields, 'shard'),
-    expiresInMs: fields['expires_in'] === undefined ? null : number(fields, 'expires_in'),
+    ...expiry(fields),
   }),
   put: (fields, status) => ({ created: status === 201, ...written(fields), shard: text(fields, 'shard') }),
   delete: (fields) => ({ revision: text(fields, 'revision') }),
-  incr: (fields) => ({ value: BigInt(text(fields, 'value')), ...written(fields) }),
+  incr: (fields) => ({ value: BigInt(text(fields, 'value')), ...written(fields), ...expiry(fields) }),
   touch: written,
 };
 

@@ -60,21 +60,24 @@ export interface WriteOptions extends TouchOptions {
   readonly ifNoneMatch?: '*' | undefined;
 }
 
-export interface IncrOptions extends IdempotentOptions {
-  /** Applies only if the increment creates the key. */
+export interface ExpiryOptions {
+  /** Milliseconds, or a duration such as `90s`. A put also takes `keep`, and `none`, which is its default. */
   readonly ttl?: Duration | undefined;
+  /** Instead of `ttl`: when the key expires, as a date or in Unix milliseconds. */
+  readonly expiresAt?: Date | number | undefined;
 }
 
-export interface ValueOptions {
-  /** Milliseconds, or a duration such as `90s`. Default: no expiry. */
-  readonly ttl?: Duration | undefined;
+/** The expiry applies only if the increment creates the key. */
+export interface IncrOptions extends ExpiryOptions, IdempotentOptions {}
+
+export interface ValueOptions extends ExpiryOptions {
   /** Default `application/octet-stream`. */
   readonly contentType?: string | undefined;
 }
 
 export interface PutOptions extends ValueOptions, WriteOptions {}
 
-/** By default, an update keeps the key's remaining TTL and its content type. */
+/** By default, an update keeps the key's expiry and its content type. */
 export interface UpdateOptions extends ValueOptions, CallOptions {}
 
 export interface ParseOptions<T> {
@@ -99,6 +102,8 @@ export interface PutResult extends WriteResult {
 
 export interface IncrResult extends WriteResult {
   readonly value: bigint;
+  /** The TTL that remained at the increment, or null if the key does not expire. */
+  readonly expiresInMs: number | null;
 }
 
 export interface UpdateResult<T> extends PutResult {

@@ -6,7 +6,6 @@ import {
   checkOptions,
   checkText,
   checkType,
-  DURATION,
   type Duration,
   type KeyInput,
   type ValueInput,
@@ -15,10 +14,10 @@ import {
 import { type Call, jsonBody } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { asJson, encodeJson } from '../keys/json.js';
-import { IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
+import { EXPIRY_OPTIONS, IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
 import { idempotencyKeyOf, keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
 import { readResult, readView } from '../responses.js';
-import type { IdempotentOptions, OperationResults, ValueOptions } from '../types.js';
+import type { ExpiryOptions, IdempotentOptions, OperationResults, ValueOptions } from '../types.js';
 
 type Test = { revision: string } | { exists: boolean } | { value: string; encoding?: Op['key_encoding'] };
 
@@ -136,13 +135,13 @@ export class Transaction<Then extends Results = [], Else extends Results = []> {
   }
 
   /** Adds to a counter. If the value is not a number, the commit throws and applies nothing. */
-  incr(key: KeyInput, by: number | bigint = 1, options: Pick<ValueOptions, 'ttl'> = {}): With<Then, Else, 'incr'> {
-    checkOptions(options, { ttl: DURATION });
-    return this.#add(operations.incr(key, by, options.ttl));
+  incr(key: KeyInput, by: number | bigint = 1, options: ExpiryOptions = {}): With<Then, Else, 'incr'> {
+    checkOptions(options, EXPIRY_OPTIONS);
+    return this.#add(operations.incr(key, by, options));
   }
 
-  /** Sets a new expiry if the key exists. */
-  touch(key: KeyInput, ttl: Duration): With<Then, Else, 'touch'> {
+  /** Sets or removes the expiry if the key exists. */
+  touch(key: KeyInput, ttl: Duration | Date): With<Then, Else, 'touch'> {
     return this.#add(operations.touch(key, ttl));
   }
 

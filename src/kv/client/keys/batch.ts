@@ -25,7 +25,7 @@ export type BatchOperation = { readonly key: KeyInput } & (
   | ({ readonly op: 'put'; readonly value: ValueInput } & PutOptions)
   | ({ readonly op: 'delete' } & WriteOptions)
   | ({ readonly op: 'incr'; readonly by?: number | bigint } & IncrOptions)
-  | ({ readonly op: 'touch'; readonly ttl: Duration } & TouchOptions)
+  | ({ readonly op: 'touch'; readonly ttl: Duration | Date } & TouchOptions)
 );
 
 export type BatchResults<Ops extends readonly BatchOperation[]> = {

@@ -16,6 +16,7 @@ import { hasCode } from '../errors.js';
 import { readOperation } from '../responses.js';
 import type {
   CallOptions,
+  ExpiryOptions,
   IdempotentOptions,
   IncrOptions,
   OperationResults,
@@ -28,12 +29,13 @@ import type {
 import { operations, readCall, writeCall } from './operations.js';
 
 export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
-export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ttl: DURATION, contentType: STRING };
+export const EXPIRY_OPTIONS: OptionTypes<ExpiryOptions> = { ttl: DURATION, expiresAt: ['Date', 'number'] };
+export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ...EXPIRY_OPTIONS, contentType: STRING };
 export const IDEMPOTENT_OPTIONS: OptionTypes<IdempotentOptions> = {
   idempotencyKey: ['string', 'boolean'],
   ...CALL_OPTIONS,
 };
-const INCR_OPTIONS: OptionTypes<IncrOptions> = { ttl: DURATION, ...IDEMPOTENT_OPTIONS };
+const INCR_OPTIONS: OptionTypes<IncrOptions> = { ...EXPIRY_OPTIONS, ...IDEMPOTENT_OPTIONS };
 const TOUCH_OPTIONS: OptionTypes<TouchOptions> = { ifMatch: STRING, ...IDEMPOTENT_OPTIONS };
 const WRITE_OPTIONS: OptionTypes<WriteOptions> = { ifNoneMatch: STRING, ...TOUCH_OPTIONS };
 export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE_OPTIONS };
@@ -63,10 +65,10 @@ export class KeyCalls {
 
   incr(key: KeyInput, by: number | bigint, options: IncrOptions) {
     checkOptions(options, INCR_OPTIONS);
-    return this.#sender('incr', writeCall(this.#context, operations.incr(key, by, options.ttl), options), options);
+    return this.#sender('incr', writeCall(this.#context, operations.incr(key, by, options), options), options);
   }
 
-  touch(key: KeyInput, ttl: Duration, options: TouchOptions) {
+  touch(key: KeyInput, ttl: Duration | Date, options: TouchOptions) {
     checkOptions(options, TOUCH_OPTIONS);
     return this.#sender('touch', writeCall(this.#context, operations.touch(key, ttl), options), options);
   }

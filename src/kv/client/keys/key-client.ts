@@ -97,19 +97,19 @@ export class KeyClient extends AccessClient {
    * Atomically adds to a counter, which is stored as a decimal 64-bit integer. A missing key counts as 0.
    * @param by may be negative
    * @throws QuorateError `not_a_number` if the value is not such an integer, or would overflow
-   * @example const { value } = await client.incr(`requests/${address}`, 1, { ttl: '1m' });
+   * @example const { value, expiresInMs } = await client.incr(`requests/${address}`, 1, { ttl: '1m' });
    */
   async incr(key: KeyInput, by: number | bigint = 1, options: IncrOptions = {}): Promise<IncrResult> {
     return this.#calls.incr(key, by, options)();
   }
 
   /**
-   * Sets a new expiry and keeps the value. Returns null if the key does not exist.
-   * @param ttl milliseconds, or a duration such as `90s`
+   * Sets or removes the expiry, and keeps the value. Returns null if the key does not exist.
+   * @param ttl milliseconds, a duration such as `90s`, the date of expiry, or `none`
    * @throws QuorateError `precondition_failed` if `ifMatch` does not hold
    * @example await client.touch(`logins/${id}`, '30m');
    */
-  async touch(key: KeyInput, ttl: Duration, options: TouchOptions = {}): Promise<WriteResult | null> {
+  async touch(key: KeyInput, ttl: Duration | Date, options: TouchOptions = {}): Promise<WriteResult | null> {
     return this.#calls.touch(key, ttl, options)();
   }
 

@@ -2,11 +2,13 @@
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { IDEMPOTENCY_KEY } from '../../api/cluster-limits.js';
 import { formatDuration } from '../../api/duration.js';
+import { expiryTimeFault } from '../../api/expiry-time.js';
 import type { Op } from '../../api/index.js';
 import {
   checkedKey,
   checkText,
   checkType,
+  DURATION,
   type Duration,
   type KeyInput,
   ttlMsOf,
@@ -17,7 +19,7 @@ import type { Call } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
 import { encodeKeyPath } from '../key-path.js';
-import type { IdempotentOptions, ReadOptions, ValueOptions, WriteOptions } from '../types.js';
+import type { ExpiryOptions, IdempotentOptions, ReadOptions, ValueOptions, WriteOptions } from '../types.js';
 
 export interface Operation {
   readonly op: 'get' | 'put' | 'delete' | 'incr' | 'touch';
@@ -25,6 +27,7 @@ export interface Operation {
   readonly value?: Buffer;
   readonly contentType?: string;
   readonly ttl?: string | undefined;
+  readonly expiresAtMs?: number;
   readonly by?: string;
 }
 
@@ -32,36 +35,62 @@ const METHODS = { get: 'GET', put: 'PUT', delete: 'DELETE', incr: 'POST', touch:
 /** HTTP trims leading and trailing spaces. */
 const VISIBLE_AND_SPACE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
 
-const ttlText = (ttl: Duration | undefined) => (ttl === undefined ? undefined : formatDuration(ttlMsOf(ttl)));
+/** @param words what `ttl` may be besides a duration */
+function expiryOf({ ttl, expiresAt }: ExpiryOptions, ...words: string[]): Pick<Operation, 'ttl' | 'expiresAtMs'> {
+  if (expiresAt === undefined) {
+    if (ttl === undefined) return {};
+    return { ttl: typeof ttl === 'string' && words.includes(ttl) ? ttl : formatDuration(ttlMsOf(ttl)) };
+  }
+  if (ttl !== undefined) throw clientError('invalid_argument', 'ttl and expiresAt are mutually exclusive');
+  const expiresAtMs = Math.ceil(Number(expiresAt));
+  const fault = expiryTimeFault(expiresAtMs);
+  if (fault !== null) throw clientError('invalid_argument', `expiresAt ${fault}: ${expiresAt}`);
+  return { expiresAtMs };
+}
 
 /** Each checks its arguments. */
 export const operations = {
   get: (key: KeyInput): Operation => ({ op: 'get', key: checkedKey(key) }),
   delete: (key: KeyInput): Operation => ({ op: 'delete', key: checkedKey(key) }),
-  touch: (key: KeyInput, ttl: Duration): Operation => ({
-    op: 'touch',
-    key: checkedKey(key),
-    ttl: ttlText(ttlMsOf(ttl)),
-  }),
+  touch(key: KeyInput, ttl: Duration | Date): Operation {
+    checkType('ttl', ttl, [...DURATION, 'Date']);
+    const expiry = expiryOf(typeof ttl === 'object' ? { expiresAt: ttl } : { ttl }, 'none');
+    return { op: 'touch', key: checkedKey(key), ...expiry };
+  },
   put(key: KeyInput, value: ValueInput, options: ValueOptions): Operation {
     const contentType = options.contentType || 'application/octet-stream';
     checkText('content type', contentType, VISIBLE_AND_SPACE, 'visible ASCII characters');
-    return { op: 'put', key: checkedKey(key), value: valueBytes(value), contentType, ttl: ttlText(options.ttl) };
+    return {
+      op: 'put',
+      key: checkedKey(key),
+      value: valueBytes(value),
+      contentType,
+      ...expiryOf(options, 'keep', 'none'),
+    };
   },
-  incr(key: KeyInput, by: number | bigint, ttl: Duration | undefined): Operation {
+  incr(key: KeyInput, by: number | bigint, options: ExpiryOptions): Operation {
     checkType('by', by, ['number', 'bigint']);
     if (!(typeof by === 'number' ? Number.isSafeInteger(by) : BigInt.asIntN(64, by) === by)) {
       throw clientError('invalid_argument', `by must be a safe integer or a 64-bit bigint, not ${by}`);
     }
-    return { op: 'incr', key: checkedKey(key), by: String(by), ttl: ttlText(ttl) };
+    return { op: 'incr', key: checkedKey(key), by: String(by), ...expiryOf(options) };
   },
 };
 
 export const keyJson = (key: Buffer) => ({ key: key.toString('base64'), key_encoding: 'base64' }) as const;
 
-export function operationJson({ op, key, value, contentType, ttl, by }: Operation): Op {
+export function operationJson({ op, key, value, contentType, ttl, expiresAtMs, by }: Operation): Op {
   const encoding = value && 'base64';
-  return { op, ...keyJson(key), value: value?.toString('base64'), encoding, content_type: contentType, ttl, by } as Op;
+  return {
+    op,
+    ...keyJson(key),
+    value: value?.toString('base64'),
+    encoding,
+    content_type: contentType,
+    ttl,
+    expires_at: expiresAtMs,
+    by,
+  } as Op;
 }
 
 /** Returns the given idempotency key, a new one, or undefined if it is disabled. */
@@ -106,12 +135,13 @@ function conditionHeaders({ ifMatch, ifNoneMatch }: WriteOptions): Record<string
 }
 
 export function writeCall(context: ClientContext, operation: Operation, options: WriteOptions): Call {
-  const { op, key, value, contentType, ttl, by } = operation;
+  const { op, key, value, contentType, ttl, expiresAtMs, by } = operation;
   const { ifMatch, ifNoneMatch } = options;
   const method = METHODS[op];
   const query = method === 'POST' ? [`op=${op}`] : [];
   if (by !== undefined) query.push(`by=${by}`);
   if (ttl !== undefined) query.push(`ttl=${ttl}`);
+  if (expiresAtMs !== undefined) query.push(`expires_at=${expiresAtMs}`);
   const headers = conditionHeaders(options);
   if (contentType !== undefined) headers['Content-Type'] = contentType;
   const idempotencyKey = idempotencyKeyOf(context, options);

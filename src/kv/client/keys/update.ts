@@ -13,11 +13,12 @@ export type Updater<From, To = From> = (current: From | undefined) => To | Promi
 
 export const UPDATE_OPTIONS: OptionTypes<UpdateOptions> = { ...VALUE_OPTIONS, ...CALL_OPTIONS };
 
-/** Returns the options of a put that replaces exactly `current`, and by default keeps its TTL and content type. */
+/** Returns the options of a put that replaces exactly `current`, and by default keeps its expiry and content type. */
 function replacing(current: GetResult | null, options: UpdateOptions): PutOptions {
   if (current === null) return { ...options, ifNoneMatch: '*' };
-  const ttl = options.ttl ?? (current.expiresInMs === null ? undefined : Math.max(1, current.expiresInMs));
-  return { ...options, ttl, contentType: options.contentType ?? current.contentType, ifMatch: current.revision };
+  const { contentType = current.contentType, timeoutMs, signal, ...expiry } = options;
+  const setsExpiry = Object.values(expiry).some((option) => option !== undefined);
+  return { ...options, ttl: setsExpiry ? options.ttl : 'keep', contentType, ifMatch: current.revision };
 }
 
 export async function update(

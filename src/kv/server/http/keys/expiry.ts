@@ -1,6 +1,7 @@
 /** Parses `ttl`, `expires_at` and `lease`, which mean the same in a query and in an operation of a batch or transaction. */
-import { DURATION_MS_MAX, EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
+import { DURATION_MS_MAX } from '../../../api/cluster-limits.js';
 import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
+import { expiryTimeFault } from '../../../api/expiry-time.js';
 import type { Expiry, PutCommand } from '../../../api/keys.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { parseInteger } from '../server/query.js';
@@ -9,9 +10,7 @@ export type Lifetime = Expiry & Pick<PutCommand, 'lease'>;
 
 const NO_EXPIRY: Result<Expiry> = ok({ ttlMs: 0 });
 
-/**
- * @param at the position of the operation in the body, such as `ops[3]`, or null for query parameters
- */
+/** @param at the position of the operation in the body, such as `ops[3]`, or null for query parameters */
 export function parseExpiry(
   kind: 'put' | 'incr' | 'touch',
   ttl: string | null,
@@ -39,15 +38,10 @@ export function parseExpiry(
   return ok({ ttlMs });
 }
 
-/** Does not consult a clock: a retry must be as valid as the first attempt, even if the time has passed meanwhile. */
 function parseTime(text: string, at: string | null): Result<Expiry> {
   const expiresAtMs = parseInteger(text);
-  if (!(expiresAtMs >= 1 && expiresAtMs <= EXPIRES_AT_MAX)) {
-    return invalid(at, 'expires_at', `must be a Unix time in milliseconds, from 1 to ${EXPIRES_AT_MAX}`);
-  }
-  // Any present date in seconds has ten digits. As milliseconds it lies in 1970, and the write would delete the key.
-  if (text.length === 10) return invalid(at, 'expires_at', 'must be in milliseconds, but looks like seconds');
-  return ok({ ttlMs: 0, expiresAtMs });
+  const fault = expiryTimeFault(expiresAtMs);
+  return fault === null ? ok({ ttlMs: 0, expiresAtMs }) : invalid(at, 'expires_at', fault);
 }
 
 const invalid = (at: string | null, field: string, rule: string) =>

@@ -1,0 +1,246 @@
+/**
+ * Runs a function as an optimistic transaction, as in FoundationDB: records its reads, buffers its writes, and commits
+ * them if nothing that it read has changed.
+ *
+ * The reads happen at different times, but the commit compares all of them at one instant. If they hold, the function
+ * has seen exactly the state of that instant, and so could have run then. A key that was created and deleted in between
+ * does not matter: the function saw only that it is missing, which is true again.
+ */
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { TXN_KEYS_MAX } from '../../api/cluster-limits.js';
+import { isInt64, parseInt64 } from '../../api/counter.js';
+import { abortable, childController, sleep } from '../abort.js';
+import { checkedKey, checkOptions, type Duration, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
+import { backoffMs } from '../calls/backoff.js';
+import { checkTimeout } from '../calls/retrying-caller.js';
+import type { ClientContext } from '../context.js';
+import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
+import { asJson, decodeJson, encodeJson } from '../keys/json.js';
+import { EXPIRY_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
+import type { KeyClient } from '../keys/key-client.js';
+import { keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
+import type { CallOptions, ExpiryOptions, GetResult, ParseOptions, ValueOptions } from '../types.js';
+import { sendTxn } from './transaction.js';
+
+/** A key as the function sees it, including its own writes. */
+export interface TransactValue<T = Buffer> {
+  readonly value: T;
+  readonly contentType: string;
+}
+
+/** Reads and writes keys within `transact()`. Writes take effect at the commit, but later reads see them at once. */
+export interface TransactScope {
+  /** Reads a key. Returns null if it does not exist. */
+  get(key: KeyInput): Promise<TransactValue | null>;
+  getJson<T = unknown>(key: KeyInput, options?: ParseOptions<T>): Promise<TransactValue<T> | null>;
+  /** Writes a key, replacing its value and expiry. */
+  put(key: KeyInput, value: ValueInput, options?: ValueOptions): void;
+  putJson<T>(key: KeyInput, value: T, options?: ValueOptions): void;
+  delete(key: KeyInput): void;
+  /** Adds to a counter. As the only use of its key, it reads nothing and so causes no conflict. */
+  incr(key: KeyInput, by?: number | bigint, options?: ExpiryOptions): void;
+  /** Sets or removes the expiry if the key exists. */
+  touch(key: KeyInput, ttl: Duration | Date): void;
+}
+
+/**
+ * Stops the delay at about 300 ms. A longer one would leave a transaction on a busy key too few attempts against others
+ * that have just started, and have no delay yet.
+ */
+const BACKOFF_DOUBLINGS_MAX = 4;
+
+interface KeyUse {
+  readonly key: Buffer;
+  /** In order, from the last one that does not depend on the key's state. */
+  writes: readonly Operation[];
+  reading?: Promise<GetResult | null>;
+  /** Set once the read has completed. `moved` aborts when the client leaves the cluster that responded. */
+  seen?: { readonly revision: string | null; readonly moved: AbortSignal };
+}
+
+const overwrites = ({ op, ttl }: Operation): boolean => op === 'delete' || (op === 'put' && ttl !== 'keep');
+
+/** Applies a write to a key's state, given as the put that would produce it, or as null for a missing key. */
+function applied(state: Operation | null, write: Operation): Operation | null {
+  switch (write.op) {
+    case 'put':
+      if (write.ttl !== 'keep') return write;
+      return { ...(state ?? { ...write, ttl: undefined }), value: write.value!, contentType: write.contentType! };
+    case 'touch':
+      return state && { ...write, op: 'put', value: state.value!, contentType: state.contentType! };
+    case 'incr': {
+      const { by, ...created } = write;
+      const count = state === null ? 0n : parseInt64(state.value!.toString('latin1'));
+      if (count === null || !isInt64(count + BigInt(by!))) {
+        throw clientError('not_a_number', `the value of ${write.key} or the sum is not a decimal int64`);
+      }
+      const value = Buffer.from(String(count + BigInt(by!)));
+      return { ...(state ?? { ...created, op: 'put', contentType: 'text/plain' }), value };
+    }
+    default:
+      return null;
+  }
+}
+
+/** One run of the function. */
+class Attempt {
+  readonly #context: ClientContext;
+  readonly #client: KeyClient;
+  readonly #options: CallOptions;
+  readonly #uses = new Map<string, KeyUse>();
+  readonly #readErrors = new Set<unknown>();
+  #hasEnded = false;
+
+  readonly #scope: TransactScope = {
+    get: async (key) => {
+      const state = await this.#stateOf(this.#use(checkedKey(key)));
+      // A copy, because the function may change the buffer, and read the key again or have it committed.
+      return state && { value: Buffer.from(state.value!), contentType: state.contentType! };
+    },
+    getJson: async (key, options = {}) => {
+      checkOptions(options, { parse: FUNCTION });
+      const found = await this.#scope.get(key);
+      return found && { ...found, value: decodeJson(key, found.value, options.parse) };
+    },
+    put: (key, value, options = {}) => {
+      checkOptions(options, VALUE_OPTIONS);
+      this.#write(operations.put(key, value, options));
+    },
+    putJson: (key, value, options = {}) => {
+      checkOptions(options, VALUE_OPTIONS);
+      this.#scope.put(key, encodeJson(value), asJson(options));
+    },
+    delete: (key) => this.#write(operations.delete(key)),
+    incr: (key, by = 1, options = {}) => {
+      checkOptions(options, EXPIRY_OPTIONS);
+      this.#write(operations.incr(key, by, options));
+    },
+    touch: (key, ttl) => this.#write(operations.touch(key, ttl)),
+  };
+
+  constructor(context: ClientContext, client: KeyClient, options: CallOptions) {
+    this.#context = context;
+    this.#client = client;
+    this.#options = options;
+  }
+
+  /** Resolves to null after a conflict, in which case nothing was written. */
+  async run<T>(work: (tx: TransactScope) => T | Promise<T>): Promise<{ readonly result: T } | null> {
+    let result: T;
+    let writes: Operation[];
+    try {
+      try {
+        result = await abortable(Promise.resolve(work(this.#scope)), this.#options.signal);
+      } finally {
+        this.#hasEnded = true;
+      }
+      writes = await this.#mergedWrites();
+    } catch (error) {
+      // A failed read is no consequence of what was read before. An unknown outcome is that of a write which the
+      // function made directly, and which a retry could apply twice.
+      if (this.#readErrors.has(error) || error instanceof OutcomeUnknown) throw error;
+      this.#options.signal?.throwIfAborted();
+      if (await this.#commit([])) throw error;
+      return null;
+    }
+    return (await this.#commit(writes)) ? { result } : null;
+  }
+
+  #use(key: Buffer): KeyUse {
+    if (this.#hasEnded) throw new TypeError('the transaction has ended; await every call within its function');
+    const name = key.toString('latin1');
+    const use = this.#uses.get(name) ?? { key: Buffer.from(key), writes: [] };
+    // The server would reject the commit too, but then the reads that led here could not be validated.
+    if (!this.#uses.has(name) && this.#uses.size === TXN_KEYS_MAX) {
+      throw clientError('invalid_body', `a transaction can use at most ${TXN_KEYS_MAX} keys`);
+    }
+    this.#uses.set(name, use);
+    return use;
+  }
+
+  #write(operation: Operation): void {
+    const use = this.#use(operation.key);
+    const { value } = operation;
+    const write = { ...operation, key: use.key, ...(value && { value: Buffer.from(value) }) };
+    use.writes = overwrites(write) ? [write] : [...use.writes, write];
+  }
+
+  /** Returns the key's state after the writes made before this call. Reads the key if it depends on that. */
+  async #stateOf(use: KeyUse): Promise<Operation | null> {
+    const { key, writes } = use;
+    const stored = writes[0] !== undefined && overwrites(writes[0]) ? null : await this.#read(use);
+    const state: Operation | null = stored && {
+      op: 'put',
+      key,
+      value: stored.value,
+      contentType: stored.contentType,
+      ttl: 'keep',
+    };
+    return writes.reduce(applied, state);
+  }
+
+  async #read(use: KeyUse): Promise<GetResult | null> {
+    use.reading ??= this.#client.get(use.key, this.#options);
+    try {
+      const stored = await use.reading;
+      use.seen ??= { revision: stored?.revision ?? null, moved: this.#context.identity.moved };
+      return stored;
+    } catch (error) {
+      this.#readErrors.add(error);
+      throw error;
+    }
+  }
+
+  /** A transaction can write each key only once. */
+  #mergedWrites(): Promise<Operation[]> {
+    const written = [...this.#uses.values()].filter(({ writes }) => writes.length > 0);
+    const merge = async (use: KeyUse): Promise<Operation> =>
+      use.writes.length === 1 ? use.writes[0]! : ((await this.#stateOf(use)) ?? operations.delete(use.key));
+    return Promise.all(written.map(merge));
+  }
+
+  /** Applies the writes if all reads still hold, and resolves to whether they did. */
+  async #commit(writes: readonly Operation[]): Promise<boolean> {
+    const reads = [...this.#uses.values()].flatMap(({ key, seen }) => (seen === undefined ? [] : { key, ...seen }));
+    // A single read is the state at one instant already.
+    if (writes.length === 0 && reads.length <= 1) return true;
+    // Revisions mean nothing in another cluster.
+    const hasMoved = (): boolean => reads.some(({ moved }) => moved.aborted);
+    if (hasMoved()) return false;
+    const compare = reads.map(({ key, revision }) => ({ ...keyJson(key), revision: revision ?? '0' }));
+    const [anchor] = [...reads, ...writes].map(({ key }) => key).sort(Buffer.compare);
+    try {
+      const txn = { compare, success: writes.map(operationJson) };
+      return (await sendTxn(this.#context, txn, this.#options, slotOfKey(anchor!))).succeeded;
+    } catch (error) {
+      // The caller cannot send this commit again, and would apply the writes twice by running the function again.
+      if (error instanceof OutcomeUnknown) throw new OutcomeUnknown(error.detail, null);
+      if (hasMoved() && hasCode(error, 'wrong_cluster')) return false;
+      throw error;
+    }
+  }
+}
+
+export async function transact<T>(
+  context: ClientContext,
+  client: KeyClient,
+  work: (tx: TransactScope) => T | Promise<T>,
+  { timeoutMs = context.timeoutMs, signal }: CallOptions,
+): Promise<T> {
+  const { clock, random, closed } = context;
+  const deadlineMs = clock.monotonicMs() + checkTimeout(timeoutMs);
+  for (let conflicts = 0; ; conflicts++) {
+    signal?.throwIfAborted();
+    closed.throwIfAborted();
+    // Each request gets the full timeout: cutting the commit short would turn a conflict into an unknown outcome.
+    const outcome = await new Attempt(context, client, { timeoutMs, signal }).run(work);
+    if (outcome !== null) return outcome.result;
+    const delayMs = backoffMs(Math.min(conflicts, BACKOFF_DOUBLINGS_MAX), random);
+    if (clock.monotonicMs() + delayMs >= deadlineMs) {
+      const detail = `the keys that the transaction read changed in each of ${conflicts + 1} attempts; nothing was written`;
+      throw clientError('precondition_failed', detail);
+    }
+    const stop = childController(signal, closed);
+    await sleep(clock, delayMs, stop.signal).finally(() => stop.abort());
+  }
+}
