@@ -37,6 +37,16 @@ test('imports an export into another cluster', async () => {
   await destination.deletePrefix('copy/');
 });
 
+test('carries the time of expiry with --absolute-expiry', async () => {
+  const expiresAt = Date.now() + 3_600_000;
+  await source.put('dated', 'v', { expiresAt });
+  const line = JSON.parse((await quorate(primary, 'export dated --absolute-expiry')).out);
+  expect(line.expires_at).toBeCloseTo(expiresAt, -3.5);
+  await quorate(standby, 'import', JSON.stringify({ ...line, expires_at: expiresAt - 600_000 }));
+  expect((await destination.get('dated'))?.expiresInMs).toBeCloseTo(expiresAt - 600_000 - Date.now(), -3.5);
+  await Promise.all([source, destination].map((client) => client.delete('dated')));
+});
+
 test.each([
   ['malformed', '{'],
   ['rejected', JSON.stringify({ key: 'large', value: 'x'.repeat(2 ** 20 + 1) })],

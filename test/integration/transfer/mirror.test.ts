@@ -68,6 +68,21 @@ slowScenario('copies keys, then follows all kinds of changes', async ({ source, 
   await expectEqual(mirror);
 });
 
+slowScenario('does not extend a TTL while a change waits for the destination', async (scene) => {
+  const { source, destination, start, sleep, until, expectEqual } = scene;
+  const { mirror, writer } = start();
+  await expectEqual(mirror);
+  writer.interceptOnce((_, forward) => sleep(2_000).then(forward));
+  await source.put('first', 'v');
+  await until(() => writer.intercept === null);
+  await source.put('k', 'v', { ttl: '1m' });
+  await source.put('past', 'v', { expiresAt: 1 });
+  await source.put('far', 'v', { expiresAt: new Date('9999-01-01') });
+  await until(() => destination.get('far'));
+  const [original, copy] = await Promise.all([source.get('k'), destination.get('k')]);
+  expect(copy!.expiresInMs).toBeCloseTo(original!.expiresInMs!, -2.6);
+});
+
 scenario('leaves keys outside the prefix alone', async ({ source, destination, start }) => {
   await putAll(source, ['a/1', 'b/1']);
   await destination.put('c/1', 'v');

@@ -61,7 +61,7 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   async function save() {
     const invalid = draft.encoding === 'Text' && /[/+]json\s*(;|$)/i.test(contentType) && jsonError(draft.text);
     if (invalid) throw new Error(`The value is not valid JSON: ${invalid}`);
-    const expiry = parseTtl(ttl ?? remainingTtl(base));
+    const expiry = ttl === undefined ? 'keep' : parseTtl(ttl);
     try {
       await client.put(parseKey(name), fromDraft(draft), { contentType, ttl: expiry, ...unchangedSince(base) });
     } catch (failure) {

@@ -1,6 +1,6 @@
 /** Writes the keys of a backup that have a prefix to a live cluster, as ordinary puts. */
 
-import { DURATION_MS_MAX } from '../../api/cluster-limits.js';
+import { EXPIRES_AT_MAX } from '../../api/cluster-limits.js';
 import { decodeStoredItem } from '../../api/format/backup-page.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
 import type { QuorateClient } from '../../client/index.js';
@@ -26,7 +26,8 @@ export async function restorePrefix(
 ): Promise<{ readonly restored: number; readonly kept: number; readonly expired: number }> {
   // The local clock may be wrong. So may the backup's date, which then counts as the present, as in a full restore.
   const { time } = await client.request('GET /v1/time', {});
-  const baseMs = Math.max(Date.parse(time), Date.parse(backup.manifest.created)) - monotonicMs();
+  const baseMs = Date.parse(time) - monotonicMs();
+  const aheadMs = Math.max(0, Date.parse(backup.manifest.created) - Date.parse(time));
   const writer = new BulkWriter(client);
   let live = 0;
   let expired = 0;
@@ -37,16 +38,15 @@ export async function restorePrefix(
       // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
       if (isCheckpointKey(key)) continue;
       const { value, contentType, expiresMs } = decodeRecord(row);
-      const remainingMs = Math.min(Math.ceil(expiresMs - baseMs - monotonicMs()), DURATION_MS_MAX);
-      const expiresInMs = expiresMs === 0 ? null : remainingMs;
-      if (expiresInMs !== null && expiresInMs <= 0) {
+      const expiresAtMs = expiresMs === 0 ? undefined : Math.min(expiresMs - aheadMs, EXPIRES_AT_MAX);
+      if (expiresAtMs !== undefined && expiresAtMs <= baseMs + monotonicMs()) {
         expired++;
         continue;
       }
       live++;
-      await writer.add({ key, value, contentType, expiresInMs, ifAbsent: keepExisting });
+      await writer.add({ key, value, contentType, expiresInMs: null, expiresAtMs, ifAbsent: keepExisting });
     }
-    // Queued items would keep their whole file in memory, and their TTLs would start late.
+    // Queued items would keep their whole file in memory.
     await writer.flush();
   }
   if (live + expired === 0) throw new BackupError('the backup has no key with this prefix');

@@ -1,4 +1,5 @@
 /** Stores a stream of keys as ordinary writes, with bounded memory. */
+import { DURATION_MS_MAX } from '../../api/cluster-limits.js';
 import type { QuorateClient } from '../../client/index.js';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
@@ -8,6 +9,8 @@ export interface Item {
   readonly contentType: string | null;
   /** Positive, or null if the key does not expire. */
   readonly expiresInMs: number | null;
+  /** Instead of `expiresInMs`: a Unix time, which a delay of the write does not move. */
+  readonly expiresAtMs?: number | undefined;
   /** Skip the item if its key exists. */
   readonly ifAbsent?: boolean;
 }
@@ -15,9 +18,11 @@ export interface Item {
 const WINDOW_ITEMS = 1_000;
 const WINDOW_BYTES = 2 * 1024 * 1024;
 
-export const valueOptionsOf = ({ contentType, expiresInMs }: Item) => ({
+export const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
   contentType: contentType ?? undefined,
-  ttl: expiresInMs ?? undefined,
+  // A key that was given its time of expiry can have more than the longest TTL left.
+  ttl: expiresInMs === null ? undefined : Math.min(expiresInMs, DURATION_MS_MAX),
+  expiresAt: expiresAtMs,
 });
 
 /** Writes of one key keep their order. After a failure, later items of the same window may have been stored. */

@@ -3,7 +3,8 @@ import { isUtf8 } from 'node:buffer';
 import { JSONParser } from '@streamparser/json';
 import * as z from 'zod';
 import { decodeText } from '../../api/base64.js';
-import { CONTENT_TYPE, DURATION_MS_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { CONTENT_TYPE, EXPIRES_AT_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { expiryTimeFault } from '../../api/expiry-time.js';
 import { keyFields, valueFields } from '../../api/ops.js';
 import type { Item } from './bulk-writer.js';
 
@@ -20,7 +21,8 @@ const lineSchema = z.strictObject({
   ...keyFields,
   ...valueFields,
   content_type: z.string().trim().regex(CONTENT_TYPE, 'must be at most 256 visible ASCII characters').nullish(),
-  expires_in: z.int().min(0).max(DURATION_MS_MAX).nullish(),
+  expires_in: z.int().min(0).max(EXPIRES_AT_MAX).nullish(),
+  expires_at: z.number().nullish(),
   revision: z.unknown().optional(),
   version: z.unknown().optional(),
 });
@@ -45,7 +47,12 @@ function itemOf(fields: z.output<typeof lineSchema>, position: string): InputIte
     throw new Error(`${position}: key: must be 1 to ${KEY_BYTES_MAX} bytes`);
   }
   const contentType = fields.content_type ?? null;
-  return { key, value, contentType, expiresInMs: expiresInMs === 0 ? 1 : expiresInMs, position };
+  const item = { key, value, contentType, expiresInMs: expiresInMs === 0 ? 1 : expiresInMs, position };
+  const expiresAtMs = fields.expires_at ?? null;
+  if (expiresAtMs === null) return item;
+  const fault = expiresInMs === null ? expiryTimeFault(expiresAtMs) : 'cannot be combined with expires_in';
+  if (fault !== null) throw new Error(`${position}: expires_at: ${fault}`);
+  return { ...item, expiresAtMs };
 }
 
 /** `node:readline` would replace invalid UTF-8 silently, and has no limit on the length of a line. */

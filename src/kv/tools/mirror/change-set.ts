@@ -1,5 +1,6 @@
 /** The changes that a mirror applies in one transaction. */
 import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import type { ClientClock } from '../../client/index.js';
 import type { Item } from '../import/bulk-writer.js';
 
 /** The new state of a key. A null value deletes it. */
@@ -12,8 +13,13 @@ const FULL_BYTES = 512 * 1024;
 
 /** Keeps only the last change of each key. */
 export class ChangeSet {
-  readonly #byKey = new Map<string, Change>();
+  readonly #clock: ClientClock;
+  readonly #byKey = new Map<string, { readonly change: Change; readonly addedMs: number }>();
   #bytes = 0;
+
+  constructor(clock: ClientClock) {
+    this.#clock = clock;
+  }
 
   get size(): number {
     return this.#byKey.size;
@@ -24,11 +30,19 @@ export class ChangeSet {
   }
 
   add(change: Change): void {
-    this.#byKey.set(change.key.toString('latin1'), change);
+    this.#byKey.set(change.key.toString('latin1'), { change, addedMs: this.#clock.monotonicMs() });
     this.#bytes += change.key.length + (change.value?.length ?? 0);
   }
 
-  [Symbol.iterator](): Iterator<Change> {
-    return this.#byKey.values();
+  /**
+   * Deducts from each TTL the time that its change has waited here. Sending a time of expiry instead would make keys
+   * expire early if the clocks of the two clusters differ.
+   */
+  *[Symbol.iterator](): Iterator<Change> {
+    for (const { change, addedMs } of this.#byKey.values()) {
+      const waitedMs = Math.floor(this.#clock.monotonicMs() - addedMs);
+      if (change.value === null || change.expiresInMs === null) yield change;
+      else yield { ...change, expiresInMs: Math.max(1, change.expiresInMs - waitedMs) };
+    }
   }
 }

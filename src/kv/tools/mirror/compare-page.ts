@@ -1,7 +1,7 @@
 /** One step of a mirror's full copy: compares the next keys of both clusters. */
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { prefixSuccessor } from '../../api/key-range.js';
-import type { ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
+import type { ClientClock, ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
 import { type Change, ChangeSet } from './change-set.js';
 import { isCheckpointKey } from './checkpoint.js';
 
@@ -26,10 +26,10 @@ async function firstPage(client: QuorateClient, prefix: Buffer, start: Buffer): 
   return page;
 }
 
-function inSets(changes: readonly Change[]): ChangeSet[] {
+function inSets(changes: readonly Change[], clock: ClientClock): ChangeSet[] {
   const sets: ChangeSet[] = [];
   for (const change of changes) {
-    if (sets.at(-1)?.isFull !== false) sets.push(new ChangeSet());
+    if (sets.at(-1)?.isFull !== false) sets.push(new ChangeSet(clock));
     sets.at(-1)!.add(change);
   }
   return sets;
@@ -40,7 +40,12 @@ function inSets(changes: readonly Change[]): ChangeSet[] {
  * `next` is null at the end of the prefix.
  */
 export async function comparePage(
-  { source, destination, prefix }: { source: QuorateClient; destination: QuorateClient; prefix: Buffer },
+  {
+    source,
+    destination,
+    prefix,
+    clock,
+  }: { source: QuorateClient; destination: QuorateClient; prefix: Buffer; clock: ClientClock },
   start: Buffer,
 ): Promise<{ readonly changes: readonly ChangeSet[]; readonly next: Buffer | null }> {
   const pages = await Promise.all([firstPage(source, prefix, start), firstPage(destination, prefix, start)]);
@@ -55,7 +60,7 @@ export async function comparePage(
   const changes: Change[] = [];
   for (const [name, item] of originals) if (!isCopyOf(item, copies.get(name))) changes.push(item);
   for (const [name, { key }] of copies) if (!originals.has(name)) changes.push({ key, value: null });
-  return { changes: inSets(changes), next: last === undefined ? null : keyAfter(last) };
+  return { changes: inSets(changes, clock), next: last === undefined ? null : keyAfter(last) };
 }
 
 /** Returns the smallest valid key above `key`, or null if there is none. */

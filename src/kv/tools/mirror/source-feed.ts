@@ -48,7 +48,7 @@ export class SourceFeed {
   readonly #options: SourceOptions;
   readonly #arrived = new Signal();
   readonly #taken = new Signal();
-  #changes = new ChangeSet();
+  #changes: ChangeSet;
   #cursor: string;
   #probes: Probe[] = [];
   #hasNews = false;
@@ -57,6 +57,7 @@ export class SourceFeed {
   /** Reads from `cursor` until `signal` aborts. */
   constructor(options: SourceOptions, cursor: string, signal: AbortSignal) {
     this.#options = options;
+    this.#changes = new ChangeSet(options.clock);
     this.#cursor = cursor;
     Promise.all([this.#follow(signal), this.#probe(signal)]).catch((error) => {
       this.#failure = { error };
@@ -75,7 +76,7 @@ export class SourceFeed {
     const reached = this.#probes.findLastIndex((probe) => hasReached(this.#cursor, probe.cursor));
     const completeUntilMs = this.#probes.splice(0, reached + 1).at(-1)?.atMs;
     const batch = { changes: this.#changes, cursor: this.#cursor, completeUntilMs };
-    this.#changes = new ChangeSet();
+    this.#changes = new ChangeSet(this.#options.clock);
     this.#hasNews = false;
     this.#taken.notifyAll();
     return batch;

@@ -44,6 +44,37 @@ const found = (body: string | Buffer): FakeReply => ({
   body,
 });
 
+describe('expiry', () => {
+  const updated = json(200, { value: '1', revision: '7', version: 1, shard: 's1', expires_in: 500 });
+
+  test.each([
+    ['put k v --ttl keep', 'ttl=keep'],
+    ['put k v --expires-at 1896091200000', 'expires_at=1896091200000'],
+    ['touch k --ttl none', 'op=touch&ttl=none'],
+    ['touch k --expires-at 2030-01-31T13:00+01:00', 'op=touch&expires_at=1896091200000'],
+    ['incr k --expires-at 2030-01-31T12:00:00Z', 'op=incr&by=1&expires_at=1896091200000'],
+  ])('%s', async (line, query) => {
+    const { exit, requests } = await runAgainst(updated, line.split(' '));
+    expect([exit, requests[0]?.target]).toEqual([0, `/v1/kv/k?${query}`]);
+  });
+
+  test.each([
+    'put k v --ttl 1s --expires-at 1896091200000',
+    'put k v --expires-at 1896091200',
+    'put k v --expires-at 2030-01-31T12:00:00',
+    'put k v --expires-at 2030-02-30T12:00:00Z',
+    'touch k --ttl keep',
+    'incr k --ttl none',
+  ])('%s is a usage error', async (line) => {
+    expect(await runAgainst(updated, line.split(' '))).toMatchObject({ exit: 2, requests: [] });
+  });
+
+  test('incr reports the remaining TTL', async () => {
+    const { out } = await runAgainst(updated, ['incr', 'k', '-o', 'json']);
+    expect(JSON.parse(out)).toMatchObject({ value: '1', expires_in: 500 });
+  });
+});
+
 describe('put', () => {
   test('sends key and value verbatim', async () => {
     const { exit, out, err, requests } = await runAgainst(stored, ['put', '0042', '007']);

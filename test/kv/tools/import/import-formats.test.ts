@@ -26,6 +26,8 @@ describe('JSON lines', () => {
     ['{"key":"\\ud800","value":""}', 'key: is not valid utf8'],
     ['{"key":"a","value":"!","encoding":"base64"}', 'value: is not valid base64'],
     ['{"key":"a","value":"","expires_in":-1}', 'expires_in: '],
+    ['{"key":"a","value":"","expires_at":1900000000}', 'expires_at: must be in milliseconds'],
+    ['{"key":"a","value":"","expires_at":1,"expires_in":1}', 'expires_at: cannot be combined'],
     ['{"key":"a","value":"","encodng":"base64"}', 'Unrecognized key: "encodng"'],
   ])('reports the line number of %s', async (line, reason) => {
     await expect(read(Buffer.from(`{"key":"a","value":""}\n${line}\n`, 'latin1'))).rejects.toThrow(`line 2: ${reason}`);

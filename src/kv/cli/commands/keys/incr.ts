@@ -1,7 +1,8 @@
 /** `quorate incr`: adds to a counter and prints its new value. */
 import type { Argv } from 'yargs';
+import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.js';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseDuration, parseKey } from '../../args/values.js';
+import { parseKey } from '../../args/values.js';
 import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { keyFields } from '../../render/format.js';
@@ -17,16 +18,21 @@ export const incrCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('by', { type: 'string', default: '1', describe: 'Amount to add; may be negative' })
         .option('enc', ENC_OPTION)
         .option('ttl', valueOption('Time to live if this creates the key, e.g. 90s'))
+        .option('expires-at', EXPIRES_AT_OPTION)
         .option('idempotency-key', IDEMPOTENCY_KEY_OPTION),
     async (args) => {
       const { by, idempotencyKey } = args;
       const key = parseKey(args.key, args.enc);
       if (!/^-?[0-9]+$/.test(by)) throw new UsageError(`by: must be an integer, not ${JSON.stringify(by)}`);
-      const ttl = args.ttl === undefined ? undefined : parseDuration('--ttl', args.ttl);
-      const counter = await withClient(args, (client) =>
-        withHints(WRITE_HINTS, () => client.incr(key, BigInt(by), { ttl, idempotencyKey })),
+      const expiry = parseExpiry(args);
+      const { expiresInMs, ...counter } = await withClient(args, (client) =>
+        withHints(WRITE_HINTS, () => client.incr(key, BigInt(by), { ...expiry, idempotencyKey })),
       );
       const value = String(counter.value);
-      await print(args.output, { ...keyFields(key), ...counter, value }, () => value);
+      await print(
+        args.output,
+        { ...keyFields(key), ...counter, value, ...(expiresInMs !== null && { expires_in: expiresInMs }) },
+        () => value,
+      );
     },
   );

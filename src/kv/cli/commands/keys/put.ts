@@ -1,8 +1,9 @@
 /** `quorate put`: writes a key. */
 import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
+import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.js';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseDuration, parseKey, parseRevision, parseText } from '../../args/values.js';
+import { parseKey, parseRevision, parseText } from '../../args/values.js';
 import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
 import { keyFields, printable } from '../../render/format.js';
@@ -22,7 +23,8 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('key', { type: 'string', demandOption: true, describe: 'Key to write' })
         .positional('value', { type: 'string', describe: 'Value (default: read from stdin)' })
         .option('enc', ENC_OPTION)
-        .option('ttl', valueOption('Time to live, e.g. 90s or 30d'))
+        .option('ttl', valueOption('Time to live, e.g. 90s or 30d, or keep'))
+        .option('expires-at', EXPIRES_AT_OPTION)
         .option('content-type', valueOption('Content type to store with the value'))
         .option('if-match', valueOption('Write only if the key has this revision, or with * if it exists'))
         .option('if-none-match', valueOption('With *, write only if the key does not exist'))
@@ -32,8 +34,8 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 put photos/1 < photo.png', 'Write the contents of a file'),
     async (args) => {
       const key = parseKey(args.key, args.enc);
-      const { ttl, contentType, ifMatch, ifNoneMatch, idempotencyKey } = args;
-      if (ttl !== undefined) parseDuration('--ttl', ttl);
+      const { contentType, ifMatch, ifNoneMatch, idempotencyKey } = args;
+      const expiry = parseExpiry(args, 'keep', 'none');
       if (ifNoneMatch !== undefined && ifNoneMatch !== '*')
         throw new UsageError('--if-none-match: only * is supported');
       if (ifMatch !== undefined && ifNoneMatch !== undefined) {
@@ -45,7 +47,13 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
           : parseText('value', args.value, 'omit VALUE and pass it on stdin');
       const stored = await withClient(args, (client) =>
         withHints(WRITE_HINTS, () =>
-          client.put(key, value, { ttl, contentType, ifMatch: parseRevision(ifMatch), ifNoneMatch, idempotencyKey }),
+          client.put(key, value, {
+            ...expiry,
+            contentType,
+            ifMatch: parseRevision(ifMatch),
+            ifNoneMatch,
+            idempotencyKey,
+          }),
         ),
       );
       await print(args.output, { ...keyFields(key), ...stored }, (colors) => {

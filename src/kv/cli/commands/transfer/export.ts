@@ -1,12 +1,25 @@
 /** `quorate export`: writes keys to stdout as JSON lines. */
 import type { Argv } from 'yargs';
-import { ENC_OPTION, type GlobalOptions } from '../../args/options.js';
+import { EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
+import type { ListedKey, QuorateClient } from '../../../client/index.js';
+import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
 import { write } from '../../common/output.js';
 import { itemFields } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
 const PAGE_SIZE = 1_000;
+
+/** Returns a formatter of items that have just been read, which replaces their TTLs by times on the cluster's clock. */
+async function withExpiryTimes(client: QuorateClient): Promise<(item: ListedKey) => object> {
+  const { time } = await client.request('GET /v1/time', {});
+  const baseMs = Date.parse(time) - performance.now();
+  return (item) => {
+    if (item.expiresInMs === null) return itemFields(item);
+    const expiresAtMs = Math.min(Math.ceil(baseMs + performance.now() + item.expiresInMs), EXPIRES_AT_MAX);
+    return { ...itemFields({ ...item, expiresInMs: null }), expires_at: expiresAtMs };
+  };
+}
 
 export const exportCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -15,14 +28,16 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
     (command) =>
       command
         .positional('prefix', { type: 'string', describe: 'Export only keys with this prefix' })
-        .option('enc', ENC_OPTION),
+        .option('enc', ENC_OPTION)
+        .option('absolute-expiry', booleanOption('Write the time of expiry instead of the remaining TTL')),
     async (args) => {
       const prefix = parseKey(args.prefix ?? '', args.enc);
       const { isCheckpointKey } = await import('../../../tools/mirror/checkpoint.js');
       await withClient(args, async (client) => {
+        const fieldsOf = args.absoluteExpiry ? await withExpiryTimes(client) : itemFields;
         for await (const page of client.listPages({ prefix, limit: PAGE_SIZE })) {
           const items = page.filter(({ key }) => !isCheckpointKey(key));
-          await write(items.map((item) => `${JSON.stringify(itemFields(item))}\n`).join(''));
+          await write(items.map((item) => `${JSON.stringify(fieldsOf(item))}\n`).join(''));
         }
       });
     },
