@@ -4,19 +4,14 @@ import { startCluster } from 'quorate/embedded';
 const cluster = await startCluster();
 const { client } = cluster;
 
-async function transfer(from, to, amount) {
-  for (;;) {
-    const account = await client.getJson(from);
+const transfer = (from, to, amount) =>
+  client.transact(async (tx) => {
+    const account = await tx.getJson(from);
     if (account.value < amount) return 'insufficient funds';
-    const { succeeded } = await client
-      .txn()
-      .ifRevision(from, account.revision)
-      .incr(from, -amount)
-      .incr(to, amount)
-      .commit();
-    if (succeeded) return 'done';
-  }
-}
+    tx.incr(from, -amount);
+    tx.incr(to, amount);
+    return 'done';
+  });
 
 const accounts = ['accounts/ada', 'accounts/bob', 'accounts/cy', 'accounts/dee'];
 await Promise.all(accounts.map((account) => client.putJson(account, 100)));

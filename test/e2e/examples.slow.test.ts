@@ -25,6 +25,13 @@ const OUTPUT: Record<string, string[]> = {
     '{"rateLimit":200,"maintenance":true}',
     '{"rateLimit":200}',
   ],
+  'rate-limiter.js': ['ada: 3 of 5 allowed', 'bob: allowed', 'ada, after waiting: allowed'],
+  'three-logins.js': [
+    'ada: 3 of 8 concurrent logins accepted',
+    'bob: accepted',
+    'ada, after a logout: accepted',
+    'ada, once more: rejected',
+  ],
 };
 
 test.for(readdirSync(EXAMPLES).filter((name) => name.endsWith('.js')))('%s', async (name, { signal }) => {
