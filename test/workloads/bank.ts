@@ -1,8 +1,10 @@
 /** Transfers between accounts on different shards. All start at zero, so every read-only transaction must sum to zero. */
+import { hasCode } from '../../src/kv/client/errors.js';
 import type { GetResult, QuorateClient } from '../../src/kv/client/index.js';
 import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
 
-const balanceOf = (account: GetResult | null | undefined): number => Number(account?.value.toString() ?? 0);
+const balanceOf = (account: Pick<GetResult, 'value'> | null | undefined): number =>
+  Number(account?.value.toString() ?? 0);
 
 export function bank(env: Environment): ClientWorkload {
   const accounts = keysOf(env, 6);
@@ -27,12 +29,34 @@ export function bank(env: Environment): ClientWorkload {
     return txn;
   }
 
+  /** Throws after reads that do not add up, which `transact` must turn into a retry. */
+  const checkedTransfer = (client: QuorateClient, from: string, to: string, amount: number) =>
+    client
+      .transact(
+        async (tx) => {
+          const balances = (await Promise.all(accounts.map((key) => tx.get(key)))).map(balanceOf);
+          if (balances.reduce((sum, balance) => sum + balance) !== 0) throw new RangeError(balances.join(', '));
+          tx.incr(to, amount);
+          const left = balances[accounts.indexOf(from)]! - amount;
+          if (left === 0) tx.delete(from);
+          else tx.put(from, String(left));
+          return true;
+        },
+        { timeoutMs: 3_000 },
+      )
+      .catch((error: unknown) => {
+        if (error instanceof RangeError) env.fail(`transact reported inconsistent balances: ${error.message}`);
+        else if (!hasCode(error, 'precondition_failed')) throw error;
+        return false;
+      });
+
   return {
     async step(client, random) {
       if (random.chance(0.35)) return void (await call(env, 'audit', () => audit(client)));
       const [from, to] = random.shuffle(accounts) as [string, string];
       const amount = random.int(1, 3);
       await call(env, `transfer ${amount} from ${from} to ${to}`, async () => {
+        if (random.chance(0.2)) return checkedTransfer(client, from, to, amount);
         const txn = random.chance(0.5)
           ? client.txn().incr(from, -amount).incr(to, amount)
           : await conditionalTransfer(client, { [from]: -amount, [to]: amount });

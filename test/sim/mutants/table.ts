@@ -740,6 +740,22 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 62,
   },
   {
+    name: 'keep-drops-expiry',
+    property: 'a put with ttl=keep keeps the expiry',
+    file: 'src/kv/storage/store/commands/put.ts',
+    find: 'command.keepsExpiry ?',
+    replace: 'false ?',
+    seed: 1,
+  },
+  {
+    name: 'transact-trusts-errors',
+    property: 'transact() retries an error that follows inconsistent reads',
+    file: 'src/kv/client/coordination/transact.ts',
+    find: 'if (await this.#commit([])) throw error;',
+    replace: 'throw error;',
+    seed: 1,
+  },
+  {
     name: 'decision-never-forgotten',
     property: 'no transaction record remains at the end',
     file: 'src/kv/data/txn/recovery-task.ts',

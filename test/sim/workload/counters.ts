@@ -2,8 +2,10 @@
  * A client that increments and touches counters in batches, and reads them back in its session through random nodes.
  * It checks that increments apply at most once and in order, that a touch sets the expiry and keeps the value, and that
  * no session read is older than an earlier response. It never retries, so that it sees every outcome.
+ *
+ * Now and then it takes another counter through every way to set, keep and remove an expiry.
  */
-import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
+import type { BatchOp, Op, OpResult } from '../../../src/kv/api/index.js';
 import type { HttpResponse } from '../../../src/kv/client/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimRandom } from '../../support/random.js';
@@ -26,6 +28,9 @@ interface Counter {
 
 const COUNTERS = 4;
 const PREFIX = 'counter/';
+const YEAR_MS = 365 * 86_400_000;
+/** So far ahead that no clock fault matters. */
+const FAR = { expiresAt: Date.UTC(2500, 0), minMs: 400 * YEAR_MS, maxMs: 530 * YEAR_MS };
 const QUERY = 'consistency=session&timeout=1500ms';
 
 export class Counters {
@@ -51,6 +56,7 @@ export class Counters {
       await this.#batch(Array.from({ length: random.int(1, 5) }, () => this.#drawOp()));
       await this.#batch(this.#counters.map(({ key }) => ({ op: 'get', key })));
       await (random.chance(0.1) ? this.#list() : this.#get(random.pick(this.#counters)));
+      if (random.chance(0.15)) await this.#checkExpiry();
       this.open = 0;
       await new Promise<void>((resolve) => scheduler.after(random.between(0, 1_500), resolve));
     }
@@ -82,6 +88,40 @@ export class Counters {
     else this.#observe(counter, value, amount);
     if (op.op === 'get' && counter.touched && expiresIn === undefined) {
       this.#options.failed(`counters: ${op.key} has no expiry after a touch`);
+    }
+  }
+
+  /** Uses a new key each time, so that no delayed write of an earlier round can interfere. */
+  async #checkExpiry(): Promise<void> {
+    const { random, failed } = this.#options;
+    const key = `expiring-counter/${this.#created++}`;
+    const dated = { key, expires_at: FAR.expiresAt };
+    const creation: Op = random.chance(0.5) ? { op: 'incr', ...dated } : { op: 'put', value: '1', ...dated };
+    const incr: Op = { op: 'incr', key };
+    const remaining: (number | undefined)[] = [];
+    for (const op of [
+      creation,
+      incr,
+      { op: 'put', key, value: '5', ttl: 'keep' },
+      incr,
+      { op: 'touch', key, ttl: 'none' },
+      incr,
+    ] satisfies Op[]) {
+      // The second key often makes it a transaction across shards.
+      const [path, body] = random.chance(0.5)
+        ? ['batch', { ops: [op] }]
+        : ['txn', { success: [op, { op: 'delete', key: `${key}/other` }] }];
+      const response = await this.#send(`/v1/${path}?timeout=1500ms`, JSON.stringify(body));
+      const result: OpResult | undefined =
+        response?.status === 200 ? JSON.parse(String(response.body)).results[0] : undefined;
+      const status = result?.status ?? response?.status ?? 503;
+      if (status === 429 || status >= 500) return;
+      if (status >= 300) return failed(`counters: ${JSON.stringify(op)} returned ${response?.body}`);
+      if (op === incr) remaining.push(result!.expires_in);
+    }
+    const [first = 0, kept = 0, removed] = remaining;
+    if (first > FAR.maxMs || kept > first || kept < FAR.minMs || removed !== undefined) {
+      failed(`counters: ${key} has the TTLs ${JSON.stringify(remaining)} after expires_at, ttl=keep and ttl=none`);
     }
   }
 
