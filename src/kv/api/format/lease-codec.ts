@@ -66,3 +66,6 @@ export function isValidReserved(key: Buffer, { value, expiresMs, lease }: KvReco
     throw error;
   }
 }
+
+/** The `untilMs` of a waiter that keeps its place until it leaves or its lease ends. */
+export const FOREVER_MS = Number.MAX_SAFE_INTEGER;

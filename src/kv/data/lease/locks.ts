@@ -1,5 +1,5 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
-import { decodeQueue, leaseKey, queueKey } from '../../api/format/lease-codec.js';
+import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
 import type { AcquireRequest, KvOutcome, LockState, LockTarget, RequestContext } from '../../api/index.js';
 import { leaseIdOf } from '../../api/leases.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
@@ -44,6 +44,17 @@ function holderOf(value: Buffer): string | null {
   }
 }
 
+/**
+ * True if a request with `keep_place` would change nothing. Waiters repeat theirs every few seconds. As transactions,
+ * those of a long queue would keep the lock's key locked, and delay every handover.
+ */
+async function hasPlace(calls: StoreCalls, { name, lease, holder }: AcquireRequest): Promise<boolean> {
+  const [queue, head] = await Promise.all([calls.get(queueKey(name)), calls.get(leaseKey(lease))]);
+  if (!queue.ok || !head.ok || head.value === null) return false;
+  const place = decodeQueue(queue.value?.value).find((waiter) => waiter.lease === lease);
+  return place?.untilMs === FOREVER_MS && place.holder === holder;
+}
+
 export class Locks {
   readonly waits: LockWaits;
   readonly #options: LocksOptions;
@@ -61,12 +72,14 @@ export class Locks {
 
   async acquire(request: AcquireRequest, context: RequestContext): Promise<Result<number>> {
     const { name, lease, holder, waitMs, keepsPlace } = request;
+    const calls = new StoreCalls(this.#options, context);
+    if (keepsPlace && waitMs > 0 && (await hasPlace(calls, request))) return this.#wait(request, FOREVER_MS, context);
     const join = { ...UNCONDITIONAL, kind: 'acquire', key: name, lease, holder, ttlMs: waitMs, keepsPlace } as const;
     // Without the idempotency key, a delayed attempt could take the lock again after its release.
-    const idempotency = new StoreCalls(this.#options, context).newIdempotency();
+    const idempotency = calls.newIdempotency();
     const outcome = await this.#options.writes.transact(
       { compare: [], success: [join], failure: [], idempotency },
-      { ...context, noForward: false },
+      { ...context, noForward: false, timeoutMs: calls.deadline.limit(context.timeoutMs) },
     );
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
     const place = outcome.results[0]!;

@@ -9,13 +9,12 @@
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import { LOCK_QUEUE_BYTES_MAX } from '../../../api/cluster-limits.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { decodeQueue, encodeQueue, queueKey, type Waiter } from '../../../api/format/lease-codec.js';
+import { decodeQueue, encodeQueue, FOREVER_MS, queueKey, type Waiter } from '../../../api/format/lease-codec.js';
 import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/keys.js';
 import { leaseIdOf } from '../../../api/leases.js';
 import { defineWrite, type KeyAccess } from './write.js';
 
 const JSON_TYPE = 'application/json';
-const FOREVER_MS = Number.MAX_SAFE_INTEGER;
 const MISSING: WriteResult = { kind: 'missing' };
 const QUEUE_FULL: WriteResult = {
   kind: 'refused',
