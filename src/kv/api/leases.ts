@@ -10,7 +10,7 @@ import type { ApiError, Result } from './result.js';
 
 const TTL_DIGITS = 12;
 const ID_DIGITS = 32;
-const LEASE_ID = /^[0-9a-f]{32}$/;
+export const LEASE_ID = /^[0-9a-f]{32}$/;
 export const LEASE_NAME = /^[0-9a-f]{32}(?:[0-9a-f]{16} )?$/;
 /** What a write may give as an id. It has no space, so it cannot end in the scope of another token. */
 export const LEASE_ID_TEXT = /^[\x21-\x7e]{1,64}$/;

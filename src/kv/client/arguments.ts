@@ -4,6 +4,7 @@
  */
 import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../api/cluster-limits.js';
 import { parseDuration } from '../api/duration.js';
+import { LEASE_ID } from '../api/leases.js';
 import { clientError } from './errors.js';
 
 /** A string is encoded as UTF-8. */
@@ -11,6 +12,9 @@ export type KeyInput = string | Uint8Array;
 export type ValueInput = string | Uint8Array;
 /** Milliseconds, or an integer with `ms`, `s`, `m`, `h` or `d`, such as `90s`. */
 export type Duration = number | string;
+
+/** A lease, or its id. */
+export type LeaseInput = string | { readonly id: string };
 
 /** The accepted types of each option, as `typeOf` names them. */
 export type OptionTypes<T> = { readonly [Name in keyof T]-?: readonly string[] };
@@ -21,6 +25,7 @@ export const BOOLEAN = ['boolean'];
 export const FUNCTION = ['function'];
 export const BYTES = ['string', 'Uint8Array'];
 export const DURATION = ['number', 'string'];
+export const LEASE = ['string', 'Object'];
 export const CALL_OPTIONS = { timeoutMs: NUMBER, signal: ['AbortSignal'] };
 
 /** Names objects by their tag, which unlike `instanceof` works across realms, such as Jest's. */
@@ -80,6 +85,14 @@ export function ttlMsOf(ttl: Duration): number {
   if (ttlMs > 0 && ttlMs <= DURATION_MS_MAX) return ttlMs;
   const given = typeof ttl === 'number' ? ttl : `"${ttl}"; give a number of milliseconds or a string with a unit`;
   throw clientError('invalid_argument', `the ttl must be a duration from 1ms to 36500d, not ${given}`);
+}
+
+export function checkedLeaseId(lease: LeaseInput): string {
+  checkType('lease', lease, LEASE);
+  const id = typeof lease === 'string' ? lease : lease.id;
+  checkType('lease.id', id, STRING);
+  if (LEASE_ID.test(id)) return id;
+  throw clientError('lease_not_found', `there is no lease ${JSON.stringify(id)}: an id has 32 hexadecimal digits`);
 }
 
 export function checkText(name: string, value: string | undefined, allowed: RegExp, rule: string): void {

@@ -51,6 +51,11 @@ export class OutcomeUnknown extends QuorateError {
   }
 }
 
+/** The lease has ended or could not be renewed, so its keys may be gone. */
+export class LeaseLost extends Error {
+  override readonly name = 'LeaseLost';
+}
+
 /** The lock could not be renewed, so another process may hold it. */
 export class LockLost extends Error {
   override readonly name = 'LockLost';

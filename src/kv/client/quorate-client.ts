@@ -1,7 +1,20 @@
-/** The public client. Adds updates, transactions, watches and locks to the methods for keys and administration. */
-import { CALL_OPTIONS, checkOptions, checkType, FUNCTION, type KeyInput, type ValueInput } from './arguments.js';
+/** The public client. Adds updates, transactions, watches, leases and locks to the methods for keys and administration. */
+import {
+  CALL_OPTIONS,
+  checkedKey,
+  checkedLeaseId,
+  checkOptions,
+  checkType,
+  DURATION,
+  FUNCTION,
+  type KeyInput,
+  type LeaseInput,
+  type ValueInput,
+} from './arguments.js';
 import { type ClientContext, createContext } from './context.js';
 import { Election } from './coordination/election.js';
+import { checkedTtlMs, keepLease, type Lease, type LeaseOptions } from './coordination/lease.js';
+import { LeaseCalls, type LeaseGrant, type LeaseInfo, type LockInfo } from './coordination/lease-calls.js';
 import type { Lock } from './coordination/lock.js';
 import { type LockOptions, LockRequest } from './coordination/lock-request.js';
 import { type TransactScope, transact } from './coordination/transact.js';
@@ -27,6 +40,7 @@ import type {
  */
 export class QuorateClient extends KeyClient {
   readonly #context: ClientContext;
+  readonly #leases: LeaseCalls;
 
   /**
    * Creates a client. Connections are opened on first use.
@@ -38,6 +52,7 @@ export class QuorateClient extends KeyClient {
     const context = createContext(options);
     super(context);
     this.#context = context;
+    this.#leases = new LeaseCalls(context);
   }
 
   /**
@@ -133,7 +148,65 @@ export class QuorateClient extends KeyClient {
   }
 
   /**
-   * Waits for a lock, and renews it until it is released or lost. Locks are neither reentrant nor fair.
+   * Creates a lease, and renews it until it is revoked or lost. Keys that are written with it are deleted when it ends.
+   * @param options the TTL; the timeout and the signal apply only to the creation
+   * @example await using lease = await client.lease({ ttl: '10s' }); await client.put('up/api-1', address, { lease });
+   */
+  async lease(options: LeaseOptions = {}): Promise<Lease> {
+    checkOptions(options, { ttl: DURATION, ...CALL_OPTIONS });
+    return keepLease(this.#context, () => this.grantLease(options), options);
+  }
+
+  /**
+   * Like `lease()`, for a lease that exists already.
+   * @throws QuorateError `lease_not_found` if it has ended
+   * @example const { signal } = await client.keepLease(process.env.LEASE);
+   */
+  keepLease(lease: LeaseInput, options: CallOptions = {}): Promise<Lease> {
+    return keepLease(this.#context, () => this.renewLease(lease, options), options);
+  }
+
+  /**
+   * Creates a lease and does not renew it.
+   * @example const { id } = await client.grantLease({ ttl: '1h' });
+   */
+  async grantLease(options: LeaseOptions = {}): Promise<LeaseGrant> {
+    checkOptions(options, { ttl: DURATION, ...CALL_OPTIONS });
+    return this.#leases.grant(checkedTtlMs('lease', options.ttl), options);
+  }
+
+  /**
+   * Restarts the TTL of a lease.
+   * @throws QuorateError `lease_not_found` if it has ended
+   * @example await client.renewLease(id);
+   */
+  async renewLease(lease: LeaseInput, options: CallOptions = {}): Promise<LeaseGrant> {
+    checkOptions(options, CALL_OPTIONS);
+    return this.#leases.renew(checkedLeaseId(lease), options);
+  }
+
+  /**
+   * Returns the remaining time and the keys of a lease, or null if it has ended.
+   * @example const keys = (await client.inspectLease(id))?.keys;
+   */
+  async inspectLease(lease: LeaseInput, options: CallOptions = {}): Promise<LeaseInfo | null> {
+    checkOptions(options, CALL_OPTIONS);
+    return this.#leases.inspect(checkedLeaseId(lease), options);
+  }
+
+  /**
+   * Ends a lease, deletes its keys atomically and releases its locks. Returns false if it had ended, which after a retry
+   * can also be the effect of this call.
+   * @example await client.revokeLease(id);
+   */
+  async revokeLease(lease: LeaseInput, options: CallOptions = {}): Promise<boolean> {
+    checkOptions(options, CALL_OPTIONS);
+    return this.#leases.revoke(checkedLeaseId(lease), options);
+  }
+
+  /**
+   * Waits for a lock, and renews it until it is released or lost. Waiters are served in order of arrival. Locks are not
+   * reentrant.
    * @param name the key that stores the lock
    * @throws LockTimeout if it is still taken after `waitMs`
    * @example await using lock = await client.lock('locks/report');
@@ -146,7 +219,7 @@ export class QuorateClient extends KeyClient {
    * Like `lock()`, but returns null instead of waiting.
    * @example const lock = await client.tryLock('locks/report');
    */
-  async tryLock(name: KeyInput, options: Omit<LockOptions, 'waitMs'> = {}): Promise<Lock | null> {
+  async tryLock(name: KeyInput, options: Omit<LockOptions, 'waitMs' | 'onQueued'> = {}): Promise<Lock | null> {
     return new LockRequest(this.#context, this, name, options).tryOnce();
   }
 
@@ -159,6 +232,15 @@ export class QuorateClient extends KeyClient {
     checkType('work', work, FUNCTION);
     const lock = await new LockRequest(this.#context, this, name, options).acquire();
     return lock.runAndRelease(work);
+  }
+
+  /**
+   * Returns the holder of a lock and the number of its waiters, or null if it has neither.
+   * @example const waiters = (await client.inspectLock('locks/report'))?.waiters ?? 0;
+   */
+  async inspectLock(name: KeyInput, options: CallOptions = {}): Promise<LockInfo | null> {
+    checkOptions(options, CALL_OPTIONS);
+    return this.#leases.inspectLock(checkedKey(name, 'name'), options);
   }
 
   /**
@@ -191,7 +273,7 @@ export class QuorateClient extends KeyClient {
   }
 
   /**
-   * Ends pending calls and watches, stops renewing locks and closes connections. Nothing is sent afterwards, so await
+   * Ends pending calls and watches, stops all renewals and closes connections. Nothing is sent afterwards, so await
    * pending calls and release locks first. A pending write that may have been applied rejects with `OutcomeUnknown`, and
    * every other or later call with an `AbortError`.
    * @example client.close();

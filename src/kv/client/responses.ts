@@ -51,6 +51,8 @@ const expiry = (fields: Fields) => ({
   expiresInMs: fields['expires_in'] === undefined ? null : number(fields, 'expires_in'),
 });
 
+const leaseOf = (lease: unknown) => (typeof lease === 'string' ? { lease } : undefined);
+
 /** A single write's response has the same fields as its result in a batch or a transaction. */
 const DECODERS: { [Op in keyof OperationResults]: (fields: Fields, status: unknown) => OperationResults[Op] } = {
   get: (fields) => ({
@@ -59,6 +61,7 @@ const DECODERS: { [Op in keyof OperationResults]: (fields: Fields, status: unkno
     ...written(fields),
     shard: text(fields, 'shard'),
     ...expiry(fields),
+    ...leaseOf(fields['lease']),
   }),
   put: (fields, status) => ({ created: status === 201, ...written(fields), shard: text(fields, 'shard') }),
   delete: (fields) => ({ revision: text(fields, 'revision') }),
@@ -101,6 +104,7 @@ function readFound(response: HttpResponse): GetResult {
     version: Number(headers['x-quorate-version']),
     shard: headers['x-quorate-shard'] ?? '',
     expiresInMs: expires === undefined ? null : Number(expires),
+    ...leaseOf(headers['x-quorate-lease']),
   };
 }
 
@@ -115,6 +119,7 @@ export function readItem(item: unknown): ListedKey {
     version: number(item, 'version'),
     contentType: typeof contentType === 'string' ? contentType : null,
     expiresInMs: typeof expires === 'number' ? expires : null,
+    ...leaseOf(item['lease']),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Options and results of `QuorateClient`. */
 import type { Consistency } from '../api/index.js';
-import type { Duration, KeyInput } from './arguments.js';
+import type { Duration, KeyInput, LeaseInput } from './arguments.js';
 import type { ClientClock, ClientRandom } from './system-ports.js';
 import type { HttpSend } from './transport/http-send.js';
 
@@ -71,6 +71,8 @@ export interface ExpiryOptions {
 export interface IncrOptions extends ExpiryOptions, IdempotentOptions {}
 
 export interface ValueOptions extends ExpiryOptions {
+  /** Deletes the key when this lease ends. Excludes any other expiry. */
+  readonly lease?: LeaseInput | undefined;
   /** Default `application/octet-stream`. */
   readonly contentType?: string | undefined;
 }
@@ -128,6 +130,8 @@ export interface GetResult<T = Buffer> {
   readonly shard: string;
   /** Null if the key does not expire. */
   readonly expiresInMs: number | null;
+  /** The id of the key's lease, if it has one. Such a key has no expiry of its own. */
+  readonly lease?: string;
 }
 
 export interface ListOptions extends ReadOptions {
@@ -151,6 +155,8 @@ export interface ListedKey {
   readonly version: number;
   readonly contentType: string | null;
   readonly expiresInMs: number | null;
+  /** The id of the key's lease, if it has one. Such a key has no expiry of its own. */
+  readonly lease?: string;
 }
 
 export interface ListedPage {

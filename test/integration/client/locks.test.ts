@@ -29,14 +29,13 @@ test('admits one holder at a time, with rising tokens, across a reshard and a fa
     expect(new Set(log).size).toBe(4);
   }));
 
-test('does not trust an acquisition that is replayed after it has expired', { tags: 'slow' }, () =>
-  simulate(async ({ client, other, tap, sleep }) => {
-    tap.interceptOnce(async (_, forward) => {
-      await forward();
-      await sleep(2_000);
-      await other.tryLock('l');
-      throw new Error('reset');
-    });
+test('does not trust an acquisition whose response arrives after it has expired', { tags: 'slow' }, () =>
+  simulate(async ({ client, other, tap }) => {
+    tap.intercept = async (request, forward) => {
+      if (!request.url.includes('/v1/locks/')) return forward();
+      tap.clock.pause();
+      return forward().finally(() => other.lock('l').then(() => tap.clock.resume()));
+    };
     expect(await client.tryLock('l', { ttl: 1_000 })).toBeNull();
     expect(await other.get('l')).not.toBeNull();
   }),
@@ -71,6 +70,17 @@ test('keeps a lock through a jump of all clocks, and fences a holder whose key i
     expect([old.held, await guardedWrite(client, old)]).toEqual([true, false]);
     await once(old.signal, 'abort');
     expect(old.signal.reason.message).toBe('lock l was lost: its key expired or was changed');
+  }),
+);
+
+test('signals the loss of a lock whose key is overwritten, and leaves that key alone', { tags: 'slow' }, () =>
+  simulate(async ({ client, other }) => {
+    const lock = await client.lock('l', TTL);
+    await other.put('l', lock.value);
+    await once(lock.signal, 'abort');
+    expect(lock.signal.reason).toBeInstanceOf(LockLost);
+    await lock.release();
+    expect(await other.get('l')).not.toBeNull();
   }),
 );
 
@@ -146,11 +156,10 @@ test('stops waiting at waitMs, on abort and on close', () =>
   }));
 
 test('releases a lock whose acquisition was aborted in flight', () =>
-  simulate(async ({ client, tap, sleep }) => {
+  simulate(async ({ client, tap }) => {
     const controller = new AbortController();
-    tap.interceptOnce((_, forward) => forward().finally(() => controller.abort('why')));
+    tap.intercept = ({ url }, forward) => forward().finally(() => url.includes('/locks/') && controller.abort('why'));
     await expect(client.lock('l', { signal: controller.signal })).rejects.toBe('why');
-    await sleep(500);
     expect(await client.get('l')).toBeNull();
   }));
 
@@ -165,8 +174,8 @@ test('an election reports each leader once, regardless of renewals', { tags: 'sl
     await sleep(4_000);
     expect(await election.leader()).toBe('ada');
     await ada.release();
-    await bob;
-    expect([await next(), await next(), await next()]).toEqual(['ada', null, 'bob']);
+    await (await bob).release();
+    expect([await next(), await next(), await next()]).toEqual(['ada', 'bob', null]);
   }),
 );
 

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
+import { newLeaseId } from '../../../src/kv/api/leases.js';
 import { OutcomeUnknown, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.js';
 
 const NODE = { 'X-Quorate-Epoch': '1', 'X-Quorate-Cluster': 'aaaaaaaa' };
@@ -117,6 +118,21 @@ describe('a call', () => {
       'unavailable',
     ]);
   });
+});
+
+it('sends other calls while more locks are waiting than the pool has connections', { tags: 'slow' }, async () => {
+  let polls = 0;
+  const server = await listen((req, res) => {
+    if (req.url!.includes('wait=')) polls++;
+    else if (req.url!.startsWith('/v1/locks/')) problem(409, 'lock_held')(res);
+    else if (req.url!.startsWith('/v1/leases'))
+      res.writeHead(201, NODE).end(`{"id":"${newLeaseId(60_000, 'a'.repeat(32))}"}`);
+    else healthy(req, res);
+  });
+  const client = connect([server], { coalesce: false });
+  for (let i = 0; i < 260; i++) client.lock('l').catch(() => {});
+  await expect.poll(() => polls, { timeout: 20_000 }).toBeGreaterThanOrEqual(256);
+  expect(await outcomeOf(client.put('k', 'v', { timeoutMs: 2_000 }))).toBe('stored');
 });
 
 describe('close()', () => {

@@ -1,5 +1,5 @@
 /** A call to the cluster, and the attempts that are made for it. */
-import type { BatchOp, OpResult } from '../../api/index.js';
+import type { BatchOp, ErrorCode, OpResult } from '../../api/index.js';
 import type { HttpRequest, HttpResponse } from '../transport/http-send.js';
 import type { ActiveTrace } from './active-trace.js';
 
@@ -21,6 +21,10 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   /** Omitted for a request that any node can serve. */
   readonly slot?: number | undefined;
   readonly safety: RetrySafety;
+  /** Errors that describe the present state, so that it no longer matters whether an earlier attempt was applied. */
+  readonly conclusive?: readonly ErrorCode[];
+  /** How long the node may hold the request before it responds. Each attempt gets this on top of its timeout. */
+  readonly waitMs?: number;
   /** False for routes that never wait, and so take no `?timeout=`. */
   readonly sendTimeout?: boolean;
   /** After a timeout or error response, give the next attempt all the remaining time. */

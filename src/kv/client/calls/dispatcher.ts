@@ -58,14 +58,16 @@ export class Dispatcher {
 
   async #exchange(call: Call, target: string, plan: Omit<AttemptPlan, 'nominalMs'>): Promise<Attempt> {
     const { send, clock, directory, identity, session } = this.#options;
-    const { avoid, cluster, timeoutMs, connectMs, signal, trace } = plan;
-    const { method, body, stream, slot = null } = call;
+    const { avoid, cluster, connectMs, signal, trace } = plan;
+    const { method, body, stream, slot = null, waitMs = 0 } = call;
+    const [timeoutMs, longPoll] = [plan.timeoutMs + waitMs, waitMs > 0];
     const headers: Record<string, string> = { ...this.#credentials, ...call.headers, ...trace?.headers };
     if (cluster !== null) headers['X-Quorate-Cluster'] = cluster;
     const base = directory.pick(slot, avoid);
     const sentMs = clock.monotonicMs();
     try {
-      const response = await send({ method, url: base + target, headers, body, stream, timeoutMs, connectMs, signal });
+      const url = base + target;
+      const response = await send({ method, url, headers, body, stream, longPoll, timeoutMs, connectMs, signal });
       const { status, headers: received } = response;
       const { 'x-quorate-epoch': epoch = '', 'x-quorate-shard': shard, 'x-quorate-session': token } = received;
       const responder = received['x-quorate-cluster'];
@@ -83,7 +85,8 @@ export class Dispatcher {
       return { kind: 'response', base, response };
     } catch (error) {
       const wasSilent = clock.monotonicMs() - sentMs >= SILENCE_MS && !(error instanceof TlsFailure);
-      if (signal?.aborted) directory.recordAbort(base, slot, sentMs);
+      // A node that holds a long poll is not silent until the wait has passed.
+      if (signal?.aborted) directory.recordAbort(base, slot, Math.min(sentMs + waitMs, clock.monotonicMs()));
       else directory.recordFailure(base, slot, wasSilent ? 'suspect' : 'unreachable');
       return { kind: 'failure', base, error };
     }

@@ -30,7 +30,7 @@ export interface CallerPorts {
   readonly timeoutMs: number;
 }
 
-const TIMEOUT_MS_MAX = 300_000;
+export const TIMEOUT_MS_MAX = 300_000;
 /**
  * Bounds one attempt, so that a hung node leaves time to try others. The limit doubles after every node has timed out,
  * because the cause may be a large response on a slow link.
@@ -255,7 +255,9 @@ export class RetryingCaller {
     state.lastError = problem;
     if (retry === 'never') {
       const replayed = call.safety === 'keyed' && REPLAYED_ERRORS.has(problem.code);
-      throw replayed ? new QuorateError(problem) : this.#finalError(call, state, problem);
+      throw replayed || call.conclusive?.includes(problem.code)
+        ? new QuorateError(problem)
+        : this.#finalError(call, state, problem);
     }
     if (attempt.kind === 'response') state.lastServerError = problem;
     if (maybeApplied && call.safety !== 'read') state.uncertain ??= problem;

@@ -4,8 +4,8 @@ import type { ClientContext } from '../context.js';
 import { decodeJson } from '../keys/json.js';
 import type { KeyClient } from '../keys/key-client.js';
 import type { CallOptions } from '../types.js';
-import type { Lock } from './lock.js';
-import { LOCK_OPTIONS, type LockOptions, LockRequest, type LockValue } from './lock-request.js';
+import type { Lock, LockValue } from './lock.js';
+import { LOCK_OPTIONS, type LockOptions, LockRequest } from './lock-request.js';
 import { Watch } from './watch.js';
 
 export class Election {

@@ -1,24 +1,27 @@
-/** Acquires a lock with put-if-absent. A waiter watches the key and tries again when it is gone, without fairness. */
-import { abortable, childController, ignore, sleep } from '../abort.js';
+/**
+ * Acquires one of the server's fair locks. The place in its queue belongs to a lease, not to a connection, so a waiter
+ * repeats its request until that reports the lock as held.
+ */
+import { childController, sleep } from '../abort.js';
 import {
   CALL_OPTIONS,
   checkedKey,
   checkOptions,
   DURATION,
   type Duration,
+  FUNCTION,
   type KeyInput,
   NUMBER,
   type OptionTypes,
   STRING,
-  ttlMsOf,
 } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
-import { clientError, hasCode, isTransient, LockTimeout } from '../errors.js';
-import { asJson } from '../keys/json.js';
+import { hasCode, isTransient, LockTimeout, OutcomeUnknown } from '../errors.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { HeldLock, now } from './lock.js';
-import { Watch } from './watch.js';
+import { checkedTtlMs, KeptLease, TIMER_MS_MAX } from './lease.js';
+import { LeaseCalls } from './lease-calls.js';
+import { HeldLock, lockLost } from './lock.js';
 
 export interface LockOptions {
   /** How long the lock outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
@@ -27,69 +30,75 @@ export interface LockOptions {
   readonly holder?: string | undefined;
   /** How long to wait for a lock that is taken, up to 24 days. Default: without limit. */
   readonly waitMs?: number | undefined;
+  /** Called when the lock is taken and this lease has its place in the queue. A new lease has a new place. */
+  readonly onQueued?: ((lease: string) => void) | undefined;
   /** Cancels the acquisition. Has no effect once the lock is held. */
   readonly signal?: AbortSignal | undefined;
-}
-
-/** The JSON value of a lock's key. */
-export interface LockValue {
-  readonly id: string;
-  readonly holder: string;
 }
 
 export const LOCK_OPTIONS: OptionTypes<LockOptions> = {
   ttl: DURATION,
   holder: STRING,
   waitMs: NUMBER,
+  onQueued: FUNCTION,
   signal: CALL_OPTIONS.signal,
 };
-const TTL_MS = { min: 1_000, default: 15_000 } as const;
-/** Timers overflow at 2^31 ms. */
-const TIMER_MS_MAX = 24 * 86_400_000;
+/**
+ * How long a node holds one request of a waiter, and the timeout of that call. An attempt gets a third of the timeout
+ * on top of the wait, so a silent node is noticed after 7.5 s.
+ */
+const POLL = { waitMs: 5_000, timeoutMs: 7_500 } as const;
 
 export class LockRequest {
   readonly #context: ClientContext;
   readonly #client: KeyClient;
+  readonly #calls: LeaseCalls;
   readonly #key: Buffer;
   readonly #options: LockOptions;
   readonly #ttlMs: number;
+  #lease: KeptLease | null = null;
+  /** The last lease that a node has confirmed as queued. */
+  #queued: KeptLease | null = null;
 
   constructor(context: ClientContext, client: KeyClient, name: KeyInput, options: LockOptions) {
     checkOptions(options, LOCK_OPTIONS);
-    const { ttl = TTL_MS.default, waitMs = 0 } = options;
+    const { ttl, waitMs = 0 } = options;
     this.#context = context;
     this.#client = client;
+    this.#calls = new LeaseCalls(context);
     this.#key = checkedKey(name, 'name');
     this.#options = options;
-    this.#ttlMs = ttlMsOf(ttl);
-    if (this.#ttlMs < TTL_MS.min || this.#ttlMs > TIMER_MS_MAX)
-      throw clientError('invalid_argument', `the ttl of a lock must be from 1s to 24d, not ${this.#ttlMs}ms`);
+    this.#ttlMs = checkedTtlMs('lock', ttl);
     if (!(waitMs >= 0 && waitMs <= TIMER_MS_MAX)) throw new RangeError(`waitMs: must be from 0 to ${TIMER_MS_MAX}`);
   }
 
   /** Returns null if the lock is taken. */
-  async tryOnce(signal = this.#options.signal): Promise<HeldLock | null> {
-    signal?.throwIfAborted();
-    this.#context.closed.throwIfAborted();
-    const attempt = this.#attempt();
+  async tryOnce(): Promise<HeldLock | null> {
+    let lock: HeldLock | null = null;
     try {
-      return await abortable(attempt, signal);
-    } catch (error) {
-      // The write is not cancelled, so that a lock that it acquires can be released instead of expiring.
-      attempt.then((lock) => lock?.release(), ignore);
-      throw error;
+      lock = await this.#attempt(false, this.#options.signal);
+      return lock;
+    } finally {
+      if (lock === null) await this.#lease?.discard();
     }
   }
 
-  /** Only the first attempt reports an unavailable cluster. A waiter outlasts outages. */
+  /** Only the first attempt reports an unavailable cluster. A request that may be in the queue outlasts outages. */
   async acquire(): Promise<HeldLock> {
     const { clock, closed } = this.#context;
     const { waitMs, signal } = this.#options;
+    const timeout = () => new LockTimeout(`lock ${this.#key} was not acquired within ${waitMs} ms`);
+    if (waitMs === 0) return (await this.tryOnce()) ?? Promise.reject(timeout());
     const stop = childController(signal, closed);
-    const timeOut = () => stop.abort(new LockTimeout(`lock ${this.#key} was not acquired within ${waitMs} ms`));
-    const timer = waitMs === undefined ? undefined : clock.after(waitMs, timeOut);
+    const timer = waitMs === undefined ? undefined : clock.after(waitMs, () => stop.abort(timeout()));
     try {
-      return (await this.tryOnce()) ?? (await this.#wait(stop.signal));
+      const lock = await this.#attempt(true, signal).catch((error: unknown) => {
+        if (!(error instanceof OutcomeUnknown)) throw error;
+      });
+      return lock ?? (await this.#wait(stop.signal));
+    } catch (error) {
+      await this.#lease?.discard();
+      throw error;
     } finally {
       timer?.cancel();
       stop.abort();
@@ -100,9 +109,9 @@ export class LockRequest {
     const { clock, random } = this.#context;
     for (let failures = 0; ; ) {
       try {
-        await this.#untilFree(signal);
-        const lock = await this.tryOnce(signal);
+        const lock = await this.#attempt(true, signal);
         if (lock !== null) return lock;
+        failures = 0;
       } catch (error) {
         if (!isTransient(error)) throw error;
         await sleep(clock, backoffMs(failures++, random), signal);
@@ -110,27 +119,46 @@ export class LockRequest {
     }
   }
 
-  async #untilFree(signal: AbortSignal): Promise<void> {
-    const watch = new Watch(this.#context, this.#client, { key: this.#key, initial: true, signal });
-    let taken = false;
-    for await (const { type } of watch.events()) {
-      if (type === 'put') taken = true;
-      else if (type !== 'synced' || !taken) return;
+  /** Returns null if the lock is taken, or if the lease has ended. The next attempt then takes a new one. */
+  async #attempt(keepPlace: boolean, callerSignal: AbortSignal | undefined): Promise<HeldLock | null> {
+    const { closed, timeoutMs } = this.#context;
+    const [key, holder] = [this.#key, this.#options.holder ?? ''];
+    const lease = await this.#liveLease(callerSignal);
+    const stop = childController(callerSignal, lease.signal);
+    const { signal } = stop;
+    // The first request does not wait, so that it can use a pooled connection and confirms the place at once.
+    const waitMs = this.#queued === lease ? POLL.waitMs : 0;
+    try {
+      const token = await this.#calls.acquire(
+        { name: key, lease: lease.id, holder, waitMs, keepPlace },
+        { signal, timeoutMs: waitMs > 0 ? Math.min(timeoutMs, POLL.timeoutMs) : timeoutMs },
+      );
+      if (token === null) {
+        if (keepPlace && this.#queued !== lease) this.#options.onQueued?.(lease.id);
+        this.#queued = lease;
+        return null;
+      }
+      await lease.confirm({ signal });
+      return lease.held ? new HeldLock(this.#context, this.#client, { key, holder, token, lease }) : null;
+    } catch (error) {
+      closed.throwIfAborted();
+      if (hasCode(error, 'lease_not_found')) lease.stop(error);
+      if (error !== lease.signal.reason && !hasCode(error, 'lease_not_found')) throw error;
+      return null;
+    } finally {
+      stop.abort();
     }
   }
 
-  async #attempt(): Promise<HeldLock | null> {
-    const [key, ttlMs] = [this.#key, this.#ttlMs];
-    const value = JSON.stringify({ id: this.#context.newId(), holder: this.#options.holder ?? '' } satisfies LockValue);
-    const sent = now(this.#context.clock);
-    try {
-      const { revision } = await this.#client.put(key, value, asJson({ ifNoneMatch: '*' as const, ttl: ttlMs }));
-      const lock = new HeldLock(this.#context, this.#client, { key, value, ttlMs, revision, sent });
-      if (await lock.start()) return lock;
-      await lock.release();
-    } catch (error) {
-      if (!hasCode(error, 'precondition_failed')) throw error;
-    }
-    return null;
+  async #liveLease(signal: AbortSignal | undefined): Promise<KeptLease> {
+    if (this.#lease?.signal.aborted === false) return this.#lease;
+    // A lease that the client has given up can still exist, and would hold up its successor until it expires.
+    void this.#lease?.discard();
+    this.#lease = await KeptLease.start(
+      this.#context,
+      () => this.#calls.grant(this.#ttlMs, { signal }),
+      (why, options) => lockLost(this.#key, why, options),
+    );
+    return this.#lease;
   }
 }

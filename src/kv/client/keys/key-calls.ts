@@ -5,6 +5,7 @@ import {
   DURATION,
   type Duration,
   type KeyInput,
+  LEASE,
   NUMBER,
   type OptionTypes,
   STRING,
@@ -30,7 +31,7 @@ import { operations, readCall, writeCall } from './operations.js';
 
 export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
 export const EXPIRY_OPTIONS: OptionTypes<ExpiryOptions> = { ttl: DURATION, expiresAt: ['Date', 'number'] };
-export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ...EXPIRY_OPTIONS, contentType: STRING };
+export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ...EXPIRY_OPTIONS, lease: LEASE, contentType: STRING };
 export const IDEMPOTENT_OPTIONS: OptionTypes<IdempotentOptions> = {
   idempotencyKey: ['string', 'boolean'],
   ...CALL_OPTIONS,

@@ -6,6 +6,7 @@ import { expiryTimeFault } from '../../api/expiry-time.js';
 import type { Op } from '../../api/index.js';
 import {
   checkedKey,
+  checkedLeaseId,
   checkText,
   checkType,
   DURATION,
@@ -28,6 +29,7 @@ export interface Operation {
   readonly contentType?: string;
   readonly ttl?: string | undefined;
   readonly expiresAtMs?: number;
+  readonly lease?: string | undefined;
   readonly by?: string;
 }
 
@@ -65,6 +67,7 @@ export const operations = {
       key: checkedKey(key),
       value: valueBytes(value),
       contentType,
+      lease: options.lease === undefined ? undefined : checkedLeaseId(options.lease),
       ...expiryOf(options, 'keep', 'none'),
     };
   },
@@ -79,7 +82,7 @@ export const operations = {
 
 export const keyJson = (key: Buffer) => ({ key: key.toString('base64'), key_encoding: 'base64' }) as const;
 
-export function operationJson({ op, key, value, contentType, ttl, expiresAtMs, by }: Operation): Op {
+export function operationJson({ op, key, value, contentType, ttl, expiresAtMs, lease, by }: Operation): Op {
   const encoding = value && 'base64';
   return {
     op,
@@ -89,6 +92,7 @@ export function operationJson({ op, key, value, contentType, ttl, expiresAtMs, b
     content_type: contentType,
     ttl,
     expires_at: expiresAtMs,
+    lease,
     by,
   } as Op;
 }
@@ -135,13 +139,14 @@ function conditionHeaders({ ifMatch, ifNoneMatch }: WriteOptions): Record<string
 }
 
 export function writeCall(context: ClientContext, operation: Operation, options: WriteOptions): Call {
-  const { op, key, value, contentType, ttl, expiresAtMs, by } = operation;
+  const { op, key, value, contentType, ttl, expiresAtMs, lease, by } = operation;
   const { ifMatch, ifNoneMatch } = options;
   const method = METHODS[op];
   const query = method === 'POST' ? [`op=${op}`] : [];
   if (by !== undefined) query.push(`by=${by}`);
   if (ttl !== undefined) query.push(`ttl=${ttl}`);
   if (expiresAtMs !== undefined) query.push(`expires_at=${expiresAtMs}`);
+  if (lease !== undefined) query.push(`lease=${lease}`);
   const headers = conditionHeaders(options);
   if (contentType !== undefined) headers['Content-Type'] = contentType;
   const idempotencyKey = idempotencyKeyOf(context, options);
@@ -154,6 +159,7 @@ export function writeCall(context: ClientContext, operation: Operation, options:
   }
   headers['Idempotency-Key'] = idempotencyKey;
   const guards = { if_match: ifMatch, if_none_match: ifNoneMatch, idempotency_key: idempotencyKey };
-  const toOp = () => Object.assign(operationJson(operation), guards);
+  // A put with a lease is a transaction that waits for others of that lease, and would hold up a whole batch.
+  const toOp = lease === undefined ? () => Object.assign(operationJson(operation), guards) : undefined;
   return { method, path, query, headers, body: value, slot, bound, safety: 'keyed', toOp };
 }

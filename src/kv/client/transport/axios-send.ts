@@ -76,7 +76,7 @@ export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
         // Counts decompressed bytes. A watch has no end, so its decoder limits each event instead.
         maxContentLength: stream ? -1 : RESPONSE_BYTES_MAX,
         signal: abort.signal,
-        ...platform.configure(stream, () => {
+        ...platform.configure(request, () => {
           connected = true;
         }),
       });

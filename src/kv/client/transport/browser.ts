@@ -11,7 +11,7 @@ export function createPlatform(ca: string | undefined): Platform {
       // A redirect could turn a write into a GET that succeeds, or lead to another cluster.
       fetchOptions: { cache: 'no-store', redirect: 'error' },
     },
-    configure(_stream, onConnect) {
+    configure(_request, onConnect) {
       // fetch does not reveal whether a failed request was sent.
       onConnect();
       return {};

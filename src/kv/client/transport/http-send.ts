@@ -17,6 +17,8 @@ export interface HttpRequest {
   readonly signal?: AbortSignal | undefined;
   /** Deliver the body of a 200 response as `stream`. The caller aborts `signal` when it is done. */
   readonly stream?: boolean | undefined;
+  /** The node holds the request for a while, so it must not occupy a connection that other requests wait for. */
+  readonly longPoll?: boolean | undefined;
 }
 
 export interface HttpResponse {

@@ -43,6 +43,9 @@ export function createPlatform(ca: string | undefined): Platform {
   const pooled = { httpAgent: new HttpAgent(pool), httpsAgent: new HttpsAgent({ ...pool, ...trust }) };
   // Streams stay open, so they would exhaust the pool.
   const unpooled = { httpAgent: new HttpAgent(), httpsAgent: new HttpsAgent(trust) };
+  // So would long polls, but a waiter repeats them and can reuse its connection.
+  const reuse = { keepAlive: true };
+  const polling = { httpAgent: new HttpAgent(reuse), httpsAgent: new HttpsAgent({ ...reuse, ...trust }) };
   return {
     defaults: {
       adapter: 'http',
@@ -53,8 +56,8 @@ export function createPlatform(ca: string | undefined): Platform {
       // Ignore HTTP_PROXY.
       proxy: false,
     },
-    configure: (stream, onConnect) => ({
-      ...(stream ? unpooled : pooled),
+    configure: ({ stream, longPoll }, onConnect) => ({
+      ...(stream ? unpooled : longPoll ? polling : pooled),
       transport: {
         request(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
           const request = (options.protocol === 'https:' ? requestHttps : requestHttp)(options, onResponse);
@@ -66,7 +69,7 @@ export function createPlatform(ca: string | undefined): Platform {
     // A stream that is aborted before it is read must not raise an unhandled error.
     chunksOf: (body) => (body as IncomingMessage).on('error', () => {}),
     close() {
-      for (const agent of [...Object.values(pooled), ...Object.values(unpooled)]) agent.destroy();
+      for (const agent of [pooled, unpooled, polling].flatMap(Object.values)) agent.destroy();
     },
   };
 }

@@ -1,0 +1,139 @@
+/** The requests on leases and locks. All are safe to repeat. */
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { formatDuration } from '../../api/duration.js';
+import type { ErrorCode } from '../../api/index.js';
+import { leaseTtlMs } from '../../api/leases.js';
+import { type Call, jsonBody } from '../calls/call.js';
+import type { ClientContext } from '../context.js';
+import { hasCode } from '../errors.js';
+import { encodeKeyPath } from '../key-path.js';
+import { readView } from '../responses.js';
+import type { CallOptions } from '../types.js';
+
+export interface LeaseGrant {
+  readonly id: string;
+  readonly ttlMs: number;
+}
+
+export interface LeaseInfo extends LeaseGrant {
+  /** The time until the lease ends, unless it is renewed. */
+  readonly expiresInMs: number;
+  /** Includes the names of the locks that it holds. */
+  readonly keys: readonly Buffer[];
+}
+
+export interface LockInfo {
+  /** The holder's description of itself. Null if there is none. */
+  readonly holder: string | null;
+  /** Null between two holders. */
+  readonly token: bigint | null;
+  readonly waiters: number;
+}
+
+interface LeaseJson {
+  readonly id: string;
+  readonly expires_in: number;
+  readonly keys: readonly string[];
+  readonly key_encoding?: 'utf8' | 'base64';
+}
+
+interface LockJson {
+  readonly holder?: string | null;
+  readonly token?: string | null;
+  readonly waiters: number;
+}
+
+export interface Acquire {
+  readonly name: Buffer;
+  readonly lease: string;
+  readonly holder: string;
+  /** How long the node waits for the lock. */
+  readonly waitMs: number;
+  /** Stay in the queue after that. */
+  readonly keepPlace: boolean;
+}
+
+const grantOf = (id: string): LeaseGrant => ({ id, ttlMs: leaseTtlMs(id) });
+
+const orNullOn = <T>(code: ErrorCode, result: Promise<T>): Promise<T | null> =>
+  result.catch((error: unknown) => (hasCode(error, code) ? null : Promise.reject(error)));
+
+function lockTarget(name: Buffer, ...query: string[]): Pick<Call, 'path' | 'query' | 'slot'> {
+  const { path, base64url } = encodeKeyPath(name);
+  return { path: `/v1/locks/${path}`, query: base64url ? ['enc=b64url', ...query] : query, slot: slotOfKey(name) };
+}
+
+/** Takes checked arguments. */
+export class LeaseCalls {
+  readonly #caller: ClientContext['caller'];
+
+  constructor({ caller }: ClientContext) {
+    this.#caller = caller;
+  }
+
+  /** Retried like a read, because a lease whose id nobody has learned has no effect. */
+  grant(ttlMs: number, options: CallOptions): Promise<LeaseGrant> {
+    const body = jsonBody({ ttl: formatDuration(ttlMs) });
+    const call: Call = { method: 'POST', path: '/v1/leases', ...body, safety: 'read' };
+    return this.#caller.call(call, options, (response) => grantOf(readView<LeaseJson>(response, 'id').id));
+  }
+
+  /** Retried like a read, because a holder must treat a renewal with an unknown outcome as failed anyway. */
+  renew(id: string, options: CallOptions): Promise<LeaseGrant> {
+    const call: Call = { method: 'POST', path: `/v1/leases/${id}/renew`, safety: 'read' };
+    return this.#caller.call(call, options, () => grantOf(id));
+  }
+
+  inspect(id: string, options: CallOptions): Promise<LeaseInfo | null> {
+    const info = this.#caller.call({ method: 'GET', path: `/v1/leases/${id}`, safety: 'read' }, options, (response) => {
+      const { expires_in: expiresInMs, keys, key_encoding: encoding } = readView<LeaseJson>(response, 'keys');
+      return { ...grantOf(id), expiresInMs, keys: keys.map((key) => Buffer.from(key, encoding)) };
+    });
+    return orNullOn('lease_not_found', info);
+  }
+
+  /** Returns false if the last attempt found no such lease. */
+  async revoke(id: string, options: CallOptions): Promise<boolean> {
+    const call: Call = {
+      method: 'DELETE',
+      path: `/v1/leases/${id}`,
+      safety: 'repeatable',
+      conclusive: ['lease_not_found'],
+    };
+    const revoked = this.#caller.call(call, options, () => true);
+    return (await orNullOn('lease_not_found', revoked)) !== null;
+  }
+
+  /** Returns the fencing token, or null if another lease holds the lock. */
+  acquire({ name, lease, holder, waitMs, keepPlace }: Acquire, options: CallOptions): Promise<bigint | null> {
+    const wait = waitMs > 0 ? [`wait=${waitMs}ms`] : [];
+    const call: Call = {
+      method: 'POST',
+      ...lockTarget(name, `lease=${lease}`, `keep_place=${keepPlace}`, ...wait),
+      ...jsonBody({ holder }),
+      safety: 'repeatable',
+      conclusive: ['lock_held', 'lease_not_found'],
+      waitMs,
+    };
+    const token = this.#caller.call(call, options, (response) => BigInt(readView<LockJson>(response, 'token').token!));
+    return orNullOn('lock_held', token);
+  }
+
+  /**
+   * Returns false if the lease did not hold the lock.
+   * @throws OutcomeUnknown also if a retry finds that, because an earlier attempt may have released it
+   */
+  async release(name: Buffer, lease: string, options: CallOptions): Promise<boolean> {
+    const call: Call = { method: 'DELETE', ...lockTarget(name, `lease=${lease}`), safety: 'repeatable' };
+    const released = this.#caller.call(call, options, (response) => readView<{ released: boolean }>(response).released);
+    return (await orNullOn('lease_not_found', orNullOn('lock_not_found', released))) === true;
+  }
+
+  inspectLock(name: Buffer, options: CallOptions): Promise<LockInfo | null> {
+    const info = this.#caller.call({ method: 'GET', ...lockTarget(name), safety: 'read' }, options, (response) => {
+      const { holder = null, token, waiters } = readView<LockJson>(response, 'waiters');
+      return { holder, token: token ? BigInt(token) : null, waiters };
+    });
+    return orNullOn('lock_not_found', info);
+  }
+}
