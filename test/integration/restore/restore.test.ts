@@ -2,7 +2,9 @@
 import { describe, expect, it, vi } from 'vitest';
 import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
 import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
+import { membersKey } from '../../../src/kv/api/format/lease-codec.js';
 import { encodePageRecord, PageKind } from '../../../src/kv/api/format/page-codec.js';
+import { newLeaseId } from '../../../src/kv/api/leases.js';
 import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
 import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
@@ -241,6 +243,24 @@ it('restores a prefix into a live cluster as ordinary writes', { tags: 'slow' },
   expect(await restore('a/', false)).toEqual({ restored: 2, kept: 0, expired: 1 });
   expect([await cluster.value('n1', 'a/1'), await cluster.value('n1', 'b')]).toEqual(['value of a/1', null]);
   await expect(restore('c', false)).rejects.toThrow('no key with this prefix');
+});
+
+it('restores neither leases nor their keys into a live cluster', { tags: 'slow' }, async () => {
+  const { cluster, client } = await Destination.start();
+  const lease = newLeaseId(10_000, 'a'.repeat(32));
+  const part = await backupOf([
+    keyRecord('a'),
+    keyRecord('b', 0, { lease }),
+    keyRecord(membersKey(lease), 0, { value: Buffer.alloc(0) }),
+  ]);
+  const restore = (prefix: string) =>
+    cluster.settle(
+      restorePrefix(part, { client, prefix: Buffer.from(prefix), keepExisting: false, monotonicMs: () => 0 }),
+    );
+
+  expect(await restore('')).toEqual({ restored: 1, kept: 0, expired: 0, leased: 1 });
+  expect(await restore('b')).toEqual({ restored: 0, kept: 0, expired: 0, leased: 1 });
+  expect(await cluster.value('n1', 'b')).toBeNull();
 });
 
 it('does not restore the checkpoint of a mirror into a live cluster', { tags: 'slow' }, async () => {

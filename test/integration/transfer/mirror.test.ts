@@ -83,6 +83,24 @@ slowScenario('does not extend a TTL while a change waits for the destination', a
   expect(copy!.expiresInMs).toBeCloseTo(original!.expiresInMs!, -2.6);
 });
 
+slowScenario('leaves out keys with a lease, and deletes a copy whose original gets one', async (scene) => {
+  const { source, destination, start, until } = scene;
+  const lease = await source.grantLease({ ttl: '1h' });
+  const mirrored = async () => (await contentsOf(destination)).map((line) => line.split('=')[0]).join();
+  await putAll(source, ['small', 'large', 'stays']);
+  await source.put('detached', 'v', { lease });
+  await source.lock('lock');
+  await destination.put('detached', 'stale');
+  await reset(destination, ALL);
+  const { mirror } = start();
+  await until(() => mirror.status.state === 'following');
+  expect([await mirrored(), mirror.status.skipped_leased]).toEqual(['large,small,stays', 2]);
+  await source.txn().put('small', 'v', { lease }).put('large', 'v'.repeat(5_000), { lease }).commit();
+  await source.put('detached', 'v');
+  await until(async () => (await mirrored()) === 'detached,stays');
+  expect(mirror.status.skipped_leased).toBe(4);
+});
+
 scenario('leaves keys outside the prefix alone', async ({ source, destination, start }) => {
   await putAll(source, ['a/1', 'b/1']);
   await destination.put('c/1', 'v');

@@ -3,6 +3,7 @@
 import { EXPIRES_AT_MAX } from '../../api/cluster-limits.js';
 import { decodeStoredItem } from '../../api/format/backup-page.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
+import { isReserved } from '../../api/reserved-keys.js';
 import type { QuorateClient } from '../../client/index.js';
 import { BulkWriter } from '../import/bulk-writer.js';
 import { isCheckpointKey } from '../mirror/checkpoint.js';
@@ -19,11 +20,21 @@ interface PrefixOptions {
   readonly onProgress?: (share: number) => void;
 }
 
-/** Returns the numbers of keys that were written, were left as they are, and have expired since the backup. */
+/** Numbers of keys. */
+interface PrefixCounts {
+  readonly restored: number;
+  /** Left as they are in the cluster. */
+  readonly kept: number;
+  /** Expired since the backup. */
+  readonly expired: number;
+  /** Skipped because they had a lease, if there are any. */
+  readonly leased?: number;
+}
+
 export async function restorePrefix(
   backup: BackupReader,
   { client, prefix, keepExisting, monotonicMs, onProgress }: PrefixOptions,
-): Promise<{ readonly restored: number; readonly kept: number; readonly expired: number }> {
+): Promise<PrefixCounts> {
   // The local clock may be wrong. So may the backup's date, which then counts as the present, as in a full restore.
   const { time } = await client.request('GET /v1/time', {});
   const baseMs = Date.parse(time) - monotonicMs();
@@ -31,13 +42,19 @@ export async function restorePrefix(
   const writer = new BulkWriter(client);
   let live = 0;
   let expired = 0;
+  let leased = 0;
   for await (const records of backup.records(onProgress)) {
     for (const record of records) {
       const { kind, key, row } = decodeStoredItem(record);
-      if (kind !== 'key' || !key.subarray(0, prefix.length).equals(prefix)) continue;
+      if (kind !== 'key' || isReserved(key) || !key.subarray(0, prefix.length).equals(prefix)) continue;
       // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
       if (isCheckpointKey(key)) continue;
-      const { value, contentType, expiresMs } = decodeRecord(row);
+      const { value, contentType, expiresMs, lease } = decodeRecord(row);
+      // The key was to vanish with a client that may be long gone. If it is a lock, it would also break the present one.
+      if (lease) {
+        leased++;
+        continue;
+      }
       const expiresAtMs = expiresMs === 0 ? undefined : Math.min(expiresMs - aheadMs, EXPIRES_AT_MAX);
       if (expiresAtMs !== undefined && expiresAtMs <= baseMs + monotonicMs()) {
         expired++;
@@ -49,6 +66,6 @@ export async function restorePrefix(
     // Queued items would keep their whole file in memory.
     await writer.flush();
   }
-  if (live + expired === 0) throw new BackupError('the backup has no key with this prefix');
-  return { restored: writer.written, kept: live - writer.written, expired };
+  if (live + expired + leased === 0) throw new BackupError('the backup has no key with this prefix');
+  return { restored: writer.written, kept: live - writer.written, expired, ...(leased > 0 && { leased }) };
 }

@@ -23,6 +23,7 @@ const lineSchema = z.strictObject({
   content_type: z.string().trim().regex(CONTENT_TYPE, 'must be at most 256 visible ASCII characters').nullish(),
   expires_in: z.int().min(0).max(EXPIRES_AT_MAX).nullish(),
   expires_at: z.number().nullish(),
+  lease: z.string().nullish(),
   revision: z.unknown().optional(),
   version: z.unknown().optional(),
 });
@@ -83,14 +84,25 @@ function parseJson(text: string, position: string): unknown {
   }
 }
 
-/** Reads one list item per line, as `quorate export` writes them. Skips blank lines. */
-export async function* readJsonLines(input: AsyncIterable<Buffer>): AsyncGenerator<InputItem> {
+/**
+ * Reads one list item per line, as `quorate export` writes them. Skips blank lines, and items with a lease, which would
+ * become permanent without it.
+ */
+export async function* readJsonLines(
+  input: AsyncIterable<Buffer>,
+  warn: (text: string) => void,
+): AsyncGenerator<InputItem> {
+  let leased = 0;
   for await (const [position, line] of splitLines(input)) {
     if (!isUtf8(line)) throw new Error(`${position}: is not valid UTF-8`);
     const text = line.toString().trim();
     if (text.startsWith('{"header":')) throw new Error(`${position}: is the output of etcdctl; add --format etcd`);
-    if (text !== '') yield itemOf(validate(lineSchema, parseJson(text, position), position), position);
+    if (text === '') continue;
+    const fields = validate(lineSchema, parseJson(text, position), position);
+    if (fields.lease) leased++;
+    else yield itemOf(fields, position);
   }
+  if (leased > 0) warn(`keys with a lease are not imported (${leased} found)`);
 }
 
 /** Yields the elements of `kvs` under their indexes, and the members `header` and `more` under their names. */

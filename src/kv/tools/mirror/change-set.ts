@@ -6,6 +6,12 @@ import type { Item } from '../import/bulk-writer.js';
 /** The new state of a key. A null value deletes it. */
 export type Change = Item | { readonly key: Buffer; readonly value: null };
 
+/**
+ * A key with a lease is not mirrored, and counts as absent. Without the lease it would be permanent, and with a TTL it
+ * would expire while the original lives, because renewals cause no events.
+ */
+export const isLeased = ({ lease }: { readonly lease?: string }): boolean => lease !== undefined;
+
 /** One key of the transaction is the checkpoint. A wide one would be rejected if the values it replaces are large. */
 const KEYS_MAX = TXN_NARROW_KEYS_MAX - 1;
 /** Leaves room for one more value of 2 MiB in a request of 4 MiB, in base64. */

@@ -2,7 +2,7 @@
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { prefixSuccessor } from '../../api/key-range.js';
 import type { ClientClock, ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
-import { type Change, ChangeSet } from './change-set.js';
+import { type Change, ChangeSet, isLeased } from './change-set.js';
 import { isCheckpointKey } from './checkpoint.js';
 
 const PAGE_KEYS = 1_000;
@@ -10,7 +10,7 @@ const PAGE_KEYS = 1_000;
 const EXPIRY_TOLERANCE_MS = 1_000;
 
 function isCopyOf(original: ListedKey, copy: ListedKey | undefined): boolean {
-  if (copy === undefined || copy.contentType !== original.contentType) return false;
+  if (copy === undefined || isLeased(copy) || copy.contentType !== original.contentType) return false;
   const [expected, actual] = [original.expiresInMs, copy.expiresInMs];
   const expiresAlike =
     expected === null || actual === null ? expected === actual : Math.abs(expected - actual) <= EXPIRY_TOLERANCE_MS;
@@ -37,7 +37,7 @@ function inSets(changes: readonly Change[], clock: ClientClock): ChangeSet[] {
 
 /**
  * Returns the changes that make the destination equal the source from `start` up to `next`.
- * `next` is null at the end of the prefix.
+ * `next` is null at the end of the prefix. `leased` counts the keys that are left out.
  */
 export async function comparePage(
   {
@@ -47,7 +47,7 @@ export async function comparePage(
     clock,
   }: { source: QuorateClient; destination: QuorateClient; prefix: Buffer; clock: ClientClock },
   start: Buffer,
-): Promise<{ readonly changes: readonly ChangeSet[]; readonly next: Buffer | null }> {
+): Promise<{ readonly changes: readonly ChangeSet[]; readonly next: Buffer | null; readonly leased: number }> {
   const pages = await Promise.all([firstPage(source, prefix, start), firstPage(destination, prefix, start)]);
   // Beyond the end of the shorter page, a key that seems to be missing may be on the next one.
   const [last] = pages
@@ -57,10 +57,12 @@ export async function comparePage(
   const byKey = ({ items }: ListedPage) =>
     new Map(items.filter(isCompared).map((item) => [item.key.toString('latin1'), item]));
   const [originals, copies] = [byKey(pages[0]), byKey(pages[1])];
+  const leased = [...originals].filter(([, item]) => isLeased(item));
+  for (const [name] of leased) originals.delete(name);
   const changes: Change[] = [];
   for (const [name, item] of originals) if (!isCopyOf(item, copies.get(name))) changes.push(item);
   for (const [name, { key }] of copies) if (!originals.has(name)) changes.push({ key, value: null });
-  return { changes: inSets(changes, clock), next: last === undefined ? null : keyAfter(last) };
+  return { changes: inSets(changes, clock), next: last === undefined ? null : keyAfter(last), leased: leased.length };
 }
 
 /** Returns the smallest valid key above `key`, or null if there is none. */

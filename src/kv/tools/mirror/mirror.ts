@@ -22,6 +22,7 @@ export class Mirror {
   readonly #options: MirrorOptions;
   readonly #destination: Destination;
   #applied = 0;
+  #leased = 0;
   #hasConnected = false;
 
   constructor(options: MirrorOptions) {
@@ -29,9 +30,10 @@ export class Mirror {
     this.#destination = new Destination(options.destination, options.prefix, options.id);
   }
 
-  /** `applied` counts the writes and deletions of this process. */
-  get status(): MirrorStatus & { readonly applied: number } {
-    return { ...statusOf(this.#destination.checkpoint, this.#options.clock.wallMs()), applied: this.#applied };
+  /** `applied` counts the writes and deletions of this process, and `skipped_leased` the writes with a lease. */
+  get status(): MirrorStatus & { readonly applied: number; readonly skipped_leased: number } {
+    const status = statusOf(this.#destination.checkpoint, this.#options.clock.wallMs());
+    return { ...status, applied: this.#applied, skipped_leased: this.#leased };
   }
 
   /**
@@ -102,7 +104,8 @@ export class Mirror {
     for (;;) {
       const { copy_from: copyFrom, complete_until_ms: earlierMs } = this.#destination.checkpoint;
       if (copyFrom === null) await feed.wait();
-      const { changes, cursor, completeUntilMs } = feed.take();
+      const { changes, leased, cursor, completeUntilMs } = feed.take();
+      this.#leased += leased;
       const hasAdvanced = copyFrom === null && completeUntilMs !== undefined;
       await this.#apply(changes, { cursor, complete_until_ms: hasAdvanced ? completeUntilMs : earlierMs });
       if (hasAdvanced && this.#options.once) return;
@@ -111,7 +114,8 @@ export class Mirror {
   }
 
   async #copyPage(start: Buffer): Promise<void> {
-    const { changes, next } = await comparePage(this.#options, start);
+    const { changes, next, leased } = await comparePage(this.#options, start);
+    this.#leased += leased;
     for (const set of changes) await this.#apply(set);
     await this.#destination.commit([], { copy_from: next?.toString('base64') ?? null });
   }

@@ -5,7 +5,7 @@ import { hasReached } from '../../api/watch-cursor.js';
 import { sleep } from '../../client/abort.js';
 import { isTransient } from '../../client/errors.js';
 import type { ClientClock, QuorateClient, WatchEvent } from '../../client/index.js';
-import { type Change, ChangeSet } from './change-set.js';
+import { type Change, ChangeSet, isLeased } from './change-set.js';
 import { isCheckpointKey } from './checkpoint.js';
 import { RESET_HINT } from './destination.js';
 
@@ -27,6 +27,8 @@ interface Probe {
 
 export interface FeedBatch {
   readonly changes: ChangeSet;
+  /** How many writes with a lease have become deletions. */
+  readonly leased: number;
   readonly cursor: string;
   /** The time of the newest probe that `cursor` has reached since the previous batch. */
   readonly completeUntilMs: number | undefined;
@@ -49,6 +51,7 @@ export class SourceFeed {
   readonly #arrived = new Signal();
   readonly #taken = new Signal();
   #changes: ChangeSet;
+  #leased = 0;
   #cursor: string;
   #probes: Probe[] = [];
   #hasNews = false;
@@ -75,8 +78,9 @@ export class SourceFeed {
     if (this.#failure !== null) throw this.#failure.error;
     const reached = this.#probes.findLastIndex((probe) => hasReached(this.#cursor, probe.cursor));
     const completeUntilMs = this.#probes.splice(0, reached + 1).at(-1)?.atMs;
-    const batch = { changes: this.#changes, cursor: this.#cursor, completeUntilMs };
+    const batch = { changes: this.#changes, leased: this.#leased, cursor: this.#cursor, completeUntilMs };
     this.#changes = new ChangeSet(this.#options.clock);
+    this.#leased = 0;
     this.#hasNews = false;
     this.#taken.notifyAll();
     return batch;
@@ -102,10 +106,11 @@ export class SourceFeed {
     if (!('key' in event) || isCheckpointKey(event.key)) return null;
     const { key } = event;
     if (event.type !== 'put') return { key, value: null };
-    if (event.value !== null) return event;
     // A large value has been replaced since. Waiting for the next event could starve a key that changes constantly.
-    const current = await this.#options.source.get(key);
-    return current === null ? { key, value: null } : { key, ...current };
+    const current = event.value === null ? await this.#options.source.get(key) : event;
+    if (current !== null && !isLeased(current)) return { key, ...current };
+    if (current !== null) this.#leased++;
+    return { key, value: null };
   }
 
   /** Events carry no time, so the lag is the age of the newest probe that the watch has reached. */

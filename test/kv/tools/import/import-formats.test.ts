@@ -6,7 +6,15 @@ import { readEtcd, readJsonLines } from '../../../../src/kv/tools/import/import-
 const bytesOf = (text: string | Buffer) => Readable.from([...Buffer.from(text)].map((byte) => Buffer.of(byte)));
 
 describe('JSON lines', () => {
-  const read = (text: string | Buffer) => Readable.from(readJsonLines(bytesOf(text))).toArray();
+  const read = (text: string | Buffer, warnings: string[] = []) =>
+    Readable.from(readJsonLines(bytesOf(text), (warning) => warnings.push(warning))).toArray();
+
+  it('skips list items with a lease, which would become permanent', async () => {
+    const warnings: string[] = [];
+    const items = await read('{"key":"a","value":"","lease":"1f"}\n{"key":"b","value":""}', warnings);
+    expect(items).toMatchObject([{ position: 'line 2' }]);
+    expect(warnings).toEqual(['keys with a lease are not imported (1 found)']);
+  });
 
   it('accepts a byte order mark, CRLF, blank lines and a missing last newline', async () => {
     const last = { key: '/w==', key_encoding: 'base64', value: '', content_type: 'a/b', expires_in: 5, revision: '7' };

@@ -50,6 +50,7 @@ async function restorePart(args: GlobalOptions, backup: BackupReader, prefix: Ui
   const parts = [`restored ${plural(counts.restored, 'key')} as of ${backup.manifest.created}`];
   if (counts.kept > 0) parts.push(`kept ${plural(counts.kept, 'existing key')}`);
   if (counts.expired > 0) parts.push(`skipped ${plural(counts.expired, 'expired key')}`);
+  if (counts.leased) parts.push(`skipped ${plural(counts.leased, 'key')} with a lease`);
   await print(args.output, counts, (colors) => colors.green(parts.join(', ')));
 }
 

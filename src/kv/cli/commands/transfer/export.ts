@@ -4,8 +4,8 @@ import { EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
 import type { ListedKey, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
-import { write } from '../../common/output.js';
-import { itemFields } from '../../render/format.js';
+import { warn, write } from '../../common/output.js';
+import { itemFields, plural } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
 const PAGE_SIZE = 1_000;
@@ -33,12 +33,16 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const prefix = parseKey(args.prefix ?? '', args.enc);
       const { isCheckpointKey } = await import('../../../tools/mirror/checkpoint.js');
+      // A lease stays behind with its client, and an import would make its keys permanent.
+      let leased = 0;
       await withClient(args, async (client) => {
         const fieldsOf = args.absoluteExpiry ? await withExpiryTimes(client) : itemFields;
         for await (const page of client.listPages({ prefix, limit: PAGE_SIZE })) {
-          const items = page.filter(({ key }) => !isCheckpointKey(key));
+          const items = page.filter(({ key, lease }) => lease === undefined && !isCheckpointKey(key));
+          leased += page.filter(({ lease }) => lease !== undefined).length;
           await write(items.map((item) => `${JSON.stringify(fieldsOf(item))}\n`).join(''));
         }
       });
+      if (leased > 0) warn(`skipped ${plural(leased, 'key')} with a lease`);
     },
   );

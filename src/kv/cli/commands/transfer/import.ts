@@ -62,7 +62,7 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
       const { dryRun, format } = args;
       const { readEtcd, readJsonLines } = await import('../../../tools/import/import-formats.js');
       const input = await openInput(args.file);
-      const items = format === 'etcd' ? readEtcd(input, warn) : readJsonLines(input);
+      const items = format === 'etcd' ? readEtcd(input, warn) : readJsonLines(input, warn);
       const keys = await (dryRun ? count(items) : withClient(args, (client) => store(client, items)));
       const summary = `${dryRun ? 'would import' : 'imported'} ${plural(keys, 'key')}`;
       await print(args.output, { keys, dry_run: dryRun }, () => summary);

@@ -40,7 +40,8 @@ async function serveMetrics(mirror: Mirror, listen: string, signal: AbortSignal)
 }
 
 function report({ status }: Mirror, format: OutputFormat): Promise<void> {
-  const line = `${status.state}: ${plural(status.applied, 'change')} applied, lag ${durationText(status.lag_ms)}`;
+  const skipped = status.skipped_leased > 0 ? `, ${status.skipped_leased} with a lease skipped` : '';
+  const line = `${status.state}: ${plural(status.applied, 'change')} applied${skipped}, lag ${durationText(status.lag_ms)}`;
   return printStreamed(format, status, () => line);
 }
 
