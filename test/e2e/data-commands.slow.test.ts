@@ -1,4 +1,6 @@
-/** The CLI's commands for counters, sessions, transactions, watches and locks, against a real cluster. */
+/** The CLI's commands for counters, sessions, transactions, watches, leases and locks, against a real cluster. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -36,6 +38,9 @@ test.each([
   'txn -',
   'txn /no/such/file',
   'watch p --key k',
+  'lease',
+  'lease grant --ttl 5ms',
+  'put k v --lease 1 --ttl 1s',
   'lock l',
   'lock l --tll 5s -- true',
   'lock l --ttl 5ms -- true',
@@ -82,6 +87,40 @@ test('watch prints initial keys and resumes from a cursor', async () => {
     { event: 'put', value: 'x\ny' },
     { event: 'delete', key: 'w/a' },
   ]);
+});
+
+function start(line: string) {
+  const child = spawn(process.execPath, [PROGRAM, ...line.split(' ')], { env: { ...process.env, ...env } });
+  onTestFinished(() => void child.kill('SIGKILL'));
+  return child;
+}
+
+test('a lease is shown with its keys, left out of an export, kept alive and revoked', async () => {
+  const id = (await quorate('lease grant --ttl 1m')).out.trim();
+  await quorate(`put up/a 1 --lease ${id}`);
+  expect(JSON.parse((await quorate('get up/a -o json')).out)).toMatchObject({ lease: id });
+  expect((await quorate('list up/ -l')).out).toContain(`lease ${id}`);
+  expect((await quorate(`lease renew ${id}`)).out).toBe(`renewed ${id}  ttl 1m\n`);
+  expect((await quorate(`lease show ${id}`)).out).toMatch(/ttl 1m {2}expires in .* 1 key\nup\/a\n$/);
+  expect(await quorate('export up/')).toMatchObject({ out: '', err: 'warning: skipped 1 key with a lease\n' });
+  const keeper = start(`lease keep-alive ${id} --revoke`);
+  await once(keeper.stderr, 'data');
+  keeper.kill('SIGTERM');
+  expect([await once(keeper, 'exit'), await client.get('up/a')]).toEqual([[0, null], null]);
+  for (const line of ['lease renew', 'lease keep-alive', 'lease show', 'lease revoke', 'put up/a 1 --lease'])
+    expect(await quorate(`${line} ${id}`)).toMatchObject({ exit: 1, err: expect.stringContaining(id) });
+  expect((await quorate(`lease revoke ${(await client.grantLease()).id}`)).out).toMatch(/^revoked /);
+});
+
+test('lock leaves the queue when it is interrupted, as lock-status shows', async () => {
+  const held = await client.lock('queue', { holder: 'ada' });
+  const waiter = start('lock queue --ttl 1h -- true');
+  const status = async () => (await quorate('lock-status queue')).out;
+  await expect.poll(status, { timeout: 10_000 }).toBe(`queue  holder ada  token ${held.token}  1 waiter\n`);
+  waiter.kill('SIGINT');
+  expect(await once(waiter, 'exit')).toEqual([null, 'SIGINT']);
+  await held.release();
+  expect(await quorate('lock-status queue')).toMatchObject({ exit: 1, err: 'quorate: lock not held: queue\n' });
 });
 
 test('lock waits, passes on the token and the exit code, and releases', async () => {

@@ -33,9 +33,10 @@ import { devCommand } from './commands/dev.js';
 import { delCommand } from './commands/keys/del.js';
 import { getCommand } from './commands/keys/get.js';
 import { incrCommand } from './commands/keys/incr.js';
+import { leaseCommand } from './commands/keys/lease.js';
 import { listCommand } from './commands/keys/list.js';
 import { locateCommand } from './commands/keys/locate.js';
-import { lockCommand } from './commands/keys/lock.js';
+import { lockCommand, lockStatusCommand } from './commands/keys/lock.js';
 import { putCommand } from './commands/keys/put.js';
 import { touchCommand } from './commands/keys/touch.js';
 import { txnCommand } from './commands/keys/txn.js';
@@ -64,7 +65,9 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   listCommand,
   watchCommand,
   txnCommand,
+  leaseCommand,
   lockCommand,
+  lockStatusCommand,
   exportCommand,
   importCommand,
   mirrorCommand,

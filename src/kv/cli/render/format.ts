@@ -96,5 +96,6 @@ export function itemFields(item: ListedKey) {
     version: item.version,
     content_type: item.contentType,
     ...(item.expiresInMs === null ? {} : { expires_in: item.expiresInMs }),
+    ...(item.lease === undefined ? {} : { lease: item.lease }),
   };
 }

@@ -34,7 +34,7 @@ function row(item: ListedKey): string[] {
     printable(item.key),
     item.revision,
     String(item.version),
-    durationText(item.expiresInMs),
+    item.lease === undefined ? durationText(item.expiresInMs) : `lease ${item.lease}`,
     item.contentType ?? '-',
     byteText(value.length),
     shorten(printable(previewOf(value)), VALUE_WIDTH),

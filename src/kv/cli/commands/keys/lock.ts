@@ -1,13 +1,18 @@
-/** `quorate lock`: runs a command while holding a lock, and stops the command if the lock is lost. */
+/**
+ * `quorate lock`: runs a command while holding a lock, and stops the command if the lock is lost.
+ * `quorate lock-status`: shows who holds it.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { constants, hostname } from 'node:os';
 import { isatty } from 'node:tty';
 import type { Argv } from 'yargs';
-import type { Lock } from '../../../client/index.js';
+import type { Lock, LockOptions, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseKey } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
+import { info, print } from '../../common/output.js';
+import { keyFields, plural, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
@@ -48,6 +53,36 @@ async function runHolding(lock: Lock, program: string, args: readonly string[]):
   }
 }
 
+/**
+ * Like `client.withLock()`. If a signal arrives during the wait, leaves the queue and then lets the signal end the
+ * process. Otherwise the lock would be granted to a dead process, and stay taken until its lease expires.
+ */
+async function runLocked(
+  client: QuorateClient,
+  name: Uint8Array,
+  options: LockOptions,
+  work: (lock: Lock) => Promise<number>,
+): Promise<number> {
+  const interrupted = new AbortController();
+  const interrupt = (signal: NodeJS.Signals): void => interrupted.abort(signal);
+  const stopListening = (): void => {
+    for (const signal of FORWARDED_SIGNALS) process.off(signal, interrupt);
+  };
+  for (const signal of FORWARDED_SIGNALS) process.on(signal, interrupt);
+  const start = (lock: Lock): Promise<number> => {
+    // `work` adds its own listeners first, so that no signal meets the default handler.
+    const running = work(lock);
+    stopListening();
+    return running;
+  };
+  try {
+    return await client.withLock(name, start, { ...options, signal: interrupted.signal });
+  } finally {
+    stopListening();
+    if (interrupted.signal.aborted) process.kill(process.pid, interrupted.signal.reason);
+  }
+}
+
 export const lockCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'lock <name>',
@@ -72,12 +107,34 @@ export const lockCommand = (yargs: Argv<GlobalOptions>) =>
         ttl: parseDuration('--ttl', args.ttl),
         waitMs: args.wait ? maxWaitMs : 0,
         holder: `${hostname()}:${process.pid}`,
+        onQueued: () => process.stderr.isTTY && info(`waiting for lock ${printable(name)}`),
       };
       const exitCode = await withClient(
         args,
-        (client) => client.withLock(name, (lock) => runHolding(lock, program, programArgs), options),
+        (client) => runLocked(client, name, options, (lock) => runHolding(lock, program, programArgs)),
         { followRestore: true },
       );
       if (exitCode !== 0) throw new CliError(`${program} exited with ${exitCode}`, exitCode);
+    },
+  );
+
+/** Not a subcommand of `lock`, where any word is the name of a lock. */
+export const lockStatusCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'lock-status <name>',
+    'Show the holder of a lock and the number of waiters',
+    (command) =>
+      command
+        .positional('name', { type: 'string', demandOption: true, describe: 'Key that stores the lock' })
+        .option('enc', ENC_OPTION),
+    async (args) => {
+      const name = parseKey(args.name, args.enc);
+      const lock = await withClient(args, (client) => client.inspectLock(name));
+      if (lock === null) throw new CliError(`lock not held: ${printable(name)}`);
+      const { holder, token, waiters } = lock;
+      await print(args.output, { ...keyFields(name), holder, token: token?.toString() ?? null, waiters }, () => {
+        const by = holder ? printable(Buffer.from(holder)) : '-';
+        return `${printable(name)}  holder ${by}  token ${token ?? '-'}  ${plural(waiters, 'waiter')}`;
+      });
     },
   );

@@ -25,6 +25,7 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
         .option('enc', ENC_OPTION)
         .option('ttl', valueOption('Time to live, e.g. 90s or 30d, or keep'))
         .option('expires-at', EXPIRES_AT_OPTION)
+        .option('lease', { ...valueOption('Delete the key when this lease ends'), conflicts: ['ttl', 'expires-at'] })
         .option('content-type', valueOption('Content type to store with the value'))
         .option('if-match', valueOption('Write only if the key has this revision, or with * if it exists'))
         .option('if-none-match', valueOption('With *, write only if the key does not exist'))
@@ -34,7 +35,7 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 put photos/1 < photo.png', 'Write the contents of a file'),
     async (args) => {
       const key = parseKey(args.key, args.enc);
-      const { contentType, ifMatch, ifNoneMatch, idempotencyKey } = args;
+      const { lease, contentType, ifMatch, ifNoneMatch, idempotencyKey } = args;
       const expiry = parseExpiry(args, 'keep', 'none');
       if (ifNoneMatch !== undefined && ifNoneMatch !== '*')
         throw new UsageError('--if-none-match: only * is supported');
@@ -49,6 +50,7 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
         withHints(WRITE_HINTS, () =>
           client.put(key, value, {
             ...expiry,
+            lease,
             contentType,
             ifMatch: parseRevision(ifMatch),
             ifNoneMatch,

@@ -1,0 +1,71 @@
+/** `quorate lease`: creates, renews, shows and revokes leases. */
+import { once } from 'node:events';
+import type { Argv } from 'yargs';
+import { formatDuration } from '../../../api/duration.js';
+import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseDuration } from '../../args/values.js';
+import { CliError } from '../../common/errors.js';
+import { info, print } from '../../common/output.js';
+import { waitForSignal } from '../../common/stop-signals.js';
+import { durationText, keyFields, plural, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+
+const withId = (command: Argv<GlobalOptions>) =>
+  command.positional('id', { type: 'string', demandOption: true, describe: "The id that 'lease grant' printed" });
+
+const fieldsOf = ({ id, ttlMs }: LeaseGrant) => ({ id, ttl: formatDuration(ttlMs) });
+
+const notFound = (id: string) => new CliError(`lease not found: ${id}`);
+
+async function keepAlive(client: QuorateClient, id: string, revoke: boolean): Promise<void> {
+  const lease = await client.keepLease(id);
+  const stopped = waitForSignal(['SIGINT', 'SIGTERM'], () => process.exit());
+  info(`renewing lease ${id}; press Ctrl-C to stop`);
+  if (lease.held) await Promise.race([stopped, once(lease.signal, 'abort')]);
+  lease.signal.throwIfAborted();
+  if (revoke) await lease.revoke();
+}
+
+const subcommands = (yargs: Argv<GlobalOptions>) =>
+  yargs
+    .command(
+      'grant',
+      'Create a lease and print its id',
+      (command) =>
+        command
+          .option('ttl', { ...valueOption('How long the lease lasts without a renewal'), default: '15s' })
+          .example('$0 put up/api-1 10.0.0.7 --lease "$($0 lease grant --ttl 1m)"', 'Write a key with a new lease'),
+      async (args) => {
+        const ttl = parseDuration('--ttl', args.ttl);
+        const lease = await withClient(args, (client) => client.grantLease({ ttl }));
+        await print(args.output, fieldsOf(lease), () => lease.id);
+      },
+    )
+    .command('renew <id>', 'Restart the TTL of a lease', withId, async (args) => {
+      const lease = fieldsOf(await withClient(args, (client) => client.renewLease(args.id)));
+      await print(args.output, lease, (colors) => `${colors.green('renewed')} ${lease.id}  ttl ${lease.ttl}`);
+    })
+    .command(
+      'keep-alive <id>',
+      'Renew a lease until interrupted; fails if it is lost',
+      (command) => withId(command).option('revoke', booleanOption('Revoke the lease when interrupted')),
+      (args) => withClient(args, (client) => keepAlive(client, args.id, args.revoke)),
+    )
+    .command('show <id>', 'Show the remaining time and the keys of a lease', withId, async (args) => {
+      const lease = await withClient(args, (client) => client.inspectLease(args.id));
+      if (lease === null) throw notFound(args.id);
+      const { expiresInMs, keys } = lease;
+      const view = { ...fieldsOf(lease), expires_in: expiresInMs, keys: keys.map(keyFields) };
+      const summary = `${view.id}  ttl ${view.ttl}  expires in ${durationText(expiresInMs)}  ${plural(keys.length, 'key')}`;
+      await print(args.output, view, () => [summary, ...keys.map(printable)].join('\n'));
+    })
+    .command('revoke <id>', 'End a lease and delete its keys', withId, async ({ id, ...args }) => {
+      if (!(await withClient(args, (client) => client.revokeLease(id)))) throw notFound(id);
+      await print(args.output, { id, deleted: true }, (colors) => `${colors.green('revoked')} ${id}`);
+    });
+
+export const leaseCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command('lease', 'Keep keys alive together', (command) =>
+    subcommands(command).demandCommand(1, 'missing subcommand: grant, renew, keep-alive, show or revoke'),
+  );
