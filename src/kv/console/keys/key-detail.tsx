@@ -67,7 +67,9 @@ function Contents({ name, stored }: { name: string; stored: StoredKey | null }) 
   const facts = {
     'Content type': stored.contentType,
     Size: byteText(stored.value.length),
-    Expires: stored.expiresAtMs === null ? 'never' : <Time at={stored.expiresAtMs} />,
+    ...(stored.lease === undefined
+      ? { Expires: stored.expiresAtMs === null ? 'never' : <Time at={stored.expiresAtMs} /> }
+      : { Expires: 'with its lease', Lease: <code>{stored.lease}</code> }),
     Version: countText(stored.version),
     Revision: stored.revision,
     Shard: <ShardName id={stored.shard} />,

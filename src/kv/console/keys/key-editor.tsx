@@ -61,7 +61,7 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   async function save() {
     const invalid = draft.encoding === 'Text' && /[/+]json\s*(;|$)/i.test(contentType) && jsonError(draft.text);
     if (invalid) throw new Error(`The value is not valid JSON: ${invalid}`);
-    const expiry = ttl === undefined ? 'keep' : parseTtl(ttl);
+    const expiry = ttl === undefined || (base?.lease && ttl.trim() === '') ? 'keep' : parseTtl(ttl);
     try {
       await client.put(parseKey(name), fromDraft(draft), { contentType, ttl: expiry, ...unchangedSince(base) });
     } catch (failure) {
@@ -85,7 +85,7 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
           {(control) => <input {...control} required />}
         </Field>
         <Field label="TTL" hint="Such as 90s, 15m or 7d." value={ttl ?? remainingTtl(base)} onChange={setTtl}>
-          {(control) => <input {...control} placeholder="No expiry" />}
+          {(control) => <input {...control} placeholder={base?.lease ? 'Keep the lease' : 'No expiry'} />}
         </Field>
       </div>
       {conflict && <Conflict name={name} current={current} onAccept={() => setBase(current)} />}

@@ -65,6 +65,8 @@ function Row({ entry: { path, item }, folder, params }: { entry: Entry; folder: 
         <span class="mono">{keyText(Buffer.from(path.subarray(folder.length))) || name}</span>
         {item === null ? (
           <Icon name="next" />
+        ) : item.lease !== undefined ? (
+          <small>Lease</small>
         ) : (
           item.expiresInMs !== null && <small>TTL {durationText(item.expiresInMs)}</small>
         )}
