@@ -32,6 +32,14 @@ const OUTPUT: Record<string, string[]> = {
     'ada, after a logout: accepted',
     'ada, once more: rejected',
   ],
+  'service-discovery.js': [
+    'instances: 10.0.0.1:8080',
+    'instances: 10.0.0.1:8080, 10.0.0.2:8080',
+    'api-1 is no longer registered',
+    'instances: 10.0.0.2:8080',
+    'api-2 is no longer registered',
+    'instances: none',
+  ],
 };
 
 test.for(readdirSync(EXAMPLES).filter((name) => name.endsWith('.js')))('%s', async (name, { signal }) => {
