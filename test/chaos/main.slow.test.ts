@@ -101,7 +101,7 @@ describe('npm run chaos', () => {
     expect(stdout).toContain('members:join: n4 joins');
     expect(readFileSync(join(out, 'timeline.html'), 'utf8')).toContain('OK: no violations');
     const names = ['append', 'counter', 'list', 'register'];
-    const multiKey = ['bank', 'txn', 'watch', 'locks'];
+    const multiKey = ['bank', 'txn', 'watch', 'locks', 'leases'];
     expect(readdirSync(out).sort()).toEqual(
       [
         'events.json',

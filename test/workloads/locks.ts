@@ -1,52 +1,110 @@
-/** Contends for locks and checks that fencing tokens only rise, both in real time and at a guarded key. */
+/**
+ * Contends for locks. Checks that they have one holder at a time, are granted in order of arrival, and have fencing
+ * tokens that only rise, both in real time and at a guarded key.
+ */
 import { type Lock, LockTimeout, type QuorateClient } from '../../src/kv/client/index.js';
-import { type ClientWorkload, call, type Environment } from './workload.js';
+import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment } from './workload.js';
 
 const TTL_MS = 2_000;
+/** Each grant is compared with this many earlier ones. */
+const GRANTS_KEPT = 32;
+
+interface Grant {
+  readonly lock: Lock;
+  readonly lease: string;
+  /** The request was sent after this. */
+  readonly calledMs: number;
+  /** The lease had its place in the queue, or the lock, before this. */
+  readonly queuedMs: number;
+  /** Set before the holder releases or breaks the lock. */
+  isGivenUp: boolean;
+}
 
 export function locks(env: Environment): ClientWorkload {
-  const highestTokens = new Map(['a', 'b', 'c'].map((name) => [env.prefix + name, 0n]));
+  const names = ['a', 'b'].map((name) => env.prefix + name);
+  const grantsByName = new Map(names.map((name) => [name, [] as Grant[]]));
 
-  async function acquire(client: QuorateClient, name: string, waitMs: number): Promise<Lock> {
-    const earlier = highestTokens.get(name)!;
-    const lock = await client.lock(name, { ttl: TTL_MS, waitMs });
-    if (lock.token <= earlier) env.fail(`the fencing token of ${name} went from ${earlier} to ${lock.token}`);
-    if (lock.token > highestTokens.get(name)!) highestTokens.set(name, lock.token);
-    return lock;
+  /** Only the end of its lease takes a lock from a holder. The `leases` workload checks when that may happen. */
+  async function expectLeaseEnded(client: QuorateClient, { lock, lease }: Grant, event: string): Promise<void> {
+    const { result } = await call(env, `inspect lease ${lease}`, () => client.inspectLease(lease));
+    if (result) env.fail(`${event} while token ${lock.token} held ${lock.key} with a live lease`);
   }
 
-  async function guardedWrite(client: QuorateClient, lock: Lock): Promise<void> {
+  async function compare(client: QuorateClient, first: Grant, second: Grant): Promise<void> {
+    const [{ key, token }, next] = [first.lock, second.lock.token];
+    if (token === next) env.fail(`the fencing token of ${key} was ${token} twice`);
+    if (second.queuedMs < first.calledMs)
+      env.fail(`${key} was granted out of order: token ${token} was requested after token ${next} had its place`);
+    if (!first.isGivenUp) await expectLeaseEnded(client, first, `a second holder got token ${next}`);
+  }
+
+  async function acquire(client: QuorateClient, name: string, waitMs: number): Promise<Grant> {
+    const grants = grantsByName.get(name)!;
+    const earlier = Math.max(0, ...grants.map(({ lock }) => Number(lock.token)));
+    const calledMs = env.now();
+    // A waiter whose lease ends queues again with a new one.
+    const places = new Map<string, number>();
+    const lock = await client.lock(name, { ttl: TTL_MS, waitMs, onQueued: (lease) => places.set(lease, env.now()) });
+    if (lock.token <= earlier) env.fail(`the fencing token of ${name} went from ${earlier} to ${lock.token}`);
+    const { id: lease } = JSON.parse(lock.value) as { id: string };
+    const grant = { lock, lease, calledMs, queuedMs: places.get(lease) ?? env.now(), isGivenUp: false };
+    const checks = grants.map((other) =>
+      other.lock.token < lock.token ? compare(client, other, grant) : compare(client, grant, other),
+    );
+    if (grants.push(grant) > GRANTS_KEPT) grants.shift();
+    await Promise.all(checks);
+    return grant;
+  }
+
+  async function guardedWrite(client: QuorateClient, grant: Grant): Promise<void> {
+    const { lock } = grant;
     const key = `${lock.key}/resource`;
     const written = await client.txn().ifHeld(lock).get(key).put(key, String(lock.token)).commit();
     const earlier = written.succeeded ? BigInt(written.results[0]?.value.toString() ?? 0) : 0n;
     if (lock.token <= earlier) env.fail(`${key} was written with fencing token ${lock.token} after ${earlier}`);
+    if (!written.succeeded && !grant.isGivenUp) await expectLeaseEnded(client, grant, 'a guarded write was rejected');
+  }
+
+  /** Takes the lock away without its holder noticing, as during a long pause. A delayed request spares a successor. */
+  const breakers = ({ lock, lease }: Grant) => [
+    (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).touch(lock.key, 1).commit(),
+    (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).delete(lock.key).commit(),
+    (client: QuorateClient) => client.revokeLease(lease),
+  ];
+
+  function release(grant: Grant): Promise<void> {
+    grant.isGivenUp = true;
+    return grant.lock.release();
   }
 
   return {
     async step(client, random) {
-      const name = random.pick([...highestTokens.keys()]);
+      const name = names[random.chance(0.85) ? 0 : 1]!;
+      // Clients can tell the order only of requests that do not overlap.
+      await env.sleep(random.between(0, random.pick([1, 200, 200])));
       await call(env, `lock ${name}`, async () => {
-        const lock = await acquire(client, name, TTL_MS).catch((error: unknown) => {
-          if (!(error instanceof LockTimeout)) throw error;
-        });
-        if (lock === undefined) return 'taken';
+        const grant = await acquire(client, name, random.pick([100, TTL_MS, TTL_MS, TTL_MS])).catch(
+          (error: unknown) => {
+            if (!(error instanceof LockTimeout)) throw error;
+          },
+        );
+        if (grant === undefined) return 'taken';
         try {
-          // Lets the lock expire without its holder noticing, as during a long pause.
-          if (random.chance(0.2)) await client.touch(name, 1);
+          if (random.chance(0.25)) {
+            grant.isGivenUp = true;
+            await random.pick(breakers(grant))(client);
+          }
           await env.sleep(random.between(0, random.pick([10, TTL_MS / 2])));
-          await guardedWrite(client, lock);
-          return `token ${lock.token}`;
+          await guardedWrite(client, grant);
+          return `token ${grant.lock.token}`;
         } finally {
-          await lock.release();
+          await release(grant);
         }
       });
     },
     async finish(client) {
-      for (const name of highestTokens.keys()) {
-        // After a wall clock jump, an abandoned lock may take arbitrarily long to expire.
-        await client.delete(name);
-        await (await acquire(client, name, 5 * TTL_MS)).release();
-      }
+      // Abandoned holders and waiters must not block a lock beyond their leases.
+      for (const name of names) await release(await acquire(client, name, ENDED_WITHIN_MS));
     },
   };
 }

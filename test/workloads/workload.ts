@@ -5,6 +5,9 @@ import type { SimRandom } from '../support/random.js';
 /** Errors that faults explain. They guarantee that the request had no effect. */
 export const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
+/** On a recovered cluster, a short lease that nobody renews must have ended after this long. */
+export const ENDED_WITHIN_MS = 30_000;
+
 export interface Call<Result = unknown> {
   readonly name: string;
   readonly callMs: number;
@@ -20,6 +23,8 @@ export interface Environment {
   /** The error codes to tolerate. Any other is a violation. */
   readonly rejections: ReadonlySet<string>;
   now(): number;
+  /** How much the clock faults so far may shorten a TTL. */
+  earlyMs(): number;
   sleep(ms: number): Promise<void>;
   log(call: Call): void;
   fail(violation: string): void;

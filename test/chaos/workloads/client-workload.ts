@@ -5,6 +5,8 @@ import { Clients } from './clients.js';
 import type { Finding, Workload } from './workload.js';
 
 const CLIENTS = 3;
+/** The nodes agree on the time to within about 200 ms, and a clock fault takes a moment to be noticed. */
+const EARLY_MS = 500;
 
 export const clientWorkload = (
   name: string,
@@ -21,6 +23,7 @@ export const clientWorkload = (
       prefix: `${context.prefix}${name}/`,
       rejections: REJECTIONS,
       now: context.now,
+      earlyMs: () => EARLY_MS,
       sleep,
       log: (call) => calls.push(call),
       fail: (message) => findings.push(clients.finding(message)),

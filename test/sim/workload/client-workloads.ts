@@ -1,4 +1,4 @@
-/** Runs the transaction and lock workloads from `test/workloads` on simulated time. */
+/** Runs the transaction, lock and lease workloads from `test/workloads` on simulated time. */
 
 import type { QuorateClient } from '../../../src/kv/client/index.js';
 import type { SlotRanges } from '../../../src/shardctrl/index.js';
@@ -6,12 +6,14 @@ import { keysIn } from '../../kv/storage/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimRandom } from '../../support/random.js';
 import { bank } from '../../workloads/bank.js';
+import { leases } from '../../workloads/leases.js';
 import { locks } from '../../workloads/locks.js';
 import { multiKey } from '../../workloads/multi-key.js';
 import { type ClientWorkload, call, type Environment, keysOf, REJECTIONS } from '../../workloads/workload.js';
 import type { Trace } from '../common/trace.js';
 
-const WORKLOADS = { bank, 'multi-key': multiKey, locks };
+const WORKLOADS = { bank, 'multi-key': multiKey, locks, leases };
+/** Per workload, except for `leases`, whose clients would not contend. */
 const CLIENTS = 3;
 /** Enough consecutive steps to last from the start of a small move until its cutover. */
 const BURST_STEPS = 6;
@@ -20,6 +22,7 @@ interface Options {
   readonly scheduler: SimScheduler;
   readonly random: SimRandom;
   readonly trace: Trace;
+  readonly earlyMs: () => number;
   readonly failed: (what: string) => void;
 }
 
@@ -40,11 +43,12 @@ export class ClientWorkloads {
   }
 
   #environment(name: string, prefix: string): Environment {
-    const { trace, failed } = this.#options;
+    const { trace, earlyMs, failed } = this.#options;
     return {
       prefix,
       rejections: REJECTIONS,
       now: () => this.#now(),
+      earlyMs,
       sleep: (ms) => this.#sleep(ms),
       log: (call) => trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),
       fail: (violation) => failed(`${name}: ${violation}`),
@@ -55,7 +59,7 @@ export class ClientWorkloads {
   async run(createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
     const loops = this.#workloads.flatMap(([name, workload]) => {
       const periodMs = this.#options.random.fork(`${name} period`).pick([1_000, 3_000, 5_000]);
-      return Array.from({ length: CLIENTS }, async (_, i) => {
+      return Array.from({ length: name === 'leases' ? 1 : CLIENTS }, async (_, i) => {
         const client = createClient(`${name}-${i}`);
         const random = this.#options.random.fork(`${name} steps ${i}`);
         for (;;) {

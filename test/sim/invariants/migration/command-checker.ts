@@ -3,6 +3,7 @@
  * guards table (slot-model.ts) and the command invariants. Later replicas must return the same result for migration
  * steps. Reads are checked against the slot's state on the replica that serves them.
  */
+import { isReserved } from '../../../../src/kv/api/reserved-keys.js';
 import {
   type KvCommand,
   type KvResult,
@@ -140,7 +141,8 @@ export class CommandChecker {
     if (serves === (result.kind === 'not_serving'))
       this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, returned ${result.kind}`);
     const expiresMs = result.kind === 'found' ? result.record.expiresMs : 0;
-    if (expiresMs !== 0 && expiresMs <= machine.clockMs && !machine.txns?.isLocked(key))
+    // A lease outlives its deadline until a transaction ends it.
+    if (expiresMs !== 0 && expiresMs <= machine.clockMs && !machine.txns?.isLocked(key) && !isReserved(key))
       this.#failed(`expiry: a key that expired at ${expiresMs} was read at ${machine.clockMs}`);
     return result;
   }
