@@ -221,6 +221,8 @@ export interface EngineRange {
   readonly maxBytes?: number;
   /** The value that every row in the range has. The engine may return it instead of reading theirs. */
   readonly value?: Buffer;
+  /** Start with the last row and descend. A snapshot must have been taken as `reversible`. */
+  readonly reverse?: boolean | undefined;
 }
 
 export interface EngineSnapshot {
@@ -257,8 +259,8 @@ export interface StateEngine {
   sync(): Promise<void>;
   /** False if the disk is too full for a flush. */
   canFlush(): Promise<boolean>;
-  /** Sees exactly the writes that had resolved before the call. */
-  snapshot(): EngineSnapshot;
+  /** Sees exactly the writes that had resolved before the call. A `reversible` one may also see a write in flight. */
+  snapshot(reversible?: boolean): EngineSnapshot;
   range(range: EngineRange): Promise<EngineRow[]>;
   /**
    * Compacts the key ranges in which deleted and overwritten rows make up at least `minGarbageShare` (0 to 1) of the

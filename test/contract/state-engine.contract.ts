@@ -191,6 +191,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
           lt: key,
           limit: fc.integer({ min: 1, max: 20 }),
           maxBytes: fc.integer({ min: 1, max: 40 }),
+          reverse: fc.boolean(),
         });
         await engine.write(keysOf(await engine.range(ALL)).map(del));
         const model = new Map<string, Buffer>();
@@ -203,14 +204,20 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
             }
             const expected: [string, Buffer][] = [];
             let sum = 0;
-            for (const [hex, value] of [...model].sort(([a], [b]) => (a < b ? -1 : 1))) {
+            for (const [hex, value] of [...model].sort(([a], [b]) => (a < b !== query.reverse ? -1 : 1))) {
               if (hex < query.gte.toString('hex') || hex >= query.lt.toString('hex')) continue;
               if (expected.length >= query.limit || sum >= query.maxBytes) break;
               expected.push([hex, value]);
               sum += hex.length / 2 + value.length;
             }
-            const found = await engine.range(query);
-            expect(found.map((row) => [row.key.toString('hex'), row.value])).toEqual(expected);
+            const snapshot = engine.snapshot(true);
+            const results = [await engine.range(query), await snapshot.range(query)];
+            // After a write, an engine may use a different read path for snapshots.
+            await engine.write([del('absent')]);
+            if (query.gte.length > 0 && query.lt.length > 0) results.push(await snapshot.range(query));
+            await snapshot.close();
+            for (const found of results)
+              expect(found.map((row) => [row.key.toString('hex'), row.value])).toEqual(expected);
           }),
           { seed: 31, numRuns: 200 },
         );
@@ -254,6 +261,25 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         }
       });
 
+      it('that are reversible show all of a write in flight or nothing', async () => {
+        const rows = (round: number): EngineOp[] =>
+          Array.from({ length: 100 }, (_, k) => put(numbered(k), String(round)));
+        await engine.write(rows(0));
+        for (let round = 1; round < 40; round += 2) {
+          const writing = engine.write(rows(round));
+          const snapshot = engine.snapshot(true);
+          const next = writing.then(() => engine.write(rows(round + 1)));
+          const first = await snapshot.range({ ...ALL, limit: 10, reverse: true });
+          await next;
+          const found = [...first, ...(await snapshot.range({ ...ALL, lt: first.at(-1)!.key, reverse: true }))];
+          expect(keysOf(found)).toEqual(Array.from({ length: 100 }, (_, k) => numbered(99 - k)));
+          expect([String(round - 1), String(round)]).toContain(
+            [...new Set(found.map(({ value }) => value.toString()))].join(),
+          );
+          await snapshot.close();
+        }
+      });
+
       it('change together with the write count', async () => {
         const before = engine.writeCount;
         const writing = engine.write([put('a', '1')]);
@@ -281,7 +307,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         const keys = Array.from({ length: COUNT }, (_, i) => numbered(i));
         await engine.write(keys.map((key) => put(key, textOf(key))));
         await engine.flush();
-        snapshot = engine.snapshot();
+        snapshot = engine.snapshot(true);
         await harness.corrupt('shard-1');
       });
 
@@ -323,6 +349,23 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
           await expect(readAll(reader, seen)).rejects.toMatchObject(corruption);
           expect(seen).toEqual(seen.map((_, i) => numbered(i)));
           // After a write, an engine may use a different read path for snapshots.
+          if (reader === snapshot) await engine.write([put('a', 'later')]);
+        }
+      });
+
+      it.each([1, 100])('are never left out of reverse pages of %i rows', async (limit) => {
+        const readAll = async (reader: Pick<EngineSnapshot, 'range'>, seen: string[]): Promise<void> => {
+          for (let lt = range.lt; ; ) {
+            const page = await reader.range({ ...range, limit, lt, reverse: true });
+            if (page.length === 0) return;
+            seen.push(...keysOf(page));
+            lt = page.at(-1)!.key;
+          }
+        };
+        for (const reader of [engine, snapshot, snapshot]) {
+          const seen: string[] = [];
+          await expect(readAll(reader, seen)).rejects.toMatchObject(corruption);
+          expect(seen).toEqual(seen.map((_, i) => numbered(COUNT - 1 - i)));
           if (reader === snapshot) await engine.write([put('a', 'later')]);
         }
       });

@@ -123,6 +123,21 @@ export class OrderedRows {
     this.#scanNode(this.#root, gte, lt, visit);
   }
 
+  /** Like `scan`, in descending order. */
+  scanBackwards(gte: Uint8Array, lt: Uint8Array, visit: (key: Buffer, value: Buffer) => boolean): void {
+    const descend = (node: Node): boolean => {
+      for (let at = isLeaf(node) ? lowerBound(node.keys, lt) - 1 : childIndex(node, lt); at >= 0; at--) {
+        const key = node.keys[at]!;
+        const more = isLeaf(node)
+          ? compare(key, gte) >= 0 && visit(key, node.values[at]!)
+          : descend(node.children[at]!);
+        if (!more) return false;
+      }
+      return true;
+    };
+    descend(this.#root);
+  }
+
   #owned(node: Node): Node {
     if (node.token === this.#token) return node;
     return isLeaf(node)

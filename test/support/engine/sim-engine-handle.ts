@@ -24,25 +24,27 @@ interface InFlightWrite {
 
 interface Found {
   readonly rows: EngineRow[];
-  /** End of the range that was actually scanned. */
+  /** The range that was actually scanned. */
+  readonly from: Uint8Array;
   readonly upTo: Uint8Array;
 }
 
-function readRange(rows: OrderedRows, { gte, lt, limit, maxBytes }: EngineRange): Found {
+function readRange(rows: OrderedRows, { gte, lt, limit, maxBytes, reverse }: EngineRange): Found {
   const found: EngineRow[] = [];
   const rowsMax = limit ?? Number.POSITIVE_INFINITY;
   const bytesMax = maxBytes ?? Number.POSITIVE_INFINITY;
-  if (rowsMax <= 0) return { rows: found, upTo: gte };
+  if (rowsMax <= 0) return { rows: found, from: gte, upTo: gte };
   let bytes = 0;
   let more = true;
-  rows.scan(gte, lt, (key, value) => {
+  rows[reverse ? 'scanBackwards' : 'scan'](gte, lt, (key, value) => {
     // Return copies, as LevelDB does, so that callers cannot modify stored rows.
     found.push({ key: Buffer.from(key), value: Buffer.from(value) });
     bytes += key.length + value.length;
     more = found.length < rowsMax && bytes < bytesMax;
     return more;
   });
-  return { rows: found, upTo: more ? lt : found.at(-1)!.key };
+  const stop = more ? undefined : found.at(-1)!.key;
+  return reverse ? { rows: found, from: stop ?? gte, upTo: lt } : { rows: found, from: gte, upTo: stop ?? lt };
 }
 
 const ownOps = (ops: readonly EngineOp[]): OwnOp[] =>
@@ -142,7 +144,7 @@ export class SimEngine implements StateEngine {
     return true;
   }
 
-  snapshot(): EngineSnapshot {
+  snapshot(reversible = false): EngineSnapshot {
     this.#assertOpen();
     const rows = this.#disk.rows.fork();
     let open = true;
@@ -151,7 +153,8 @@ export class SimEngine implements StateEngine {
       range: async (range) => {
         this.#assertOpen();
         if (!open) throw new Error(`a snapshot of engine ${this.#name} is closed`);
-        return this.#after('read', () => this.#rowsOf(readRange(rows, range), range));
+        if (range.reverse && !reversible) throw new Error('invariant: the snapshot is not reversible');
+        return this.#after('read', () => this.#rowsOf(readRange(rows, range)));
       },
       close: async () => {
         if (open) this.#snapshots--;
@@ -163,7 +166,7 @@ export class SimEngine implements StateEngine {
   async range(range: EngineRange): Promise<EngineRow[]> {
     this.#assertOpen();
     const found = readRange(this.#disk.rows, range);
-    return this.#after('read', () => this.#rowsOf(found, range));
+    return this.#after('read', () => this.#rowsOf(found));
   }
 
   /** Simulated rows leave no garbage, so only a full compaction takes time. */
@@ -260,8 +263,8 @@ export class SimEngine implements StateEngine {
     else run();
   }
 
-  #rowsOf({ rows, upTo }: Found, { gte }: EngineRange): EngineRow[] {
-    this.#assertReadable(gte, upTo);
+  #rowsOf({ rows, from, upTo }: Found): EngineRow[] {
+    this.#assertReadable(from, upTo);
     return rows;
   }
 

@@ -116,21 +116,23 @@ export class FullDiskEngine implements StateEngine {
     );
   }
 
-  snapshot(): EngineSnapshot {
+  snapshot(reversible = false): EngineSnapshot {
     if (this.#closing !== null) throw this.#closedError();
-    if (this.#reopening === null) return this.#snapshotNow();
+    if (this.#reopening === null) return this.#snapshotNow(reversible);
     // No write completes during a reopening, so a snapshot at its end has the same rows.
     const taken = new Promise<EngineSnapshot>((resolve, reject) => {
-      this.#deferredSnapshots.push(() => (this.#failure ? reject(this.#failure) : resolve(this.#snapshotNow())));
+      this.#deferredSnapshots.push(() =>
+        this.#failure ? reject(this.#failure) : resolve(this.#snapshotNow(reversible)),
+      );
     });
     const opened = taken.catch(() => null);
     return { range: async (range) => (await taken).range(range), close: async () => (await opened)?.close() };
   }
 
-  #snapshotNow(): EngineSnapshot {
+  #snapshotNow(reversible: boolean): EngineSnapshot {
     const base = this.#readable();
     const view =
-      base instanceof LevelEngine ? base.snapshot() : { range: base.range.bind(base), close: async () => {} };
+      base instanceof LevelEngine ? base.snapshot(reversible) : { range: base.range.bind(base), close: async () => {} };
     const changes = this.#buffer?.sorted();
     let isOpen = true;
     this.#users++;

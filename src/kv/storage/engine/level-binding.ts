@@ -18,6 +18,7 @@ interface IteratorOptions {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
   readonly values?: boolean;
+  readonly reverse?: boolean;
   readonly highWaterMarkBytes: number;
 }
 

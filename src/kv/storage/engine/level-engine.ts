@@ -95,6 +95,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   #writesFlushed = 0;
   /** While a write is in flight, a view of the state before it. */
   #beforeWrite: LevelView | null = null;
+  readonly #afterWrite: (() => void)[] = [];
   readonly #views = new Set<LevelView>();
   #isEvicting = false;
   #closing: Promise<void> | null = null;
@@ -211,9 +212,17 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     return this.#reclaimer.hasSpaceFor(0);
   }
 
-  snapshot(): EngineSnapshot {
+  snapshot(reversible = false): EngineSnapshot {
     if (this.#closing !== null) throw this.#closedError();
-    const view = this.#beforeWrite?.share() ?? new LevelView(this.#db);
+    if (!reversible) return this.#snapshotOf(this.#beforeWrite?.share() ?? new LevelView(this.#db));
+    const take = (): EngineSnapshot => this.#snapshotOf(new LevelView(this.#db, true));
+    if (this.#beforeWrite === null) return take();
+    // The view from before the write is not reversible, and no other may be opened during it.
+    const taken = new Promise<EngineSnapshot>((resolve) => this.#afterWrite.push(() => resolve(take())));
+    return { range: async (range) => (await taken).range(range), close: async () => (await taken).close() };
+  }
+
+  #snapshotOf(view: LevelView): EngineSnapshot {
     this.#views.add(view);
     const sinceMs = performance.now();
     let open = true;
@@ -286,6 +295,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
       this.#writesDone++;
     } finally {
       this.#beforeWrite = null;
+      for (const run of this.#afterWrite.splice(0)) run();
       void this.#closeView(before);
     }
   }

@@ -26,10 +26,11 @@ const BEFORE_SENTINEL = Buffer.concat([SENTINEL_KEY.subarray(1), Buffer.of(0)]);
 const ALL: EngineRange = { gte: Buffer.alloc(0), lt: SENTINEL_KEY };
 
 /** The iterator stays valid after `snapshot` is closed. */
-const iterate = (db: Db, { gte, lt, maxBytes = PAGE_BYTES, value }: EngineRange, snapshot: NativeSnapshot) =>
+const iterate = (db: Db, { gte, lt, maxBytes = PAGE_BYTES, value, reverse }: EngineRange, snapshot: NativeSnapshot) =>
   openIterator(db, snapshot, {
     gte,
     lt,
+    reverse: reverse === true,
     // Most of the cost of a scan is the buffer that the binding allocates for each key and each value.
     values: value === undefined,
     // The binding stops after exceeding the high-water mark; we want to stop on reaching `maxBytes`.
@@ -57,20 +58,24 @@ export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnap
  */
 async function readRows(
   iterator: RowIterator,
-  { lt, limit, maxBytes, value: constant }: EngineRange,
+  { gte, lt, limit, maxBytes, value: constant, reverse }: EngineRange,
   rows: EngineRow[],
   firstPage = PAGE_ROWS,
 ): Promise<Buffer | null> {
   const rowsMax = limit ?? Number.POSITIVE_INFINITY;
   const bytesMax = maxBytes ?? Number.POSITIVE_INFINITY;
+  const isBeyond = (key: Uint8Array): boolean =>
+    reverse ? Buffer.compare(key, gte) < 0 : Buffer.compare(key, lt) >= 0;
   let bytes = 0;
   for (let pageRows = firstPage; ; pageRows = Math.min(PAGE_ROWS, 8 * pageRows)) {
     const page = await iterator.nextv(Math.min(pageRows, rowsMax - rows.length));
     if (page.length === 0) return null;
-    const passesEnd = Buffer.compare(page[page.length - 1]![0], lt) >= 0;
+    const passesEnd = isBeyond(page[page.length - 1]![0]);
     for (const [key, stored] of page) {
       const value = constant ?? stored;
-      if (passesEnd && Buffer.compare(key, lt) >= 0) return key as Buffer;
+      if (passesEnd && isBeyond(key)) return key as Buffer;
+      // The target of a seek is inclusive.
+      if (reverse && rows.length === 0 && Buffer.compare(key, lt) >= 0) continue;
       // The binding returns Buffers for every binary encoding.
       rows.push({ key: key as Buffer, value });
       bytes += key.length + value.length;
@@ -79,12 +84,30 @@ async function readRows(
   }
 }
 
+/**
+ * Reads a reverse range with a view's iterator, and then moves it to its end to surface errors. A further page ends at a
+ * row that exists, so its seek steps over no deleted rows.
+ */
+async function readBackwards(iterator: RowIterator, range: EngineRange): Promise<EngineRow[]> {
+  const rows: EngineRow[] = [];
+  if ((range.limit ?? 1) <= 0) return rows;
+  iterator.seek(Buffer.compare(range.lt, BEFORE_SENTINEL) < 0 ? range.lt : BEFORE_SENTINEL);
+  if ((await readRows(iterator, range, rows, FIRST_PAGE_ROWS)) === null) return rows;
+  // At most one row is left from here.
+  iterator.seek(Buffer.of(0));
+  await iterator.nextv(2);
+  return rows;
+}
+
 /** A reference-counted, point-in-time view of a database. */
 export class LevelView {
   readonly #db: Db;
   /** Held until the next write. It gives each read its own iterator, which seeks off the event loop. */
   #snapshot: NativeSnapshot | null = null;
   #iterator: RowIterator | null = null;
+  /** An iterator has one direction. Only some views get a second, because every write takes a view. */
+  readonly #isReversible: boolean;
+  #reverseIterator: RowIterator | null = null;
   readonly #reads = new SerialQueue();
   #refCount = 1;
   /**
@@ -92,8 +115,9 @@ export class LevelView {
    */
   #stop: { readonly from: Buffer; readonly row: Buffer } | null = null;
 
-  constructor(db: Db) {
+  constructor(db: Db, isReversible = false) {
     this.#db = db;
+    this.#isReversible = isReversible;
     this.#snapshot = db.snapshot();
   }
 
@@ -108,9 +132,10 @@ export class LevelView {
   }
 
   range(range: EngineRange): Promise<EngineRow[]> {
-    const iterator = this.#iterator;
+    if (range.reverse && !this.#isReversible) throw new Error('invariant: the snapshot is not reversible');
+    const iterator = range.reverse ? this.#reverseIterator : this.#iterator;
     if (iterator === null) return readRange(this.#db, range, this.#snapshot);
-    return this.#reads.run(() => this.#readShared(iterator, range));
+    return this.#reads.run(() => (range.reverse ? readBackwards(iterator, range) : this.#readShared(iterator, range)));
   }
 
   /** The shared iterator cannot be aborted, so this moves it to its end to surface errors. */
@@ -146,6 +171,8 @@ export class LevelView {
   releaseSnapshot(): void {
     if (this.#snapshot === null) return;
     this.#iterator = iterate(this.#db, ALL, this.#snapshot).iterator;
+    if (this.#isReversible)
+      this.#reverseIterator = iterate(this.#db, { ...ALL, reverse: true }, this.#snapshot).iterator;
     void this.#snapshot.close();
     this.#snapshot = null;
   }
@@ -154,5 +181,6 @@ export class LevelView {
     if (--this.#refCount > 0) return;
     await this.#snapshot?.close();
     await this.#iterator?.close();
+    await this.#reverseIterator?.close();
   }
 }

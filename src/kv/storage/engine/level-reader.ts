@@ -65,10 +65,15 @@ function versionsIn(block: Buffer, handle: Handle): Version[] {
   });
 }
 
+/** Yields the sorted rows in the direction of the range, from where it begins. */
+function* fromStart<T extends Row>(rows: readonly T[], { gte, lt, reverse }: EngineRange): Generator<T, void> {
+  if (reverse) for (let i = firstAtLeast(rows, lt) - 1; i >= 0; i--) yield rows[i]!;
+  else for (let i = firstAtLeast(rows, gte); i < rows.length; i++) yield rows[i]!;
+}
+
 export class LevelReader {
   readonly #name: string;
   readonly #directory: string;
-  /** Ascending by first key. */
   readonly #tables: readonly Table[];
   readonly #logged: MemoryRows;
   readonly #indexes = new Map<Table, readonly Version[]>();
@@ -76,7 +81,7 @@ export class LevelReader {
   private constructor(name: string, directory: string, tables: Table[], logged: MemoryRows) {
     this.#name = name;
     this.#directory = directory;
-    this.#tables = tables.sort((a, b) => a.firstKey.compare(b.firstKey));
+    this.#tables = tables;
     this.#logged = logged;
   }
 
@@ -114,43 +119,47 @@ export class LevelReader {
     }
   }
 
-  /** Yields the current version of each row in order. A table is read only once the scan reaches its first key. */
-  *#merge({ gte, lt }: EngineRange): Generator<Row> {
-    const ahead = this.#tables.filter(({ firstKey, lastKey }) => lastKey.compare(gte) >= 0 && firstKey.compare(lt) < 0);
+  /** Yields the current version of each row in order. A table is read only once the scan reaches it. */
+  *#merge(range: EngineRange): Generator<Row> {
+    const { gte, lt, reverse } = range;
+    const order = (a: Buffer, b: Buffer): number => (reverse ? b.compare(a) : a.compare(b));
+    const entryOf = (table: Table): Buffer => (reverse ? table.lastKey : table.firstKey);
+    const ahead = this.#tables
+      .filter(({ firstKey, lastKey }) => lastKey.compare(gte) >= 0 && firstKey.compare(lt) < 0)
+      .sort((a, b) => order(entryOf(a), entryOf(b)));
     const cursors: Cursor[] = [];
     const add = (rest: Cursor['rest']): void => {
       const { value: row } = rest.next();
-      if (row === undefined || row.key.compare(lt) >= 0) return;
+      if (row === undefined || row.key.compare(gte) < 0 || row.key.compare(lt) >= 0) return;
       cursors.push({ row, rest });
-      cursors.sort((a, b) => a.row.key.compare(b.row.key) || b.row.sequence - a.row.sequence);
+      cursors.sort((a, b) => order(a.row.key, b.row.key));
     };
-    add(this.#scanLogs(gte));
-    for (let next = 0, previous: Buffer | null = null; ; ) {
-      while (
-        next < ahead.length &&
-        (cursors[0] === undefined || ahead[next]!.firstKey.compare(cursors[0].row.key) <= 0)
-      )
-        add(this.#scanTable(ahead[next++]!, gte));
+    add(this.#scanLogs(range));
+    // A reverse scan meets the versions of a row oldest first, so a row is complete only when the next one begins.
+    for (let next = 0, newest: Version | undefined; ; ) {
+      while (next < ahead.length && (cursors[0] === undefined || order(entryOf(ahead[next]!), cursors[0].row.key) <= 0))
+        add(this.#scanTable(ahead[next++]!, range));
       const cursor = cursors.shift();
+      const isSameRow = newest !== undefined && cursor?.row.key.equals(newest.key);
+      if (newest !== undefined && !isSameRow) yield newest;
       if (cursor === undefined) return;
-      if (previous?.equals(cursor.row.key) !== true) yield cursor.row;
-      previous = cursor.row.key;
+      if (!isSameRow || cursor.row.sequence > newest!.sequence) newest = cursor.row;
       add(cursor.rest);
     }
   }
 
-  *#scanLogs(gte: Uint8Array): Generator<Version, void> {
-    const rows = this.#logged.sorted();
-    for (let i = firstAtLeast(rows, gte); i < rows.length; i++) yield { ...rows[i]!, sequence: Number.MAX_VALUE };
+  *#scanLogs(range: EngineRange): Generator<Version, void> {
+    for (const row of fromStart(this.#logged.sorted(), range)) yield { ...row, sequence: Number.MAX_VALUE };
   }
 
-  *#scanTable(table: Table, gte: Uint8Array): Generator<Version, void> {
+  *#scanTable(table: Table, range: EngineRange): Generator<Version, void> {
     // The key of an index entry is at least that of its block's last row.
     const index = this.#indexOf(table);
-    for (let i = firstAtLeast(index, gte); i < index.length; i++) {
+    const { gte, lt, reverse } = range;
+    const first = reverse ? Math.min(firstAtLeast(index, lt), index.length - 1) : firstAtLeast(index, gte);
+    for (let i = first; i >= 0 && i < index.length; i += reverse ? -1 : 1) {
       const handle = readHandle(new ByteReader(index[i]!.value!), table.sizeBytes);
-      const rows = versionsIn(this.#read(table, handle), handle);
-      yield* rows.slice(firstAtLeast(rows, gte));
+      yield* fromStart(versionsIn(this.#read(table, handle), handle), range);
     }
   }
 

@@ -72,21 +72,23 @@ export async function rangeWith(
   range: EngineRange,
 ): Promise<EngineRow[]> {
   const rows: EngineRow[] = [];
-  let { gte, limit = Infinity, maxBytes = Infinity } = range;
+  let { gte, lt, limit = Infinity, maxBytes = Infinity } = range;
   while (limit > 0) {
-    const page = await base({ ...range, gte });
+    const page = await base({ ...range, gte, lt });
     // The page may have stopped at a limit, so later changes must wait for the rows that precede them.
-    const lt = page.length === 0 ? range.lt : Buffer.concat([page.at(-1)!.key, Buffer.of(0)]);
-    const changed = changes.slice(firstAtLeast(changes, gte), firstAtLeast(changes, lt));
+    const last = page.at(-1)?.key;
+    const [from, to] = range.reverse ? [last ?? gte, lt] : [gte, last ? Buffer.concat([last, Buffer.of(0)]) : lt];
+    const changed = changes.slice(firstAtLeast(changes, from), firstAtLeast(changes, to));
     const kept = page.filter(({ key }) => changed[firstAtLeast(changed, key)]?.key.equals(key) !== true);
     const merged = [...changed, ...kept].sort((a, b) => a.key.compare(b.key));
-    for (const row of takeRange(merged, { gte, lt, limit, maxBytes })) {
+    for (const row of takeRange(range.reverse ? merged.reverse() : merged, { gte, lt, limit, maxBytes })) {
       rows.push(row);
       limit--;
       maxBytes -= row.key.length + row.value.length;
     }
     if (page.length === 0 || (maxBytes <= 0 && rows.length > 0)) break;
-    gte = lt;
+    if (range.reverse) lt = from;
+    else gte = to;
   }
   return rows;
 }

@@ -45,8 +45,8 @@ const shortReads = (): Spy =>
     SimEngine.prototype,
     'snapshot',
     (snapshot) =>
-      function (this: SimEngine) {
-        const { range, close } = snapshot.call(this);
+      function (this: SimEngine, reversible) {
+        const { range, close } = snapshot.call(this, reversible);
         return { range: (request) => range(shortened(request)), close };
       },
   );
