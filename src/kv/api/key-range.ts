@@ -16,3 +16,7 @@ export const rangeOf = ({ kind, bytes }: WatchFilter): KeyRange => ({
   start: bytes,
   end: kind === 'key' ? Buffer.concat([bytes, Buffer.of(0)]) : prefixSuccessor(bytes),
 });
+
+/** Returns the bound at which a page stops just short of `key`: the next page's start, or its end in a reverse list. */
+export const boundBefore = (key: Buffer, reverse: boolean): Buffer =>
+  reverse ? Buffer.concat([key, Buffer.of(0)]) : Buffer.from(key);

@@ -151,6 +151,9 @@ export interface ListRangeRequest extends KeyRange, ReadMode {
   readonly kind: 'list';
   readonly limit: number;
   readonly keysOnly: boolean;
+  readonly reverse?: boolean;
+  /** Whether a linearizable page is the state at one instant. Default: true. Other pages never are. */
+  readonly atomic?: boolean;
 }
 
 /** What a client has seen, including through the current request. */
@@ -223,7 +226,7 @@ export type ListOutcome =
   | {
       readonly kind: 'page';
       readonly items: readonly ListedItem[];
-      /** The first key of the next page, or null on the last page. */
+      /** The `start` of the next page, or its `end` in a reverse list. Null on the last page. */
       readonly next: Buffer | null;
     }
   | Failed;

@@ -20,6 +20,7 @@ import { delay } from '../cluster/rpc/waiting.js';
 import type { RateController } from '../cluster/throttle/rate-controller.js';
 import type { Throttle } from '../cluster/throttle/throttle.js';
 import type { Router } from '../data/routing/router.js';
+import type { SnapshotService } from '../data/snapshot/snapshot-service.js';
 import type { Transactions } from '../data/txn/transactions.js';
 import type { WatchService } from '../data/watch/watch-service.js';
 import { CutCoordinator } from '../maintenance/backup/cut-coordinator.js';
@@ -285,6 +286,10 @@ export class ClusterNode {
 
   get maps(): ShardMapCache {
     return this.#context.maps;
+  }
+
+  get snapshots(): SnapshotService {
+    return this.#keys.snapshots;
   }
 
   get transactions(): Transactions {

@@ -2,6 +2,7 @@
 
 import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
+import { isReadOnly } from '../api/read-only.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
 import { Coordination } from '../data/lease/coordination.js';
 import { isLeasedPut } from '../data/lease/leased-writes.js';
@@ -12,6 +13,8 @@ import { ListService } from '../data/routing/list-service.js';
 import { Router } from '../data/routing/router.js';
 import { openSession } from '../data/routing/session.js';
 import { transact } from '../data/routing/transact.js';
+import { SnapshotService } from '../data/snapshot/snapshot-service.js';
+import { ReadOnlyTransactions } from '../data/txn/read-only.js';
 import { Transactions } from '../data/txn/transactions.js';
 import type { WatchService } from '../data/watch/watch-service.js';
 import { LoadMeter } from '../reshard/load/load-meter.js';
@@ -26,6 +29,7 @@ export class KeyServices {
   readonly cacheReads: LocalExecutor['cacheReads'];
   readonly transactions: Transactions;
   readonly coordination: Coordination;
+  readonly snapshots: SnapshotService;
   readonly kv: KvService;
 
   constructor(context: NodeContext, setup: NodeSetup, watches: WatchService, randomBytes: (length: number) => Buffer) {
@@ -40,6 +44,7 @@ export class KeyServices {
       load: this.meter,
       clock,
       lockQueues: context.lockQueues,
+      writeHolds: context.writeHolds,
       coordinate: (home, txn, waiter) => this.transactions.coordinator.execute(home, txn, waiter),
     });
     this.cacheReads = executor.cacheReads;
@@ -61,7 +66,15 @@ export class KeyServices {
       isFull: (shard) => !diskGuard.acceptsWrites(shard),
       describeUnhealthy: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
     });
-    const lists = new ListService({ self, clock, clusterClock, host, rpc, maps, leaders });
+    this.snapshots = new SnapshotService(context, (keys) => this.transactions.coordinator.ended(keys));
+    const lists = new ListService(this.snapshots);
+    const readOnly = new ReadOnlyTransactions(this.snapshots, (keys) => executor.recordReads(keys));
+    const timed = async <T extends { readonly kind: string }>(read: Promise<T>): Promise<T> => {
+      const startedMs = clock.monotonicMs();
+      const outcome = await read;
+      if (outcome.kind !== 'failed') recordLatency(clock.monotonicMs() - startedMs);
+      return outcome;
+    };
     const shardOf: KvService['shardOf'] = (key) =>
       (maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null;
     this.coordination = new Coordination({
@@ -89,15 +102,11 @@ export class KeyServices {
       openSession: (token) => openSession(maps, token),
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, router: { execute }, shardOf }, requests, context),
-      transact: (request, context) => writes.transact(request, context),
+      transact: (request, context) =>
+        isReadOnly(request) ? timed(readOnly.run(request, context)) : writes.transact(request, context),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
-      list: async (request, context) => {
-        const startedMs = clock.monotonicMs();
-        const outcome = await lists.list(request, context);
-        if (outcome.kind === 'page') recordLatency(clock.monotonicMs() - startedMs);
-        return outcome;
-      },
+      list: (request, context) => timed(lists.list(request, context)),
     };
   }
 
@@ -109,6 +118,7 @@ export class KeyServices {
   close(): void {
     this.coordination.close();
     this.router.close();
+    this.snapshots.close();
     this.meter.close();
   }
 }

@@ -72,7 +72,9 @@ export class ShardServices {
 
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
     rpc.serve(shardMethods.copy, (request) => source.copy(request));
-    rpc.serve(shardMethods.cutOver, (request) => source.cutOver(request));
+    rpc.serve(shardMethods.cutOver, (request) =>
+      context.writeHolds.beforeCutover().then(() => source.cutOver(request)),
+    );
     rpc.serve(shardMethods.page, (request) => importPage({ ...context, shards, onSlotsChanged }, request));
     serveShardQueries(rpc, shards);
     serveMembers({ host, clock, rpc });

@@ -4,8 +4,8 @@ import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { put } from '../../support/sim-cluster.js';
 import { SimCluster } from '../scenarios/helpers.js';
 
-function listAll(cluster: SimCluster, id: string, isCancelled = () => false) {
-  const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true } as const;
+function listAll(cluster: SimCluster, id: string, isCancelled = () => false, atomic = true) {
+  const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true, atomic } as const;
   const context = { timeoutMs: 8_000, noForward: false, requestId: 'test', isCancelled };
   return cluster.settle(
     cluster.node(id).kv.list({ ...range, consistency: 'linearizable', maxStalenessMs: null }, context),
@@ -61,7 +61,8 @@ describe('a key whose TTL is renewed in time', () => {
     for (const { host } of cluster.nodes) vi.spyOn(host.get(other)!, 'settled').mockReturnValue(resumed);
     await cluster.execute('n1', renew);
     for (let atMs = 1_000; atMs < 8_000; atMs += 1_000) scheduler.after(atMs, () => void cluster.send('n2', renew));
-    expect(await listAll(cluster, 'n1')).toMatchObject({ items: [{ expiresInMs: expect.closeTo(2_000, -3) }] });
+    const page = await listAll(cluster, 'n1', undefined, false);
+    expect(page).toMatchObject({ items: [{ expiresInMs: expect.closeTo(2_000, -3) }] });
   });
 
   it('is listed while the renewal waits to commit, unlike one that is not renewed', { tags: 'slow' }, async () => {

@@ -29,6 +29,7 @@ import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
+import type { WriteHolds } from './write-holds.js';
 
 /** Bounds the retries that pile up behind a stalled disk. */
 const LOADING_READS_MAX = 65_536;
@@ -61,6 +62,7 @@ export interface LocalExecutorOptions {
   readonly load: RequestCounter;
   readonly clock: Clock;
   readonly lockQueues: LockQueues;
+  readonly writeHolds: WriteHolds;
   /** Runs a transaction on a ready leader that serves its anchor key. */
   readonly coordinate: (home: Replica, txn: TxnPart, waiter: KeyWriteWaiter) => void;
 }
@@ -85,6 +87,14 @@ export class LocalExecutor {
    * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
    */
   write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
+    const { writeHolds } = this.#options;
+    if (writeHolds.isIdle || !replica.isLeader) return this.#write(replica, slot, command, buffer, waiter);
+    const resume = (isFresh: boolean): void =>
+      isFresh && !replica.stopped ? this.#write(replica, slot, command, buffer, waiter) : waiter.rejected('not_leader');
+    if (!writeHolds.delay(command, resume)) resume(true);
+  }
+
+  #write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
     if (!replica.isLeader) return waiter.rejected('not_leader');
     const machine = kvMachineOf(replica);
     // This only saves a log entry: the state machine checks ownership again when it applies the write.
@@ -98,7 +108,7 @@ export class LocalExecutor {
     if (delayMs > 0) {
       return queue.brake.hold(delayMs, (isFresh) =>
         isFresh && !replica.stopped
-          ? this.write(replica, slot, command, buffer, waiter)
+          ? this.#write(replica, slot, command, buffer, waiter)
           : waiter.rejected('not_leader'),
       );
     }
@@ -148,6 +158,12 @@ export class LocalExecutor {
   recordKeys(keys: readonly LockKey[]): void {
     const { load } = this.#options;
     for (const { slot, key } of keys) if (load.countWrite(slot)) load.sampleKey(key);
+  }
+
+  /** Counts each of a read-only transaction's keys on this shard as a read. */
+  recordReads(keys: readonly LockKey[]): void {
+    const { load } = this.#options;
+    for (const { slot, key } of keys) if (load.countRead(slot)) load.sampleKey(key);
   }
 
   /**

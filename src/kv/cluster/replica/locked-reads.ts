@@ -6,6 +6,7 @@
  * locks the key later also commits after the read began, and the read is ordered before it.
  */
 import type { Clock } from '../../../raft/index.js';
+import { boundBefore } from '../../api/key-range.js';
 import { RESERVED_START } from '../../api/reserved-keys.js';
 import type { ListRequest, Prepared, TxnView } from '../../storage/store/index.js';
 import { withTimeout } from '../rpc/waiting.js';
@@ -20,17 +21,22 @@ export async function awaitUnlock(clock: Clock, txns: TxnView, holder: Prepared)
   return withTimeout(clock, unlocked, LOCK_WAIT_MS, false).finally(unsubscribe);
 }
 
-/** Waits for the locks in a range. Resolves to the first key that stayed locked, or to null. */
+/** Waits for the locks in a range. If a key stays locked, resolves to the bound before the first, and its holder. */
 export async function awaitRangeUnlock(
   clock: Clock,
   txns: TxnView,
-  { start, end }: Pick<ListRequest, 'start' | 'end'>,
-): Promise<Buffer | null> {
+  { start, end, reverse = false }: Pick<ListRequest, 'start' | 'end' | 'reverse'>,
+): Promise<{ readonly bound: Buffer; readonly holder: Prepared } | null> {
   const stuck = await Promise.all(
     txns.allPrepared().map(async (holder) => {
-      const first = holder.keys.find(({ key }) => key.compare(start) >= 0 && key.compare(end ?? RESERVED_START) < 0);
-      return first === undefined || (await awaitUnlock(clock, txns, holder)) ? [] : [first.key];
+      const keys = holder.keys.filter(({ key }) => key.compare(start) >= 0 && key.compare(end ?? RESERVED_START) < 0);
+      const first = keys.at(reverse ? -1 : 0);
+      return first === undefined || (await awaitUnlock(clock, txns, holder)) ? [] : [{ key: first.key, holder }];
     }),
   );
-  return stuck.flat().sort(Buffer.compare)[0] ?? null;
+  const first = stuck
+    .flat()
+    .sort((a, b) => a.key.compare(b.key))
+    .at(reverse ? -1 : 0);
+  return first === undefined ? null : { bound: boundBefore(first.key, reverse), holder: first.holder };
 }

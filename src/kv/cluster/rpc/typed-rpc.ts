@@ -41,6 +41,8 @@ export const Method = {
   DiskUse: 56,
   CleanupStatus: 58,
   ExpediteCleanup: 59,
+  Snapshot: 70,
+  ReadPart: 71,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -10,31 +10,40 @@ import {
   type SlotRanges,
   slotOfKey,
   subtractSlots,
+  unionSlots,
 } from '../../../shardctrl/index.js';
+import { boundBefore } from '../../api/key-range.js';
 import type { ListItem, ListPage } from '../../storage/store/index.js';
 
-type Page<Item> = Omit<ListPage, 'items'> & { readonly items: readonly Item[] };
-
-interface ShardPage<Item> {
-  readonly page: Page<Item>;
-  /** The slots to take from the page; null for all that it covers. */
-  readonly slots: SlotRanges | null;
+/** The keys of `slots`, as far as one shard's page has them. */
+export interface CoveredPart<Item, Source> {
+  readonly source: Source;
+  readonly slots: SlotRanges;
+  items: readonly Item[];
+  next: Buffer | null;
 }
 
 export interface MergedPage<Item = ListItem> {
-  /** In byte order of the key. */
+  /** In the order of the list. */
   readonly items: readonly Item[];
-  /** First key of the next page, or null at the end. */
+  /** Where the next page begins, as in `ListPage`. */
   readonly next: Buffer | null;
 }
 
 const bytesOf = (items: readonly ListItem[]): number =>
   items.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
 
-export class ListCoverage<Item extends ListItem = ListItem> {
-  #pages: ShardPage<Item>[] = [];
+export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
+  readonly #reverse: boolean;
+  #parts: CoveredPart<Item, Source>[] = [];
   #bytes = 0;
-  #missing: SlotRanges = ALL_SLOTS;
+  #missing: SlotRanges;
+
+  /** @param slots those that can have keys of the range */
+  constructor(slots = ALL_SLOTS, reverse = false) {
+    this.#missing = slots;
+    this.#reverse = reverse;
+  }
 
   /** Slots that no page has covered so far. */
   get missing(): SlotRanges {
@@ -50,20 +59,48 @@ export class ListCoverage<Item extends ListItem = ListItem> {
     return this.#missing.length === 0;
   }
 
+  get parts(): readonly Readonly<CoveredPart<Item, Source>>[] {
+    return this.#parts;
+  }
+
   /** Uses the page for those of its slots that are still missing. All pages must be for the same key range. */
-  add(page: Page<Item>): void {
+  add(page: Omit<ListPage, 'items'> & { readonly items: readonly Item[] }, source: Source): void {
     const slots = intersectSlots(page.served, this.#missing);
     if (slots.length === 0) return;
     this.#missing = subtractSlots(this.#missing, slots);
-    this.#pages.push({ page, slots: equalSlots(slots, page.served) ? null : slots });
-    this.#bytes += bytesOf(page.items);
+    const isWhole = equalSlots(slots, page.served);
+    const items = isWhole ? page.items : page.items.filter(({ key }) => containsSlot(slots, slotOfKey(key)));
+    this.#parts.push({ source, slots, items, next: page.next });
+    this.#bytes += bytesOf(items);
+  }
+
+  /** Makes the slots of an outdated part missing again. */
+  remove(part: CoveredPart<Item, Source>): void {
+    this.#parts = this.#parts.filter((other) => other !== part);
+    this.#missing = unionSlots(this.#missing, part.slots);
+    this.#bytes -= bytesOf(part.items);
+  }
+
+  /** Removes items from a part. Returns true if there were any. */
+  removeItems(part: CoveredPart<Item, Source>, test: (item: Item) => boolean): boolean {
+    const removed = part.items.filter(test);
+    if (removed.length === 0) return false;
+    part.items = part.items.filter((item) => !test(item));
+    this.#bytes -= bytesOf(removed);
+    return true;
   }
 
   /** Drops the items that cannot be part of the result of `merge` with these arguments, whatever pages follow. */
   prune(limit: number, maxBytes: number): void {
-    const merged = this.merge(limit, maxBytes);
-    this.#pages = [{ page: { ...merged, served: [] }, slots: null }];
-    this.#bytes = bytesOf(merged.items);
+    const { next } = this.merge(limit, maxBytes);
+    for (const part of this.#parts) {
+      if (this.removeItems(part, ({ key }) => !this.isBefore(key, next))) part.next = next;
+    }
+  }
+
+  /** True if the key belongs to a page that ends at `next`. */
+  isBefore(key: Buffer, next: Buffer | null): boolean {
+    return next === null || (this.#reverse ? key.compare(next) >= 0 : key.compare(next) < 0);
   }
 
   /**
@@ -72,21 +109,15 @@ export class ListCoverage<Item extends ListItem = ListItem> {
    */
   merge(limit: number, maxBytes: number): MergedPage<Item> {
     let bound: Buffer | null = null;
-    for (const { page } of this.#pages) {
-      if (page.next !== null && (bound === null || page.next.compare(bound) < 0)) bound = page.next;
-    }
-    const all = this.#pages.flatMap(({ page, slots }) =>
-      page.items.filter(
-        ({ key }) =>
-          (bound === null || key.compare(bound) < 0) && (slots === null || containsSlot(slots, slotOfKey(key))),
-      ),
-    );
-    all.sort((a, b) => a.key.compare(b.key));
+    for (const { next } of this.#parts) if (next !== null && this.isBefore(next, bound)) bound = next;
+    const all = this.#parts.flatMap(({ items }) => items.filter(({ key }) => this.isBefore(key, bound)));
+    all.sort((a, b) => (this.#reverse ? b.key.compare(a.key) : a.key.compare(b.key)));
     const items: Item[] = [];
     let bytes = 0;
     for (const item of all) {
       bytes += item.key.length + item.value.length;
-      if (items.length === limit || (items.length > 0 && bytes > maxBytes)) return { items, next: item.key };
+      const isFull = items.length === limit || (items.length > 0 && bytes > maxBytes);
+      if (isFull) return { items, next: boundBefore(item.key, this.#reverse) };
       items.push(item);
     }
     return { items, next: bound };

@@ -22,7 +22,6 @@ export interface RoutedTxn {
   readonly key: Buffer;
   readonly idempotency: Idempotency | null;
   readonly part: TxnPart;
-  readonly isReadOnly: boolean;
 }
 
 export type RoutedRequest = KvRequest | RoutedTxn;
@@ -145,16 +144,7 @@ export class Operation {
 
   /** True for a read, or a write that has an idempotency key or is harmless to repeat. */
   get isIdempotent(): boolean {
-    return (
-      this.request.kind === 'get' ||
-      this.request.idempotency !== null ||
-      this.context.isRepeatable === true ||
-      this.#isReadOnlyTxn
-    );
-  }
-
-  get #isReadOnlyTxn(): boolean {
-    return this.request.kind === 'txn' && this.request.isReadOnly;
+    return this.request.kind === 'get' || this.request.idempotency !== null || this.context.isRepeatable === true;
   }
 
   /** Records a new attempt of the write, and returns the one that it must link to. */
@@ -176,7 +166,7 @@ export class Operation {
   }
 
   get #mayHaveWritten(): boolean {
-    return this.maybeApplied > 0 && !this.#isReadOnlyTxn;
+    return this.maybeApplied > 0;
   }
 
   /** True if the host was suspended for long since the request arrived, or the wall clock was set ahead as much. */
@@ -287,10 +277,8 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
       const detail = `the leader of shard ${shard} has not synchronized its clock with a majority${members}`;
       return { code: 'unavailable', detail, shard };
     }
-    case 'overdue': {
-      const detail = `key expired, but shard ${shard} could not commit the deletion; check its disk space${members}`;
-      return { code: 'unavailable', detail, shard };
-    }
+    case 'overdue':
+      return overdueError(reason.shard, members);
     case 'locked':
       return lockedError(reason.shard, timeoutMs);
     case 'overloaded':
@@ -301,5 +289,11 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
 export function lockedError(id: GroupId, timeoutMs: number): ApiError {
   const shard = shardName(id);
   const detail = `a key on shard ${shard} was still locked by a transaction after ${timeoutMs} ms`;
+  return { code: 'unavailable', detail, shard };
+}
+
+export function overdueError(id: GroupId, members: string): ApiError {
+  const shard = shardName(id);
+  const detail = `key expired, but shard ${shard} could not commit the deletion; check its disk space${members}`;
   return { code: 'unavailable', detail, shard };
 }

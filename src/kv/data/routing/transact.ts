@@ -1,4 +1,4 @@
-/** Sends a transaction to the leader of its anchor key, where it runs (see src/kv/data/txn). */
+/** Sends a transaction that can write to the leader of its anchor key, where it runs (see src/kv/data/txn). */
 import type { RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
 import { keysOf } from '../../storage/store/index.js';
 import type { Router } from './router.js';
@@ -11,9 +11,8 @@ export async function transact(
   nowMs: number,
 ): Promise<TxnOutcome> {
   const [anchor] = keysOf(txn);
-  if (anchor === undefined) return { kind: 'transacted', succeeded: true, results: [] };
+  if (anchor === undefined) throw new Error('invariant: a transaction that writes has no keys');
   const part = { ...txn, startedMs: Math.max(0, Math.floor(nowMs)) };
-  const isReadOnly = [...txn.success, ...txn.failure].every(({ kind }) => kind === 'get');
-  const request = { kind: 'txn', key: anchor.key, idempotency: txn.idempotency, part, isReadOnly } as const;
+  const request = { kind: 'txn', key: anchor.key, idempotency: txn.idempotency, part } as const;
   return new Promise((resolve) => router.transact(request, context, resolve));
 }

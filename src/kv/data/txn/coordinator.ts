@@ -7,8 +7,9 @@ import { inSpan, type Span } from '../../api/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { KeyWriteWaiter } from '../../cluster/replica/local-executor.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import type { KeyMatcher } from '../../cluster/replica/write-holds.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import type { TxnId, TxnPart } from '../../storage/store/index.js';
+import { keysOf, type TxnId, type TxnPart } from '../../storage/store/index.js';
 import type { Proposed } from './participant.js';
 import { split } from './split.js';
 import { type CommitServices, isBlocked, type Locking, type Transaction, TwoPhaseCommit } from './two-phase-commit.js';
@@ -46,6 +47,8 @@ export class Coordinator {
   readonly attempts = { single: { ...NO_ATTEMPTS }, parallel: { ...NO_ATTEMPTS }, ordered: { ...NO_ATTEMPTS } };
   readonly #options: CoordinatorOptions;
   readonly #running = new Set<string>();
+  /** The transactions across shards, from their arrival to their result. */
+  readonly #results = new Map<TxnPart, Promise<Proposed>>();
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
@@ -54,6 +57,12 @@ export class Coordinator {
   /** True while this node coordinates the attempt. Recovery aborts a pending record for which this is false. */
   isRunning(id: TxnId): boolean {
     return this.#running.has(nameOf(id));
+  }
+
+  /** Resolves once the transactions across shards that are now running on matching keys have their results. */
+  ended(matches: KeyMatcher): Promise<unknown> {
+    const matching = [...this.#results].filter(([txn]) => keysOf(txn).some(({ name }) => matches(name)));
+    return Promise.allSettled(matching.map(([, result]) => result));
   }
 
   /** Completes the waiter exactly once. `home` must be a ready leader that serves the anchor. */
@@ -83,9 +92,11 @@ export class Coordinator {
     const arrivedMs = clock.wallMs();
     const isTooOld = (): boolean => clock.wallMs() - arrivedMs > MAX_REQUEST_AGE_MS;
     const isLocal = parts.length === 1;
-    const result = await (isLocal
+    const running = isLocal
       ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true, span)
-      : this.#runAcrossShards({ home, txn, parts, isTooOld, span }));
+      : this.#runAcrossShards({ home, txn, parts, isTooOld, span });
+    if (!isLocal) this.#results.set(txn, running);
+    const result = await running.finally(() => this.#results.delete(txn));
     if (isLocal) this.attempts.single[outcomeOf(result)]++;
     if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
     return result;

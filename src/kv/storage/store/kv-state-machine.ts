@@ -25,6 +25,8 @@ import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCom
 import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
 import { EntryLoader } from './entry-loader.js';
 import { recordKey } from './format/key-layout.js';
+import type { LockKey } from './format/txn-keys.js';
+import type { Invalid, TxnPart } from './format/txn-types.js';
 import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
 import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
@@ -35,6 +37,7 @@ import type { KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
 import { SubjectKind, type TrackedChange } from './state/change-table.js';
 import type { History } from './state/history.js';
+import type { RecentChanges } from './state/recent-changes.js';
 import { isDue, SLOT_INDEX_ROWS } from './state/record-table.js';
 import { loadRow, queryRows } from './state/row-queries.js';
 import { slotsWhere } from './state/slot-sets.js';
@@ -42,6 +45,7 @@ import { checkStoredLevel, StoreState } from './state/store-state.js';
 import type { JournalSize } from './state/totals-table.js';
 import type { TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
+import { type ReadPart, readPart, withRecords } from './txn/read-part.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
 
@@ -105,6 +109,7 @@ export class KvStateMachine implements StateMachine {
       return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
     }
     state.history.beginEntry(entry.index, state.clockMs);
+    state.recent.beginEntry(entry.index);
     if (!definition.ignoresTimestamp) state.clockMs = Math.max(state.clockMs, timestampOf(asBuffer(entry.data)));
     const result = definition.apply(state, command, entry.index);
     this.#entries.release();
@@ -189,6 +194,20 @@ export class KvStateMachine implements StateMachine {
   /** See `queryRows`. */
   query<T>(query: () => T): Promise<T> {
     return queryRows(this.#opened.rows, query);
+  }
+
+  /** Runs `query` once the records of the part are in memory. */
+  withRecords<T>(part: TxnPart, query: () => T): Promise<T> {
+    return withRecords(this.#opened, part, query);
+  }
+
+  /** Call from `withRecords`. Throws `CorruptStateError`. */
+  readPart(part: TxnPart, keys: readonly LockKey[]): ReadPart | Invalid {
+    return readPart(this.#opened, part, keys);
+  }
+
+  get recent(): Pick<RecentChanges, 'start' | 'stop' | 'find'> {
+    return this.#opened.recent;
   }
 
   /** The replicated clock: the highest timestamp applied, in Unix time. */

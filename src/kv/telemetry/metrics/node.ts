@@ -4,7 +4,7 @@ import { authMetrics } from './auth.js';
 import { clusterMetrics, planMetrics } from './cluster.js';
 import type { Metric } from './metric.js';
 import { raftMetrics } from './raft.js';
-import { leaseMetrics, requestMetrics, transactionMetrics, watchMetrics } from './requests.js';
+import { leaseMetrics, requestMetrics, snapshotReadMetrics, transactionMetrics, watchMetrics } from './requests.js';
 import type { MetricSources } from './sources.js';
 import { storageMetrics } from './storage.js';
 import { throttleMetrics } from './throttle.js';
@@ -12,6 +12,7 @@ import { throttleMetrics } from './throttle.js';
 export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage): Metric[] => [
   ...requestMetrics(node),
   ...transactionMetrics(node),
+  ...snapshotReadMetrics(node),
   ...watchMetrics(node),
   ...leaseMetrics(node),
   ...authMetrics(node),

@@ -52,6 +52,22 @@ export function transactionMetrics(node: MetricSources): Metric[] {
   ];
 }
 
+export const snapshotReadMetrics = ({ snapshots }: MetricSources): Metric[] => [
+  counter('quorate_snapshot_reads_total', 'Atomic list pages and read-only transactions that this node served', () =>
+    Object.entries(snapshots.reads).flatMap(([kind, paths]) =>
+      Object.entries(paths).map(([path, count]): Series => [{ kind, path }, count]),
+    ),
+  ),
+  counter('quorate_snapshot_read_conflicts_total', 'Rounds of those reads that had to be repeated', () =>
+    byLabel('cause', snapshots.conflicts),
+  ),
+  counter(
+    'quorate_snapshot_read_delayed_writes_total',
+    'Writes that waited on this node for such a read',
+    () => snapshots.options.writeHolds.delayed,
+  ),
+];
+
 export const watchMetrics = (node: MetricSources): Metric[] => [
   gauge('quorate_watchers', 'Open watches', () => node.watches.watcherCount),
   counter('quorate_watch_events_total', 'Events sent to watchers', () => byLabel('event', node.watches.eventCounts)),

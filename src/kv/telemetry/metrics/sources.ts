@@ -11,6 +11,7 @@ import type { RateController } from '../../cluster/throttle/rate-controller.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 import type { Coordination } from '../../data/lease/coordination.js';
 import type { Router } from '../../data/routing/router.js';
+import type { SnapshotService } from '../../data/snapshot/snapshot-service.js';
 import type { Transactions } from '../../data/txn/transactions.js';
 import type { WatchService } from '../../data/watch/watch-service.js';
 import type { LoadMeter } from '../../reshard/load/load-meter.js';
@@ -31,6 +32,7 @@ export interface MetricSources {
   readonly throttle: Throttle;
   readonly rateController: RateController;
   readonly load: LoadMeter;
+  readonly snapshots: SnapshotService;
   readonly transactions: Transactions;
   readonly watches: WatchService;
   readonly coordination: Coordination;

@@ -1,15 +1,17 @@
 /**
- * Encodes list cursors: the first key of the next page, plus a digest of the list's bounds so that a cursor used with
- * other bounds is rejected. Clients see it as opaque base64url.
+ * Encodes list cursors: where the next page begins, plus the list's direction and a digest of its bounds, so that a
+ * cursor used with another list is rejected. Clients see it as opaque base64url.
  *
- *   cursor = version(1 byte: 1) digest(8 bytes) key(the rest)
+ *   cursor = version(1 byte: 1, plus 128 in a reverse list) digest(8 bytes) key(the rest)
  *   digest = first 8 bytes of SHA-256 over u32be(length of start), start, 0 | 1, end
  */
 import { createHash } from 'node:crypto';
 import { decodeBase64 } from '../../../api/base64.js';
 import type { KeyRange } from '../../../api/index.js';
+import { RESERVED_START } from '../../../api/reserved-keys.js';
 
 const VERSION = 1;
+const REVERSE = 0x80;
 const DIGEST_BYTES = 8;
 
 function digestOf(bounds: KeyRange): Buffer {
@@ -21,20 +23,29 @@ function digestOf(bounds: KeyRange): Buffer {
   return hash.digest().subarray(0, DIGEST_BYTES);
 }
 
-export function encodeCursor(bounds: KeyRange, next: Buffer): string {
-  return Buffer.concat([Buffer.of(VERSION), digestOf(bounds), next]).toString('base64url');
+export function encodeCursor(bounds: KeyRange, next: Buffer, reverse = false): string {
+  return Buffer.concat([Buffer.of(reverse ? VERSION | REVERSE : VERSION), digestOf(bounds), next]).toString(
+    'base64url',
+  );
 }
 
 type CursorDecoding = { readonly ok: true; readonly next: Buffer } | { readonly ok: false; readonly detail: string };
 
-export function decodeCursor(text: string, bounds: KeyRange): CursorDecoding {
+export function decodeCursor(text: string, bounds: KeyRange, reverse = false): CursorDecoding {
   const bytes = decodeBase64(text);
   if (bytes === null || bytes.length < 1 + DIGEST_BYTES) return { ok: false, detail: 'cursor is malformed' };
-  if (bytes[0] !== VERSION) return { ok: false, detail: `cursor is of version ${bytes[0]}, expected ${VERSION}` };
+  if ((bytes[0]! & ~REVERSE) !== VERSION) {
+    return { ok: false, detail: `cursor is of version ${bytes[0]}, expected ${VERSION}` };
+  }
+  if (bytes[0]! >= REVERSE !== reverse) {
+    return { ok: false, detail: `cursor belongs to a list in the other direction (reverse=${!reverse})` };
+  }
   if (!digestOf(bounds).equals(bytes.subarray(1, 1 + DIGEST_BYTES))) {
     return { ok: false, detail: 'cursor belongs to a list with other bounds (prefix, start, end)' };
   }
   const next = bytes.subarray(1 + DIGEST_BYTES);
-  const inside = next.compare(bounds.start) >= 0 && (bounds.end === null || next.compare(bounds.end) < 0);
+  // Without an upper bound, a forged cursor could otherwise reach the reserved keys.
+  const toEnd = next.compare(bounds.end ?? RESERVED_START);
+  const inside = next.compare(bounds.start) >= 0 && (reverse ? toEnd <= 0 : toEnd < 0);
   return inside ? { ok: true, next } : { ok: false, detail: 'cursor points outside its bounds' };
 }

@@ -19,12 +19,25 @@ import { parseReadMode } from './request.js';
 
 export const LIMIT_DEFAULT = 100;
 export const LIMIT_MAX = 1_000;
+/** The most keys that one request counts. */
+export const COUNT_MAX = 10_000;
 /** An empty value counts as absent, so that a client's paging loop needs no special first request. */
-const MAY_BE_EMPTY: ReadonlySet<string> = new Set(['prefix', 'start', 'end', 'limit', 'cursor', 'keys_only']);
+const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
+  'prefix',
+  'start',
+  'end',
+  'limit',
+  'cursor',
+  'keys_only',
+  'reverse',
+  'count_only',
+  'atomic',
+]);
 const NOTHING = Buffer.alloc(0);
 
 export interface ListHead {
   readonly bounds: KeyRange;
+  readonly countOnly: boolean;
   /** Null if the range is empty. */
   readonly request: ListRangeRequest | null;
 }
@@ -39,28 +52,38 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
   if (!limit.ok) return limit;
   const keysOnly = flagParameter(query, 'keys_only');
   if (!keysOnly.ok) return keysOnly;
-  const start = parseStart(query, bounds.value);
-  if (!start.ok) return start;
-  const { end } = bounds.value;
-  const empty = end !== null && start.value.compare(end) >= 0;
+  const reverse = flagParameter(query, 'reverse');
+  if (!reverse.ok) return reverse;
+  const countOnly = flagParameter(query, 'count_only');
+  if (!countOnly.ok) return countOnly;
+  const atomic = flagParameter(query, 'atomic', true);
+  if (!atomic.ok) return atomic;
+  const rest = parseRest(query, bounds.value, reverse.value);
+  if (!rest.ok) return rest;
+  const { start, end } = rest.value;
+  const empty = end !== null && start.compare(end) >= 0;
   const request: ListRangeRequest = {
     kind: 'list',
-    start: start.value,
+    start,
     end,
-    limit: limit.value ?? LIMIT_DEFAULT,
-    keysOnly: keysOnly.value,
+    limit: limit.value ?? (countOnly.value ? COUNT_MAX : LIMIT_DEFAULT),
+    keysOnly: keysOnly.value || countOnly.value,
+    reverse: reverse.value,
+    atomic: atomic.value,
     consistency: mode.value.consistency,
     maxStalenessMs: mode.value.maxStalenessMs,
   };
-  return { ok: true, value: { bounds: bounds.value, request: empty ? null : request } };
+  return { ok: true, value: { bounds: bounds.value, countOnly: countOnly.value, request: empty ? null : request } };
 }
 
-function parseStart(query: Query, bounds: KeyRange): Parsed<Buffer> {
+/** Returns the part of the bounds that the cursor leaves to be listed. */
+function parseRest(query: Query, bounds: KeyRange, reverse: boolean): Parsed<KeyRange> {
   const cursor = textParameter(query, 'cursor');
   if (!cursor.ok) return cursor;
-  if (cursor.value === null || cursor.value === '') return { ok: true, value: bounds.start };
-  const decoded = decodeCursor(cursor.value, bounds);
-  return decoded.ok ? { ok: true, value: decoded.next } : fail('invalid_argument', decoded.detail);
+  if (cursor.value === null || cursor.value === '') return { ok: true, value: bounds };
+  const decoded = decodeCursor(cursor.value, bounds, reverse);
+  if (!decoded.ok) return fail('invalid_argument', decoded.detail);
+  return { ok: true, value: { ...bounds, [reverse ? 'end' : 'start']: decoded.next } };
 }
 
 export function parseBounds(query: Query): Parsed<KeyRange> {

@@ -1,7 +1,7 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
-import { component, integerIn } from '../../../api/admin/schemas.js';
+import { component, components, integerIn } from '../../../api/admin/schemas.js';
 import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
 import type { ListOutcome } from '../../../api/index.js';
 import { itemSchema } from '../../../api/ops.js';
@@ -9,12 +9,14 @@ import { fail } from '../../../api/result.js';
 import { type DataRoute, defineRoute } from '../data/route.js';
 import { enc, json, READ_QUERY } from '../server/openapi-parts.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
-import { LIMIT_DEFAULT, LIMIT_MAX, parseBounds, parseList } from './list-request.js';
+import { COUNT_MAX, LIMIT_DEFAULT, LIMIT_MAX, parseBounds, parseList } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
 
 const text = (description: string) => z.string().optional().describe(description);
 
 const page = component('Page', { items: z.array(itemSchema), cursor: text('Absent on the last page') });
+const count = component('Count', { count: z.int(), cursor: text('Present if more keys remain to be counted') });
+const pageOrCount = z.union([page, count]).register(components, { id: 'PageOrCount' });
 const deletedKeys = component('DeletedKeys', { deleted: z.int(), more: z.boolean().describe('Repeat the request') });
 
 const EMPTY_PAGE: ListOutcome = { kind: 'page', items: [], next: null };
@@ -23,7 +25,7 @@ const list = defineRoute({
   name: 'list',
   method: 'GET',
   path: '/v1/kv',
-  summary: 'List keys in byte order, across all shards',
+  summary: 'List or count keys in byte order, across all shards',
   query: {
     prefix: text('Only keys with this prefix'),
     start: text('Inclusive lower bound'),
@@ -31,10 +33,16 @@ const list = defineRoute({
     limit: integerIn(1, LIMIT_MAX).default(LIMIT_DEFAULT),
     cursor: text('The cursor of the previous page'),
     keys_only: z.boolean().optional().describe('Omit the values'),
+    reverse: z.boolean().optional().describe('List in descending order'),
+    count_only: z.boolean().optional().describe(`Count up to ${COUNT_MAX} keys, or up to limit if that is given`),
+    atomic: z
+      .boolean()
+      .default(true)
+      .describe('The page is the state at one instant. False for session and stale lists'),
     enc,
     ...READ_QUERY,
   },
-  responses: () => ({ 200: json('A page of keys', page) }),
+  responses: () => ({ 200: json('A page of keys, or their number with count_only', pageOrCount) }),
   errors: ['invalid_key', 'key_too_large'],
   parse: parseList,
   // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.

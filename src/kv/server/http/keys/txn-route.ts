@@ -1,6 +1,6 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
-import { type Caller, type Requirement, toRead, toRun, toWrite } from '../../../api/access.js';
+import { type Requirement, toRead, toRun } from '../../../api/access.js';
 import { boundedArray, component, components } from '../../../api/admin/schemas.js';
 import { UNLIMITED } from '../../../api/allowance.js';
 import {
@@ -14,6 +14,7 @@ import {
 } from '../../../api/cluster-limits.js';
 import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
 import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
+import { isReadOnly } from '../../../api/read-only.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';
@@ -94,12 +95,10 @@ export const txnRoute = defineRoute({
   keyOf: firstKeyOf,
   operations: ({ compare, success, failure }) => compare.length + Math.max(success.length, failure.length),
   async run(kv, txn, call) {
-    const { caller, context, valueBytes, respond } = call;
+    const { context, valueBytes, respond } = call;
     // Otherwise wide transactions would be a way around a role's rate limit.
     if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / TXN_NARROW_KEYS_MAX));
-    // Recording the response is a write, which read access alone must not cause. Reads are safe to repeat anyway.
-    const mayRecord = writesOrCould(txn, caller);
-    const request = mayRecord ? txn : { ...txn, idempotency: null };
+    const request = isReadOnly(txn) ? { ...txn, idempotency: null } : txn;
     const key = firstKeyOf(txn);
     const hold = (context.allowance ?? UNLIMITED).hold(`txn results ${key && kv.shardOf(key)}`);
     const bytes = (): number => reservationFor(request, valueBytes, hold.recentBytes);
@@ -145,15 +144,6 @@ function requirementsOf({ compare, success, failure }: ParsedTxn): Requirement[]
 function bytesRead(outcome: TxnOutcome): number {
   if (outcome.kind === 'failed') return outcome.error.code === 'value_too_large' ? TXN_RESULT_BYTES_MAX : 0;
   return outcome.results.reduce((sum, result) => sum + (result.kind === 'found' ? result.value.length : 0), 0);
-}
-
-/** A write has just been authorized, possibly by a grant that is newer than `principal`. */
-function writesOrCould({ compare, success, failure }: TxnRequest, { principal }: Caller): boolean {
-  const ops = [...success, ...failure];
-  return (
-    ops.some(({ kind }) => kind !== 'get') ||
-    [...compare, ...ops].some(({ key }) => principal?.allows(toWrite(Buffer.from(key))))
-  );
 }
 
 const nameOf = ({ key }: { readonly key: Buffer }): string => key.toString('latin1');

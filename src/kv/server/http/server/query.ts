@@ -93,11 +93,12 @@ export function integerParameter(query: Query, name: string, min: number, max: n
 }
 
 /** Parses a boolean. A name without a value is true; an absent one is false. */
-export function flagParameter(query: Query, name: string): Parsed<boolean> {
+export function flagParameter(query: Query, name: string, byDefault = false): Parsed<boolean> {
   const text = textParameter(query, name);
   if (!text.ok) return text;
   switch (text.value) {
     case null:
+      return { ok: true, value: byDefault };
     case 'false':
     case '0':
       return { ok: true, value: false };

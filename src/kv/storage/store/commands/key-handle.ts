@@ -107,6 +107,7 @@ export class KeyHandle {
     const key = this.#key;
     this.#stored = row;
     this.#live = row;
+    if (kind !== 'expire') state.recent.addKey('written', key);
     if (state.exporting(slot)) state.dirtyKeys.record(state.rows, slot, keySubject(key), revision);
     if (!isReserved(key)) state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
   }

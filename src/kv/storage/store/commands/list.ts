@@ -7,6 +7,7 @@ import { appliedIndexOf, type EngineSnapshot, type StateEngine } from '../../../
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { decodeCheckedRecord, decodeRecord, headFault, slotOf } from '../../../api/format/record-codec.js';
+import { boundBefore } from '../../../api/key-range.js';
 import type { ListItem } from '../../../api/keys.js';
 import { RESERVED_START } from '../../../api/reserved-keys.js';
 import { keyAfter, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
@@ -42,12 +43,14 @@ const lastViews = new WeakMap<StateEngine, View & { readonly writeCount: number 
  */
 export async function listPage({ engine }: StoreState, request: ListRequest): Promise<ListPage> {
   const { writeCount } = engine;
-  const snapshot = engine.snapshot();
+  const snapshot = engine.snapshot(request.reverse);
+  // A reversible snapshot may be one write ahead of the count.
+  const shared = request.reverse ? undefined : lastViews;
   try {
-    let view = lastViews.get(engine);
+    let view = shared?.get(engine);
     if (view?.writeCount !== writeCount) {
       view = { ...(await readView(snapshot)), writeCount };
-      lastViews.set(engine, view);
+      shared?.set(engine, view);
     }
     return { ...(await collect(snapshot, view, request)), served: view.served };
   } finally {
@@ -100,7 +103,9 @@ async function readView(snapshot: EngineSnapshot): Promise<View> {
 
 async function collect(snapshot: EngineSnapshot, view: View, request: ListRequest): Promise<Omit<ListPage, 'served'>> {
   const items: ListItem[] = [];
-  const lt = recordKey(request.end ?? RESERVED_START);
+  const { reverse = false } = request;
+  let gte = recordKey(request.start);
+  let lt = recordKey(request.end ?? RESERVED_START);
   let bytes = 0;
   // After a read in which every row was skipped, expect more of the same and read in large batches.
   let allSkipped = false;
@@ -108,10 +113,10 @@ async function collect(snapshot: EngineSnapshot, view: View, request: ListReques
   // A locked key does not expire. The locks are loaded only for a page that has a due key.
   let txns: TxnTable | undefined;
   const pageUpTo = (next: Buffer | null) => ({ items, next, skippedBytes: skippedBytes || undefined });
-  for (let gte = recordKey(request.start); Buffer.compare(gte, lt) < 0; ) {
-    if (skippedBytes >= SKIPPED_BYTES_MAX) return pageUpTo(keyOfRecord(gte));
+  while (Buffer.compare(gte, lt) < 0) {
+    if (skippedBytes >= SKIPPED_BYTES_MAX) return pageUpTo(keyOfRecord(reverse ? lt : gte));
     const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
-    const rows = await snapshot.range({ gte, lt, limit, maxBytes: BYTES_PER_READ });
+    const rows = await snapshot.range({ gte, lt, limit, maxBytes: BYTES_PER_READ, reverse });
     allSkipped = true;
     for (const row of rows) {
       const key = keyOfRecord(row.key);
@@ -125,14 +130,15 @@ async function collect(snapshot: EngineSnapshot, view: View, request: ListReques
         continue;
       }
       allSkipped = false;
-      if (items.length >= request.limit || bytes >= request.maxBytes) return pageUpTo(Buffer.from(key));
+      if (items.length >= request.limit || bytes >= request.maxBytes) return pageUpTo(boundBefore(key, reverse));
       const item = listItem(key, row.value, request.keysOnly);
       items.push(item);
       bytes += key.length + item.value.length;
       if (request.keysOnly) skippedBytes += row.value.length;
     }
     if (rows.length === 0) break;
-    gte = keyAfter(rows[rows.length - 1]!.key);
+    if (reverse) lt = rows[rows.length - 1]!.key;
+    else gte = keyAfter(rows[rows.length - 1]!.key);
   }
   return pageUpTo(null);
 }

@@ -41,14 +41,15 @@ export interface ListRequest {
   readonly limit: number;
   readonly maxBytes: number;
   readonly keysOnly: boolean;
+  readonly reverse?: boolean | undefined;
 }
 
-/** One shard's page of a list, in key order. */
+/** One shard's page of a list, in the order requested. */
 export interface ListPage {
   readonly items: readonly ListItem[];
   /** The slots this page covers. Pages of several shards may be merged only if they cover each slot exactly once. */
   readonly served: SlotRanges;
-  /** The inclusive start of this shard's next page, or null at the end of the range. */
+  /** The `start` of this shard's next page, or its `end` in a reverse list. Null at the end of the range. */
   readonly next: Buffer | null;
   /** How much was read but is not returned, if any. */
   readonly skippedBytes?: number | undefined;

@@ -20,6 +20,7 @@ import { Handoffs } from './handoffs.js';
 import { History } from './history.js';
 import { ImportHighWaterMarks } from './import-high-water-marks.js';
 import { Receipts } from './receipts.js';
+import { RecentChanges } from './recent-changes.js';
 import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
 import { TxnTable } from './txn-table.js';
@@ -45,6 +46,8 @@ export class StoreState {
   readonly history: History;
   /** Not replicated. */
   readonly unowned: UnownedRows;
+  /** Not replicated. */
+  readonly recent: RecentChanges = new RecentChanges();
   /** The highest revision of a change to any key. */
   revision = 0;
   /** The highest timestamp applied, in Unix time. */

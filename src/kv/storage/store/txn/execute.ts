@@ -22,7 +22,7 @@ export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
 
 /** How many rows of a wide part are loaded between two checks of their size. */
 const ROWS_PER_LOAD = 64;
-const TOO_MUCH_STORED = invalid(
+export const TOO_MUCH_STORED = invalid(
   'value_too_large',
   `the keys hold more than ${TXN_STORED_BYTES_MAX} bytes on one shard, the limit with over ${TXN_NARROW_KEYS_MAX} keys`,
 );

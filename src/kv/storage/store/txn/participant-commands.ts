@@ -39,6 +39,7 @@ export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex:
     const notAdmitted = admit(state, part, keys);
     if (notAdmitted !== null) return notAdmitted;
     state.txns.lock(state.rows, { id, index: entryIndex, clockMs: state.clockMs, keys, part: encodePart(part) });
+    for (const { key } of keys) state.recent.addKey('locked', key);
   }
   const { index, clockMs } = state.txns.prepared(id)!;
   return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, clockMs) };

@@ -1,0 +1,124 @@
+/**
+ * Delays new writes on this node's leaders for snapshot reads that keep conflicting with them. No write is rejected,
+ * and no read relies on a hold for its correctness. See docs/design/snapshot-reads.md.
+ *
+ * A transaction is delayed only before it takes its first lock. The read waits for locks, so delaying a later step
+ * would deadlock with it.
+ */
+import type { Clock, Timer } from '../../../raft/index.js';
+import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { decodeCommand, isTxn, keysOf, lockName, writeTarget } from '../../storage/store/index.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+
+/** Further holds are ignored, because every write is compared with all of them. */
+const MAX_HOLDS = 512;
+/** This many writes are released early. */
+const MAX_WAITING = 8_192;
+
+/** Tests a key in the form of `LockKey.name`. */
+export type KeyMatcher = (name: string) => boolean;
+
+/** `transactions` and `writes` delay those on matching keys. `shards` delays the writes to all keys, and cutovers. */
+export const HOLD_SCOPES = ['transactions', 'writes', 'shards'] as const;
+export type HoldScope = (typeof HOLD_SCOPES)[number];
+
+interface Hold {
+  readonly scope: HoldScope;
+  matches: KeyMatcher;
+  readonly timer: Timer;
+}
+
+interface Waiting {
+  /** Only those that existed on arrival, so that a stream of readers cannot starve a write. */
+  readonly holds: Set<Hold>;
+  readonly sinceWallMs: number;
+  readonly resume: (isFresh: boolean) => void;
+}
+
+/** Leases are renewed under reserved keys, and must not end because of a read. */
+const isUserKey: KeyMatcher = (name) => name.length <= KEY_BYTES_MAX;
+
+function namesOf(command: Buffer): string[] {
+  if (!isTxn(command)) return [writeTarget(command) ?? []].flat().map(({ key }) => lockName(key));
+  const decoded = decodeCommand(command);
+  const isDecoded = 'command' in decoded && decoded.command.kind === 'txn';
+  return isDecoded ? keysOf(decoded.command.part).map(({ name }) => name) : [];
+}
+
+export class WriteHolds {
+  /** Counts the writes, transactions and cutovers that have waited. */
+  delayed = 0;
+  readonly #clock: Clock;
+  readonly #holds = new Map<string, Hold>();
+  #waiting: Waiting[] = [];
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Starts a hold. If the reader has one of this scope, changes its keys but not its end. */
+  set(reader: string, scope: HoldScope, keys: KeyMatcher, durationMs: number): void {
+    const id = `${reader} ${scope}`;
+    const matches = scope === 'shards' ? isUserKey : keys;
+    const hold = this.#holds.get(id);
+    if (hold !== undefined) {
+      hold.matches = matches;
+    } else if (this.#holds.size < MAX_HOLDS) {
+      this.#holds.set(id, { scope, matches, timer: this.#clock.after(durationMs, () => this.#end([id])) });
+    }
+  }
+
+  release(reader: string): void {
+    this.#end(HOLD_SCOPES.map((scope) => `${reader} ${scope}`));
+  }
+
+  close(): void {
+    this.#end([...this.#holds.keys()]);
+  }
+
+  /** True if no write has to be passed to `delay`. */
+  get isIdle(): boolean {
+    return this.#holds.size === 0;
+  }
+
+  /**
+   * Returns false if the encoded write or transaction may proceed. Otherwise calls `resume` later, in the order of
+   * arrival. `isFresh` is false if the host was suspended for so long that the write must be dropped.
+   */
+  delay(command: Buffer, resume: (isFresh: boolean) => void): boolean {
+    const names = namesOf(command);
+    return this.#wait(
+      ({ scope, matches }) => (scope !== 'transactions' || isTxn(command)) && names.some(matches),
+      resume,
+    );
+  }
+
+  /** Resolves when a cutover may begin. */
+  beforeCutover(): Promise<unknown> {
+    return new Promise((resolve) => {
+      if (!this.#wait(({ scope }) => scope === 'shards', resolve)) resolve(true);
+    });
+  }
+
+  #wait(applies: (hold: Hold) => boolean, resume: Waiting['resume']): boolean {
+    if (this.#waiting.length >= MAX_WAITING) this.close();
+    const holds = new Set([...this.#holds.values()].filter(applies));
+    if (holds.size === 0) return false;
+    this.delayed++;
+    this.#waiting.push({ holds, sinceWallMs: this.#clock.wallMs(), resume });
+    return true;
+  }
+
+  #end(ids: readonly string[]): void {
+    for (const id of ids) {
+      const hold = this.#holds.get(id);
+      if (hold === undefined) continue;
+      hold.timer.cancel();
+      this.#holds.delete(id);
+      for (const { holds } of this.#waiting) holds.delete(hold);
+    }
+    const free = this.#waiting.filter(({ holds }) => holds.size === 0);
+    this.#waiting = this.#waiting.filter(({ holds }) => holds.size > 0);
+    for (const { sinceWallMs, resume } of free) resume(this.#clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS);
+  }
+}

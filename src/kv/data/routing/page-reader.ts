@@ -1,0 +1,163 @@
+/** Reads one shard's page of a list from a local replica, for this node or a peer. */
+import * as z from 'zod';
+import { NO_SLOTS } from '../../../shardctrl/index.js';
+import type { KeyRange } from '../../api/index.js';
+import { RESERVED_START } from '../../api/reserved-keys.js';
+import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
+import { hasReached, positionOf } from '../../cluster/replica/session-position.js';
+import { readState } from '../../cluster/replica/state-access.js';
+import { Semaphore } from '../../cluster/rpc/semaphore.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { readBarrier } from '../../cluster/rpc/waiting.js';
+import { type ListPage, type ListRequest, lockName } from '../../storage/store/index.js';
+import { matcherOf } from '../snapshot/snapshot-methods.js';
+import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
+import { goneKeys } from './gone-keys.js';
+
+/** Limit on concurrent page reads on this node, including those for peers. */
+const MAX_READS = 4;
+
+/** Sent to peers with these property names. */
+export interface PageRequest {
+  readonly shard: number;
+  /** Clients take turns at reading pages. */
+  readonly client: string;
+  readonly request: ListRequest & KeyRange;
+  /** Null for a linearizable or session read. */
+  readonly maxStalenessMs: number | null;
+  /** Present for a session read. */
+  readonly sessionIndex?: number | undefined;
+  /** Present for an atomic page. A `lagging` one needs no read barrier, and must then be confirmed. */
+  readonly atomic?: 'current' | 'lagging' | undefined;
+  readonly timeoutMs: number;
+}
+
+export interface PageResponse extends ListPage {
+  /** The result of `positionOf`. */
+  readonly position: string;
+  /** For an atomic page, the result of `SnapshotService.mark`. */
+  readonly index: number;
+  /** The page is atomic without a confirmation, provided that no other is merged with it. */
+  readonly isSettled: boolean;
+  /** Present if a key that stayed locked ends the page. See `SnapshotService.isStuck`. */
+  readonly lock?: 'stuck' | 'contended' | undefined;
+}
+
+export const bytes = z
+  .instanceof(Uint8Array)
+  .transform((b): Buffer => Buffer.from(b.buffer, b.byteOffset, b.byteLength));
+
+const requestSchema: z.ZodType<PageRequest> = z.object({
+  shard: z.number(),
+  client: z.string(),
+  request: z.object({
+    start: bytes,
+    end: bytes.nullable(),
+    limit: z.number(),
+    maxBytes: z.number(),
+    keysOnly: z.boolean(),
+    reverse: z.boolean().optional(),
+  }),
+  maxStalenessMs: z.number().nullable(),
+  sessionIndex: z.number().optional(),
+  atomic: z.enum(['current', 'lagging']).optional(),
+  timeoutMs: z.number(),
+});
+
+export const listItemSchema = z.object({
+  key: bytes,
+  value: bytes,
+  contentType: z.string(),
+  revision: z.number(),
+  version: z.number(),
+  expiresMs: z.number(),
+  lease: z.string().optional(),
+});
+
+/** Null if the replica cannot serve the request now. */
+const pageSchema: z.ZodType<PageResponse | null> = z
+  .object({
+    items: z.array(listItemSchema),
+    served: z.array(z.tuple([z.number(), z.number()])),
+    next: bytes.nullable(),
+    skippedBytes: z.number().optional(),
+    position: z.string(),
+    index: z.number(),
+    isSettled: z.boolean(),
+    lock: z.enum(['stuck', 'contended']).optional(),
+  })
+  .nullable();
+
+export const listMethod = defineMethod(Method.List, requestSchema, pageSchema);
+
+type Directed = KeyRange & Pick<ListRequest, 'reverse'>;
+
+/** Returns the part of a list's range that a page covers if it ends at `next`. */
+export const rangeUpTo = ({ start, end, reverse }: Directed, next: Buffer | null): KeyRange =>
+  reverse ? { start: next ?? start, end } : { start, end: next ?? end };
+
+export const selectionOf = ({ start, end }: KeyRange) => ({
+  start: lockName(start),
+  end: lockName(end ?? RESERVED_START),
+});
+
+export class PageReader {
+  readonly #snapshots: SnapshotService;
+  readonly #reads: Semaphore;
+
+  constructor(snapshots: SnapshotService) {
+    this.#snapshots = snapshots;
+    this.#reads = new Semaphore(snapshots.options.clock, MAX_READS);
+  }
+
+  async read(list: PageRequest): Promise<PageResponse | null> {
+    const { host, clock, clusterClock, maps } = this.#snapshots.options;
+    const replica = host.get(list.shard);
+    if (replica === undefined || replica.failure !== null) return null;
+    const { request, atomic, maxStalenessMs: staleMs } = list;
+    // Taken before the barrier, so that every renewal of such a key is in the page or still in the leader's log.
+    const overdueMs = staleMs === null ? clusterClock.overdueMs() : 0;
+    const isRecentEnough = atomic === 'lagging' ? isFresh(replica) : hasReached(replica, list.sessionIndex ?? null);
+    const needsBarrier = staleMs === null ? !isRecentEnough : replica.stalenessMs() > staleMs;
+    if (needsBarrier) {
+      // A leader can refresh its state with a read barrier.
+      if (staleMs !== null && !replica.isLeader) return null;
+      if (!(await readBarrier(replica, clock, list.timeoutMs))) return null;
+    }
+    const isGone = needsBarrier && replica.isLeader ? goneKeys(replica, overdueMs) : null;
+    const page = await readState(host, replica, async (machine) => {
+      const blocker = staleMs === null ? await awaitRangeUnlock(clock, machine.txns, request) : null;
+      const locked = blocker?.bound ?? null;
+      // Queue for at most half of the timeout, leaving the rest for the read.
+      const readPage = () =>
+        this.#reads.run(list.client, list.timeoutMs / 2, async (waited) => {
+          const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
+          if (tooOld) return null;
+          // The page ends before a key that stays locked.
+          return host.disk.track('state', machine.listPage({ ...request, ...rangeUpTo(request, locked) }));
+        });
+      if (replica.machine !== machine) return null;
+      const index = atomic === undefined ? 0 : this.#snapshots.mark(replica, list.timeoutMs);
+      const lockedAtMark = atomic === 'current' ? [...machine.txns.locks.keys()] : [];
+      await replica.settled();
+      const read = replica.failure === null ? await readPage() : null;
+      if (read === null) return null;
+      const next = read.next ?? locked;
+      // A transaction that had a lock when the page was read may have committed before a write that the page shows.
+      const wasUnlocked = (): boolean => {
+        const matches = matcherOf(selectionOf(rangeUpTo(request, next)));
+        return !lockedAtMark.some(matches) && machine.recent.find('locked', index, matches, NO_SLOTS) === null;
+      };
+      const isSettled = atomic === 'current' && wasUnlocked();
+      const response: PageResponse = { ...read, next, position: positionOf(replica, maps), index, isSettled };
+      if (read.next !== null || blocker === null) return response;
+      return { ...response, lock: this.#snapshots.isStuck(blocker.holder) ? 'stuck' : 'contended' } as const;
+    });
+    // A shard that cannot commit, for example with a full disk, still holds expired keys. Only its confirmed leader can
+    // tell them from keys whose renewal is on its way.
+    if (page === null || !page.items.some(({ expiresMs }) => expiresMs !== 0 && expiresMs <= overdueMs)) return page;
+    if (isGone !== null) return { ...page, items: page.items.filter((item) => !isGone(item)) };
+    if (!replica.isLeader || needsBarrier) return null;
+    return this.read({ ...list, sessionIndex: undefined, atomic: atomic && 'current' });
+  }
+}

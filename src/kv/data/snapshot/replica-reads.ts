@@ -1,0 +1,68 @@
+/** Chooses the replicas from which lists and read-only transactions read, and describes their failures. */
+import type { GroupId, NodeId, Replica } from '../../../raft/index.js';
+import { shardName } from '../../../shardctrl/index.js';
+import type { ApiError } from '../../api/index.js';
+import type { Deadline } from '../../cluster/rpc/deadline.js';
+import type { Retry } from '../../cluster/rpc/retry.js';
+import type { RpcMethod } from '../../cluster/rpc/typed-rpc.js';
+import type { SnapshotOptions } from './snapshot-service.js';
+
+/**
+ * Makes one attempt to read a shard. Resolves to the response and its node, or to null.
+ * @param method its response is null if the replica cannot serve the request now
+ * @param needsNoLeader true if the local replica can serve the request without a read barrier
+ */
+export async function readShard<Request extends { readonly shard: GroupId; readonly timeoutMs: number }, Response>(
+  { host, maps, leaders, self }: SnapshotOptions,
+  { retry, deadline }: { readonly retry: Retry; readonly deadline: Deadline },
+  method: RpcMethod<Request, Response | null>,
+  request: NoInfer<Omit<Request, 'timeoutMs'>> & { readonly shard: GroupId },
+  needsNoLeader: (replica: Replica) => boolean = () => false,
+): Promise<(Response & { readonly node: NodeId }) | null> {
+  const readFrom = async (node: NodeId) => {
+    const result = await retry.request(node, method, (timeoutMs) => ({ ...request, timeoutMs }) as unknown as Request);
+    return result.kind === 'reply' && result.value !== null ? { ...result.value, node } : null;
+  };
+  const { shard } = request;
+  const replica = host.get(shard);
+  const canReadLocally =
+    replica !== undefined &&
+    !(retry.attempt === 1 && leaders.prefersLeader(shard)) &&
+    (needsNoLeader(replica) || leaders.canConfirmRead(replica));
+  if (retry.attempt % 2 === 1 && canReadLocally) {
+    const response = await readFrom(self);
+    if (response !== null || deadline.isExpired()) return response;
+  }
+  const others = maps.replicasOf(shard).filter((node) => node !== self);
+  const leader = leaders.leaderOf(shard);
+  // Try the leader first, then each member: any of them can serve a read, and the leader may be unreachable.
+  const useLeader = leader !== null && leader !== self && retry.attempt === 1;
+  const to = useLeader ? leader : (retry.pick(others) ?? (canReadLocally ? self : undefined));
+  return to === undefined ? null : readFrom(to);
+}
+
+/** Describes a read that timed out for lack of a map, or because of `failedShards`. Otherwise returns null. */
+export function unavailableError(
+  { maps, leaders }: SnapshotOptions,
+  failedShards: readonly GroupId[],
+  timeoutMs: number,
+): ApiError | null {
+  const { epoch } = maps;
+  if (maps.map === null) {
+    return { code: 'unavailable', detail: 'this node has no shard map: the controller is unreachable', epoch };
+  }
+  if (failedShards.length === 0) return null;
+  const leaderless = failedShards.filter((shard) => leaders.leaderOf(shard) === null);
+  // Sorted so that the message does not depend on the order of the failures.
+  const reported = (leaderless.length > 0 ? leaderless : [...failedShards]).sort((a, b) => a - b);
+  const shard = shardName(reported[0]!);
+  const names = reported.map(shardName).join(', ');
+  return leaderless.length > 0
+    ? { code: 'no_leader', detail: `no leader for ${names}`, shard, epoch }
+    : { code: 'unavailable', detail: `${names} did not respond within ${timeoutMs} ms`, shard, epoch };
+}
+
+export const conflictError = (timeoutMs: number): ApiError => ({
+  code: 'unavailable',
+  detail: `the keys kept changing, and could not be read at one instant within ${timeoutMs} ms`,
+});

@@ -1,0 +1,50 @@
+/** The RPC methods that confirm a snapshot read and hold writes for it. Property names are part of the peer protocol. */
+import * as z from 'zod';
+import { slots } from '../../cluster/replica/shard-methods.js';
+import { HOLD_SCOPES, type KeyMatcher } from '../../cluster/replica/write-holds.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+
+/** A range or a set of keys, in the form of `LockKey.name`. Such strings sort like the keys. */
+const selection = z.union([z.object({ start: z.string(), end: z.string() }), z.object({ names: z.array(z.string()) })]);
+export type Selection = z.infer<typeof selection>;
+
+export function matcherOf(keys: Selection): KeyMatcher {
+  if (!('names' in keys)) return (name) => name >= keys.start && name < keys.end;
+  const names = new Set(keys.names);
+  return (name) => names.has(name);
+}
+
+/** Why a read must be repeated. `forgotten`: the replica no longer has the changes since the read. */
+export const CONFLICTS = ['written', 'locked', 'expired', 'moved', 'forgotten'] as const;
+export type Conflict = (typeof CONFLICTS)[number];
+
+const verdict = z.object({ conflict: z.enum(CONFLICTS).nullable(), clockMs: z.number() });
+/** The reader compares `clockMs`, the shard's clock, with the expiry times that it has read. */
+export type Verdict = z.infer<typeof verdict>;
+
+function method<Kind extends string, Shape extends z.ZodRawShape, T>(kind: Kind, request: Shape, value: z.ZodType<T>) {
+  return defineMethod(Method.Snapshot, z.object({ kind: z.literal(kind), ...request }), value);
+}
+
+export const snapshotMethods = {
+  /** The response is null if the replica passed no read barrier. */
+  confirm: method(
+    'confirm',
+    { shard: z.number(), index: z.number(), selection, slots, timeoutMs: z.number() },
+    verdict.nullable(),
+  ),
+  /** Responds once the writes that were in flight have ended, or after `drainMs`. */
+  hold: method(
+    'hold',
+    {
+      reader: z.string(),
+      scope: z.enum(HOLD_SCOPES),
+      selection,
+      shards: z.array(z.number()),
+      drainMs: z.number(),
+      durationMs: z.number(),
+    },
+    z.null(),
+  ),
+  release: method('release', { reader: z.string() }, z.null()),
+};

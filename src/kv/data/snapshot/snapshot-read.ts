@@ -1,0 +1,137 @@
+/**
+ * Turns separate reads of several shards into the state at one instant, for one list page or read-only transaction. The
+ * caller reads each shard, calls `confirm` once all have responded, and after a conflict calls `prepareRetry` and reads
+ * again. See docs/design/snapshot-reads.md.
+ */
+import type { GroupId, NodeId } from '../../../raft/index.js';
+import type { SlotRanges } from '../../../shardctrl/index.js';
+import type { HoldScope } from '../../cluster/replica/write-holds.js';
+import type { Deadline } from '../../cluster/rpc/deadline.js';
+import type { Retry } from '../../cluster/rpc/retry.js';
+import { type Conflict, type Selection, snapshotMethods, type Verdict } from './snapshot-methods.js';
+import type { SnapshotService } from './snapshot-service.js';
+
+/** A read holds writes after this many failed rounds. The first may only have found a follower behind. */
+const ROUNDS_BEFORE_HOLD = 3;
+/** A hold normally ends with its read. It lasts for this many rounds like the last one at most, within these bounds. */
+const HOLD = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
+/** Contended transactions can wait for their locks for about this long. */
+const TXN_DRAIN_MS = 2_000;
+const RESPONSE_MS = 250;
+/** Writes to other keys cause these, by advancing the shard's clock or filling its record of changes. So do moves. */
+const SHARD_CONFLICTS: readonly Conflict[] = ['expired', 'forgotten', 'moved'];
+
+/** Where and when a shard was read. */
+export interface Sample {
+  readonly shard: GroupId;
+  readonly node: NodeId;
+  /** From `SnapshotService.mark`. */
+  readonly index: number;
+  readonly selection: Selection;
+  readonly slots: SlotRanges;
+}
+
+export class SnapshotRead {
+  readonly #service: SnapshotService;
+  readonly #deadline: Deadline;
+  readonly #retry: Retry;
+  #failedRounds = 0;
+  #shardConflicts = 0;
+  #roundStartMs: number;
+  #held: { readonly reader: string; readonly nodes: readonly NodeId[] } | null = null;
+
+  constructor(service: SnapshotService, deadline: Deadline, retry: Retry) {
+    this.#service = service;
+    this.#deadline = deadline;
+    this.#retry = retry;
+    this.#roundStartMs = service.options.clock.monotonicMs();
+  }
+
+  /** True until something has gone wrong. Until then, shards may be read without a barrier. */
+  get isFirstRound(): boolean {
+    return this.#failedRounds === 0 && this.#retry.attempt === 1;
+  }
+
+  /** True if a further conflict leads to a hold. */
+  get willHold(): boolean {
+    return this.#failedRounds + 1 >= ROUNDS_BEFORE_HOLD;
+  }
+
+  /** Returns each replica's verdict, or null if it gave none. Without conflicts, all samples were true at the call. */
+  confirm(samples: readonly Sample[]): Promise<(Verdict | null)[]> {
+    return Promise.all(
+      samples.map(async ({ node, ...sample }) => {
+        const build = (timeoutMs: number) => ({ kind: 'confirm', ...sample, timeoutMs }) as const;
+        const result = await this.#retry.request(node, snapshotMethods.confirm, build);
+        return result.kind === 'reply' ? result.value : null;
+      }),
+    );
+  }
+
+  /** Holds the writes to `selection` if too many rounds have failed. Resolves to false if there is no time left. */
+  async prepareRetry(conflicts: readonly Conflict[], selection: Selection, shards: GroupId[]): Promise<boolean> {
+    const { clock, maps } = this.#service.options;
+    for (const conflict of new Set(conflicts)) this.#service.conflicts[conflict]++;
+    if (conflicts.some((conflict) => SHARD_CONFLICTS.includes(conflict))) this.#shardConflicts++;
+    const heldRounds = ++this.#failedRounds - ROUNDS_BEFORE_HOLD;
+    if (heldRounds >= 0 && !this.#deadline.isExpired()) {
+      const neededMs = Math.max(HOLD.minMs, HOLD.rounds * (clock.monotonicMs() - this.#roundStartMs));
+      const durationMs = Math.min(HOLD.maxMs, neededMs * (1 + heldRounds / 2));
+      // Any shard can be the home of a transaction on these keys. Single writes go on while the transactions drain.
+      const homes = maps.map?.shards.map(({ id }) => id) ?? [];
+      await this.#hold('transactions', selection, homes, TXN_DRAIN_MS, TXN_DRAIN_MS + durationMs);
+      // A read that is still waiting for locks would keep single writes waiting for as long.
+      if (conflicts.some((conflict) => conflict !== 'locked'))
+        await this.#hold(this.#holdsShards ? 'shards' : 'writes', selection, shards, durationMs / 2, durationMs);
+    }
+    this.#roundStartMs = clock.monotonicMs();
+    return !this.#deadline.isExpired();
+  }
+
+  get #holdsShards(): boolean {
+    return this.#shardConflicts >= ROUNDS_BEFORE_HOLD;
+  }
+
+  /** Waits for a shard that was unavailable. Resolves to false if there is no time left. */
+  async awaitShards(): Promise<boolean> {
+    // Writers should not wait for that shard too. But a cutover in progress is worth waiting for, while the next is held.
+    if (!this.#holdsShards) this.release();
+    const hasTime = await this.#retry.again();
+    this.#roundStartMs = this.#service.options.clock.monotonicMs();
+    return hasTime;
+  }
+
+  /** Counts a successful read. */
+  count(kind: keyof SnapshotService['reads']): void {
+    const rounds = this.#failedRounds;
+    this.#service.reads[kind][rounds === 0 ? 'direct' : rounds < ROUNDS_BEFORE_HOLD ? 'repeated' : 'held']++;
+  }
+
+  /** Must be called when the read ends. */
+  release(): void {
+    if (this.#held === null) return;
+    const { reader, nodes } = this.#held;
+    this.#held = null;
+    const { rpc } = this.#service.options;
+    for (const node of nodes) void rpc.request(node, snapshotMethods.release, { kind: 'release', reader }, HOLD.maxMs);
+  }
+
+  /** Sends a hold to every node that may lead a shard, but waits only for the known leaders of `shards`. */
+  async #hold(scope: HoldScope, selection: Selection, shards: GroupId[], drainMs: number, durationMs: number) {
+    const { self, rpc, maps, leaders } = this.#service.options;
+    this.#held ??= {
+      reader: this.#service.nextReader(),
+      nodes: [
+        ...new Set([self, ...leaders.reachable(maps.map?.shards.flatMap(({ id }) => maps.replicasOf(id)) ?? [])]),
+      ],
+    };
+    const request = { kind: 'hold', reader: this.#held.reader, scope, selection, shards, drainMs, durationMs } as const;
+    const awaited = new Set(shards.map((shard) => leaders.leaderOf(shard)));
+    await Promise.all(
+      this.#held.nodes.map((node) => {
+        const response = rpc.request(node, snapshotMethods.hold, request, this.#deadline.limit(drainMs + RESPONSE_MS));
+        return awaited.has(node) ? response : null;
+      }),
+    );
+  }
+}

@@ -1,0 +1,130 @@
+/** A node's part in snapshot reads: it confirms what was read from its replicas, and holds writes on its leaders. */
+import type { Clock, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
+import type { LeaderCache } from '../../cluster/map/leader-cache.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import type { KeyMatcher, WriteHolds } from '../../cluster/replica/write-holds.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { delay, readBarrier, withTimeout } from '../../cluster/rpc/waiting.js';
+import type { KvStateMachine, Prepared } from '../../storage/store/index.js';
+import { type Conflict, matcherOf, snapshotMethods, type Verdict } from './snapshot-methods.js';
+
+/** A replica stops recording its changes when its last read has ended at least this long ago. */
+const IDLE_MS = 5_000;
+const DRAIN_POLL_MS = 1;
+/** A replica that is further behind would probably be read in vain. */
+const FRESH_MS = 1_000;
+/** A transaction that waits its turn on other shards can keep its locks for about this long. */
+const CONTENDED_MS = 3_000;
+
+export interface SnapshotOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly clusterClock: ClusterClock;
+  readonly host: ReplicaHost;
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  readonly leaders: LeaderCache;
+  readonly writeHolds: WriteHolds;
+}
+
+type Request<Name extends keyof typeof snapshotMethods> = RequestOf<(typeof snapshotMethods)[Name]>;
+
+/** True if a read that will be confirmed needs no barrier of its own. The confirmation finds whatever it has missed. */
+export const isFresh = (replica: Replica): boolean => replica.stalenessMs() <= FRESH_MS;
+
+function hasLocks({ txns }: KvStateMachine, matches: KeyMatcher): boolean {
+  for (const name of txns.locks.keys()) if (matches(name)) return true;
+  return false;
+}
+
+export class SnapshotService {
+  /** Counts the reads that this node has completed, by what it took. */
+  readonly reads = { list: { direct: 0, repeated: 0, held: 0 }, txn: { direct: 0, repeated: 0, held: 0 } };
+  readonly conflicts: Record<Conflict, number> = { written: 0, locked: 0, expired: 0, moved: 0, forgotten: 0 };
+  readonly options: SnapshotOptions;
+  readonly #transactionsEnded: (matches: KeyMatcher) => Promise<unknown>;
+  /** The machines that record their changes, and the monotonic time until which they must. */
+  readonly #recording = new Map<KvStateMachine, number>();
+  #sweeper: Timer | null = null;
+  #readers = 0;
+
+  /** @param transactionsEnded waits for the transactions on matching keys that this node is coordinating now */
+  constructor(options: SnapshotOptions, transactionsEnded: (matches: KeyMatcher) => Promise<unknown>) {
+    const { rpc, writeHolds } = options;
+    this.options = options;
+    this.#transactionsEnded = transactionsEnded;
+    rpc.serve(snapshotMethods.confirm, (request) => this.#confirm(request));
+    rpc.serve(snapshotMethods.hold, (request) => this.#hold(request));
+    rpc.serve(snapshotMethods.release, ({ reader }) => {
+      writeHolds.release(reader);
+      return null;
+    });
+  }
+
+  nextReader(): string {
+    return `${this.options.self}/${++this.#readers}`;
+  }
+
+  /**
+   * Call before reading the replica. Returns the log index from which a confirmation must look for changes.
+   * @param readMs how long the read may take
+   */
+  mark(replica: Replica, readMs: number): number {
+    const machine = kvMachineOf(replica);
+    const untilMs = this.options.clock.monotonicMs() + readMs + IDLE_MS;
+    this.#recording.set(machine, Math.max(untilMs, this.#recording.get(machine) ?? 0));
+    this.#sweeper ??= this.options.clock.after(IDLE_MS, () => this.#sweep());
+    return machine.recent.start(replica.applied);
+  }
+
+  /** True if the locks are too old for contention, so that holding back other transactions would not free them. */
+  isStuck(holder: Prepared): boolean {
+    return this.options.clusterClock.nowMs() - holder.clockMs > CONTENDED_MS;
+  }
+
+  close(): void {
+    this.#sweeper?.cancel();
+    this.options.writeHolds.close();
+  }
+
+  #sweep(): void {
+    for (const [machine, untilMs] of this.#recording) {
+      if (untilMs > this.options.clock.monotonicMs()) continue;
+      this.#recording.delete(machine);
+      machine.recent.stop();
+    }
+    this.#sweeper = this.#recording.size === 0 ? null : this.options.clock.after(IDLE_MS, () => this.#sweep());
+  }
+
+  /** The consistency of a read rests on this check alone. Holds only make it likely to succeed. */
+  async #confirm({ shard, index, selection, slots, timeoutMs }: Request<'confirm'>): Promise<Verdict | null> {
+    const replica = this.options.leaders.localReplica(shard);
+    if (replica === undefined || !(await readBarrier(replica, this.options.clock, timeoutMs))) return null;
+    if (replica.stopped || replica.failure !== null) return null;
+    const machine = kvMachineOf(replica);
+    const matches = matcherOf(selection);
+    const changed = machine.recent.find('written', index, matches, slots);
+    // A lock may belong to a transaction that has committed and that other shards already show.
+    return { conflict: changed ?? (hasLocks(machine, matches) ? 'locked' : null), clockMs: machine.clockMs };
+  }
+
+  async #hold({ reader, scope, selection, shards, drainMs, durationMs }: Request<'hold'>): Promise<null> {
+    const { clock, host, writeHolds } = this.options;
+    const matches = matcherOf(selection);
+    writeHolds.set(reader, scope, matches, durationMs);
+    if (scope === 'transactions') {
+      await withTimeout(clock, this.#transactionsEnded(matches), drainMs, null);
+      return null;
+    }
+    const deadline = new Deadline(clock, drainMs);
+    const leaders = shards.flatMap((shard) => host.get(shard) ?? []).filter(({ isLeader }) => isLeader);
+    for (const [replica, index] of leaders.map((leader) => [leader, leader.lastIndex] as const)) {
+      while (replica.applied < index && !deadline.isExpired()) await delay(clock, DRAIN_POLL_MS);
+    }
+    return null;
+  }
+}
