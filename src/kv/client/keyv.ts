@@ -40,7 +40,8 @@ export class KeyvQuorate {
 
   async *iterator(namespace = this.namespace): AsyncGenerator<[key: string, value: string], void> {
     const prefix = this.#prefix(namespace);
-    for await (const { key, value } of this.#client.list({ prefix })) yield [`${key}`.slice(prefix.length), `${value}`];
+    for await (const { key, value } of this.#client.list({ prefix, atomic: false }))
+      yield [`${key}`.slice(prefix.length), `${value}`];
   }
 
   async disconnect(): Promise<void> {

@@ -134,12 +134,19 @@ export interface GetResult<T = Buffer> {
   readonly lease?: string;
 }
 
-export interface ListOptions extends ReadOptions {
+export interface CountOptions extends ReadOptions {
   readonly prefix?: KeyInput | undefined;
   /** Inclusive. */
   readonly start?: KeyInput | undefined;
   /** Exclusive. */
   readonly end?: KeyInput | undefined;
+  /** Whether each page is the state at one instant. Default: true, except for session and stale reads. */
+  readonly atomic?: boolean | undefined;
+}
+
+export interface ListOptions extends CountOptions {
+  /** Descending order. */
+  readonly reverse?: boolean | undefined;
   /** Page size: 1 to 1,000, default 100. */
   readonly limit?: number | undefined;
   readonly keysOnly?: boolean | undefined;

@@ -58,16 +58,17 @@ describe('values', () => {
 describe('a folder listing', () => {
   const numbered = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix}${1000 + i}`);
 
-  async function browse(keys: string[], prefix: string) {
+  async function browse(keys: string[], prefix: string, reverse = false) {
     const result = { paths: [] as string[], pages: 0, requests: 0 };
-    async function listPage({ start = '', limit = 0 }: ListOptions = {}) {
+    async function listPage({ start = '', end = '~', limit = 0 }: ListOptions = {}) {
       result.requests++;
-      const rest = keys.filter((key) => key.startsWith(prefix) && key >= String(start)).sort();
+      const rest = keys.filter((key) => key.startsWith(prefix) && key >= String(start) && key < String(end)).sort();
+      if (reverse) rest.reverse();
       const items = rest.slice(0, limit).map((key) => ({ key: Buffer.from(key) }) as ListedKey);
       return { items, cursor: rest.length > limit ? 'more' : null };
     }
     for (let start: Buffer | null | undefined; start !== null; result.pages++) {
-      const { entries, next } = await listFolder({ listPage }, { prefix: Buffer.from(prefix), start });
+      const { entries, next } = await listFolder({ listPage }, { prefix: Buffer.from(prefix), start, reverse });
       result.paths.push(...entries.map(({ path }) => String(path)));
       start = next;
     }
@@ -77,6 +78,12 @@ describe('a folder listing', () => {
   it('skips the contents of a large folder', async () => {
     const keys = ['a/', 'a/b', ...numbered('a/b/', 5_000), 'a/b0', 'z'];
     expect(await browse(keys, 'a/')).toEqual({ paths: ['a/', 'a/b', 'a/b/', 'a/b0'], pages: 1, requests: 2 });
+  });
+
+  it('has the same entries in descending order', async () => {
+    const folders = numbered('a/f', 20).flatMap((name) => [name, ...numbered(`${name}/`, 120)]);
+    const keys = ['a/', ...folders, ...numbered('a/k', 160), 'z'];
+    expect((await browse(keys, 'a/', true)).paths).toEqual((await browse(keys, 'a/')).paths.reverse());
   });
 
   it('pages through plain keys', async () => {

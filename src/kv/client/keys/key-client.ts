@@ -4,6 +4,7 @@ import { checkOptions, type Duration, FUNCTION, type KeyInput, type ValueInput }
 import type { ClientContext } from '../context.js';
 import type {
   CallOptions,
+  CountOptions,
   DeleteResult,
   GetResult,
   IncrOptions,
@@ -22,7 +23,7 @@ import type {
 import { type BatchOperation, type BatchResults, runBatch } from './batch.js';
 import { asJson, decodeJson, encodeJson } from './json.js';
 import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
-import { deletePrefix, fetchPage, fetchPages, flatten, LIST_OPTIONS } from './ranges.js';
+import { count, deletePrefix, fetchPage, fetchPages, flatten, LIST_OPTIONS } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
 export class KeyClient extends AccessClient {
@@ -135,7 +136,8 @@ export class KeyClient extends AccessClient {
   }
 
   /**
-   * Returns one page of keys in byte order. A page may be short or empty; only a null cursor marks the end.
+   * Returns one page of keys in byte order, as they were at one instant. A page may be short or empty; only a null
+   * cursor marks the end.
    * @param options key range, page size and the cursor of the previous page
    * @throws QuorateError if the cluster is unavailable until the deadline
    * @example const { items, cursor } = await client.listPage({ prefix: 'users/', limit: 50 });
@@ -157,12 +159,22 @@ export class KeyClient extends AccessClient {
   }
 
   /**
-   * Iterates over keys in byte order. Not a snapshot, but a key that exists throughout appears exactly once.
+   * Iterates over keys in byte order. Each page is a snapshot, and a key that exists throughout appears exactly once.
    * @param options key range, page size and consistency; the timeout applies per page
    * @throws QuorateError if a page cannot be fetched
    * @example for await (const { key } of client.list({ prefix: 'users/' })) console.log(key.toString());
    */
   list(options: ListOptions = {}): AsyncGenerator<ListedKey, void, void> {
     return flatten(this.listPages(options));
+  }
+
+  /**
+   * Counts the keys of a range, with one request per 10,000 keys or so. Each request is a snapshot of its part.
+   * @param options key range and consistency; the timeout applies per request
+   * @throws QuorateError if a part cannot be counted
+   * @example const users = await client.count({ prefix: 'users/' });
+   */
+  count(options: CountOptions = {}): Promise<number> {
+    return count(this.#context, options);
   }
 }

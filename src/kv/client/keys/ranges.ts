@@ -1,4 +1,4 @@
-/** Lists and deletes ranges of keys. */
+/** Lists, counts and deletes ranges of keys. */
 import {
   BOOLEAN,
   BYTES,
@@ -15,35 +15,58 @@ import type { ClientContext } from '../context.js';
 import { clusterReplaced } from '../errors.js';
 import { encodeBytes } from '../key-path.js';
 import { readPage, readView } from '../responses.js';
-import type { CallOptions, ListedKey, ListedPage, ListOptions } from '../types.js';
+import type { CallOptions, CountOptions, ListedKey, ListedPage, ListOptions } from '../types.js';
 import { READ_OPTIONS } from './key-calls.js';
 import { readMode } from './operations.js';
 
-export const LIST_OPTIONS: OptionTypes<ListOptions> = {
+const COUNT_OPTIONS: OptionTypes<CountOptions> = {
   prefix: BYTES,
   start: BYTES,
   end: BYTES,
-  limit: NUMBER,
-  keysOnly: BOOLEAN,
-  cursor: STRING,
+  atomic: BOOLEAN,
   ...READ_OPTIONS,
 };
 
-export async function fetchPage(context: ClientContext, options: ListOptions): Promise<ListedPage> {
-  const { prefix, start, end, limit, keysOnly, cursor } = options;
+export const LIST_OPTIONS: OptionTypes<ListOptions> = {
+  ...COUNT_OPTIONS,
+  reverse: BOOLEAN,
+  limit: NUMBER,
+  keysOnly: BOOLEAN,
+  cursor: STRING,
+};
+
+function listCall(context: ClientContext, options: ListOptions, ...more: string[]) {
+  const { prefix, start, end, limit, keysOnly, reverse, atomic, cursor } = options;
   const { query, headers } = readMode(context, options);
   for (const [name, bound] of Object.entries({ prefix, start, end })) {
     if (bound !== undefined) query.push(`${name}=${encodeBytes(keyBytes(bound, name))}`);
   }
   if (limit !== undefined) query.push(`limit=${limit}`);
   if (keysOnly === true) query.push('keys_only=true');
+  if (reverse === true) query.push('reverse=true');
+  if (atomic === false) query.push('atomic=false');
   if (cursor !== undefined) query.push(`cursor=${encodeURIComponent(cursor)}`);
   const bound = cursor !== undefined;
-  return context.caller.call(
-    { method: 'GET', path: '/v1/kv', query, headers, safety: 'read', bound },
-    options,
-    readPage,
-  );
+  return { method: 'GET', path: '/v1/kv', query: [...query, ...more], headers, safety: 'read', bound } as const;
+}
+
+export const fetchPage = async (context: ClientContext, options: ListOptions): Promise<ListedPage> =>
+  context.caller.call(listCall(context, options), options, readPage);
+
+export async function count(context: ClientContext, options: CountOptions): Promise<number> {
+  checkOptions(options, COUNT_OPTIONS);
+  let total = 0;
+  let cursor: string | undefined;
+  do {
+    const part = await context.caller.call(
+      listCall(context, { ...options, cursor }, 'count_only=true'),
+      options,
+      (response) => readView<{ count: number; cursor?: string }>(response, 'count'),
+    );
+    total += part.count;
+    cursor = part.cursor;
+  } while (cursor !== undefined);
+  return total;
 }
 
 export async function* fetchPages(

@@ -17,7 +17,7 @@ export function KeyList({ params }: { params: Params }) {
   const readable = allows(grants, 'read', prefix);
   const query = useQuery(
     async (options) => {
-      if (readable) return listFolder(client, { prefix, start, ...options });
+      if (readable) return listFolder(client, { prefix, start, reverse: params.order === 'desc', ...options });
       return { entries: grantedPrefixes(grants, prefix).map((path) => ({ path, item: null })), next: null };
     },
     // The selection changes when a key is created or deleted.

@@ -10,11 +10,12 @@ import { Empty } from '../ui/states.js';
 import { KeyDetail } from './key-detail.js';
 import { KeyEditor } from './key-editor.js';
 import { KeyList } from './key-list.js';
+import { ListControls } from './list-controls.js';
 import { folderOf } from './listing.js';
 
 export function KeysPage({ params }: { params: Params }) {
   const { grants } = useSession();
-  const { key, from, prefix = keyText(folderOf(parseKey(key ?? ''))) } = params;
+  const { key, from, order, prefix = keyText(folderOf(parseKey(key ?? ''))) } = params;
   const create = grants.some(({ access }) => access === 'readwrite') && (
     <Button class="primary" onClick={() => navigate('keys', { prefix, new: 'true' })}>
       <Icon name="plus" />
@@ -27,7 +28,8 @@ export function KeysPage({ params }: { params: Params }) {
         <section class="card" aria-label="Key list">
           <PrefixSearch prefix={prefix} />
           <Breadcrumbs prefix={prefix} />
-          <KeyList key={href('keys', { prefix, from })} params={{ prefix, from, key }} />
+          <ListControls key={prefix} params={{ prefix, order, key }} />
+          <KeyList key={href('keys', { prefix, from, order })} params={{ prefix, from, order, key }} />
         </section>
         <Selection params={{ ...params, prefix }} />
       </div>
@@ -36,8 +38,8 @@ export function KeysPage({ params }: { params: Params }) {
 }
 
 function Selection({ params }: { params: Params }) {
-  const { key, from, prefix = '' } = params;
-  const deselect = () => navigate('keys', { prefix, from });
+  const { key, from, order, prefix = '' } = params;
+  const deselect = () => navigate('keys', { prefix, from, order });
   if (key) return <KeyDetail key={key} name={key} onDeleted={deselect} />;
   if (params.new) {
     return (

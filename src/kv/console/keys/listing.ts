@@ -1,5 +1,5 @@
 /** Lists keys like a directory, with `/` as the separator. */
-import { prefixSuccessor } from '../../api/key-range.js';
+import { boundBefore, prefixSuccessor } from '../../api/key-range.js';
 import type { CallOptions, ListedKey, QuorateClient } from '../../client/index.js';
 
 export interface Entry {
@@ -25,12 +25,24 @@ export const folderOf = (path: Buffer): Buffer => Buffer.from(path.subarray(0, p
 /** Returns one page of the keys and folders under `prefix`, from `start` on. Skips over the contents of folders. */
 export async function listFolder(
   client: Pick<QuorateClient, 'listPage'>,
-  range: { readonly prefix: Buffer; readonly start: Buffer | undefined } & CallOptions,
+  {
+    start,
+    ...range
+  }: { readonly prefix: Buffer; readonly start: Buffer | undefined; readonly reverse?: boolean } & CallOptions,
 ): Promise<Listing> {
   const entries: Entry[] = [];
-  let { start } = range;
+  const isFolder = (path: Buffer): boolean => path.length > range.prefix.length && path.equals(folderOf(path));
+  const endAfter = (path: Buffer): Buffer => (isFolder(path) ? prefixSuccessor(path)! : boundBefore(path, true));
+  let bound = range.reverse ? { end: start && endAfter(start) } : { start };
   for (let requests = 1; ; requests++) {
-    const { items, cursor } = await client.listPage({ ...range, start, limit: ENTRIES_MAX + 1, keysOnly: true });
+    // The console polls, and looking at a busy prefix must not delay its writers.
+    const { items, cursor } = await client.listPage({
+      ...range,
+      ...bound,
+      limit: ENTRIES_MAX + 1,
+      keysOnly: true,
+      atomic: false,
+    });
     for (const item of items) {
       const end = item.key.indexOf('/', range.prefix.length) + 1;
       const entry = end === 0 ? { path: item.key, item } : { path: Buffer.from(item.key.subarray(0, end)), item: null };
@@ -41,6 +53,8 @@ export async function listFolder(
     const last = entries.at(-1);
     if (cursor === null || last === undefined) return { entries, next: null };
     if (requests === REQUESTS_MAX) return { entries: entries.slice(0, -1), next: last.path };
-    start = last.item === null ? prefixSuccessor(last.path)! : last.path;
+    bound = range.reverse
+      ? { end: last.path }
+      : { start: last.item === null ? prefixSuccessor(last.path)! : last.path };
   }
 }

@@ -4,7 +4,7 @@ import { useBrowserState } from './hooks.js';
 
 export type PageName = 'overview' | 'nodes' | 'shards' | 'resharding' | 'load' | 'events' | 'keys';
 export type Params = Readonly<
-  Partial<Record<'node' | 'plan' | 'epoch' | 'prefix' | 'key' | 'from' | 'new', string | undefined>>
+  Partial<Record<'node' | 'plan' | 'epoch' | 'prefix' | 'key' | 'from' | 'order' | 'new', string | undefined>>
 >;
 
 /** Returns a link such as `#/keys?prefix=users/`. */

@@ -62,7 +62,7 @@ export function statusOf(checkpoint: Checkpoint, nowMs: number): MirrorStatus {
 /** Returns the checkpoints of the mirrors whose prefixes start with `within`. */
 export async function listCheckpoints(destination: QuorateClient, within: Buffer) {
   const found: { readonly prefix: Buffer; readonly checkpoint: Checkpoint }[] = [];
-  for await (const { key, value } of destination.list({ prefix: checkpointKey(within) })) {
+  for await (const { key, value } of destination.list({ prefix: checkpointKey(within), atomic: false })) {
     found.push({ prefix: key.subarray(CHECKPOINT_PREFIX.length), checkpoint: parseCheckpoint(value!) });
   }
   return found;

@@ -45,7 +45,7 @@ export class Destination {
 
   /** Otherwise, swapping the two clusters on the command line would delete the source's data. */
   async #requireEmpty(): Promise<void> {
-    for await (const { key } of this.#client.list({ prefix: this.#prefix, keysOnly: true })) {
+    for await (const { key } of this.#client.list({ prefix: this.#prefix, keysOnly: true, atomic: false })) {
       if (!isCheckpointKey(key)) throw new Error(`the destination already has keys under this prefix; ${RESET_HINT}`);
     }
   }

@@ -1,4 +1,4 @@
-/** `quorate list`: lists keys by prefix or range. */
+/** `quorate list`: lists or counts keys by prefix or range. */
 import type { Argv } from 'yargs';
 import type { ListedKey, ListOptions, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
@@ -66,14 +66,26 @@ export const listCommand = (yargs: Argv<GlobalOptions>) =>
         .option('keys-only', booleanOption('Omit values from JSON and YAML output'))
         .option('start', valueOption('Start of the key range (inclusive)'))
         .option('end', valueOption('End of the key range (exclusive)'))
-        .option('limit', valueOption('Maximum number of keys')),
+        .option('limit', valueOption('Maximum number of keys'))
+        .option('reverse', booleanOption('List in descending order'))
+        .option('count', booleanOption('Print only the number of keys'))
+        .option('atomic', { type: 'boolean', default: true, describe: 'Read each page of 1,000 keys at one instant' }),
     async (args) => {
       const limit = args.limit === undefined ? Number.POSITIVE_INFINITY : parseInteger('--limit', args.limit, 1, 1e9);
       const bound = (text: string | undefined) => (text === undefined ? undefined : parseKey(text, args.enc));
       const [prefix, start, end] = [bound(args.prefix), bound(args.start), bound(args.end)];
       const plain = args.output === 'table' && !args.long;
-      const options: ListOptions = { keysOnly: plain || (args.keysOnly && !args.long), prefix, start, end };
+      const range = { prefix, start, end, atomic: args.atomic };
+      const options: ListOptions = {
+        ...range,
+        keysOnly: plain || (args.keysOnly && !args.long),
+        reverse: args.reverse,
+      };
       await withClient(args, async (client) => {
+        if (args.count) {
+          const count = Math.min(limit, await client.count(range));
+          return print(args.output, { count }, () => String(count));
+        }
         if (plain) {
           for await (const items of pages(client, options, limit)) {
             await write(items.map((item) => `${printable(item.key)}\n`).join(''));
