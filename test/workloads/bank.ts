@@ -1,19 +1,30 @@
-/** Transfers between accounts on different shards. All start at zero, so every read-only transaction must sum to zero. */
+/** Transfers between accounts on different shards. All start at zero, so every snapshot of them must sum to zero. */
 import { hasCode } from '../../src/kv/client/errors.js';
-import type { GetResult, QuorateClient } from '../../src/kv/client/index.js';
+import type { GetResult, ListedKey, QuorateClient } from '../../src/kv/client/index.js';
+import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
 
-const balanceOf = (account: Pick<GetResult, 'value'> | null | undefined): number =>
-  Number(account?.value.toString() ?? 0);
+const AUDITS = 3;
+
+const balanceOf = (account: Pick<GetResult | ListedKey, 'value'> | null | undefined): number =>
+  Number(account?.value?.toString() ?? 0);
 
 export function bank(env: Environment): ClientWorkload {
   const accounts = keysOf(env, 6);
 
-  async function audit(client: QuorateClient): Promise<number[]> {
-    const balances = (await client.snapshot(accounts)).map(balanceOf);
-    const total = balances.reduce((sum, balance) => sum + balance);
-    if (total !== 0) env.fail(`the balances ${balances.join(', ')} add up to ${total}, not 0`);
+  function checkTotal(read: string, balances: number[]): number[] {
+    const total = balances.reduce((sum, balance) => sum + balance, 0);
+    if (total !== 0) env.fail(`in a ${read}, the balances ${balances.join(', ')} add up to ${total}, not 0`);
     return balances;
+  }
+
+  const audit = async (client: QuorateClient) =>
+    checkTotal('transaction', (await client.snapshot(accounts)).map(balanceOf));
+
+  /** A page with a cursor has ended early, before a key that stayed locked, and lacks some accounts. */
+  async function auditByList(client: QuorateClient, random: SimRandom) {
+    const { items, cursor } = await client.listPage({ prefix: env.prefix, reverse: random.chance(0.5) });
+    return cursor === null ? checkTotal('list', items.map(balanceOf)) : 'short page';
   }
 
   /** Reads each account separately and writes it under a condition. An empty account is deleted. */
@@ -52,7 +63,14 @@ export function bank(env: Environment): ClientWorkload {
 
   return {
     async step(client, random) {
-      if (random.chance(0.35)) return void (await call(env, 'audit', () => audit(client)));
+      if (random.chance(0.4)) {
+        // Repeats, so that some read falls between the commits of a transfer that started at the same time.
+        for (let i = 0; i < AUDITS; i++) {
+          if (random.chance(0.5)) await call(env, 'audit', () => audit(client));
+          else await call(env, 'list', () => auditByList(client, random));
+        }
+        return;
+      }
       const [from, to] = random.shuffle(accounts) as [string, string];
       const amount = random.int(1, 3);
       await call(env, `transfer ${amount} from ${from} to ${to}`, async () => {

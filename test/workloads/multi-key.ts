@@ -39,8 +39,8 @@ export function multiKey(env: Environment): ClientWorkload {
     });
 
   /**
-   * Reads keys one by one or with a list. Neither is a snapshot, so each key counts as a separate operation. A session
-   * read may be ordered before its call, but must still return a committed value.
+   * Reads keys one by one or in pages that are not atomic, so each key counts as a separate operation. A session read
+   * may be ordered before its call, but must still return a committed value.
    */
   async function readEach(client: QuorateClient, random: SimRandom, some: readonly string[], consistency: Consistency) {
     const lists = random.chance(0.5);
@@ -48,13 +48,35 @@ export function multiKey(env: Environment): ClientWorkload {
     const { result = [], ...finished } = await call(env, name, async () => {
       if (!lists) return Promise.all(some.map(async (key) => readOf(key, await client.get(key, { consistency }))));
       const found = new Map<string, ListedKey>();
-      for await (const item of client.list({ prefix: env.prefix, limit: random.pick([3, 100]), consistency }))
+      const order = { limit: random.pick([3, 100]), reverse: random.chance(0.5) };
+      for await (const item of client.list({ prefix: env.prefix, ...order, atomic: false, consistency }))
         found.set(item.key.toString(), item);
       return keys.map((key) => readOf(key, found.get(key) ?? null));
     });
     const callMs = consistency === 'session' ? 0 : finished.callMs;
     for (const read of result) history.push({ ...finished, callMs, reads: [read], writes: [] });
     return result;
+  }
+
+  /** Reads an atomic page of a random range. It is one transaction, which also reads the keys that it finds missing. */
+  function listPage(client: QuorateClient, random: SimRandom) {
+    const first = random.chance(0.5) ? 0 : random.int(0, keys.length - 1);
+    const end = random.chance(0.5) ? keys.length : random.int(first + 1, keys.length);
+    const options = {
+      start: keys[first],
+      end: keys[end],
+      limit: random.pick([2, 100, 100]),
+      reverse: random.chance(0.5),
+    };
+    const range = options.reverse ? keys.slice(first, end).reverse() : keys.slice(first, end);
+    return record([], async () => {
+      const { items, cursor } = await client.listPage({ prefix: env.prefix, ...options });
+      const found = new Map(items.map((item) => [item.key.toString(), item]));
+      const listed = [...found.keys()].join();
+      if (listed !== range.filter((key) => found.has(key)).join()) env.fail(`a list of ${range} returned ${listed}`);
+      const covered = cursor === null ? range : range.slice(0, range.findLastIndex((key) => found.has(key)) + 1);
+      return { reads: covered.map((key) => readOf(key, found.get(key) ?? null)), writes: [] };
+    });
   }
 
   /** Passes the session on to other clients, which may use nodes whose replicas have not heard of the transaction. */
@@ -90,13 +112,15 @@ export function multiKey(env: Environment): ClientWorkload {
     });
     // The client is answered before the participants have written, so this read races with them.
     if (result && random.chance(0.5)) await readInSession(client, random, name, [...result.reads, ...result.writes]);
+    else if (random.chance(0.5)) await listPage(client, random);
     else if (written.length > 0) await readEach(client, random, written, 'linearizable');
   }
 
   return {
     async step(client, random) {
       clients.add(client);
-      if (random.chance(0.7)) await transact(client, random);
+      if (random.chance(0.6)) await transact(client, random);
+      else if (random.chance(0.4)) for (let i = 0; i < 2; i++) await listPage(client, random);
       else await random.pick([get, put])(client, random.pick(keys));
     },
     async finish(client) {

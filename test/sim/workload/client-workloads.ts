@@ -90,7 +90,9 @@ export class ClientWorkloads {
     const client = createClient(name);
     const random = this.#options.random.fork(`${name} steps`);
     // Unlike a random step, this is certain to lock a key in the slots.
-    await call(env, 'snapshot', () => client.snapshot(keysOf(env, 6)));
+    const locking = client.txn().delete(`${env.prefix}unused`);
+    for (const key of keysOf(env, 6)) locking.get(key);
+    await call(env, 'lock all keys', () => locking.commit());
     for (let step = 0; step < BURST_STEPS && running(); step++) await workload.step(client, random);
   }
 

@@ -51,17 +51,29 @@ describe.skipIf(!MAY_MOUNT).each(['blocks', 'inodes'])('without free %s', (resou
     const writeMany = async (count: number): Promise<void> => {
       for (let i = 0; i < count; i += 3) await Promise.all([write(), write(), write()]);
     };
-    const expectRows = async (source: Pick<EngineSnapshot, 'range'>, rows: Model): Promise<void> => {
+    const expectRows = async (
+      source: Pick<EngineSnapshot, 'range'>,
+      rows: Model,
+      isReversible = false,
+    ): Promise<void> => {
       for (let i = 0; i < 20; i++) {
         const [gte, limit] = i === 0 ? ['k', KEYS] : [keyOf(random.below(KEYS)), 1 + random.below(40)];
         const expected = [...rows.keys()].sort().filter((key) => key >= gte);
         const page = await source.range({ gte: Buffer.from(gte), lt: Buffer.from('l'), limit });
         expect(page.map(({ key }) => String(key))).toEqual(expected.slice(0, limit));
         expect(page.every(({ key, value }) => rows.get(String(key))!.equals(value))).toBe(true);
+        if (!isReversible) continue;
+        const lt = i === 0 ? 'l' : gte;
+        const below = [...rows].filter(([key]) => key < lt).sort(([a], [b]) => (a < b ? 1 : -1));
+        const reverse = await source.range({ gte: Buffer.from('k'), lt: Buffer.from(lt), limit, reverse: true });
+        expect(reverse.map(({ key }) => String(key))).toEqual(below.slice(0, limit).map(([key]) => key));
+        expect(reverse.every(({ key, value }) => rows.get(String(key))!.equals(value))).toBe(true);
       }
     };
     const expectModel = async (): Promise<void> => {
-      await expectRows(engine, model);
+      await expectRows(engine, model, true);
+      const reversible = engine.snapshot(true);
+      await expectRows(reversible, model, true).finally(() => reversible.close());
       const keys = Array.from({ length: KEYS }, (_, i) => keyOf(i));
       const values = await engine.getMany(keys.map((key) => Buffer.from(key)));
       expect(values.map((value) => value?.toString('hex'))).toEqual(keys.map((key) => model.get(key)?.toString('hex')));
