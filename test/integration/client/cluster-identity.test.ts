@@ -206,6 +206,21 @@ describe('the cluster is replaced', () => {
     }),
   );
 
+  it.each([true, false])('runs transact() again instead of comparing old revisions, already moved: %s', (hasMoved) =>
+    play(async () => {
+      const client = await connected();
+      await client.transact(async (tx) => {
+        const current = String((await tx.get('k'))?.value);
+        if (current === 'a') {
+          replace();
+          await (hasMoved ? client : connect()).put('k', 'b');
+        }
+        tx.put('k', `${current}+`);
+      });
+      expect(String((await client.get('k'))?.value)).toBe('b+');
+    })(),
+  );
+
   it.each([true, false])('resets a watch and a saved cursor, initial: %s', (initial) =>
     play(async () => {
       const watch = (await connected()).watch({ prefix: '', initial });

@@ -162,7 +162,11 @@ test('reads and writes 1,000 keys, and rejects one more', { tags: 'slow' }, () =
     const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
     const addTo = (some: string[]) =>
       client.transact((tx) => Promise.all(some.map(async (key) => tx.putJson(key, (await numberAt(tx, key)) + 1))));
+    const watch = client.watch({ prefix: 'k' });
+    await watch.next();
     await addTo(keys);
+    const watched = new Set<string>();
+    for await (const event of watch) if ('key' in event && watched.add(`${event.key}`).size === keys.length) break;
     await expect(addTo([...keys, 'more'])).rejects.toThrow('at most 1000 keys');
     expect(new Set((await client.snapshot(keys)).map((found) => `${found?.value}`))).toEqual(new Set('1'));
   }),
@@ -178,6 +182,28 @@ test('slow updates do not move an expiry', () =>
     expect(await client.get('k')).toMatchObject({ expiresInMs: aboutMs(5_000) });
     await client.update('k', () => 'v', { ttl: 'none' });
     expect(await client.get('k')).toMatchObject({ expiresInMs: null });
+  }));
+
+test('an update, and merged writes that keep the expiry, leave a key on its lease', () =>
+  simulate(async ({ cluster, client }) => {
+    const send = (method: 'POST' | 'PUT' | 'DELETE', path: string, body = '') =>
+      cluster.http.send({
+        method,
+        url: `http://n1/v1/${path}`,
+        headers: {},
+        body: Buffer.from(body),
+        timeoutMs: 9_000,
+      });
+    const { id } = JSON.parse(String((await send('POST', 'leases', '{"ttl":"1m"}')).body));
+    await send('PUT', `kv/k?lease=${id}`, '1');
+    await client.update('k', (old) => `${old}0`);
+    await client.transact((tx) => {
+      tx.incr('k');
+      tx.incr('k');
+    });
+    expect(await textAt(client, 'k')).toBe('12');
+    await send('DELETE', `leases/${id}`);
+    expect(await client.get('k')).toBeNull();
   }));
 
 test('sets times of expiry alone, in a batch and in a transaction', () =>

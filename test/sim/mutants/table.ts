@@ -808,7 +808,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/commands/put.ts',
     find: 'command.keepsExpiry ?',
     replace: 'false ?',
-    seed: 1,
+    seed: 3,
   },
   {
     name: 'transact-trusts-errors',
@@ -816,7 +816,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/client/coordination/transact.ts',
     find: 'if (await this.#commit([])) throw error;',
     replace: 'throw error;',
-    seed: 1,
+    seed: 8,
   },
   {
     name: 'decision-never-forgotten',
