@@ -19,6 +19,7 @@ const OUTPUT: Record<string, string[]> = {
     'write by bob: accepted',
     'bob stops working',
   ],
+  'leaderboard.js': [...Array(3).fill('listed: ada, bob, cy, dee'), '1. ada 120', '2. dee 100', '3. bob 90'],
   'live-config.js': [
     '{"rateLimit":100}',
     '{"rateLimit":200}',
