@@ -8,7 +8,7 @@ const { client } = cluster;
 /** Returns 0 if the request may proceed, or else the milliseconds for a Retry-After header. */
 async function delayFor(user) {
   // The first request creates the counter and starts the window. Later ones do not extend it.
-  const { value, expiresInMs } = await client.incr(`requests/${user}`, 1, { ttl: '1s' });
+  const { value, expiresInMs } = await client.incr(`requests/${user}`, 1, { ttl: '2s' });
   return value <= 3 ? 0 : expiresInMs;
 }
 
