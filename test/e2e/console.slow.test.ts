@@ -41,6 +41,16 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
   const navigation = () => tab.labelled('Pages').getByRole('link').allTextContents();
   const stored = async (key: string) => (await client.get(key))?.value.toString();
 
+  it('lists keys in descending order, and counts them', async () => {
+    await visit('keys?prefix=bulk/');
+    const list = tab.labelled('Key list');
+    await list.getByRole('button', { name: 'Descending' }).click();
+    await list.getByRole('link', { name: '999' }).waitFor();
+    await list.getByRole('button', { name: 'Count' }).click();
+    await list.getByRole('button', { name: '1,000 keys' }).waitFor();
+    await expectAccessible();
+  });
+
   it('rejects a wrong token, keeps a right one across a reload, and logs out', async () => {
     provoked = /401.*whoami/;
     await visit('', 'a-token-that-nobody-issued');

@@ -17,6 +17,15 @@ test('stores, validates and types JSON', () =>
     await expect(client.getJson('k')).rejects.toThrow('the value of k is not JSON');
   }));
 
+test('lists in reverse and counts', () =>
+  simulate(async ({ client }) => {
+    for (const key of ['a', 'k/1', 'k/2', 'k/3', 'z']) await client.put(key, 'v');
+    const keys: string[] = [];
+    for await (const { key } of client.list({ prefix: 'k/', reverse: true, limit: 2 })) keys.push(`${key}`);
+    expect(keys).toEqual(['k/3', 'k/2', 'k/1']);
+    expect([await client.count(), await client.count({ start: 'k/2', end: 'z', atomic: false })]).toEqual([5, 2]);
+  }));
+
 test('applies each of many concurrent updates once, although responses are lost', () =>
   simulate(async ({ client, tap }) => {
     tap.intercept = (request, forward) => (tap.sent.length % 7 === 0 ? loseResponse(request, forward) : forward());

@@ -354,6 +354,22 @@ describe('list', () => {
     expect(requests[0]?.target).toBe('/v1/kv?prefix=pre%20fix&limit=1000&keys_only=true');
   });
 
+  test('passes --reverse and --no-atomic on to every page', async () => {
+    const { requests } = await runAgainst(twoPages, ['list', '--reverse', '--no-atomic']);
+    const first = '/v1/kv?limit=1000&keys_only=true&reverse=true&atomic=false';
+    expect(requests.map(({ target }) => target)).toEqual([first, `${first}&cursor=c1`]);
+  });
+
+  test.each([
+    [[], '10002\n'],
+    [['-o', 'json'], '{\n  "count": 10002\n}\n'],
+  ])('--count %j adds up all parts', async (args, expected) => {
+    const twoParts = ({ target }: RecordedRequest): FakeReply =>
+      json(200, target.includes('cursor=c1') ? { count: 2 } : { count: 10_000, cursor: 'c1' });
+    const { out, requests } = await runAgainst(twoParts, ['list', 'p', '--count', ...args]);
+    expect([out, requests[0]?.target]).toEqual([expected, '/v1/kv?prefix=p&count_only=true']);
+  });
+
   test('supports -l and --limit', async () => {
     const { out } = await runAgainst(twoPages, ['list', '-l']);
     expect(out.split('\n').map((line) => line.split(/ {2,}/))).toEqual([
