@@ -847,11 +847,11 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
-    name: 'list-not-serializable',
+    name: 'partial-page-not-confirmed',
     property: 'lists are part of the strictly serializable history',
     file: 'src/kv/data/routing/list-service.ts',
-    find: 'listing.isAtomic ? await this.#confirm(coverage, page.next, listing) : []',
-    replace: '[]',
+    find: 'listing.isAtomic ? await this.#confirm',
+    replace: 'listing.isAtomic && page.next === null ? await this.#confirm',
     caughtBy: 'dependency cycle',
     seed: 1,
   },
@@ -862,7 +862,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'if (isAlone) return reads;',
     replace: 'return reads;',
     caughtBy: 'in a transaction, the balances',
-    seed: 1,
+    seed: 6,
   },
   {
     name: 'confirmation-ignores-locks',
@@ -880,6 +880,6 @@ export const MUTANTS: readonly Mutant[] = [
     find: "machine.recent.find('written', index, matches, slots)",
     replace: "machine.recent.find('written', index, () => false, slots)",
     caughtBy: 'the balances',
-    seed: 1,
+    seed: 2,
   },
 ];

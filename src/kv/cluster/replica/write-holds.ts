@@ -25,6 +25,7 @@ export type HoldScope = (typeof HOLD_SCOPES)[number];
 interface Hold {
   readonly scope: HoldScope;
   matches: KeyMatcher;
+  readonly endMs: number;
   readonly timer: Timer;
 }
 
@@ -56,15 +57,20 @@ export class WriteHolds {
     this.#clock = clock;
   }
 
-  /** Starts a hold. If the reader has one of this scope, changes its keys but not its end. */
+  /**
+   * Starts a hold. If the reader has one of this scope, changes its keys, but never extends it. One that would end in
+   * the middle of the next round is replaced, which lets its writes go now.
+   */
   set(reader: string, scope: HoldScope, keys: KeyMatcher, durationMs: number): void {
     const id = `${reader} ${scope}`;
     const matches = scope === 'shards' ? isUserKey : keys;
+    const endMs = this.#clock.monotonicMs() + durationMs;
+    if ((this.#holds.get(id)?.endMs ?? endMs) < endMs - durationMs / 2) this.#end([id]);
     const hold = this.#holds.get(id);
     if (hold !== undefined) {
       hold.matches = matches;
     } else if (this.#holds.size < MAX_HOLDS) {
-      this.#holds.set(id, { scope, matches, timer: this.#clock.after(durationMs, () => this.#end([id])) });
+      this.#holds.set(id, { scope, matches, endMs, timer: this.#clock.after(durationMs, () => this.#end([id])) });
     }
   }
 

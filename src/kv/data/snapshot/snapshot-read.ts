@@ -13,6 +13,8 @@ import type { SnapshotService } from './snapshot-service.js';
 
 /** A read holds writes after this many failed rounds. The first may only have found a follower behind. */
 const ROUNDS_BEFORE_HOLD = 3;
+/** Or after this long. Slow rounds are unlikely to get through by chance, and would use up the read's time. */
+const MS_BEFORE_HOLD = 150;
 /** A hold normally ends with its read. It lasts for this many rounds like the last one at most, within these bounds. */
 const HOLD = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
 /** Contended transactions can wait for their locks for about this long. */
@@ -36,7 +38,9 @@ export class SnapshotRead {
   readonly #deadline: Deadline;
   readonly #retry: Retry;
   #failedRounds = 0;
+  #heldRounds = 0;
   #shardConflicts = 0;
+  readonly #startMs: number;
   #roundStartMs: number;
   #held: { readonly reader: string; readonly nodes: readonly NodeId[] } | null = null;
 
@@ -44,7 +48,8 @@ export class SnapshotRead {
     this.#service = service;
     this.#deadline = deadline;
     this.#retry = retry;
-    this.#roundStartMs = service.options.clock.monotonicMs();
+    this.#startMs = service.options.clock.monotonicMs();
+    this.#roundStartMs = this.#startMs;
   }
 
   /** True until something has gone wrong. Until then, shards may be read without a barrier. */
@@ -54,7 +59,8 @@ export class SnapshotRead {
 
   /** True if a further conflict leads to a hold. */
   get willHold(): boolean {
-    return this.#failedRounds + 1 >= ROUNDS_BEFORE_HOLD;
+    const elapsedMs = this.#service.options.clock.monotonicMs() - this.#startMs;
+    return this.#failedRounds + 1 >= ROUNDS_BEFORE_HOLD || elapsedMs >= MS_BEFORE_HOLD;
   }
 
   /** Returns each replica's verdict, or null if it gave none. Without conflicts, all samples were true at the call. */
@@ -73,10 +79,11 @@ export class SnapshotRead {
     const { clock, maps } = this.#service.options;
     for (const conflict of new Set(conflicts)) this.#service.conflicts[conflict]++;
     if (conflicts.some((conflict) => SHARD_CONFLICTS.includes(conflict))) this.#shardConflicts++;
-    const heldRounds = ++this.#failedRounds - ROUNDS_BEFORE_HOLD;
-    if (heldRounds >= 0 && !this.#deadline.isExpired()) {
+    const { willHold } = this;
+    this.#failedRounds++;
+    if (willHold && !this.#deadline.isExpired()) {
       const neededMs = Math.max(HOLD.minMs, HOLD.rounds * (clock.monotonicMs() - this.#roundStartMs));
-      const durationMs = Math.min(HOLD.maxMs, neededMs * (1 + heldRounds / 2));
+      const durationMs = Math.min(HOLD.maxMs, neededMs * (1 + this.#heldRounds++ / 2));
       // Any shard can be the home of a transaction on these keys. Single writes go on while the transactions drain.
       const homes = maps.map?.shards.map(({ id }) => id) ?? [];
       await this.#hold('transactions', selection, homes, TXN_DRAIN_MS, TXN_DRAIN_MS + durationMs);
@@ -103,8 +110,7 @@ export class SnapshotRead {
 
   /** Counts a successful read. */
   count(kind: keyof SnapshotService['reads']): void {
-    const rounds = this.#failedRounds;
-    this.#service.reads[kind][rounds === 0 ? 'direct' : rounds < ROUNDS_BEFORE_HOLD ? 'repeated' : 'held']++;
+    this.#service.reads[kind][this.#failedRounds === 0 ? 'direct' : this.#heldRounds === 0 ? 'repeated' : 'held']++;
   }
 
   /** Must be called when the read ends. */

@@ -121,6 +121,8 @@ export class SnapshotService {
       return null;
     }
     const deadline = new Deadline(clock, drainMs);
+    // Proposals reach the log in the replica's next turn.
+    await delay(clock, DRAIN_POLL_MS);
     const leaders = shards.flatMap((shard) => host.get(shard) ?? []).filter(({ isLeader }) => isLeader);
     for (const [replica, index] of leaders.map((leader) => [leader, leader.lastIndex] as const)) {
       while (replica.applied < index && !deadline.isExpired()) await delay(clock, DRAIN_POLL_MS);
