@@ -43,7 +43,8 @@ it('serves overlapping readers and single writes, and does not delay other keys'
   await cluster.scheduler.runFor(2_000);
   const [read, written, other] = [await readers(), await writers(), await others()];
   expect(Math.min(heldReads(cluster, 'list'), heldReads(cluster, 'txn'))).toBeGreaterThan(0);
-  expect(Math.min(read.fewest, written.fewest)).toBeGreaterThan(10);
+  // A held read takes at least four rounds of about 45 ms.
+  expect(Math.min(read.fewest, written.fewest)).toBeGreaterThan(5);
   expect(Math.max(read.slowestMs, written.slowestMs)).toBeLessThan(1_000);
   expect(other.slowestMs).toBeLessThan(40);
 });
@@ -133,4 +134,19 @@ it('lets writes continue when a reader that holds them stalls', async () => {
   await cluster.scheduler.runFor(100);
   expect([(await cluster.settle(list(cluster, 'prefix=k/'))).status, hasStalled]).toEqual([200, true]);
   expect((await writers()).slowestMs).toBeLessThan(400);
+});
+
+it('lists a range with transactions and single writes on a slow network', async () => {
+  const cluster = await setUp();
+  cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 40 });
+  const accounts = times(6, (i) => keyOn(cluster, 1 + (i % 3), `k/account${i}`));
+  const transfers = times(4, () => async () => {
+    const [from, to] = cluster.random.shuffle(accounts);
+    expect((await send(cluster, transfer(from!, to!), { node: 'n3', timeout: '20s' })).status).toBe(200);
+  });
+  const writers = keepRunning(cluster, [...transfers, ...times(6, (i) => writer(cluster, () => `k/${i}`))]);
+  const readers = keepRunning(cluster, times(2, () => auditors(cluster, accounts)).flat());
+  await cluster.scheduler.runFor(15_000);
+  expect((await readers()).fewest).toBeGreaterThan(2);
+  expect((await writers()).fewest).toBeGreaterThan(2);
 });

@@ -58,14 +58,15 @@ export class WriteHolds {
   }
 
   /**
-   * Starts a hold. If the reader has one of this scope, changes its keys, but never extends it. One that would end in
-   * the middle of the next round is replaced, which lets its writes go now.
+   * Starts a hold. If the reader has one of this scope, changes its keys, but never extends it. One that would end
+   * within `roundMs`, in the middle of the next read, is replaced, which lets its writes go now.
    */
-  set(reader: string, scope: HoldScope, keys: KeyMatcher, durationMs: number): void {
+  set(reader: string, scope: HoldScope, keys: KeyMatcher, durationMs: number, roundMs: number): void {
     const id = `${reader} ${scope}`;
     const matches = scope === 'shards' ? isUserKey : keys;
-    const endMs = this.#clock.monotonicMs() + durationMs;
-    if ((this.#holds.get(id)?.endMs ?? endMs) < endMs - durationMs / 2) this.#end([id]);
+    const nowMs = this.#clock.monotonicMs();
+    const endMs = nowMs + durationMs;
+    if ((this.#holds.get(id)?.endMs ?? endMs) < nowMs + roundMs) this.#end([id]);
     const hold = this.#holds.get(id);
     if (hold !== undefined) {
       hold.matches = matches;

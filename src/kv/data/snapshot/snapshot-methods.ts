@@ -43,6 +43,7 @@ export const snapshotMethods = {
       shards: z.array(z.number()),
       drainMs: z.number(),
       durationMs: z.number(),
+      roundMs: z.number(),
     },
     z.null(),
   ),

@@ -84,12 +84,21 @@ export class SnapshotRead {
     if (willHold && !this.#deadline.isExpired()) {
       const neededMs = Math.max(HOLD.minMs, HOLD.rounds * (clock.monotonicMs() - this.#roundStartMs));
       const durationMs = Math.min(HOLD.maxMs, neededMs * (1 + this.#heldRounds++ / 2));
+      const roundMs = durationMs / 2;
       // Any shard can be the home of a transaction on these keys. Single writes go on while the transactions drain.
       const homes = maps.map?.shards.map(({ id }) => id) ?? [];
-      await this.#hold('transactions', selection, homes, TXN_DRAIN_MS, TXN_DRAIN_MS + durationMs);
+      await this.#hold('transactions', selection, homes, {
+        drainMs: TXN_DRAIN_MS,
+        durationMs: TXN_DRAIN_MS + durationMs,
+        roundMs,
+      });
       // A read that is still waiting for locks would keep single writes waiting for as long.
       if (conflicts.some((conflict) => conflict !== 'locked'))
-        await this.#hold(this.#holdsShards ? 'shards' : 'writes', selection, shards, durationMs / 2, durationMs);
+        await this.#hold(this.#holdsShards ? 'shards' : 'writes', selection, shards, {
+          drainMs: roundMs,
+          durationMs,
+          roundMs,
+        });
     }
     this.#roundStartMs = clock.monotonicMs();
     return !this.#deadline.isExpired();
@@ -123,7 +132,12 @@ export class SnapshotRead {
   }
 
   /** Sends a hold to every node that may lead a shard, but waits only for the known leaders of `shards`. */
-  async #hold(scope: HoldScope, selection: Selection, shards: GroupId[], drainMs: number, durationMs: number) {
+  async #hold(
+    scope: HoldScope,
+    selection: Selection,
+    shards: GroupId[],
+    times: Record<'drainMs' | 'durationMs' | 'roundMs', number>,
+  ) {
     const { self, rpc, maps, leaders } = this.#service.options;
     this.#held ??= {
       reader: this.#service.nextReader(),
@@ -131,11 +145,16 @@ export class SnapshotRead {
         ...new Set([self, ...leaders.reachable(maps.map?.shards.flatMap(({ id }) => maps.replicasOf(id)) ?? [])]),
       ],
     };
-    const request = { kind: 'hold', reader: this.#held.reader, scope, selection, shards, drainMs, durationMs } as const;
+    const request = { kind: 'hold', reader: this.#held.reader, scope, selection, shards, ...times } as const;
     const awaited = new Set(shards.map((shard) => leaders.leaderOf(shard)));
     await Promise.all(
       this.#held.nodes.map((node) => {
-        const response = rpc.request(node, snapshotMethods.hold, request, this.#deadline.limit(drainMs + RESPONSE_MS));
+        const response = rpc.request(
+          node,
+          snapshotMethods.hold,
+          request,
+          this.#deadline.limit(times.drainMs + RESPONSE_MS),
+        );
         return awaited.has(node) ? response : null;
       }),
     );

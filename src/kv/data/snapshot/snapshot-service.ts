@@ -112,10 +112,10 @@ export class SnapshotService {
     return { conflict: changed ?? (hasLocks(machine, matches) ? 'locked' : null), clockMs: machine.clockMs };
   }
 
-  async #hold({ reader, scope, selection, shards, drainMs, durationMs }: Request<'hold'>): Promise<null> {
+  async #hold({ reader, scope, selection, shards, drainMs, durationMs, roundMs }: Request<'hold'>): Promise<null> {
     const { clock, host, writeHolds } = this.options;
     const matches = matcherOf(selection);
-    writeHolds.set(reader, scope, matches, durationMs);
+    writeHolds.set(reader, scope, matches, durationMs, roundMs);
     if (scope === 'transactions') {
       await withTimeout(clock, this.#transactionsEnded(matches), drainMs, null);
       return null;
