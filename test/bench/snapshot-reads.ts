@@ -31,7 +31,9 @@ async function load({ endpoints }: LocalCluster, request: Buffer, connections: n
 async function fill(cluster: LocalCluster): Promise<void> {
   const client = new QuorateClient({ endpoints: endpointsOf(cluster) });
   const keys = [...ACCOUNTS, ...Array.from({ length: KEYS }, (_, i) => `items/${i}`)];
-  await Promise.all(keys.map((key) => client.put(key, 'v'.repeat(100))));
+  for (let i = 0; i < keys.length; i += 100) {
+    await Promise.all(keys.slice(i, i + 100).map((key) => client.put(key, 'v'.repeat(100), { timeoutMs: 60_000 })));
+  }
   client.close();
 }
 
