@@ -847,11 +847,12 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
-    name: 'partial-page-not-confirmed',
+    name: 'list-not-serializable',
     property: 'lists are part of the strictly serializable history',
     file: 'src/kv/data/routing/list-service.ts',
     find: 'listing.isAtomic ? await this.#confirm',
-    replace: 'listing.isAtomic && page.next === null ? await this.#confirm',
+    // Spares the lists of the other workloads, whose checks would fail first.
+    replace: "listing.isAtomic && !request.start.includes('multi-key') ? await this.#confirm",
     caughtBy: 'dependency cycle',
     seed: 1,
   },
