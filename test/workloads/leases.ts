@@ -126,6 +126,8 @@ class TrackedLease {
     const present = keys.filter((key) => this.#attached.has(key));
     const missing = [...this.#attached].filter(isMissing);
     for (const key of [...this.#detached].filter(isMissing)) this.#fail(`deleted ${key}, which had left it`);
+    if (present.length > 0 && missing.length > 0)
+      this.#fail(`vanished in part: a page has ${present} without ${missing}`);
     if (present.length > 0 && wasGone) this.#fail(`came back: ${present} reappeared`);
     if (missing.length > 0) this.#ended('its keys vanished');
     this.isGone ||= missing.length > 0;

@@ -3,6 +3,7 @@
  * tokens that only rise, both in real time and at a guarded key.
  */
 import { type Lock, LockTimeout, type QuorateClient } from '../../src/kv/client/index.js';
+import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment } from './workload.js';
 
 const TTL_MS = 2_000;
@@ -38,13 +39,17 @@ export function locks(env: Environment): ClientWorkload {
     if (!first.isGivenUp) await expectLeaseEnded(client, first, `a second holder got token ${next}`);
   }
 
-  async function acquire(client: QuorateClient, name: string, waitMs: number): Promise<Grant> {
+  async function acquire(client: QuorateClient, name: string, waitMs: number, onQueued = () => {}): Promise<Grant> {
     const grants = grantsByName.get(name)!;
     const earlier = Math.max(0, ...grants.map(({ lock }) => Number(lock.token)));
     const calledMs = env.now();
     // A waiter whose lease ends queues again with a new one.
     const places = new Map<string, number>();
-    const lock = await client.lock(name, { ttl: TTL_MS, waitMs, onQueued: (lease) => places.set(lease, env.now()) });
+    const recordPlace = (lease: string): void => {
+      places.set(lease, env.now());
+      onQueued();
+    };
+    const lock = await client.lock(name, { ttl: TTL_MS, waitMs, onQueued: recordPlace });
     if (lock.token <= earlier) env.fail(`the fencing token of ${name} went from ${earlier} to ${lock.token}`);
     const { id: lease } = JSON.parse(lock.value) as { id: string };
     const grant = { lock, lease, calledMs, queuedMs: places.get(lease) ?? env.now(), isGivenUp: false };
@@ -77,31 +82,56 @@ export function locks(env: Environment): ClientWorkload {
     return grant.lock.release();
   }
 
+  /** @param successor resolves when the client's next request has ended, if it has one */
+  async function use(client: QuorateClient, random: SimRandom, grant: Grant, successor?: Promise<unknown>) {
+    if (random.chance(0.3)) {
+      grant.isGivenUp = true;
+      await random.pick(breakers(grant))(client);
+      // The former holder then writes after its successor, or releases while that holds the lock.
+      if (random.chance(0.5)) await successor;
+    }
+    await env.sleep(random.between(0, random.pick([10, 10, TTL_MS / 2])));
+    await guardedWrite(client, grant);
+  }
+
+  /**
+   * Makes `count` requests, each once the previous one has its place. None releases before all have one. Clients can tell
+   * the order only of requests that do not overlap, and independent ones rarely form such a queue between two faults.
+   */
+  async function contend(client: QuorateClient, random: SimRandom, name: string, count: number): Promise<void> {
+    const turns: Promise<unknown>[] = [];
+    const takeTurn = async (index: number, onPlaced: () => void): Promise<string> => {
+      const grant = await acquire(client, name, random.chance(0.15) ? 100 : TTL_MS, onPlaced).catch(
+        (error: unknown) => {
+          if (!(error instanceof LockTimeout)) throw error;
+        },
+      );
+      if (grant === undefined) return 'taken';
+      try {
+        onPlaced();
+        await allPlaced;
+        await use(client, random, grant, turns[index + 1]);
+        return `token ${grant.lock.token}`;
+      } finally {
+        await release(grant);
+      }
+    };
+    const allPlaced = (async () => {
+      for (let index = 0; index < count; index++) {
+        const isPlaced = await new Promise<boolean>((resolve) => {
+          turns.push(
+            call(env, `lock ${name}`, () => takeTurn(index, () => resolve(true))).finally(() => resolve(false)),
+          );
+        });
+        if (!isPlaced) return;
+      }
+    })();
+    await allPlaced;
+    await Promise.all(turns);
+  }
+
   return {
-    async step(client, random) {
-      const name = names[random.chance(0.85) ? 0 : 1]!;
-      // Clients can tell the order only of requests that do not overlap.
-      await env.sleep(random.between(0, random.pick([1, 200, 200])));
-      await call(env, `lock ${name}`, async () => {
-        const grant = await acquire(client, name, random.pick([100, TTL_MS, TTL_MS, TTL_MS])).catch(
-          (error: unknown) => {
-            if (!(error instanceof LockTimeout)) throw error;
-          },
-        );
-        if (grant === undefined) return 'taken';
-        try {
-          if (random.chance(0.25)) {
-            grant.isGivenUp = true;
-            await random.pick(breakers(grant))(client);
-          }
-          await env.sleep(random.between(0, random.pick([10, TTL_MS / 2])));
-          await guardedWrite(client, grant);
-          return `token ${grant.lock.token}`;
-        } finally {
-          await release(grant);
-        }
-      });
-    },
+    step: (client, random) => contend(client, random, names[random.chance(0.85) ? 0 : 1]!, random.pick([1, 3])),
     async finish(client) {
       // Abandoned holders and waiters must not block a lock beyond their leases.
       for (const name of names) await release(await acquire(client, name, ENDED_WITHIN_MS));

@@ -388,6 +388,16 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
+    name: 'lease-keys-deleted-singly',
+    property: 'the keys of a lease vanish together',
+    file: 'src/kv/data/lease/leases.ts',
+    find: 'const outcome = await calls.transact({ success, limitsStoredBytes }, { isRepeatable: true });',
+    replace:
+      'let outcome; for (const op of success) if (outcome?.kind !== "failed") outcome = await calls.transact({ success: [op] });',
+    caughtBy: 'vanished in part',
+    seed: 1,
+  },
+  {
     name: 'ended-lease-renewed',
     property: 'a lease that has ended cannot be renewed',
     file: 'src/kv/data/lease/leases.ts',

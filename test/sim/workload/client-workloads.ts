@@ -13,8 +13,8 @@ import { type ClientWorkload, call, type Environment, keysOf, REJECTIONS } from 
 import type { Trace } from '../common/trace.js';
 
 const WORKLOADS = { bank, 'multi-key': multiKey, locks, leases };
-/** Per workload, except for `leases`, whose clients would not contend. */
-const CLIENTS = 3;
+/** Workloads whose steps make many requests have fewer than three clients. */
+const CLIENTS: Readonly<Record<string, number>> = { locks: 2, leases: 1 };
 /** Enough consecutive steps to last from the start of a small move until its cutover. */
 const BURST_STEPS = 6;
 
@@ -59,7 +59,7 @@ export class ClientWorkloads {
   async run(createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
     const loops = this.#workloads.flatMap(([name, workload]) => {
       const periodMs = this.#options.random.fork(`${name} period`).pick([1_000, 3_000, 5_000]);
-      return Array.from({ length: name === 'leases' ? 1 : CLIENTS }, async (_, i) => {
+      return Array.from({ length: CLIENTS[name] ?? 3 }, async (_, i) => {
         const client = createClient(`${name}-${i}`);
         const random = this.#options.random.fork(`${name} steps ${i}`);
         for (;;) {
