@@ -12,8 +12,8 @@ const KEYS = 5;
 const LONG_TTL = '10m';
 /** A step stops waiting this long after the deadline, and leaves the lease to the final check. */
 const OVERDUE_MS = 3_000;
-/** Around the deadline. Without faults, the leader ends a lease within 100 ms of it. */
-const END_MS = [-40, 100] as const;
+/** Around the deadline. The leader finds an overdue lease within 100 ms, and the simulator may delay its end. */
+const END_MS = [-80, 250] as const;
 const POLL_MS = 400;
 /** Bounds the lists that race with the end of a lease. */
 const RACING_LISTS = 6;

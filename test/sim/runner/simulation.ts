@@ -22,6 +22,7 @@ import { lateHolds } from '../faults/admin/late-holds.js';
 import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
 import { takeOverAddress } from '../faults/client/address-takeover.js';
+import { lateLeaseEnds } from '../faults/client/late-lease-ends.js';
 import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
 import { missedForks } from '../faults/migration/missed-forks.js';
@@ -171,7 +172,8 @@ export class Simulation {
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
     const forks = missedForks(this.#random.fork('missed forks'));
     const holds = lateHolds(nodes, this.#random.fork('late holds'));
-    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [forks, holds]))));
+    const leaseEnds = lateLeaseEnds(nodes, this.#random.fork('late lease ends'));
+    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [forks, holds, leaseEnds]))));
     if (this.#violation === null) {
       // A failed run has calls in flight, which closing would reject after the trace has ended.
       workload.close();

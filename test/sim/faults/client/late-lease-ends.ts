@@ -1,0 +1,27 @@
+/** Delays the end of some overdue leases after the leader has found them. Otherwise hardly any renewal falls between. */
+import { Reserved } from '../../../../src/kv/api/reserved-keys.js';
+import { shardReplicas } from '../../../../src/kv/cluster/replica/state-access.js';
+import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
+import type { SimRandom } from '../../../support/random.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import { type Spy, spyOn } from '../../common/spy.js';
+
+const DELAY_MS_MAX = 400;
+
+export function lateLeaseEnds(nodes: readonly SimNode[], random: SimRandom): Spy {
+  return spyOn(
+    KvStateMachine.prototype,
+    'dueRecords',
+    (dueRecords) =>
+      async function (this: KvStateMachine, ...args) {
+        const records = await dueRecords.apply(this, args);
+        if (args[0] !== Reserved.Lease || records.length === 0 || random.chance(0.3)) return records;
+        const host = nodes.find(
+          ({ node }) => node && [...shardReplicas(node.host)].some(({ machine }) => machine === this),
+        );
+        if (host?.clock) await delay(host.clock, random.between(0, DELAY_MS_MAX));
+        return records;
+      },
+  );
+}
