@@ -155,16 +155,19 @@ export function leases(env: Environment): ClientWorkload {
     for (let renewals = random.int(1, 3); renewals > 0 && lease.ending === null; renewals--) {
       await sleepUntil(lease.deadlineMs + random.between(...END_MS));
       await lease.renew();
+      if (lease.ending !== null) return;
+      // Shortly before the last moment at which a missing key is a violation.
+      await sleepUntil(lease.deadlineMs - env.earlyMs() - 150);
+      await lease.list();
     }
   }
 
   async function awaitExpiry(lease: TrackedLease): Promise<void> {
     if (lease.ending !== null) await lease.race();
-    // The last moment at which a missing key is a violation.
-    await sleepUntil(lease.deadlineMs - env.earlyMs() - 50);
+    await sleepUntil(lease.deadlineMs);
     while (!lease.isGone && env.now() < lease.deadlineMs + OVERDUE_MS) {
       await lease.list();
-      if (!lease.isGone) await sleepUntil(Math.max(lease.deadlineMs, env.now() + POLL_MS));
+      if (!lease.isGone) await env.sleep(POLL_MS);
     }
   }
 
