@@ -14,6 +14,8 @@ const LONG_TTL = '10m';
 const OVERDUE_MS = 3_000;
 /** Around the deadline. The leader finds an overdue lease within 100 ms, and the simulator may delay its end. */
 const END_MS = [-80, 250] as const;
+/** A renewed lease is checked this long before the last moment at which its end is a violation. */
+const CHECK_AHEAD_MS = 150;
 const POLL_MS = 400;
 /** Bounds the lists that race with the end of a lease. */
 const RACING_LISTS = 6;
@@ -156,8 +158,7 @@ export function leases(env: Environment): ClientWorkload {
       await sleepUntil(lease.deadlineMs + random.between(...END_MS));
       await lease.renew();
       if (lease.ending !== null) return;
-      // Shortly before the last moment at which a missing key is a violation.
-      await sleepUntil(lease.deadlineMs - env.earlyMs() - 150);
+      await sleepUntil(lease.deadlineMs - env.earlyMs() - CHECK_AHEAD_MS);
       await lease.list();
     }
   }
@@ -169,6 +170,16 @@ export function leases(env: Environment): ClientWorkload {
       await lease.list();
       if (!lease.isGone) await env.sleep(POLL_MS);
     }
+  }
+
+  /** During faults, the grace period mostly postpones the end of a lease until after a late renewal. */
+  async function raceWithEnd(client: QuorateClient, lateMs: number): Promise<void> {
+    const sentMs = env.now();
+    const lease = new TrackedLease(env, client, await client.grantLease({ ttl: 1_000 }), sentMs);
+    await sleepUntil(lease.deadlineMs + lateMs);
+    await lease.renew();
+    await sleepUntil(lease.deadlineMs - env.earlyMs() - CHECK_AHEAD_MS);
+    await lease.renew();
   }
 
   return {
@@ -191,6 +202,7 @@ export function leases(env: Environment): ClientWorkload {
       if (lease.ending !== null) await lease.renew();
     },
     async finish(client) {
+      await Promise.all([50, 100, 150, 200].map((lateMs) => raceWithEnd(client, lateMs)));
       for (const sinceMs = env.now(); ; await env.sleep(POLL_MS)) {
         const listedMs = env.now();
         const left: string[] = [];

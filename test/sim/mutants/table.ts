@@ -340,7 +340,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'if (lock.token !== undefined)',
     replace: 'return this; if (false)',
     caughtBy: 'written with fencing token',
-    seed: 2,
+    seed: 1,
   },
   {
     name: 'lock-grants-last-waiter',
@@ -376,7 +376,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'key.lease === lease;',
     replace: 'isLock ? key.lease === lease : key.revision !== null;',
     caughtBy: 'which had left it',
-    seed: 1,
+    seed: 3,
   },
   {
     name: 'lease-end-ignores-renewal',
@@ -395,7 +395,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace:
       'let outcome; for (const op of success) if (outcome?.kind !== "failed") outcome = await calls.transact({ success: [op] });',
     caughtBy: 'vanished in part',
-    seed: 1,
+    seed: 3,
   },
   {
     name: 'ended-lease-renewed',
