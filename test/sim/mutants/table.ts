@@ -340,7 +340,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'if (lock.token !== undefined)',
     replace: 'return this; if (false)',
     caughtBy: 'written with fencing token',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'lock-grants-last-waiter',
@@ -395,7 +395,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace:
       'let outcome; for (const op of success) if (outcome?.kind !== "failed") outcome = await calls.transact({ success: [op] });',
     caughtBy: 'vanished in part',
-    seed: 3,
+    seed: 5,
   },
   {
     name: 'ended-lease-renewed',
@@ -413,7 +413,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'if (!(await leases.expire(',
     replace: 'if (overdue.ttlMs === 1_000 || !(await leases.expire(',
     caughtBy: 'outlived their lease',
-    seed: 1,
+    seed: 3,
   },
 
   // Expiry
