@@ -79,7 +79,7 @@ it('reads whole pages of accounts for which many transactions queue', async () =
   expect((await writers()).fewest).toBeGreaterThan(2);
 });
 
-it('reads a range whose keys expire all the time, while other writes advance the clocks', async () => {
+it('reads a range whose keys expire all the time, and holds no writes for that', async () => {
   const cluster = await setUp();
   await cluster.settle(Promise.all(times(900, (i) => cluster.send('n1', put(`k/${i}`, '0', { ttlMs: 500 + 2 * i })))));
   const writers = keepRunning(
@@ -95,8 +95,9 @@ it('reads a range whose keys expire all the time, while other writes advance the
   );
   await cluster.scheduler.runFor(2_000);
   expect((await readers()).slowestMs).toBeLessThan(600);
-  expect((await writers()).slowestMs).toBeLessThan(300);
-  expect(heldReads(cluster, 'list')).toBeGreaterThan(0);
+  expect((await writers()).slowestMs).toBeLessThan(50);
+  expect(cluster.node('n1').snapshots.conflicts.expired).toBeGreaterThan(0);
+  expect([heldReads(cluster, 'list'), heldReads(cluster, 'txn')]).toEqual([0, 0]);
 });
 
 it('lists all keys under writes during a reshard', async () => {

@@ -67,6 +67,8 @@ interface Listing {
   failedShards: GroupId[];
   /** The last complete page was not confirmed because of a conflict. */
   hasConflict: boolean;
+  /** The last confirmation found nothing but expired keys, and those have been dropped. */
+  hasDroppedExpired: boolean;
   /** Null once the pages have outgrown the memory that was available. */
   coverage: Coverage | null;
   readonly memory: Hold;
@@ -107,6 +109,7 @@ export class ListService {
       stopAt: null,
       failedShards: [],
       hasConflict: false,
+      hasDroppedExpired: false,
       coverage: null,
       memory: (context.allowance ?? UNLIMITED).hold('list'),
       reservedBytes: 0,
@@ -135,6 +138,7 @@ export class ListService {
         const hasMemory = await memory.reserve(estimate, deadline.remainingMs / 2);
         if (!hasMemory) return { kind: 'failed', error: OVER_BUDGET };
         listing.coverage = new ListCoverage(listing.slots, request.reverse);
+        listing.hasDroppedExpired = false;
         minBytes = RESERVED_BYTES.max;
       }
       await this.#runRound(listing.coverage.missing, listing);
@@ -148,6 +152,7 @@ export class ListService {
         const page = coverage.merge(request.limit, PAGE_BYTES);
         const shards = coverage.parts.map(({ source }) => source.shard);
         const conflicts = listing.isAtomic ? await this.#confirm(coverage, page.next, listing) : [];
+        listing.hasDroppedExpired = coverage.complete;
         if (conflicts.length === 0 && coverage.complete) {
           // What was read but not returned counts too, so that few such lists run at once.
           memory.record(Math.min(RESERVED_BYTES.max, 2 * coverage.bytes + listing.skippedBytes));
@@ -191,10 +196,13 @@ export class ListService {
         coverage.remove(part);
         return verdict?.conflict ?? [];
       }
-      // These keys may have expired before or after the instant. By the next confirmation they are certainly gone.
-      const hasExpired = ({ key, expiresMs }: TimedItem): boolean =>
-        expiresMs !== 0 && expiresMs <= verdict.clockMs && coverage.isBefore(key, next);
-      return coverage.removeItems(part, hasExpired) ? 'expired' : [];
+      // A key may have expired before or after a write that another shard's confirmation has missed. One more
+      // confirmation rules that out. It ignores further expiries, or it would never end where keys expire all the time.
+      if (listing.hasDroppedExpired) return [];
+      const hasExpired = ({ expiresMs }: TimedItem): boolean => expiresMs !== 0 && expiresMs <= verdict.clockMs;
+      const isInPage = part.items.some((item) => hasExpired(item) && coverage.isBefore(item.key, next));
+      coverage.removeItems(part, hasExpired);
+      return isInPage ? 'expired' : [];
     });
   }
 

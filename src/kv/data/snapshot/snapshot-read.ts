@@ -20,8 +20,8 @@ const HOLD = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
 /** Contended transactions can wait for their locks for about this long. */
 const TXN_DRAIN_MS = 2_000;
 const RESPONSE_MS = 250;
-/** Writes to other keys cause these, by advancing the shard's clock or filling its record of changes. So do moves. */
-const SHARD_CONFLICTS: readonly Conflict[] = ['expired', 'forgotten', 'moved'];
+/** A hold on the keys of the read cannot prevent these: other writes fill the record of changes, and slots move. */
+const SHARD_CONFLICTS: readonly Conflict[] = ['forgotten', 'moved'];
 
 /** Where and when a shard was read. */
 export interface Sample {
@@ -81,7 +81,9 @@ export class SnapshotRead {
     if (conflicts.some((conflict) => SHARD_CONFLICTS.includes(conflict))) this.#shardConflicts++;
     const { willHold } = this;
     this.#failedRounds++;
-    if (willHold && !this.#deadline.isExpired()) {
+    // An expiry costs just one more round.
+    const hasOnlyExpired = conflicts.length > 0 && conflicts.every((conflict) => conflict === 'expired');
+    if (willHold && !hasOnlyExpired && !this.#deadline.isExpired()) {
       const neededMs = Math.max(HOLD.minMs, HOLD.rounds * (clock.monotonicMs() - this.#roundStartMs));
       const durationMs = Math.min(HOLD.maxMs, neededMs * (1 + this.#heldRounds++ / 2));
       const roundMs = durationMs / 2;

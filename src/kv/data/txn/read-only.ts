@@ -78,6 +78,8 @@ interface Reading {
   readonly snapshot: SnapshotRead;
   /** The result has no key whose time had come when the request arrived. 0 while the cluster time is not synced. */
   readonly expiredByMs: number;
+  /** The reads of an earlier round whose confirmation found nothing but expired keys. */
+  unchanged: readonly Read[] | null;
 }
 
 const namesOf = (keys: readonly LockKey[]) => ({ names: keys.map(({ name }) => name) });
@@ -102,7 +104,7 @@ export class ReadOnlyTransactions {
     const retry = new Retry(options, deadline, RETRY, context.span);
     const snapshot = new SnapshotRead(this.#snapshots, deadline, retry);
     const expiredByMs = clusterClock.isSynced ? clusterClock.nowMs() : 0;
-    const reading = { txn, context, deadline, retry, snapshot, expiredByMs };
+    const reading = { txn, context, deadline, retry, snapshot, expiredByMs, unchanged: null };
     let error: ApiError | undefined;
     try {
       for (let hasTime = true; hasTime; ) {
@@ -152,17 +154,22 @@ export class ReadOnlyTransactions {
     if (overdue !== undefined) return { error: overdueError(overdue.shard, '') };
     if (isAlone) return reads;
 
+    // If nothing was written since the earlier round either, no expiry can be out of order with a write.
+    const { unchanged } = reading;
+    reading.unchanged = null;
     const verdicts = await snapshot.confirm(
-      reads.map(({ shard, node, index, part }) => {
+      (unchanged ?? reads).map(({ shard, node, index, part }) => {
         const keys = keysOf(part);
         return { shard, node, index, selection: namesOf(keys), slots: slotsOf(keys.map(({ slot }) => slot)) };
       }),
     );
-    const silent = shards.filter((_, i) => verdicts[i] === null);
+    const silent = (unchanged ?? reads).flatMap(({ shard }, i) => (verdicts[i] === null ? shard : []));
     if (silent.length > 0) return { error: unavailableError(options, silent, context.timeoutMs)! };
     const conflicts = verdicts.flatMap(
-      (verdict, i) => verdict!.conflict ?? (expiresBy(reads[i]!, verdict!.clockMs) ? 'expired' : []),
+      (verdict, i) =>
+        verdict!.conflict ?? (unchanged === null && expiresBy(reads[i]!, verdict!.clockMs) ? 'expired' : []),
     );
+    if (conflicts.every((conflict) => conflict === 'expired')) reading.unchanged = reads;
     return conflicts.length === 0 ? reads : { error: conflictError(context.timeoutMs), retry: { conflicts, shards } };
   }
 

@@ -58,6 +58,8 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
   if (!countOnly.ok) return countOnly;
   const atomic = flagParameter(query, 'atomic', true);
   if (!atomic.ok) return atomic;
+  if (atomic.value && query.has('atomic') && mode.value.consistency !== 'linearizable')
+    return fail('invalid_argument', 'atomic=true requires consistency=linearizable');
   const rest = parseRest(query, bounds.value, reverse.value);
   if (!rest.ok) return rest;
   const { start, end } = rest.value;
