@@ -96,6 +96,15 @@ it('keeps the place for a repeated request, although the first one ends', async 
   expect(await cluster.sim.settle(repeated, 100)).toMatchObject({ status: 200 });
 });
 
+it.each(['', '&wait=200ms'])('keeps waiting although a later request of its lease with "%s" fails', async (wait) => {
+  const cluster = await LeaseCluster.start();
+  const { leases, grants } = await queue(cluster, 2);
+  expect(await cluster.status(acquire(leases[1]!, wait))).toBe(409);
+  expect(await cluster.call(DESCRIBE)).toMatchObject({ waiters: 2 });
+  await cluster.call(release(leases[0]!));
+  expect(await cluster.sim.settle(grants[1]!, 100)).toMatchObject({ status: 200 });
+});
+
 it('grants nothing when a waiter leaves or loses its lease, and tells that waiter', async () => {
   const cluster = await LeaseCluster.start();
   const { leases, grants } = await queue(cluster, 3);

@@ -141,9 +141,8 @@ export class Locks {
     if (!key.ok) return key;
     const nowMs = this.#options.nowMs();
     const found = key.value;
-    const waiters = decodeQueue(queue.value?.value).filter(
-      ({ lease, untilMs }) => untilMs > nowMs && lease !== found?.lease,
-    ).length;
+    const waiting = decodeQueue(queue.value?.value).filter(({ untilMs }) => untilMs > nowMs);
+    const waiters = new Set(waiting.flatMap(({ lease }) => (lease === found?.lease ? [] : lease))).size;
     if (found === null && waiters === 0) return fail('lock_not_found', `nobody holds the lock ${quoted(name)}`);
     return ok({ holder: found && { description: holderOf(found.value), token: found.revision }, waiters });
   }

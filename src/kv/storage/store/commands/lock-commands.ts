@@ -23,7 +23,7 @@ const QUEUE_FULL: WriteResult = {
 
 /** One change of a lock. It writes each record at most once, as a transaction requires. */
 class LockChange {
-  /** In order of arrival, and without those whose wait has passed. */
+  /** In order of arrival, and without those whose wait has passed. A lease has one entry for each of its requests. */
   waiters: Waiter[];
   readonly #key: KeyAccess;
   readonly #queue: KeyAccess;
@@ -40,6 +40,7 @@ class LockChange {
   grant(): { readonly lease: string; readonly revision: number } | null {
     const first = this.waiters.shift();
     if (first === undefined) return null;
+    this.remove(first.lease);
     const value = Buffer.from(JSON.stringify({ id: leaseIdOf(first.lease), holder: first.holder }));
     return { lease: first.lease, revision: this.#key.put(value, JSON_TYPE, 0, first.lease) };
   }
@@ -51,17 +52,16 @@ class LockChange {
     return this.waiters.length < length;
   }
 
-  /** Grants the lock if it is free, and returns where `lease` stands. It stays in the queue only if `stays` says so. */
-  settle(lease: string, stays: (waiter: Waiter) => boolean): WriteResult {
+  /** Grants the lock if it is free, and returns where a request stands. It stays in the queue only if `stays`. */
+  settle({ lease, untilMs }: Pick<Waiter, 'lease' | 'untilMs'>, stays: boolean): WriteResult {
     const { revision, lease: holder } = this.#key;
     const granted = revision === null ? this.grant() : null;
-    const waiter = this.waiters.find((each) => each.lease === lease);
-    const isWaiting = waiter !== undefined && holder !== lease && stays(waiter);
-    if (!isWaiting) this.remove(lease);
+    if (holder === lease) this.remove(lease);
+    if (!stays) this.waiters = this.waiters.filter((waiter) => waiter.lease !== lease || waiter.untilMs !== untilMs);
     this.save();
     if (granted?.lease === lease) return { kind: 'granted', revision: granted.revision };
     if (holder === lease) return { kind: 'held', token: revision! };
-    return isWaiting ? { kind: 'queued', untilMs: waiter.untilMs } : MISSING;
+    return stays ? { kind: 'queued', untilMs } : MISSING;
   }
 
   save(): void {
@@ -98,18 +98,22 @@ export const acquire = defineWrite<AcquireCommand>({
     const change = new LockChange(key, name);
     const untilMs = keepsPlace ? FOREVER_MS : Math.min(FOREVER_MS, key.clockMs + ttlMs);
     const at = change.waiters.findIndex((waiter) => waiter.lease === lease);
-    change.waiters[at < 0 ? change.waiters.length : at] = { lease, holder, untilMs };
+    // Earlier requests may still be waiting, and end by themselves. The latest decides whether the place is kept.
+    change.waiters = change.waiters.filter(
+      (waiter) => waiter.lease !== lease || (waiter.untilMs !== FOREVER_MS && waiter.untilMs !== untilMs),
+    );
+    change.waiters.splice(at < 0 ? change.waiters.length : at, 0, { lease, holder, untilMs });
     const stays = untilMs > key.clockMs;
     if (stays && encodeQueue(change.waiters).length > LOCK_QUEUE_BYTES_MAX) return QUEUE_FULL;
-    return change.settle(lease, () => stays);
+    return change.settle({ lease, untilMs }, stays);
   },
 });
 
-/** Gives up the place that one request took. A repeated request has set another time, and keeps the place. */
+/** Removes the entry of one request. The lease keeps its place if it has another. */
 export const withdraw = defineWrite<WithdrawCommand>({
   kind: 'withdraw',
   tag: 24,
-  results: ['granted', 'held', 'queued', 'missing'],
+  results: ['granted', 'held', 'missing'],
   payload: ({ untilMs }) => new ByteWriter().f64(untilMs).done(),
   build: (key, condition, idempotency, payload, _ttlMs, _type, lease) => ({
     kind: 'withdraw',
@@ -119,8 +123,7 @@ export const withdraw = defineWrite<WithdrawCommand>({
     condition,
     idempotency,
   }),
-  apply: (key, { key: name, lease, untilMs }) =>
-    new LockChange(key, name).settle(lease, (waiter) => waiter.untilMs !== untilMs),
+  apply: (key, { key: name, lease, untilMs }) => new LockChange(key, name).settle({ lease, untilMs }, false),
 });
 
 /** Deletes a key if it names the lease. For a lock, it also leaves the queue and hands the lock to the next waiter. */
