@@ -9,7 +9,7 @@ import type { RequestContext } from './keys.js';
 import type { ApiError, Result } from './result.js';
 
 const TTL_DIGITS = 12;
-const ID_DIGITS = 32;
+export const LEASE_ID_DIGITS = 32;
 export const LEASE_ID = /^[0-9a-f]{32}$/;
 export const LEASE_NAME = /^[0-9a-f]{32}(?:[0-9a-f]{16} )?$/;
 /** What a write may give as an id. It has no space, so it cannot end in the scope of another token. */
@@ -17,7 +17,7 @@ export const LEASE_ID_TEXT = /^[\x21-\x7e]{1,64}$/;
 const SCOPE = /[0-9a-f]{16} $/;
 
 export const newLeaseId = (ttlMs: number, randomHex: string): string =>
-  ttlMs.toString(16).padStart(TTL_DIGITS, '0') + randomHex.slice(0, ID_DIGITS - TTL_DIGITS);
+  ttlMs.toString(16).padStart(TTL_DIGITS, '0') + randomHex.slice(0, LEASE_ID_DIGITS - TTL_DIGITS);
 
 /** Takes an id or a name. */
 export const leaseTtlMs = (lease: string): number => Number.parseInt(lease.slice(0, TTL_DIGITS), 16);
@@ -30,7 +30,7 @@ export const leaseName = (id: string, scope: string): string | null => (LEASE_ID
 /** The same for a lease that is malformed, has ended or belongs to another token, which must not learn that it exists. */
 export const leaseNotFound = (id: string): ApiError => ({
   code: 'lease_not_found',
-  detail: `the lease ${JSON.stringify(id.slice(0, 2 * ID_DIGITS))} has ended, or was not granted to this token`,
+  detail: `the lease ${JSON.stringify(id.slice(0, 2 * LEASE_ID_DIGITS))} has ended, or was not granted to this token`,
 });
 
 export interface LeaseState {

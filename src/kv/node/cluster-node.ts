@@ -249,6 +249,7 @@ export class ClusterNode {
       losses,
       levels: context.levels,
       secretBytes: ports.secretBytes,
+      kv: this.#keys.kv,
       capacity,
       diskSpace: diskGuard,
       splitSpace,

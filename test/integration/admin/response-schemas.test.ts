@@ -41,6 +41,9 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.balance, {});
   await call(admin.startBalance, { dry_run: true });
   await call(admin.setBalance, { hold_s: 60 });
+  const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
+  await cluster.settle(cluster.node('n1').kv.leases.grant({ ttlMs: 60_000, scope: '' }, context));
+  await call(admin.endLease, { id: (await call(admin.leases, {})).leases[0]!.id });
   await call(admin.compact, {});
   await call(admin.compaction, {});
   await call(admin.settings, {});

@@ -206,3 +206,19 @@ it('belongs to its token, whose grants count only when a key is attached', async
   await asRoot(`DELETE /v1/admin/tokens/${owner.id}`);
   await new LeaseCluster(cluster).untilStored(0);
 });
+
+it('can be listed and ended by an admin after its token is revoked', async () => {
+  const { call, asRoot, issue } = await secureCluster();
+  const owner = await issue();
+  const ids: string[] = [];
+  for (const name of ['a', 'b']) {
+    ids.push((await call(owner.token, 'POST /v1/leases', { body: { ttl: '36500d' } })).json().id);
+    await call(owner.token, `POST /v1/locks/app/${name}?lease=${ids.at(-1)}`);
+  }
+  await asRoot(`DELETE /v1/admin/tokens/${owner.id}`);
+  const listed = async (query = '') => (await asRoot(`GET /v1/admin/leases${query}`)).json().leases;
+  expect(await listed()).toMatchObject(ids.toSorted().map((id) => ({ id, ttl: '36500d', token: owner.id })));
+  expect(await listed(`?from=${ids.toSorted()[1]}`)).toHaveLength(1);
+  for (const status of [200, 404]) expect((await asRoot(`DELETE /v1/admin/leases/${ids[0]}`)).status).toBe(status);
+  expect((await asRoot('GET /v1/kv')).json().items).toMatchObject([{ key: 'app/b' }]);
+});

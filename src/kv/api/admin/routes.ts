@@ -7,6 +7,7 @@ import { backupRoutes } from './backup.js';
 import { balanceRoutes } from './balance.js';
 import { clusterRoutes, type ReadinessView } from './cluster.js';
 import { compactionRoutes } from './compaction.js';
+import { leaseAdminRoutes } from './leases.js';
 import { memberRoutes } from './members.js';
 import { monitoringRoutes } from './monitoring.js';
 import { planRoutes } from './plans.js';
@@ -27,6 +28,7 @@ export const ADMIN_ROUTES = {
   ...backupRoutes,
   ...compactionRoutes,
   ...accessRoutes,
+  ...leaseAdminRoutes,
   ...restoreRoutes,
   ...recoveryRoutes,
   ...settingsRoutes,

@@ -7,6 +7,7 @@ import type {
   EventsView,
   HotView,
   LeaderView,
+  LeaseListView,
   LocateView,
   MapView,
   MembersView,
@@ -320,6 +321,26 @@ export class AdminClient {
    */
   async transferLeader(shard: string, to: string, options: CallOptions = {}): Promise<LeaderView> {
     return this.#admin('POST /v1/admin/shards/{id}/transfer-leader', { id: shard, to }, options, 'leader', IDEMPOTENT);
+  }
+
+  /**
+   * Returns a page of the leases of all tokens. Pass its `next` as `from` to get the following one.
+   * @example const { leases } = await client.listLeases();
+   */
+  async listLeases({
+    from,
+    ...options
+  }: CallOptions & { readonly from?: string | undefined } = {}): Promise<LeaseListView> {
+    return this.#admin('GET /v1/admin/leases', { from }, options, 'leases');
+  }
+
+  /**
+   * Ends the lease of any token, and deletes its keys.
+   * @throws QuorateError `not_found` if there is no such lease
+   * @example await client.endLease(leases[0].id);
+   */
+  async endLease(id: string, options: CallOptions = {}): Promise<void> {
+    await this.#admin('DELETE /v1/admin/leases/{id}', { id }, options, 'deleted');
   }
 
   /**

@@ -9,7 +9,7 @@ import {
   type ShardPort,
   shardName,
 } from '../../../shardctrl/index.js';
-import type { AdminService } from '../../api/index.js';
+import type { AdminService, KvService } from '../../api/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ControllerClient, ControllerOutcome } from '../../cluster/map/controller-client.js';
@@ -40,6 +40,7 @@ export interface AdminContext {
   readonly clock: Clock;
   readonly clusterClock: ClusterClock;
   readonly secretBytes: (length: number) => Buffer;
+  readonly kv: Pick<KvService, 'list' | 'leases'>;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly levels: NodeLevels;

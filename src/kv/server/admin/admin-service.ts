@@ -6,6 +6,7 @@ import { accessHandlers } from './access-handlers.js';
 import type { AdminContext } from './admin-context.js';
 import { backupHandlers } from './backup-handlers.js';
 import { compactionHandlers } from './compaction-handlers.js';
+import { leaseHandlers } from './lease-handlers.js';
 import { memberHandlers } from './members/member-handlers.js';
 import { withMiddleware } from './middleware.js';
 import { limitMonitoring } from './monitor-limit.js';
@@ -27,6 +28,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...backupHandlers(context),
     ...compactionHandlers(context),
     ...accessHandlers(context),
+    ...leaseHandlers(context),
     ...restoreHandlers(context),
     ...settingsHandlers(context),
     ...upgradeHandlers(context),

@@ -1,7 +1,8 @@
-/** `quorate lease`: creates, renews, shows and revokes leases. */
+/** `quorate lease`: creates, renews, shows, lists and revokes leases. */
 import { once } from 'node:events';
 import type { Argv } from 'yargs';
 import { formatDuration } from '../../../api/duration.js';
+import type { LeaseListView } from '../../../api/index.js';
 import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
@@ -9,6 +10,7 @@ import { CliError } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
 import { waitForSignal } from '../../common/stop-signals.js';
 import { durationText, keyFields, plural, printable } from '../../render/format.js';
+import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
 const withId = (command: Argv<GlobalOptions>) =>
@@ -25,6 +27,13 @@ async function keepAlive(client: QuorateClient, id: string, revoke: boolean): Pr
   if (lease.held) await Promise.race([stopped, once(lease.signal, 'abort')]);
   lease.signal.throwIfAborted();
   if (revoke) await lease.revoke();
+}
+
+async function allLeases(client: QuorateClient): Promise<LeaseListView['leases']> {
+  const pages = [await client.listLeases()];
+  for (let from = pages[0]!.next; from !== undefined; from = pages.at(-1)!.next)
+    pages.push(await client.listLeases({ from }));
+  return pages.flatMap(({ leases }) => leases);
 }
 
 const subcommands = (yargs: Argv<GlobalOptions>) =>
@@ -60,12 +69,30 @@ const subcommands = (yargs: Argv<GlobalOptions>) =>
       const summary = `${view.id}  ttl ${view.ttl}  expires in ${durationText(expiresInMs)}  ${plural(keys.length, 'key')}`;
       await print(args.output, view, () => [summary, ...keys.map(printable)].join('\n'));
     })
-    .command('revoke <id>', 'End a lease and delete its keys', withId, async ({ id, ...args }) => {
-      if (!(await withClient(args, (client) => client.revokeLease(id)))) throw notFound(id);
-      await print(args.output, { id, deleted: true }, (colors) => `${colors.green('revoked')} ${id}`);
-    });
+    .command(
+      'list',
+      'List the leases of all tokens; needs the admin role',
+      () => {},
+      async (args) => {
+        const leases = await withClient(args, allLeases);
+        const columns = ['ID', 'TTL', 'EXPIRES IN', 'TOKEN'].map((title) => ({ title }));
+        const rows = leases.map(({ id, ttl, expires_in, token }) => [id, ttl, durationText(expires_in), token ?? '-']);
+        await print(args.output, { leases }, (colors) => renderTable(colors, columns, rows));
+      },
+    )
+    .command(
+      'revoke <id>',
+      'End a lease and delete its keys',
+      (command) =>
+        withId(command).option('force', booleanOption('End the lease of another token; needs the admin role')),
+      async ({ id, ...args }) => {
+        if (args.force) await withClient(args, (client) => client.endLease(id));
+        else if (!(await withClient(args, (client) => client.revokeLease(id)))) throw notFound(id);
+        await print(args.output, { id, deleted: true }, (colors) => `${colors.green('revoked')} ${id}`);
+      },
+    );
 
 export const leaseCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('lease', 'Keep keys alive together', (command) =>
-    subcommands(command).demandCommand(1, 'missing subcommand: grant, renew, keep-alive, show or revoke'),
+    subcommands(command).demandCommand(1, 'missing subcommand: grant, renew, keep-alive, show, list or revoke'),
   );

@@ -1,0 +1,48 @@
+/** Lists and ends the leases of all tokens. The records of leases are adjacent keys, in the order of their ids. */
+import type { leaseAdminRoutes } from '../../api/admin/leases.js';
+import { formatDuration } from '../../api/duration.js';
+import { leaseKey } from '../../api/format/lease-codec.js';
+import type { Handlers, ListOutcome, RequestContext } from '../../api/index.js';
+import { prefixSuccessor } from '../../api/key-range.js';
+import { LEASE_ID_DIGITS, leaseIdOf, leaseTtlMs } from '../../api/leases.js';
+import { subjectOf } from '../../api/reserved-keys.js';
+import { fail, ok } from '../../api/result.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import type { AdminContext } from './admin-context.js';
+
+const PAGE = { kind: 'list', limit: 1_000, keysOnly: true, atomic: false } as const;
+const LINEARIZABLE = { consistency: 'linearizable', maxStalenessMs: null } as const;
+
+const within = (timeoutMs: number): RequestContext => ({ timeoutMs, noForward: false, requestId: 'admin' });
+const nameOf = (key: Buffer): string => subjectOf(key).toString();
+
+export function leaseHandlers({ kv, clock }: AdminContext): Handlers<typeof leaseAdminRoutes> {
+  const list = (from: string, prefix: string, timeoutMs: number): Promise<ListOutcome> =>
+    kv.list(
+      { ...PAGE, ...LINEARIZABLE, start: leaseKey(from), end: prefixSuccessor(leaseKey(prefix)) },
+      within(timeoutMs),
+    );
+  return {
+    async leases({ from = '' }, timeoutMs) {
+      const page = await list(from, '', timeoutMs);
+      if (page.kind === 'failed') return { ok: false, error: page.error };
+      const leases = page.items.map(({ key, expiresInMs }) => {
+        const name = nameOf(key);
+        const id = leaseIdOf(name);
+        const token = name.slice(id.length).trim() || null;
+        return { id, ttl: formatDuration(leaseTtlMs(id)), expires_in: Math.ceil(expiresInMs!), token };
+      });
+      return ok({ leases, ...(page.next !== null && { next: nameOf(page.next).slice(0, LEASE_ID_DIGITS) }) });
+    },
+
+    async endLease({ id }, timeoutMs) {
+      const deadline = new Deadline(clock, timeoutMs);
+      const page = await list(id, id, timeoutMs);
+      if (page.kind === 'failed') return { ok: false, error: page.error };
+      const [found] = page.items;
+      if (found === undefined) return fail('not_found', `there is no lease ${id}`);
+      const ended = await kv.leases.revoke(nameOf(found.key), within(deadline.limit(timeoutMs)));
+      return ended.ok ? ok({ id, deleted: true }) : ended;
+    },
+  };
+}
