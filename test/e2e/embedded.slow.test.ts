@@ -47,6 +47,8 @@ it('runs independent clusters side by side and closes one during a restart', () 
       startCluster({ nodes: 2, shards: 1 }),
       startCluster({ settings: { 'limits.value_bytes': 4 } }),
     ]);
+    // Outgoing connections can take the ports from 32768 on.
+    for (const endpoint of [...a.endpoints, ...b.endpoints]) assert.ok(Number(new URL(endpoint).port) < 32768);
     await a.client.put('k', 'large');
     assert.equal(await b.client.get('k'), null);
     await assert.rejects(b.client.put('k', 'large'), { code: 'value_too_large' });

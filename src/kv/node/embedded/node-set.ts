@@ -1,7 +1,8 @@
 /** Configures, starts and stops the nodes of an embedded cluster. */
+import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { type AddressInfo, createServer } from 'node:net';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,6 +14,11 @@ import { type RunningNode, startNode } from '../start-node.js';
 const MAX_NODES = 9;
 const READY_TIMEOUT_MS = 60_000;
 const READY_POLL_MS = 20;
+/** Below the ephemeral ports of Linux, macOS and Windows. */
+const PORTS = { first: 10_000, count: 22_768 } as const;
+
+/** Shared, so that the clusters of one process never choose the same port. Other processes start elsewhere. */
+let nextPort = randomInt(PORTS.count);
 
 type Settings = Readonly<Record<string, unknown>>;
 
@@ -137,13 +143,24 @@ async function configure(ids: readonly string[], directory: string, settings: Se
   });
 }
 
-/** Nodes need each other's addresses before they start, so they cannot listen on port 0 themselves. */
+/**
+ * Nodes need each other's addresses before they start, so they cannot listen on port 0 themselves. A port that the
+ * system chose could become that of an outgoing connection before its node listens, or while the node is stopped.
+ */
 async function freeAddresses(count: number): Promise<string[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
-  try {
-    await Promise.all(servers.map((server) => once(server, 'listening')));
-    return servers.map((server) => `127.0.0.1:${(server.address() as AddressInfo).port}`);
-  } finally {
-    await Promise.all(servers.map((server) => once(server.close(), 'close')));
+  const addresses: string[] = [];
+  for (let tried = 0; addresses.length < count; tried++) {
+    if (tried === PORTS.count) throw new Error(`no free ports from ${PORTS.first} to ${PORTS.first + PORTS.count - 1}`);
+    const port = PORTS.first + (nextPort++ % PORTS.count);
+    const server = createServer().listen(port, '127.0.0.1');
+    try {
+      await once(server, 'listening');
+    } catch (error) {
+      if (['EADDRINUSE', 'EACCES'].includes((error as NodeJS.ErrnoException).code!)) continue;
+      throw error;
+    }
+    await once(server.close(), 'close');
+    addresses.push(`127.0.0.1:${port}`);
   }
+  return addresses;
 }
