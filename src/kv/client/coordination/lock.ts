@@ -90,14 +90,15 @@ export class HeldLock implements Lock {
     lease.stop(new DOMException(`lock ${this.key} was released`, 'AbortError'));
     const timeoutMs = Math.min(this.#context.timeoutMs, lease.ttlMs);
     // Revoking the lease alone would free the lock too, but would not tell whether it was still held.
-    this.#released ??= new LeaseCalls(this.#context)
-      .release(this.key, lease.id, { timeoutMs })
-      .then(
+    this.#released ??= new LeaseCalls(this.#context).release(this.key, lease.id, { timeoutMs }).then(
+      (wasHeld) => {
+        // The lock is free, and revoking takes as long as acquiring did, so the caller does not wait for it.
+        void lease.discard();
         // A lease that expires during a slow release was not lost while the lock was in use.
-        (wasHeld) => !wasHeld && lease.isCurrent,
-        () => false,
-      )
-      .finally(() => lease.discard());
+        return !wasHeld && lease.isCurrent;
+      },
+      () => lease.discard().then(() => false),
+    );
     return this.#released;
   }
 
