@@ -89,7 +89,8 @@ describe('npm run chaos', () => {
   });
 
   it('passes under kills, reshards and joins, and writes the report files', async () => {
-    const requested = ['--time', '12s', '--nemesis', 'kill:one,reshard,members', '--seed', '3', '--network', 'proxy'];
+    // The locks workload takes its turns one after another, and needs this long for a history of some length.
+    const requested = ['--time', '30s', '--nemesis', 'kill:one,reshard,members', '--seed', '3', '--network', 'proxy'];
     const { code, stdout, stderr } = await chaos([...requested, '--limit', '60s', '--out', out]);
     expect({ code, stdout: stdout.includes('OK: no violations'), stderr }, stdout).toEqual({
       code: EXIT.ok,
