@@ -8,6 +8,7 @@ import { itemSchema } from '../../../api/ops.js';
 import { fail } from '../../../api/result.js';
 import { type DataRoute, defineRoute } from '../data/route.js';
 import { enc, json, READ_QUERY } from '../server/openapi-parts.js';
+import { conditionHeader } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
 import { COUNT_MAX, LIMIT_DEFAULT, LIMIT_MAX, parseBounds, parseList } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
@@ -64,7 +65,7 @@ const deletePrefix = defineRoute({
   responses: () => ({ 200: json('The number of keys deleted', deletedKeys) }),
   errors: ['invalid_key', 'key_too_large', 'outcome_unknown'],
   parse({ query, headers }) {
-    if (headers['if-match'] !== undefined || headers['if-none-match'] !== undefined) {
+    if (conditionHeader(headers) !== undefined) {
       return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');
     }
     const bounds = parseBounds(query);

@@ -20,7 +20,7 @@ import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';
 import { waitForRoom } from '../data/wait-for-room.js';
 import { json } from '../server/openapi-parts.js';
-import { parseIdempotencyKey } from '../server/request-headers.js';
+import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
 import { txnFingerprint } from './fingerprint.js';
 
@@ -72,7 +72,7 @@ export const txnRoute = defineRoute({
     'outcome_unknown',
   ],
   parse({ headers, valueBytes, idempotencyScope }, body) {
-    const header = ['if-match', 'if-none-match'].find((name) => headers[name] !== undefined);
+    const header = conditionHeader(headers);
     if (header !== undefined) return fail('invalid_argument', `a transaction takes no ${header} header; use compare`);
     const token = parseIdempotencyKey(headers, idempotencyScope);
     if (!token.ok) return token;

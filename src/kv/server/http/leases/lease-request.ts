@@ -4,7 +4,7 @@ import { LEASE_ID_TEXT, leaseName, leaseNotFound } from '../../../api/leases.js'
 import { type Failure, fail, ok, type Result } from '../../../api/result.js';
 import type { RequestHead, RouteCall } from '../data/route.js';
 import { type Parsed, textParameter } from '../server/query.js';
-import type { RequestHeaders } from '../server/request-headers.js';
+import { conditionHeader, type RequestHeaders } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
 
 /** Returns the name of the caller's lease with this id. Ids are opaque, so a malformed one is merely unknown. */
@@ -24,7 +24,7 @@ export function leaseParameter({ query, idempotencyScope }: RequestHead): Parsed
 
 /** Ignoring a condition would silently drop the protection that the client asked for. */
 export function rejectConditions(headers: RequestHeaders): Failure | null {
-  const header = ['if-match', 'if-none-match'].find((name) => headers[name] !== undefined);
+  const header = conditionHeader(headers);
   return header === undefined ? null : fail('invalid_argument', `leases and locks take no ${header} header`);
 }
 

@@ -118,3 +118,7 @@ export function requestIdOf(headers: RequestHeaders): string {
   requestCount += 1;
   return processPrefix + requestCount.toString(36);
 }
+
+/** Returns the name of the first conditional header that is present, for routes that must not silently ignore one. */
+export const conditionHeader = (headers: RequestHeaders): string | undefined =>
+  ['if-match', 'if-none-match'].find((name) => headers[name] !== undefined);
