@@ -16,6 +16,7 @@ import type {
   TxnRequest,
 } from '../../api/index.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
+import { lockName } from '../../storage/store/index.js';
 import { prune } from './members.js';
 import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
@@ -172,7 +173,7 @@ function takeGroup(queue: Set<QueuedPut>): QueuedPut[] {
   let bytes = 0;
   for (const queued of queue) {
     const { key, value, idempotency } = queued.put;
-    const name = key.toString('latin1');
+    const name = lockName(key);
     bytes += value.length;
     if (group.size > 0 && (idempotency !== null || group.has(name) || bytes > GROUP_BYTES)) break;
     group.set(name, queued);

@@ -7,6 +7,7 @@ import { decodeQueue, queueKey } from '../../api/format/lease-codec.js';
 import type { KvService, WatchStream } from '../../api/index.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
+import { lockName } from '../../storage/store/index.js';
 import { background, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
 /** Only polling finds a waiter that has been removed from the queue, since that does not change the lock's key. */
@@ -48,7 +49,7 @@ export class LockWaits {
 
   /** Call after the lease has joined the queue. */
   wait(name: Buffer, lease: string, deadline: Deadline): Promise<WaitOutcome> {
-    const id = name.toString('latin1');
+    const id = lockName(name);
     const lock = this.#locks.get(id) ?? { name, waits: new Set(), stream: null, wake() {} };
     return new Promise((resolve) => {
       const end = (outcome: WaitOutcome): void => {

@@ -2,25 +2,25 @@
 import type { leaseAdminRoutes } from '../../api/admin/leases.js';
 import { formatDuration } from '../../api/duration.js';
 import { leaseKey } from '../../api/format/lease-codec.js';
-import type { Handlers, ListOutcome, RequestContext } from '../../api/index.js';
+import type { Handlers, ListOutcome } from '../../api/index.js';
 import { prefixSuccessor } from '../../api/key-range.js';
 import { LEASE_ID_DIGITS, leaseIdOf, leaseTtlMs } from '../../api/leases.js';
 import { subjectOf } from '../../api/reserved-keys.js';
 import { fail, ok } from '../../api/result.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
+import { background } from '../../data/lease/store-calls.js';
 import type { AdminContext } from './admin-context.js';
 
 const PAGE = { kind: 'list', limit: 1_000, keysOnly: true, atomic: false } as const;
 const LINEARIZABLE = { consistency: 'linearizable', maxStalenessMs: null } as const;
 
-const within = (timeoutMs: number): RequestContext => ({ timeoutMs, noForward: false, requestId: 'admin' });
 const nameOf = (key: Buffer): string => subjectOf(key).toString();
 
 export function leaseHandlers({ kv, clock }: AdminContext): Handlers<typeof leaseAdminRoutes> {
   const list = (from: string, prefix: string, timeoutMs: number): Promise<ListOutcome> =>
     kv.list(
       { ...PAGE, ...LINEARIZABLE, start: leaseKey(from), end: prefixSuccessor(leaseKey(prefix)) },
-      within(timeoutMs),
+      background(timeoutMs),
     );
   return {
     async leases({ from = '' }, timeoutMs) {
@@ -41,7 +41,7 @@ export function leaseHandlers({ kv, clock }: AdminContext): Handlers<typeof leas
       if (page.kind === 'failed') return { ok: false, error: page.error };
       const [found] = page.items;
       if (found === undefined) return fail('not_found', `there is no lease ${id}`);
-      const ended = await kv.leases.revoke(nameOf(found.key), within(deadline.limit(timeoutMs)));
+      const ended = await kv.leases.revoke(nameOf(found.key), background(deadline.limit(timeoutMs)));
       return ended.ok ? ok({ id, deleted: true }) : ended;
     },
   };
