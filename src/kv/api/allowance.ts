@@ -30,6 +30,8 @@ export interface Allowance {
   readonly client: string;
   /** How many watches the client's roles allow on this node. */
   readonly maxWatches: number;
+  /** How often the client's requests have found its share of memory exhausted. Only a rise has a meaning. */
+  readonly shortages: number;
   /** @param lane holds of one lane wait for each other, and together leave part of the share to the other lanes */
   hold(lane: string): Hold;
   /** Counts further operations of the request against the rate limit. */
@@ -50,6 +52,7 @@ const FREE_HOLD: Hold = {
 export const UNLIMITED: Allowance = {
   client: '',
   maxWatches: Number.POSITIVE_INFINITY,
+  shortages: 0,
   hold: () => FREE_HOLD,
   work: () => FREE_HOLD,
   countOperations() {},

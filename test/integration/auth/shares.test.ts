@@ -1,8 +1,12 @@
 /** Tests the limits of roles, and what lists and watches do when their client is short of memory or places. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
+import { ANONYMOUS } from '../../../src/kv/api/access.js';
 import { type Allowance, type Hold, type Size, UNLIMITED } from '../../../src/kv/api/allowance.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
+import { delay } from '../../../src/kv/cluster/rpc/waiting.js';
 import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
 import { BytePool, Claim, Share } from '../../../src/kv/server/admission/byte-pool.js';
+import { Clients, RequestClaim } from '../../../src/kv/server/admission/clients.js';
 import { TurnScheduler } from '../../../src/kv/server/admission/turns.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { APP_GRANTS, secureCluster } from './secure-cluster.js';
@@ -86,4 +90,43 @@ it('reserves less for small lists, and starts a list over with more if it outgro
   for (const key of 'abc') await cluster.put('n1', key, 'x'.repeat(200 * KIB));
   expect(await list()).toMatchObject({ items: { length: 3 }, next: null });
   expect(hold.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 128, 128, 12_288]);
+});
+
+/** Returns a cluster of one shard whose replicas take `readMs` to read a page. */
+async function withSlowPages(readMs: number): Promise<SimCluster> {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  for (const [id, { clock }] of cluster.machines) {
+    const machine = kvMachineOf(cluster.replica(id, 1));
+    const listPage = machine.listPage.bind(machine);
+    vi.spyOn(machine, 'listPage').mockImplementation((page) => delay(clock!, readMs).then(() => listPage(page)));
+  }
+  return cluster;
+}
+
+it('answers 429 to the lists that get no turn at reading a page', async () => {
+  const cluster = await withSlowPages(100);
+  const context = { ...contextOf({}), timeoutMs: 500 };
+  const lists = Array.from({ length: 100 }, () => cluster.node('n1').kv.list(ALL_KEYS, context));
+  const outcomes = (await cluster.settle(Promise.all(lists))).map((each) =>
+    'error' in each ? each.error.code : 'page',
+  );
+  expect(new Set(outcomes)).toEqual(new Set(['page', 'overloaded']));
+});
+
+it.each([
+  ['overloaded', 'its client runs short of memory', true, false],
+  ['unavailable', 'its client was short of memory only before', false, false],
+  ['no_leader', 'its client runs short of memory during an outage', true, true],
+])('reports a list that times out as %s if %s', async (code, _, isShort, isIsolated) => {
+  const cluster = await withSlowPages(600);
+  if (isIsolated) cluster.isolate('n1');
+  if (isIsolated) await cluster.scheduler.runFor(6_000);
+  const allowance = new RequestClaim(new Clients(64 * KIB).of(ANONYMOUS, 'address', false));
+  const exhaust = (): void => {
+    while (allowance.hold('other').trySet(32 * KIB));
+  };
+  exhaust();
+  const listed = cluster.node('n1').kv.list(ALL_KEYS, { ...contextOf({}), timeoutMs: 500, allowance });
+  if (isShort) exhaust();
+  expect(await cluster.settle(listed)).toMatchObject({ error: { code } });
 });

@@ -69,6 +69,10 @@ interface Listing {
   hasConflict: boolean;
   /** The last confirmation found nothing but expired keys, and those have been dropped. */
   hasDroppedExpired: boolean;
+  /** A shard was not read in some round, because other lists took the turns. */
+  wasCrowdedOut: boolean;
+  /** `Allowance.shortages` when the list arrived. */
+  readonly shortages: number;
   /** Null once the pages have outgrown the memory that was available. */
   coverage: Coverage | null;
   readonly memory: Hold;
@@ -98,6 +102,7 @@ export class ListService {
     const { options } = this.#snapshots;
     const deadline = new Deadline(options.clock, context.timeoutMs, context.isCancelled);
     const retry = new Retry(options, deadline, RETRY, context.span);
+    const allowance = context.allowance ?? UNLIMITED;
     const listing: Listing = {
       request,
       context,
@@ -110,8 +115,10 @@ export class ListService {
       failedShards: [],
       hasConflict: false,
       hasDroppedExpired: false,
+      wasCrowdedOut: false,
+      shortages: allowance.shortages,
       coverage: null,
-      memory: (context.allowance ?? UNLIMITED).hold('list'),
+      memory: allowance.hold('list'),
       reservedBytes: 0,
       skippedBytes: 0,
     };
@@ -262,7 +269,8 @@ export class ListService {
           { shard, client, request: range, maxStalenessMs, sessionIndex, atomic },
           (replica) => maxStalenessMs !== null || hasReached(replica, sessionIndex ?? null),
         );
-        if (page === null) return void listing.failedShards.push(shard);
+        if (page?.isBusy) listing.wasCrowdedOut = true;
+        if (page === null || page.isBusy) return void listing.failedShards.push(shard);
         context.session?.observe(page.position);
         const { node, index, isSettled, next } = page;
         // An atomic page would rather be complete than end at a lock. It tries that for half of its time.
@@ -284,9 +292,21 @@ export class ListService {
     }));
   }
 
-  #timeoutError({ lockedOn, hasConflict, failedShards, coverage, slots, context: { timeoutMs } }: Listing): ApiError {
-    const { options } = this.#snapshots;
+  /** Under overload any step can be the one that runs out of time, so the last step does not tell the cause. */
+  #timeoutError(listing: Listing): ApiError {
+    const { lockedOn, context, shortages, wasCrowdedOut } = listing;
+    const { timeoutMs, allowance = UNLIMITED } = context;
     if (lockedOn !== undefined) return lockedError(lockedOn, timeoutMs);
+    const error = this.#lastObstacle(listing);
+    const isOverloaded = wasCrowdedOut || allowance.shortages > shortages;
+    const isOutage = error.code === 'no_leader' || this.#snapshots.options.maps.map === null;
+    if (!isOverloaded || isOutage || context.isCancelled?.()) return error;
+    const detail = `too many requests are in flight to complete this list within ${timeoutMs} ms; retry later`;
+    return { code: 'overloaded', detail };
+  }
+
+  #lastObstacle({ hasConflict, failedShards, coverage, slots, context: { timeoutMs } }: Listing): ApiError {
+    const { options } = this.#snapshots;
     if (hasConflict) return conflictError(timeoutMs);
     const detail = `${countSlots(coverage?.missing ?? slots)} slots were still migrating after ${timeoutMs} ms`;
     return (

@@ -41,7 +41,19 @@ export interface PageResponse extends ListPage {
   readonly isSettled: boolean;
   /** Present if a key that stayed locked ends the page. See `SnapshotService.isStuck`. */
   readonly lock?: 'stuck' | 'contended' | undefined;
+  /** Present if nothing was read, because the client's turn did not come in time. */
+  readonly isBusy?: true | undefined;
 }
+
+const BUSY: PageResponse = {
+  items: [],
+  served: NO_SLOTS,
+  next: null,
+  position: '',
+  index: 0,
+  isSettled: false,
+  isBusy: true,
+};
 
 export const bytes = z
   .instanceof(Uint8Array)
@@ -85,6 +97,7 @@ const pageSchema: z.ZodType<PageResponse | null> = z
     index: z.number(),
     isSettled: z.boolean(),
     lock: z.enum(['stuck', 'contended']).optional(),
+    isBusy: z.literal(true).optional(),
   })
   .nullable();
 
@@ -128,9 +141,11 @@ export class PageReader {
     const page = await readState(host, replica, async (machine) => {
       const blocker = staleMs === null ? await awaitRangeUnlock(clock, machine.txns, request) : null;
       const locked = blocker?.bound ?? null;
+      let hadTurn = false;
       // Queue for at most half of the timeout, leaving the rest for the read.
       const readPage = () =>
         this.#reads.run(list.client, list.timeoutMs / 2, async (waited) => {
+          hadTurn = true;
           const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
           if (tooOld) return null;
           // The page ends before a key that stays locked.
@@ -140,8 +155,9 @@ export class PageReader {
       const index = atomic === undefined ? 0 : this.#snapshots.mark(replica, list.timeoutMs);
       const lockedAtMark = atomic === 'current' ? [...machine.txns.locks.keys()] : [];
       await replica.settled();
-      const read = replica.failure === null ? await readPage() : null;
-      if (read === null) return null;
+      if (replica.failure !== null) return null;
+      const read = await readPage();
+      if (read === null) return hadTurn ? null : BUSY;
       const next = read.next ?? locked;
       // A transaction that had a lock when the page was read may have committed before a write that the page shows.
       const wasUnlocked = (): boolean => {

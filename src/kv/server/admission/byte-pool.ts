@@ -46,6 +46,8 @@ export class Share {
   /** The requests that hold memory. */
   readonly claims = new Set<Claim>();
   bytes = 0;
+  /** See `Allowance`. */
+  shortages = 0;
   /** Set by the client's roles. */
   limitBytes = Number.POSITIVE_INFINITY;
 
@@ -124,13 +126,19 @@ export class PoolHold implements Hold {
   whenReserved(size: Size, maxWaitMs: number, done: (granted: boolean) => void): void {
     const bytes = typeof size === 'number' ? () => size : size;
     const { pool, turns } = this.claim.share;
-    const resume = (granted: boolean): void => {
-      if (granted) turns.run(() => done(!this.isClosed), Math.min(RESERVATION_MS_MAX, this.bytes / BYTES_PER_MS));
-      else done(false);
+    if (this.isClosed) return done(false);
+    if (bytes() <= UNCOUNTED_BYTES) return done(true);
+    const deadlineMs = performance.now() + maxWaitMs + SWEEP_MS;
+    // A busy client can wait for its turn for seconds. A request that started after that would only time out.
+    const start = (): void => {
+      const isLate = performance.now() > deadlineMs;
+      if (isLate) pool.refuse(this);
+      done(!isLate && !this.isClosed);
     };
-    if (this.isClosed) done(false);
-    else if (bytes() <= UNCOUNTED_BYTES) done(true);
-    else pool.reserve(this, bytes, maxWaitMs, resume);
+    pool.reserve(this, bytes, maxWaitMs, (granted) => {
+      if (granted) turns.run(start, Math.min(RESERVATION_MS_MAX, this.bytes / BYTES_PER_MS));
+      else done(false);
+    });
   }
 
   close(): void {
@@ -211,6 +219,12 @@ export class BytePool {
     this.#serveSoon();
   }
 
+  /** Takes back a reservation that has been granted. */
+  refuse(hold: PoolHold): void {
+    this.counts.refused++;
+    this.set(hold, 0);
+  }
+
   cancel(hold: PoolHold): void {
     this.#dismiss(hold.claim.share, hold.lane, (waiter) => waiter.hold === hold);
   }
@@ -228,6 +242,7 @@ export class BytePool {
       this.set(hold, bytes);
       return true;
     }
+    share.shortages++;
     this.#short.add(share);
     this.#sweepSoon();
     return false;

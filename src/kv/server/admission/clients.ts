@@ -73,6 +73,10 @@ export class RequestClaim extends Claim implements Allowance {
     return this.share.limits.watches ?? Number.POSITIVE_INFINITY;
   }
 
+  get shortages(): number {
+    return this.share.shortages;
+  }
+
   work(lane: string): Hold {
     this.#work ??= new Claim(this.share.work);
     return this.#work.hold(lane);

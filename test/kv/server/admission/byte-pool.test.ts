@@ -49,6 +49,17 @@ it.each([
   expect(request(newShare(), 16).state).toBe('granted');
 });
 
+it("refuses a request whose client's turn comes only after the longest wait", () => {
+  const share = newShare();
+  share.turns.wait(() => {});
+  const wait = vi.spyOn(share.turns, 'wait').mockImplementation(() => {});
+  const requests = [1_000, 4_000, FOREVER].map((maxWaitMs) => request(share, 1, 'lane', maxWaitMs));
+  vi.advanceTimersByTime(2_000);
+  for (const [start] of wait.mock.calls) start();
+  expect(requests.map(({ state }) => state)).toEqual(['refused', 'granted', 'granted']);
+  expect([pool.bytes, pool.counts.refused]).toEqual([2 * MIB, 1]);
+});
+
 it("stops at the limit of the client's role, but runs a larger request alone", () => {
   const share = Object.assign(newShare(), { limitBytes: 4 * MIB });
   const claims = fill(share, 3);
