@@ -74,6 +74,8 @@ export interface AcquireCommand extends KeyWrite {
   readonly kind: 'acquire';
   readonly lease: string;
   readonly holder: string;
+  /** See `AcquireRequest`. */
+  readonly sequence: number;
   readonly ttlMs: number;
   readonly keepsPlace: boolean;
 }

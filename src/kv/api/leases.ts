@@ -39,6 +39,13 @@ export interface LeaseState {
   readonly keys: readonly Buffer[];
 }
 
+export interface GrantRequest {
+  readonly ttlMs: number;
+  readonly scope: string;
+  /** A key in whose shard the lease should be stored. */
+  readonly near?: Buffer | undefined;
+}
+
 export interface LockTarget {
   readonly name: Buffer;
   readonly lease: string;
@@ -46,6 +53,8 @@ export interface LockTarget {
 
 export interface AcquireRequest extends LockTarget {
   readonly holder: string;
+  /** Stored in the lock's value, to tell the acquisitions of one lease apart. 0 for none. */
+  readonly sequence: number;
   /** 0 to fail at once if the lock is held. The wait comes on top of the request's timeout. */
   readonly waitMs: number;
   /** Leaves the lease in the queue after the wait. */
@@ -63,7 +72,7 @@ type Call<Input, Output> = (input: Input, context: RequestContext) => Promise<Re
 /** Leases are given by name. Every call is safe to repeat. See docs/design/leases.md. */
 export interface LeaseService {
   /** Returns the id. */
-  readonly grant: Call<{ readonly ttlMs: number; readonly scope: string }, string>;
+  readonly grant: Call<GrantRequest, string>;
   readonly renew: Call<string, null>;
   readonly describe: Call<string, LeaseState>;
   /** Resolves once the keys are deleted and the locks released. */

@@ -16,6 +16,7 @@ import { Election } from './coordination/election.js';
 import { checkedTtlMs, keepLease, type Lease, type LeaseOptions } from './coordination/lease.js';
 import { LeaseCalls, type LeaseGrant, type LeaseInfo, type LockInfo } from './coordination/lease-calls.js';
 import type { Lock } from './coordination/lock.js';
+import { LockLeases } from './coordination/lock-leases.js';
 import { type LockOptions, LockRequest } from './coordination/lock-request.js';
 import { type TransactScope, transact } from './coordination/transact.js';
 import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
@@ -41,6 +42,7 @@ import type {
 export class QuorateClient extends KeyClient {
   readonly #context: ClientContext;
   readonly #leases: LeaseCalls;
+  readonly #lockLeases: LockLeases;
 
   /**
    * Creates a client. Connections are opened on first use.
@@ -53,6 +55,7 @@ export class QuorateClient extends KeyClient {
     super(context);
     this.#context = context;
     this.#leases = new LeaseCalls(context);
+    this.#lockLeases = new LockLeases(context);
   }
 
   /**
@@ -212,7 +215,7 @@ export class QuorateClient extends KeyClient {
    * @example await using lock = await client.lock('locks/report');
    */
   async lock(name: KeyInput, options: LockOptions = {}): Promise<Lock> {
-    return new LockRequest(this.#context, this, name, options).acquire();
+    return new LockRequest(this.#context, this, this.#lockLeases, name, options).acquire();
   }
 
   /**
@@ -220,7 +223,7 @@ export class QuorateClient extends KeyClient {
    * @example const lock = await client.tryLock('locks/report');
    */
   async tryLock(name: KeyInput, options: Omit<LockOptions, 'waitMs' | 'onQueued'> = {}): Promise<Lock | null> {
-    return new LockRequest(this.#context, this, name, options).tryOnce();
+    return new LockRequest(this.#context, this, this.#lockLeases, name, options).tryOnce();
   }
 
   /**
@@ -230,7 +233,7 @@ export class QuorateClient extends KeyClient {
    */
   async withLock<T>(name: KeyInput, work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
     checkType('work', work, FUNCTION);
-    const lock = await new LockRequest(this.#context, this, name, options).acquire();
+    const lock = await new LockRequest(this.#context, this, this.#lockLeases, name, options).acquire();
     return lock.runAndRelease(work);
   }
 
@@ -248,7 +251,7 @@ export class QuorateClient extends KeyClient {
    * @example const leadership = await client.election('leaders/scheduler').campaign(hostname());
    */
   election(name: KeyInput): Election {
-    return new Election(this.#context, this, name);
+    return new Election(this.#context, this, this.#lockLeases, name);
   }
 
   /** The id of the cluster that this client uses. Null before the first response, unless the option is set. */

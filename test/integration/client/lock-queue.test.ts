@@ -54,7 +54,8 @@ test('serves waiters in order, with as many requests per handover for 150 as for
       for (const { granted } of waiters.slice(5)) lock = await lock.release().then(() => granted);
     });
   }
-  expect(counts).toEqual([2, 2]);
+  expect(counts[1]).toBe(counts[0]);
+  expect(counts[0]).toBeLessThanOrEqual(2);
 });
 
 test('takes four requests without contention, and leaves no lease behind', () =>

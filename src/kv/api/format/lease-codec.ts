@@ -36,6 +36,7 @@ export function decodeMembers(bytes: Uint8Array): LeaseMember[] {
 const waiterSchema = z.strictObject({
   lease: z.string().regex(LEASE_NAME),
   holder: z.string(),
+  sequence: z.int().min(1).optional(),
   /** The cluster time at which the waiter loses its place. */
   untilMs: z.int().min(0),
 });

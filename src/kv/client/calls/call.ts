@@ -23,6 +23,8 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   readonly safety: RetrySafety;
   /** Errors that describe the present state, so that it no longer matters whether an earlier attempt was applied. */
   readonly conclusive?: readonly ErrorCode[];
+  /** Called for each failed attempt that may have been applied, or may still be. */
+  readonly onUncertain?: (() => void) | undefined;
   /** How long the node may hold the request before it responds. Each attempt gets this on top of its timeout. */
   readonly waitMs?: number;
   /** False for routes that never wait, and so take no `?timeout=`. */

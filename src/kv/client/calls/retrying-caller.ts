@@ -261,6 +261,7 @@ export class RetryingCaller {
     }
     if (attempt.kind === 'response') state.lastServerError = problem;
     if (maybeApplied && call.safety !== 'read') state.uncertain ??= problem;
+    if (maybeApplied) call.onUncertain?.();
     this.#checkOpen(call, state);
 
     const { shard, leader } = problem;

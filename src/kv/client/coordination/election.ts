@@ -5,17 +5,20 @@ import { decodeJson } from '../keys/json.js';
 import type { KeyClient } from '../keys/key-client.js';
 import type { CallOptions } from '../types.js';
 import type { Lock, LockValue } from './lock.js';
+import type { LockLeases } from './lock-leases.js';
 import { LOCK_OPTIONS, type LockOptions, LockRequest } from './lock-request.js';
 import { Watch } from './watch.js';
 
 export class Election {
   readonly #context: ClientContext;
   readonly #client: KeyClient;
+  readonly #leases: LockLeases;
   readonly #key: Buffer;
 
-  constructor(context: ClientContext, client: KeyClient, name: KeyInput) {
+  constructor(context: ClientContext, client: KeyClient, leases: LockLeases, name: KeyInput) {
     this.#context = context;
     this.#client = client;
+    this.#leases = leases;
     this.#key = checkedKey(name, 'name');
   }
 
@@ -27,7 +30,8 @@ export class Election {
   async campaign(candidate: string, options: Omit<LockOptions, 'holder'> = {}): Promise<Lock> {
     checkType('candidate', candidate, STRING);
     checkOptions(options, LOCK_OPTIONS);
-    return new LockRequest(this.#context, this.#client, this.#key, { ...options, holder: candidate }).acquire();
+    const asCandidate = { ...options, holder: candidate };
+    return new LockRequest(this.#context, this.#client, this.#leases, this.#key, asCandidate).acquire();
   }
 
   /** Returns the current leader, or null if there is none. */

@@ -6,7 +6,7 @@ import { leaseTtlMs } from '../../api/leases.js';
 import { type Call, jsonBody } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { hasCode } from '../errors.js';
-import { encodeKeyPath } from '../key-path.js';
+import { encodeBytes, encodeKeyPath } from '../key-path.js';
 import { readView } from '../responses.js';
 import type { CallOptions } from '../types.js';
 
@@ -43,10 +43,15 @@ interface LockJson {
   readonly waiters: number;
 }
 
-export interface Acquire {
+interface LockCall extends Pick<Call, 'onUncertain'> {
   readonly name: Buffer;
   readonly lease: string;
+}
+
+export interface Acquire extends LockCall {
   readonly holder: string;
+  /** Makes the lock's value differ from that of the lease's earlier acquisitions. */
+  readonly sequence: number | undefined;
   /** How long the node waits for the lock. */
   readonly waitMs: number;
   /** Stay in the queue after that. */
@@ -71,10 +76,14 @@ export class LeaseCalls {
     this.#caller = caller;
   }
 
-  /** Retried like a read, because a lease whose id nobody has learned has no effect. */
-  grant(ttlMs: number, options: CallOptions): Promise<LeaseGrant> {
+  /**
+   * Retried like a read, because a lease whose id nobody has learned has no effect.
+   * @param near a key in whose shard the lease should be stored
+   */
+  grant(ttlMs: number, options: CallOptions, near?: Buffer): Promise<LeaseGrant> {
+    const place = near && { query: [`near=${encodeBytes(near)}`], slot: slotOfKey(near) };
     const body = jsonBody({ ttl: formatDuration(ttlMs) });
-    const call: Call = { method: 'POST', path: '/v1/leases', ...body, safety: 'read' };
+    const call: Call = { method: 'POST', path: '/v1/leases', ...place, ...body, safety: 'read' };
     return this.#caller.call(call, options, (response) => grantOf(readView<LeaseJson>(response, 'id').id));
   }
 
@@ -105,15 +114,17 @@ export class LeaseCalls {
   }
 
   /** Returns the fencing token, or null if another lease holds the lock. */
-  acquire({ name, lease, holder, waitMs, keepPlace }: Acquire, options: CallOptions): Promise<bigint | null> {
+  acquire(request: Acquire, options: CallOptions): Promise<bigint | null> {
+    const { name, lease, holder, sequence, waitMs, keepPlace, onUncertain } = request;
     const wait = waitMs > 0 ? [`wait=${waitMs}ms`] : [];
     const call: Call = {
       method: 'POST',
       ...lockTarget(name, `lease=${lease}`, `keep_place=${keepPlace}`, ...wait),
-      ...jsonBody({ holder }),
+      ...jsonBody({ holder, sequence }),
       safety: 'repeatable',
       conclusive: ['lock_held', 'lease_not_found'],
       waitMs,
+      onUncertain,
     };
     const token = this.#caller.call(call, options, (response) => BigInt(readView<LockJson>(response, 'token').token!));
     return orNullOn('lock_held', token);
@@ -123,8 +134,8 @@ export class LeaseCalls {
    * Returns false if the lease did not hold the lock.
    * @throws OutcomeUnknown also if a retry finds that, because an earlier attempt may have released it
    */
-  async release(name: Buffer, lease: string, options: CallOptions): Promise<boolean> {
-    const call: Call = { method: 'DELETE', ...lockTarget(name, `lease=${lease}`), safety: 'repeatable' };
+  async release({ name, lease, onUncertain }: LockCall, options: CallOptions): Promise<boolean> {
+    const call: Call = { method: 'DELETE', ...lockTarget(name, `lease=${lease}`), safety: 'repeatable', onUncertain };
     const released = this.#caller.call(call, options, (response) => readView<{ released: boolean }>(response).released);
     return (await orNullOn('lease_not_found', orNullOn('lock_not_found', released))) === true;
   }

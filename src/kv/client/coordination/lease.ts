@@ -39,6 +39,7 @@ const TTL_MS = { min: LEASE_TTL_MS_MIN, default: 15_000 } as const;
 /** Fractions of the TTL. The lease counts as lost a little early, to allow for clock drift and late timers. */
 export const RENEW_AFTER = 1 / 3;
 const RENEWAL_TIMEOUT = 1 / 4;
+const REUSABLE_FOR = 2 / 3;
 const VALID_FOR = 0.9;
 const DISCARD_WAIT_MS = 1_000;
 
@@ -49,12 +50,15 @@ export function checkedTtlMs(owner: 'lease' | 'lock', ttl: Duration = TTL_MS.def
 }
 
 /** Creates the reason with which the signal aborts. */
-type LossError = (why: string, options: ErrorOptions) => Error;
+export type LossError = (why: string, options: ErrorOptions) => Error;
 
 export class KeptLease implements Lease {
   readonly id: string;
   readonly ttlMs: number;
+  /** How many users the lease had before this one; see `resume`. */
+  reuses = 0;
   readonly #context: ClientContext;
+  readonly #moved: AbortSignal;
   readonly #calls: LeaseCalls;
   readonly #lossError: LossError;
   readonly #ended = new AbortController();
@@ -64,6 +68,7 @@ export class KeptLease implements Lease {
   #expiry: ClientTimer | undefined;
   #renewalError: unknown;
   #revoked: Promise<void> | undefined;
+  #isRetired = false;
 
   /**
    * Starts renewing the lease that `obtain` grants or renews. Until `confirm()` succeeds, failed renewals do not abort
@@ -86,8 +91,8 @@ export class KeptLease implements Lease {
     this.#lossError = lossError ?? ((why, options) => new LeaseLost(`lease ${id} was lost: ${why}`, options));
     this.#renewed = sent;
     const unsubscribe = onAbort(context.closed, () => this.lose('the client was closed'));
-    const { moved } = context.identity;
-    const unsubscribeFromMove = onAbort(moved, () => this.lose('another cluster has replaced its cluster'));
+    this.#moved = context.identity.moved;
+    const unsubscribeFromMove = onAbort(this.#moved, () => this.lose('another cluster has replaced its cluster'));
     onAbort(this.signal, () => {
       unsubscribe();
       unsubscribeFromMove();
@@ -116,6 +121,20 @@ export class KeptLease implements Lease {
     return !this.signal.aborted;
   }
 
+  get isReusable(): boolean {
+    return !this.#isRetired && !this.#moved.aborted && this.#msUntil(REUSABLE_FOR) > 0;
+  }
+
+  /** Rules out further users. Call it if a request that names the lease may still take effect. */
+  readonly retire = (): void => {
+    this.#isRetired = true;
+  };
+
+  /** Like `start`, for a lease that has been stopped. The result has a signal of its own. */
+  resume(lossError: LossError): KeptLease {
+    return Object.assign(new KeptLease(this.#context, this, this.#renewed, lossError), { reuses: this.reuses + 1 });
+  }
+
   /** For a call that is repeated once per renewal. */
   get periodicOptions(): CallOptions {
     return { timeoutMs: Math.min(this.#context.timeoutMs, RENEWAL_TIMEOUT * this.ttlMs), signal: this.signal };
@@ -127,6 +146,7 @@ export class KeptLease implements Lease {
   }
 
   lose(why: string): void {
+    this.retire();
     this.stop(this.#lossError(why, { cause: this.#renewalError }));
   }
 

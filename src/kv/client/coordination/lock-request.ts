@@ -19,9 +19,10 @@ import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
 import { hasCode, isTransient, LockTimeout, OutcomeUnknown } from '../errors.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { checkedTtlMs, KeptLease, TIMER_MS_MAX } from './lease.js';
+import { checkedTtlMs, type KeptLease, type LossError, TIMER_MS_MAX } from './lease.js';
 import { LeaseCalls } from './lease-calls.js';
 import { HeldLock, lockLost } from './lock.js';
+import type { LockLeases } from './lock-leases.js';
 
 export interface LockOptions {
   /** How long the lock outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
@@ -52,19 +53,22 @@ const POLL = { waitMs: 5_000, timeoutMs: 7_500 } as const;
 export class LockRequest {
   readonly #context: ClientContext;
   readonly #client: KeyClient;
+  readonly #leases: LockLeases;
   readonly #calls: LeaseCalls;
   readonly #key: Buffer;
   readonly #options: LockOptions;
   readonly #ttlMs: number;
+  readonly #lossError: LossError = (why, options) => lockLost(this.#key, why, options);
   #lease: KeptLease | null = null;
   /** The last lease that a node has confirmed as queued. */
   #queued: KeptLease | null = null;
 
-  constructor(context: ClientContext, client: KeyClient, name: KeyInput, options: LockOptions) {
+  constructor(context: ClientContext, client: KeyClient, leases: LockLeases, name: KeyInput, options: LockOptions) {
     checkOptions(options, LOCK_OPTIONS);
     const { ttl, waitMs = 0 } = options;
     this.#context = context;
     this.#client = client;
+    this.#leases = leases;
     this.#calls = new LeaseCalls(context);
     this.#key = checkedKey(name, 'name');
     this.#options = options;
@@ -74,12 +78,13 @@ export class LockRequest {
 
   /** Returns null if the lock is taken. */
   async tryOnce(): Promise<HeldLock | null> {
-    let lock: HeldLock | null = null;
     try {
-      lock = await this.#attempt(false, this.#options.signal);
+      const lock = await this.#firstAttempt(false);
+      if (lock === null) await this.#leases.giveBack(this.#key, this.#lease!);
       return lock;
-    } finally {
-      if (lock === null) await this.#lease?.discard();
+    } catch (error) {
+      await this.#lease?.discard();
+      throw error;
     }
   }
 
@@ -92,7 +97,7 @@ export class LockRequest {
     const stop = childController(signal, closed);
     const timer = waitMs === undefined ? undefined : clock.after(waitMs, () => stop.abort(timeout()));
     try {
-      const lock = await this.#attempt(true, signal).catch((error: unknown) => {
+      const lock = await this.#firstAttempt(true).catch((error: unknown) => {
         if (!(error instanceof OutcomeUnknown)) throw error;
       });
       return lock ?? (await this.#wait(stop.signal));
@@ -103,6 +108,16 @@ export class LockRequest {
       timer?.cancel();
       stop.abort();
     }
+  }
+
+  async #firstAttempt(keepPlace: boolean): Promise<HeldLock | null> {
+    const { signal } = this.#options;
+    signal?.throwIfAborted();
+    const reused = this.#leases.reuse(this.#key, this.#ttlMs, this.#lossError);
+    this.#lease = reused;
+    const lock = await this.#attempt(keepPlace, signal);
+    // The end of a lease while it was idle must not make a free lock seem taken.
+    return lock === null && reused?.signal.aborted ? this.#attempt(keepPlace, signal) : lock;
   }
 
   async #wait(signal: AbortSignal): Promise<HeldLock> {
@@ -124,13 +139,14 @@ export class LockRequest {
     const { closed, timeoutMs } = this.#context;
     const [key, holder] = [this.#key, this.#options.holder ?? ''];
     const lease = await this.#liveLease(callerSignal);
+    const sequence = lease.reuses || undefined;
     const stop = childController(callerSignal, lease.signal);
     const { signal } = stop;
     // The first request does not wait, so that it can use a pooled connection and confirms the place at once.
     const waitMs = this.#queued === lease ? POLL.waitMs : 0;
     try {
       const token = await this.#calls.acquire(
-        { name: key, lease: lease.id, holder, waitMs, keepPlace },
+        { name: key, lease: lease.id, holder, sequence, waitMs, keepPlace, onUncertain: lease.retire },
         { signal, timeoutMs: waitMs > 0 ? Math.min(timeoutMs, POLL.timeoutMs) : timeoutMs },
       );
       if (token === null) {
@@ -139,8 +155,10 @@ export class LockRequest {
         return null;
       }
       await lease.confirm({ signal });
-      return lease.held ? new HeldLock(this.#context, this.#client, { key, holder, token, lease }) : null;
+      const acquisition = { key, holder, sequence, token, lease, leases: this.#leases };
+      return lease.held ? new HeldLock(this.#context, this.#client, acquisition) : null;
     } catch (error) {
+      lease.retire();
       closed.throwIfAborted();
       if (hasCode(error, 'lease_not_found')) lease.stop(error);
       if (error !== lease.signal.reason && !hasCode(error, 'lease_not_found')) throw error;
@@ -154,11 +172,7 @@ export class LockRequest {
     if (this.#lease?.signal.aborted === false) return this.#lease;
     // A lease that the client has given up can still exist, and would hold up its successor until it expires.
     void this.#lease?.discard();
-    this.#lease = await KeptLease.start(
-      this.#context,
-      () => this.#calls.grant(this.#ttlMs, { signal }),
-      (why, options) => lockLost(this.#key, why, options),
-    );
+    this.#lease = await this.#leases.grant(this.#key, this.#ttlMs, this.#lossError, signal);
     return this.#lease;
   }
 }

@@ -1,10 +1,11 @@
-/** Holds a lock through a lease that serves no other acquisition, so a delayed request never affects a successor. */
+/** Holds a lock through a lease that serves no other acquisition meanwhile. */
 import { ignore, sleep } from '../abort.js';
 import type { ClientContext } from '../context.js';
 import { LockLost } from '../errors.js';
 import type { KeyClient } from '../keys/key-client.js';
 import { type KeptLease, RENEW_AFTER } from './lease.js';
 import { LeaseCalls } from './lease-calls.js';
+import type { LockLeases } from './lock-leases.js';
 
 /** A held lock. It renews itself, and keeps the process alive, until it is released or lost. */
 export interface Lock extends AsyncDisposable {
@@ -26,13 +27,15 @@ export interface LockValue {
   /** The holder's lease. */
   readonly id: string;
   readonly holder: string;
+  /** Present if the lease has been used before. */
+  readonly sequence?: number | undefined;
 }
 
-interface Acquisition {
+interface Acquisition extends Omit<LockValue, 'id'> {
   readonly key: Buffer;
-  readonly holder: string;
   readonly token: bigint;
   readonly lease: KeptLease;
+  readonly leases: LockLeases;
 }
 
 const KEY_CHANGED = 'its key expired or was changed';
@@ -47,16 +50,18 @@ export class HeldLock implements Lock {
   readonly signal: AbortSignal;
   readonly #context: ClientContext;
   readonly #lease: KeptLease;
+  readonly #leases: LockLeases;
   /** Resolves to true if the release finds that the lock had been lost. */
   #released: Promise<boolean> | undefined;
 
-  constructor(context: ClientContext, client: KeyClient, { key, holder, token, lease }: Acquisition) {
+  constructor(context: ClientContext, client: KeyClient, { key, holder, sequence, token, lease, leases }: Acquisition) {
     this.key = key;
-    this.value = JSON.stringify({ id: lease.id, holder } satisfies LockValue);
+    this.value = JSON.stringify({ id: lease.id, holder, sequence } satisfies LockValue);
     this.token = token;
     this.signal = lease.signal;
     this.#context = context;
     this.#lease = lease;
+    this.#leases = leases;
     // Rejects when the lock ends.
     this.#keepChecking(client).catch(ignore);
   }
@@ -89,11 +94,13 @@ export class HeldLock implements Lock {
     const lease = this.#lease;
     lease.stop(new DOMException(`lock ${this.key} was released`, 'AbortError'));
     const timeoutMs = Math.min(this.#context.timeoutMs, lease.ttlMs);
+    const request = { name: this.key, lease: lease.id, onUncertain: lease.retire };
     // Revoking the lease alone would free the lock too, but would not tell whether it was still held.
-    this.#released ??= new LeaseCalls(this.#context).release(this.key, lease.id, { timeoutMs }).then(
+    this.#released ??= new LeaseCalls(this.#context).release(request, { timeoutMs }).then(
       (wasHeld) => {
-        // The lock is free, and revoking takes as long as acquiring did, so the caller does not wait for it.
-        void lease.discard();
+        if (!wasHeld) lease.retire();
+        // The lock is free, so the caller does not wait for a revocation.
+        void this.#leases.giveBack(this.key, lease);
         // A lease that expires during a slow release was not lost while the lock was in use.
         return !wasHeld && lease.isCurrent;
       },

@@ -1,13 +1,13 @@
 /** Assembles a node's roles for leases and locks. */
 import type { ReplicaHost } from '../../../raft/index.js';
-import type { KvService, LeaseService } from '../../api/index.js';
+import type { LeaseService } from '../../api/index.js';
 import { LeaseExpiry } from './lease-expiry.js';
 import { LeasedWrites } from './leased-writes.js';
 import { Leases } from './leases.js';
 import type { LockWaitsOptions } from './lock-waits.js';
 import { Locks } from './locks.js';
 
-interface CoordinationOptions extends LockWaitsOptions, Pick<KvService, 'shardOf'> {
+interface CoordinationOptions extends LockWaitsOptions {
   readonly host: ReplicaHost;
   readonly heartbeatMs: number;
   /** The cluster time. */
@@ -20,7 +20,7 @@ export class Coordination {
   readonly locks: Locks;
   readonly expiry: LeaseExpiry;
   readonly service: LeaseService = {
-    grant: ({ ttlMs, scope }, context) => this.leases.grant(ttlMs, scope, context),
+    grant: (request, context) => this.leases.grant(request, context),
     renew: (lease, context) => this.leases.renew(lease, context),
     describe: (lease, context) => this.leases.describe(lease, context),
     revoke: (lease, context) => this.leases.revoke(lease, context),

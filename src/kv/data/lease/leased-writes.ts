@@ -7,7 +7,6 @@ import type {
   ApiError,
   KvOutcome,
   KvRequest,
-  KvService,
   KvWrite,
   LeaseMember,
   RequestContext,
@@ -64,7 +63,6 @@ const withAttachments = (ops: readonly TxnOp[]): TxnOp[] => [
 const isFull = (outcome: TxnOutcome): boolean => outcome.kind === 'failed' && outcome.error.code === 'lease_full';
 
 interface LeasedWritesOptions extends StoreOptions {
-  readonly shardOf: KvService['shardOf'];
   readonly failed: (error: unknown) => void;
 }
 

@@ -2,13 +2,15 @@
 import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
 import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
 import type { Compare, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
-import { leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/leases.js';
+import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/leases.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { filterMembers, namesLease } from './members.js';
 import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
 /** How long the node that has ended a lease has to delete its keys, before the leader of the lease's shard tries too. */
 const TAKE_OVER_MS = 1_000;
+/** A shard with very few slots may not be hit. Its leases are then stored elsewhere, which is only slower. */
+const ID_DRAWS_MAX = 1_024;
 const GROUP_KEYS = TXN_NARROW_KEYS_MAX / 2;
 const EMPTY = {
   ...UNCONDITIONAL,
@@ -28,9 +30,10 @@ export class Leases {
     this.#options = options;
   }
 
-  async grant(ttlMs: number, scope: string, context: RequestContext): Promise<Result<string>> {
+  async grant(request: GrantRequest, context: RequestContext): Promise<Result<string>> {
+    const { ttlMs, scope } = request;
     const calls = new StoreCalls(this.#options, context);
-    const id = newLeaseId(ttlMs, this.#options.randomBytes(16).toString('hex'));
+    const id = this.#newId(request);
     const success = [
       { ...EMPTY, key: leaseKey(id + scope), ttlMs },
       { ...EMPTY, key: membersKey(id + scope), ttlMs: 0 },
@@ -41,6 +44,15 @@ export class Leases {
     // Nobody learns the id, so a lease that was granted after all only expires.
     if (outcome.error.code === 'outcome_unknown') return fail('unavailable', 'the lease was not granted in time');
     return { ok: false, error: outcome.error };
+  }
+
+  #newId({ ttlMs, scope, near }: GrantRequest): string {
+    const { shardOf } = this.#options;
+    const shard = near && shardOf(near);
+    for (let draws = 1; ; draws++) {
+      const id = newLeaseId(ttlMs, this.#options.randomBytes(16).toString('hex'));
+      if (near === undefined || draws === ID_DRAWS_MAX || shardOf(leaseKey(id + scope)) === shard) return id;
+    }
   }
 
   async renew(lease: string, context: RequestContext): Promise<Result<null>> {

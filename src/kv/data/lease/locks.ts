@@ -48,11 +48,11 @@ function holderOf(value: Buffer): string | null {
  * True if a request with `keep_place` would change nothing. Waiters repeat theirs every few seconds. As transactions,
  * those of a long queue would keep the lock's key locked, and delay every handover.
  */
-async function hasPlace(calls: StoreCalls, { name, lease, holder }: AcquireRequest): Promise<boolean> {
+async function hasPlace(calls: StoreCalls, { name, lease, holder, sequence }: AcquireRequest): Promise<boolean> {
   const [queue, head] = await Promise.all([calls.get(queueKey(name)), calls.get(leaseKey(lease))]);
   if (!queue.ok || !head.ok || head.value === null) return false;
   const place = decodeQueue(queue.value?.value).find((waiter) => waiter.lease === lease);
-  return place?.untilMs === FOREVER_MS && place.holder === holder;
+  return place?.untilMs === FOREVER_MS && place.holder === holder && (place.sequence ?? 0) === sequence;
 }
 
 export class Locks {
@@ -71,10 +71,19 @@ export class Locks {
   }
 
   async acquire(request: AcquireRequest, context: RequestContext): Promise<Result<number>> {
-    const { name, lease, holder, waitMs, keepsPlace } = request;
+    const { name, lease, holder, sequence, waitMs, keepsPlace } = request;
     const calls = new StoreCalls(this.#options, context);
     if (keepsPlace && waitMs > 0 && (await hasPlace(calls, request))) return this.#wait(request, FOREVER_MS, context);
-    const join = { ...UNCONDITIONAL, kind: 'acquire', key: name, lease, holder, ttlMs: waitMs, keepsPlace } as const;
+    const join = {
+      ...UNCONDITIONAL,
+      kind: 'acquire',
+      key: name,
+      lease,
+      holder,
+      sequence,
+      ttlMs: waitMs,
+      keepsPlace,
+    } as const;
     // Without the idempotency key, a delayed attempt could take the lock again after its release.
     const idempotency = calls.newIdempotency();
     const outcome = await this.#options.writes.transact(

@@ -19,6 +19,7 @@ export interface StoreOptions {
   readonly clock: Clock;
   /** Without the handling of leases. */
   readonly kv: Pick<KvService, 'execute' | 'transact'>;
+  readonly shardOf: KvService['shardOf'];
   readonly randomBytes: (length: number) => Buffer;
 }
 

@@ -2,12 +2,14 @@
 import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import { component, keyEncoding } from '../../../api/admin/schemas.js';
-import { DURATION_MS_MAX, LEASE_TTL_MS_MIN } from '../../../api/cluster-limits.js';
+import { DURATION_MS_MAX, KEY_BYTES_MAX, LEASE_TTL_MS_MIN } from '../../../api/cluster-limits.js';
 import { DURATION_PATTERN, DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
 import { leaseIdOf, leaseTtlMs } from '../../../api/leases.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { defineRoute, LEASE_PATH, LEASE_PREFIX, type RequestHead } from '../data/route.js';
-import { json } from '../server/openapi-parts.js';
+import { keyParameter } from '../keys/key-text.js';
+import { enc, json } from '../server/openapi-parts.js';
+import { encodingParameter } from '../server/query.js';
 import { parseLease, rejectConditions, respondWith } from './lease-request.js';
 
 const ttl = z.string().regex(DURATION_PATTERN, DURATION_RULE).describe('From 1s to 36500d');
@@ -35,15 +37,19 @@ const grant = defineRoute({
   method: 'POST',
   path: '/v1/leases',
   summary: 'Create a lease, which deletes its keys and releases its locks unless it is renewed',
-  query: {},
+  query: { near: z.string().optional().describe('A key or lock in whose shard to store the lease'), enc },
   body: z.strictObject({ ttl }),
   responses: () => ({ 201: json('Created', lease) }),
-  errors: [],
-  parse({ headers, idempotencyScope: scope }, body) {
+  errors: ['invalid_key', 'key_too_large'],
+  parse({ query, headers, idempotencyScope: scope }, body) {
     const ttlMs = parseDuration(body.ttl) ?? Number.NaN;
     const isValid = ttlMs >= LEASE_TTL_MS_MIN && ttlMs <= DURATION_MS_MAX;
     if (!isValid) return fail('invalid_body', 'ttl: a lease must last from 1s to 36500d');
-    return rejectConditions(headers) ?? ok({ ttlMs, scope });
+    const base64url = encodingParameter(query);
+    if (!base64url.ok) return base64url;
+    const near = keyParameter(query, 'near', base64url.value, KEY_BYTES_MAX);
+    if (near?.ok === false) return near;
+    return rejectConditions(headers) ?? ok({ ttlMs, scope, near: near?.key });
   },
   permission: () => ['writes'],
   run: async (kv, request, call) => respondWith(kv, call, await kv.leases.grant(request, call.context), viewOf, 201),

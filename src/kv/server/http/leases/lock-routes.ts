@@ -44,11 +44,14 @@ const acquire = defineRoute({
     wait: duration.describe('How long to wait if the lock is held, at most 1h; default: not at all'),
     keep_place: z.boolean().default(false).describe('Stay in the queue after the wait, for a repeated request'),
   },
-  body: z.strictObject({ holder: z.string().optional().describe('Describes the holder; at most 16 KiB') }),
+  body: z.strictObject({
+    holder: z.string().optional().describe('Describes the holder; at most 16 KiB'),
+    sequence: z.int().min(1).max(0xffff_ffff).optional().describe("Stored in the lock's value, to make that unique"),
+  }),
   responses: () => ({ 200: json('The lease holds the lock', acquired) }),
   errors: [...NAME_ERRORS, 'lease_not_found', 'lease_full', 'lock_held', 'outcome_unknown'],
   isLongPoll: true,
-  parse(head, { holder = '' }) {
+  parse(head, { holder = '', sequence = 0 }) {
     const wait = durationParameter(head.query, 'wait', LOCK_WAIT_MS_MAX, '1h');
     if (!wait.ok) return wait;
     const keepsPlace = flagParameter(head.query, 'keep_place');
@@ -56,7 +59,9 @@ const acquire = defineRoute({
     if (Buffer.byteLength(holder) > LOCK_HOLDER_BYTES_MAX)
       return fail('invalid_body', `holder: must be at most ${LOCK_HOLDER_BYTES_MAX} bytes`);
     const target = parseTarget(head);
-    return target.ok ? ok({ ...target.value, holder, waitMs: wait.value ?? 0, keepsPlace: keepsPlace.value }) : target;
+    return target.ok
+      ? ok({ ...target.value, holder, sequence, waitMs: wait.value ?? 0, keepsPlace: keepsPlace.value })
+      : target;
   },
   permission: ({ name }) => [toWrite(name)],
   async run(kv, request, call) {

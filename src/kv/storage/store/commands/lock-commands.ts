@@ -2,7 +2,7 @@
  * The commands that change a lock. The holder is the key with the lock's name, and the waiters are one record in the
  * same slot. Each command ends by granting a free lock to the first waiter. See docs/design/leases.md.
  *
- *   acquire  := keeps_place:u8 holder:utf8    -- the payloads; the wait is stored as the TTL
+ *   acquire  := keeps_place:u8 sequence:u32le holder:utf8    -- the payloads; the wait is stored as the TTL
  *   withdraw := until_ms:f64
  *   release  := is_lock:u8
  */
@@ -41,7 +41,8 @@ class LockChange {
     const first = this.waiters.shift();
     if (first === undefined) return null;
     this.remove(first.lease);
-    const value = Buffer.from(JSON.stringify({ id: leaseIdOf(first.lease), holder: first.holder }));
+    const { holder, sequence } = first;
+    const value = Buffer.from(JSON.stringify({ id: leaseIdOf(first.lease), holder, sequence }));
     return { lease: first.lease, revision: this.#key.put(value, JSON_TYPE, 0, first.lease) };
   }
 
@@ -83,18 +84,20 @@ export const acquire = defineWrite<AcquireCommand>({
   results: ['granted', 'held', 'queued', 'missing', 'refused'],
   addsData: true,
   takesTtl: true,
-  payload: ({ keepsPlace, holder }) => Buffer.concat([Buffer.of(Number(keepsPlace)), Buffer.from(holder)]),
+  payload: ({ keepsPlace, sequence, holder }) =>
+    new ByteWriter().u8(Number(keepsPlace)).u32(sequence).raw(Buffer.from(holder)).done(),
   build: (key, condition, idempotency, payload, ttlMs, _type, lease) => ({
     kind: 'acquire',
     key,
     lease: required(lease),
     keepsPlace: payload[0] === 1,
-    holder: payload.toString('utf8', 1),
+    sequence: new ByteReader(payload.subarray(1)).u32('sequence'),
+    holder: payload.toString('utf8', 5),
     ttlMs,
     condition,
     idempotency,
   }),
-  apply(key, { key: name, lease, holder, ttlMs, keepsPlace }) {
+  apply(key, { key: name, lease, holder, sequence, ttlMs, keepsPlace }) {
     const change = new LockChange(key, name);
     const untilMs = keepsPlace ? FOREVER_MS : Math.min(FOREVER_MS, key.clockMs + ttlMs);
     const at = change.waiters.findIndex((waiter) => waiter.lease === lease);
@@ -102,7 +105,8 @@ export const acquire = defineWrite<AcquireCommand>({
     change.waiters = change.waiters.filter(
       (waiter) => waiter.lease !== lease || (waiter.untilMs !== FOREVER_MS && waiter.untilMs !== untilMs),
     );
-    change.waiters.splice(at < 0 ? change.waiters.length : at, 0, { lease, holder, untilMs });
+    const entry = { lease, holder, sequence: sequence || undefined, untilMs };
+    change.waiters.splice(at < 0 ? change.waiters.length : at, 0, entry);
     const stays = untilMs > key.clockMs;
     if (stays && encodeQueue(change.waiters).length > LOCK_QUEUE_BYTES_MAX) return QUEUE_FULL;
     return change.settle({ lease, untilMs }, stays);
