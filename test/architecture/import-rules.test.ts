@@ -18,7 +18,8 @@ const LAYERS = {
   'src/kv/reshard': 'cleanup load migration',
   'src/kv/maintenance': 'compaction verify recovery backup restore',
   'src/kv/telemetry': 'monitor metrics traces',
-  'src/kv/server': 'admin admission http',
+  'src/kv/server': 'admin admission http redis',
+  'src/kv/server/redis': 'protocol keyspace commands steps connections',
   'src/kv/server/admin': 'status members plans',
   'src/kv/console': 'styles lib ui cluster reshard overview keys shell',
   'src/kv/storage/store': 'format state commands txn migration verify recovery backup',
@@ -31,6 +32,7 @@ const ADAPTERS = [
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
   /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
   /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|cli)\//,
+  /^src\/kv\/server\/redis\/(redis-api|connections\/connection)\.ts$/,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|config\/resources\/process-limits|telemetry\/telemetry)\.ts$/,
   /^src\/kv\/node\/(data-dir|disk-probe|disk-reserve|fence-files|identity|listeners|start-node|system-ports)\.ts$/,
@@ -122,6 +124,7 @@ it.each([
   { folder: 'tools', uses: ['api', 'client'] },
   { folder: 'server/admission', uses: ['api'] },
   { folder: 'server/http', uses: ['api', 'server/admission'] },
+  { folder: 'server/redis', uses: ['api', 'server/admission'] },
 ])('lets $folder import only $uses and standalone helpers', ({ folder, uses }) => {
   const isIn = (path: string, name: string): boolean => path.startsWith(`src/kv/${name}/`);
   const allowed = (path: string): boolean =>

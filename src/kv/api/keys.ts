@@ -207,6 +207,8 @@ interface Found extends Omit<KvRecord, 'expiresMs'> {
   readonly kind: 'found';
   /** Null if the key never expires. */
   readonly expiresInMs: number | null;
+  /** The same as Unix time. Absent if it never expires, and in the results of a transaction that can write. */
+  readonly expiresAtMs?: number | undefined;
 }
 
 interface Failed {
@@ -259,3 +261,20 @@ export interface TxnRequest {
 export type TxnOutcome =
   | { readonly kind: 'transacted'; readonly succeeded: boolean; readonly results: readonly KvOutcome[] }
   | Failed;
+
+/** Asks that other writes to some keys wait, while their caller reads them and then writes. */
+export interface ReserveRequest {
+  readonly keys: readonly Buffer[];
+  /** That of the write or transaction which may pass. Its result ends the reservation. */
+  readonly idempotencyKey: string;
+  /** How long the reservation lasts at most once it is granted. */
+  readonly durationMs: number;
+  /** Also delays the transactions that begin on other shards, at the cost of a call to every leader. */
+  readonly isOnAllShards: boolean;
+}
+
+export interface Reservation {
+  /** True if another one was ahead of it. */
+  readonly hasWaited: boolean;
+  release(): void;
+}

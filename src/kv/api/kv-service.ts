@@ -1,4 +1,4 @@
-/** The operations on keys that a node offers to its HTTP layer. */
+/** The operations on keys that a node offers to its client listeners. */
 
 import type {
   DeleteRangeOutcome,
@@ -8,6 +8,8 @@ import type {
   ListOutcome,
   ListRangeRequest,
   RequestContext,
+  Reservation,
+  ReserveRequest,
   Session,
   TxnOutcome,
   TxnRequest,
@@ -22,6 +24,8 @@ export interface KvService {
   epoch(): number;
   /** Returns the id that every response carries as `X-Quorate-Cluster`, or null until the node has joined a cluster. */
   clusterId(): string | null;
+  /** Returns the Unix time in whole milliseconds, as most nodes have it. */
+  unixMs(): number;
   /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
   shardOf(key: Buffer): number | null;
   /** Begins a request with its `X-Quorate-Session` header, if any. */
@@ -32,6 +36,11 @@ export interface KvService {
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]>;
   /** Runs a transaction atomically. Its gets see the state before its writes. */
   transact(request: TxnRequest, context: RequestContext): Promise<TxnOutcome>;
+  /**
+   * Resolves once earlier reservations and writes of the keys have ended. It makes a conflict unlikely, but not
+   * impossible, so the write must still be conditional. The caller must release it.
+   */
+  reserve(request: ReserveRequest, context: RequestContext): Promise<Reservation>;
   /** Deletes the first keys of a range, at most as many as fit in a batch. */
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;

@@ -62,7 +62,7 @@ const addressPair = z.strictObject({ http: address.optional(), peer: address.opt
 export const configSchema = z.strictObject({
   id: nodeId,
   data_dir: z.string().min(1, { error: 'must be a directory path' }),
-  listen: addressPair.prefault({}),
+  listen: addressPair.extend({ redis: address.optional() }).prefault({}),
   advertise: addressPair.prefault({}),
   labels: z.record(shortText, shortText).prefault({}),
   bootstrap: z
@@ -245,7 +245,7 @@ function checkExposure(
 /** Returns the first violated cross-field rule, or null. `listen` and `advertise` have their defaults applied. */
 export function checkCombinations(
   config: CheckedConfig,
-  listen: { readonly http: string; readonly peer: string },
+  listen: { readonly http: string; readonly peer: string; readonly redis?: string },
   advertise: { readonly http: string; readonly peer: string },
 ): string | null {
   if (config.raft.heartbeat_ms * 2 >= config.raft.election_timeout_ms) {
@@ -258,6 +258,8 @@ export function checkCombinations(
     return 'tls.api_key_file: must be set together with tls.api_cert_file';
   }
   if (listen.http === listen.peer) return `listen.peer: is the same address as listen.http (${listen.http})`;
+  if (listen.redis === listen.http || listen.redis === listen.peer)
+    return `listen.redis: is the same address as another listener (${listen.redis})`;
   if (isWildcard(advertise.http))
     return `advertise.http: must be an address that clients can reach, not ${advertise.http}`;
   if (isWildcard(advertise.peer))

@@ -18,6 +18,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'data_dir', kind: 'text', describe: 'Data directory' },
   { path: 'listen.http', kind: 'text', describe: 'Listen address for clients (host:port)' },
   { path: 'listen.peer', kind: 'text', describe: 'Listen address for peers (host:port)' },
+  { path: 'listen.redis', kind: 'text', describe: 'Listen address for the Redis protocol (host:port; default: off)' },
   {
     path: 'advertise.http',
     kind: 'text',

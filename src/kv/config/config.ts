@@ -44,7 +44,8 @@ export type TlsFiles = Readonly<NonNullable<CheckedConfig['tls']>>;
 export interface NodeConfig {
   readonly id: string;
   readonly dataDir: string;
-  readonly listen: AddressPair;
+  /** Without `redis`, the node does not speak that protocol. */
+  readonly listen: AddressPair & { readonly redis?: string };
   readonly advertise: AddressPair;
   readonly labels: Readonly<Record<string, string>>;
   /** Describes a new cluster; ignored once `dataDir` is initialized. Null if not configured. */
@@ -175,7 +176,8 @@ function membershipOf(checked: CheckedConfig): Pick<NodeConfig, 'bootstrap' | 'j
 }
 
 function toNodeConfig(checked: CheckedConfig): NodeConfig {
-  const listen = { http: checked.listen.http ?? '127.0.0.1:7001', peer: checked.listen.peer ?? '127.0.0.1:7101' };
+  const { http = '127.0.0.1:7001', peer = '127.0.0.1:7101', redis } = checked.listen;
+  const listen = { http, peer, ...(redis !== undefined && { redis }) };
   const { raft, limits } = checked;
   return {
     id: checked.id,

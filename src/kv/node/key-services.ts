@@ -13,6 +13,7 @@ import { ListService } from '../data/routing/list-service.js';
 import { Router } from '../data/routing/router.js';
 import { openSession } from '../data/routing/session.js';
 import { transact } from '../data/routing/transact.js';
+import { reserve } from '../data/snapshot/reserve.js';
 import { SnapshotService } from '../data/snapshot/snapshot-service.js';
 import { ReadOnlyTransactions } from '../data/txn/read-only.js';
 import { Transactions } from '../data/txn/transactions.js';
@@ -98,12 +99,14 @@ export class KeyServices {
       leases: service,
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
+      unixMs: () => clusterClock.unixMs(),
       shardOf,
       openSession: (token) => openSession(maps, token),
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, router: { execute }, shardOf }, requests, context),
       transact: (request, context) =>
         isReadOnly(request) ? timed(readOnly.run(request, context)) : writes.transact(request, context),
+      reserve: (request, context) => reserve(this.snapshots.options, request, context),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
       list: (request, context) => timed(lists.list(request, context)),

@@ -1,24 +1,32 @@
-/** Opens a node's two network listeners: the peer transport and the HTTP API. */
+/** Opens a node's network listeners: the peer transport, the HTTP API and the Redis protocol. */
 
 import { lookup } from 'node:dns/promises';
-import type { AddressInfo } from 'node:net';
+import { once } from 'node:events';
+import type { AddressInfo, Server } from 'node:net';
 import { DEFAULT_LIMITS, openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
 import { isLoopback, parseAddress } from '../../raft/transport/address.js';
 import type { Tracer } from '../api/tracing.js';
 import type { NodeConfig } from '../config/config.js';
 import type { Budget } from '../config/resources/budget.js';
+import { readVersion } from '../config/resources/version.js';
+import { ClientGate } from '../server/admission/client-gate.js';
+import type { ApiCertificate } from '../server/admission/tls-handshakes.js';
 import { API_OPERATIONS } from '../server/http/data/routes.js';
 import { createHttpApi, type HttpApi } from '../server/http/http-api.js';
-import type { ApiCertificate } from '../server/http/server/https-server.js';
 import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
 import type { NodeLogger } from '../telemetry/logger.js';
+import { admissionMetrics } from '../telemetry/metrics/admission.js';
+import { redisMetrics } from '../telemetry/metrics/redis.js';
 import type { Telemetry } from '../telemetry/telemetry.js';
 import { logTransportEvent } from '../telemetry/transport-log.js';
 import type { ClusterNode } from './cluster-node.js';
+import type { Lifecycle } from './lifecycle.js';
 import { systemClock, systemRandom } from './system-ports.js';
 
 /** Beyond this queue, the kernel drops connection attempts, and clients repeat them only after 1, 3, 7 and 15 s. */
 const LISTEN_BACKLOG = 4_096;
+/** How long requests in flight may take during a graceful shutdown. */
+const SHUTDOWN_GRACE_MS = 5_000;
 
 export function listenPeers(
   config: NodeConfig,
@@ -40,47 +48,76 @@ export function listenPeers(
   });
 }
 
-export async function listenHttp(
-  config: NodeConfig,
-  budget: Budget,
-  node: ClusterNode,
-  telemetry: Telemetry,
-  tracer: Tracer | undefined,
-  log: NodeLogger,
-  certificate: ApiCertificate | undefined,
-): Promise<HttpApi & { url: string }> {
-  const { host, port } = addressOf(config.listen.http);
-  const { address } = await lookup(host);
-  for (const operation of API_OPERATIONS) node.monitor.requests.declare(operation);
-  const api = createHttpApi({
-    kv: node.kv,
+interface ClientListenerOptions {
+  readonly config: NodeConfig;
+  readonly budget: Budget;
+  readonly node: ClusterNode;
+  readonly telemetry: Telemetry;
+  readonly tracer: Tracer | undefined;
+  readonly log: NodeLogger;
+  readonly certificate: ApiCertificate | undefined;
+  readonly lifecycle: Lifecycle;
+}
+
+export interface ClientListeners {
+  /** URLs. */
+  readonly http: string;
+  readonly redis: string | null;
+  readonly connections: ClientGate['connections'];
+  setCertificate(certificate: ApiCertificate): void;
+}
+
+/** Opens the listeners for clients, which `lifecycle` closes. */
+export async function listenClients(options: ClientListenerOptions): Promise<ClientListeners> {
+  const { config, budget, node, telemetry, tracer, log, certificate, lifecycle } = options;
+  const { valueBytes, inflightBytes } = config.limits;
+  const gate = new ClientGate(inflightBytes ?? budget.inflightBytes, config.tls !== null || config.auth !== null);
+  telemetry.register(admissionMetrics(gate.clients));
+  const { requests: metrics } = node.monitor;
+  const shared = { kv: node.kv, auth: node.auth, gate, certificate, log, metrics, tracer };
+  const apis: Pick<HttpApi, 'close' | 'setCertificate'>[] = [];
+  lifecycle.onStop((graceful) => Promise.all(apis.map((api) => api.close(graceful ? SHUTDOWN_GRACE_MS : 0))));
+  const secure = certificate === undefined ? '' : 's';
+
+  const httpAddress = await resolve(config.listen.http);
+  for (const operation of API_OPERATIONS) metrics.declare(operation);
+  const cors = config.cors.origins.length > 0 ? { origins: config.cors.origins } : null;
+  const httpApi = createHttpApi({
+    ...shared,
     admin: node.admin,
-    auth: node.auth,
-    config: {
-      valueBytes: config.limits.valueBytes,
-      inflightBytes: config.limits.inflightBytes ?? budget.inflightBytes,
-      cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
-      hosts: allowedHosts(config, address),
-      secure: config.tls !== null || config.auth !== null,
-    },
-    certificate,
-    log,
-    metrics: node.monitor.requests,
-    tracer,
+    config: { valueBytes, cors, hosts: allowedHosts(config, httpAddress.host) },
     prometheus: telemetry.prometheus,
   });
-  await new Promise<void>((resolve, reject) => {
-    api.server.once('error', reject);
-    api.server.listen(port, address, LISTEN_BACKLOG, () => {
-      api.server.off('error', reject);
-      // An accept error, such as running out of file descriptors, must not crash the node.
-      api.server.on('error', (error) => log.warn({ err: error }, 'cannot accept a client connection'));
-      resolve();
-    });
-  });
-  const bound = api.server.address() as AddressInfo;
-  const name = bound.family === 'IPv6' ? `[${bound.address}]` : bound.address;
-  return { ...api, url: `${certificate === undefined ? 'http' : 'https'}://${name}:${bound.port}` };
+  const http = `http${secure}://${await listen(httpApi.server, httpAddress, log)}`;
+  apis.push(httpApi);
+
+  let redis: string | null = null;
+  if (config.listen.redis !== undefined) {
+    const { createRedisApi, REDIS_OPERATIONS } = await import('../server/redis/redis-api.js');
+    for (const operation of REDIS_OPERATIONS) metrics.declare(operation);
+    const redisApi = createRedisApi({ ...shared, valueBytes, version: readVersion() });
+    redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;
+    apis.push(redisApi);
+    telemetry.register(redisMetrics(redisApi.statistics));
+  }
+  const setCertificate = (next: ApiCertificate): void => {
+    for (const api of apis) api.setCertificate(next);
+  };
+  return { http, redis, connections: gate.connections, setCertificate };
+}
+
+async function resolve(text: string): Promise<{ host: string; port: number }> {
+  const { host, port } = addressOf(text);
+  return { host: (await lookup(host)).address, port };
+}
+
+/** Returns the bound address as `host:port`. */
+async function listen(server: Server, address: { host: string; port: number }, log: NodeLogger): Promise<string> {
+  await once(server.listen(address.port, address.host, LISTEN_BACKLOG), 'listening');
+  // An accept error, such as running out of file descriptors, must not crash the node.
+  server.on('error', (error) => log.warn({ err: error }, 'cannot accept a client connection'));
+  const bound = server.address() as AddressInfo;
+  return `${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}`;
 }
 
 /**

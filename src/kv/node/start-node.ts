@@ -18,7 +18,6 @@ import { Usage } from '../config/resources/usage.js';
 import { CredentialStore } from '../config/tls/credential-store.js';
 import { openLevelEngines, writeBufferBytesFor } from '../storage/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
-import { admissionMetrics } from '../telemetry/metrics/admission.js';
 import { memoryMetrics } from '../telemetry/metrics/memory.js';
 import { nodeMetrics } from '../telemetry/metrics/node.js';
 import { processMetrics } from '../telemetry/metrics/process.js';
@@ -33,14 +32,12 @@ import { DiskReserve } from './disk-reserve.js';
 import { loadFences, saveFence } from './fence-files.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
-import { listenHttp, listenPeers } from './listeners.js';
+import { listenClients, listenPeers } from './listeners.js';
 import type { NodeSetup } from './node-options.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
 
 const MIB = 1024 * 1024;
-/** How long HTTP requests in flight may take during a graceful shutdown. */
-const SHUTDOWN_GRACE_MS = 5_000;
 const MAX_OPERATIONS = 20_000;
 const MONITOR_INTERVAL_MS = 250;
 const START_RETRY_MS = 500;
@@ -48,7 +45,7 @@ const START_RETRY_MS = 500;
 export interface StartNodeOptions {
   /** Default: JSON lines on stdout at the configured level. */
   readonly logger?: NodeLogger;
-  /** Set to false to open no HTTP listener and use the node only through `kv` and `admin`. */
+  /** Set to false to open no listener for clients and use the node only through `kv` and `admin`. */
   readonly http?: boolean;
   /** How many nodes share the descriptors and memory of this process. Default: 1. */
   readonly nodesInProcess?: number;
@@ -57,6 +54,8 @@ export interface StartNodeOptions {
 export interface RunningNode {
   /** The URL of the HTTP listener, or null if it is disabled. */
   readonly http: string | null;
+  /** The same for the Redis protocol. */
+  readonly redis: string | null;
   /** Do not keep `kv` or `admin`: both are replaced if the node reopens after running out of descriptors. */
   readonly kv: KvService;
   readonly admin: AdminService;
@@ -80,12 +79,13 @@ export async function startNode(config: NodeConfig, options: StartNodeOptions = 
         if (isDiskFull(error)) reserve.release();
         throw error;
       });
-    log.info({ http: node.http, peer: config.listen.peer }, 'node started');
+    log.info({ http: node.http, redis: node.redis ?? undefined, peer: config.listen.peer }, 'node started');
     return { ...node, closed: lifecycle.closed, close: () => lifecycle.stop() };
   };
   const supervisor = new Supervisor(await openOnceItFits(open, config.dataDir, log), open, systemClock, log);
   return {
     http: supervisor.current.http,
+    redis: supervisor.current.redis,
     get kv() {
       return supervisor.current.kv;
     },
@@ -223,24 +223,23 @@ async function openNode(
   telemetry.register(nodeMetrics(config.id, node, wal));
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
 
-  const http =
+  const listening = { config, budget, node, telemetry, log, lifecycle };
+  const clients =
     options.http === false
       ? null
-      : await listenHttp(config, budget, node, telemetry, tracing?.tracer, log, tls?.current.api);
-  lifecycle.onStop((graceful) => http?.close(graceful ? SHUTDOWN_GRACE_MS : 0));
+      : await listenClients({ ...listening, tracer: tracing?.tracer, certificate: tls?.current.api });
   const reloading = tls?.watch(systemClock, event, ({ peer, api }) => {
     transport.setTls(peer);
-    http?.setCertificate(api);
+    clients?.setCertificate(api);
   });
   lifecycle.onStop(() => reloading?.cancel());
   if (tls !== null) telemetry.register(tlsMetrics(tls));
 
   const { host, maps } = node;
-  const usage = new Usage({ self: config.id, budget, host, maps, connections: http?.connections ?? null, event });
+  const usage = new Usage({ self: config.id, budget, host, maps, connections: clients?.connections ?? null, event });
   maps.onChange(() => usage.update());
   telemetry.register(processMetrics(clock, budget, usage));
   telemetry.register(memoryMetrics(node, memory, () => engines.compressionRatio()));
-  if (http !== null) telemetry.register(admissionMetrics(http.clients));
   const monitor = setInterval(() => {
     usage.update();
     const sizes = host.groups().map((group) => host.get(group)?.logBytes ?? 0);
@@ -249,7 +248,7 @@ async function openNode(
   lifecycle.onStop(() => clearInterval(monitor));
   // This runs first. After a fatal error, the node must not acknowledge anything more to its peers.
   lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
-  return { http: http?.url ?? null, kv: node.kv, admin: node.admin };
+  return { http: clients?.http ?? null, redis: clients?.redis ?? null, kv: node.kv, admin: node.admin };
 }
 
 function openEngines(

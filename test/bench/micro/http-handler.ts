@@ -10,6 +10,7 @@ import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { TRUSTED_CALLER } from '../../../src/kv/api/access.js';
 import type { KvOutcome, KvService } from '../../../src/kv/api/index.js';
+import { ClientGate } from '../../../src/kv/server/admission/client-gate.js';
 import { createHttpApi } from '../../../src/kv/server/http/http-api.js';
 import { RequestCounters } from '../../../src/kv/telemetry/monitor/request-counters.js';
 import { FakeAdmin, FakeKv } from '../../kv/server/http/fake-services.js';
@@ -39,7 +40,8 @@ function apiServer(): Server {
     auth: { authenticate: () => TRUSTED_CALLER, identify: () => TRUSTED_CALLER },
     kv: constantKv(),
     admin: new FakeAdmin().service,
-    config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, cors: null, hosts: [] },
+    gate: new ClientGate(64 * 1_048_576, false),
+    config: { valueBytes: 1_048_576, cors: null, hosts: [] },
     log: { isLevelEnabled: () => false, debug: quiet, info: quiet, error: quiet },
     metrics: new RequestCounters(),
   }).server;

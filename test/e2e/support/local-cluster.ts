@@ -25,6 +25,8 @@ export interface LocalClusterOptions {
   readonly replicas?: number;
   /** Enables TLS and tokens, with the files of `quorate certs create` in `<dir>/certs`. */
   readonly secure?: boolean;
+  /** Opens a listener for the Redis protocol on each initial node. */
+  readonly redis?: boolean;
   /** Merged into every node's configuration file. */
   readonly config?: Readonly<Record<string, unknown>>;
   /** Chooses listen addresses, once per start attempt. Default: free ports on 127.0.0.1. */
@@ -58,6 +60,8 @@ export interface NodeLaunch {
 export interface LocalNode {
   readonly id: string;
   readonly http: string;
+  /** The URL for the Redis protocol, if it is enabled. */
+  readonly redis?: string;
   readonly configFile: string;
   readonly dataDir: string;
   readonly logFile: string;
@@ -102,15 +106,17 @@ async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<
   const places = await (options.addresses ?? freeAddresses)(ids);
   const peers = Object.fromEntries(ids.map((id, i) => [id, places[i]!.advertisedPeer ?? places[i]!.peer]));
   const security = options.secure ? secureNodes(dir, ids, places) : {};
+  const redisPorts = options.redis ? await freePorts(count) : [];
   return ids.map((id, i): LocalNode => {
     const dataDir = join(dir, id);
     mkdirSync(dataDir);
     const configFile = join(dir, `${id}.yaml`);
     const { http, peer } = places[i]!;
+    const redis = options.redis && `127.0.0.1:${redisPorts[i]}`;
     const config = {
       id,
       data_dir: dataDir,
-      listen: { http, peer },
+      listen: { http, peer, ...(redis && { redis }) },
       advertise: { http, peer: peers[id] },
       bootstrap: { nodes: peers, shards: options.shards ?? 2, replicas: options.replicas ?? Math.min(3, count) },
       ...security,
@@ -120,6 +126,7 @@ async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<
     const node = {
       id,
       http: urlOf(http, options),
+      ...(redis && { redis: `redis${options.secure ? 's' : ''}://${redis}` }),
       configFile,
       dataDir,
       logFile: join(dir, `${id}.log`),

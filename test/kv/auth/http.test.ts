@@ -50,7 +50,7 @@ it('disconnects a watcher that does not read once its token is revoked', { tags:
   await vi.waitFor(() => expect(api.connections[0]!.writableLength).toBeGreaterThan(0));
   await api.revoke(token);
   await once(api.connections[0]!, 'close');
-  expect(api.api.clients.pools.data.bytes).toBe(0);
+  expect(api.gate.clients.pools.data.bytes).toBe(0);
   socket.socket.destroy();
 });
 

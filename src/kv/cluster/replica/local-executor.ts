@@ -72,6 +72,22 @@ function resume(replica: Replica, waiter: KeyReadWaiter, ready: () => void): voi
   if (replica.stopped || replica.failure !== null || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
 }
 
+/** Returns a waiter that also calls `action`, whatever the result. */
+function afterResult(waiter: KeyWriteWaiter, action: () => void): KeyWriteWaiter {
+  const then =
+    <A extends unknown[]>(complete: (...args: A) => void) =>
+    (...args: A): void => {
+      complete.apply(waiter, args);
+      action();
+    };
+  return {
+    span: waiter.span,
+    applied: then(waiter.applied),
+    rejected: then(waiter.rejected),
+    unknown: then(waiter.unknown),
+  };
+}
+
 export class LocalExecutor {
   /** Counts key reads by whether they were served from memory. */
   readonly cacheReads = { hit: 0, miss: 0 };
@@ -89,9 +105,11 @@ export class LocalExecutor {
   write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
     const { writeHolds } = this.#options;
     if (writeHolds.isIdle || !replica.isLeader) return this.#write(replica, slot, command, buffer, waiter);
-    const resume = (isFresh: boolean): void =>
-      isFresh && !replica.stopped ? this.#write(replica, slot, command, buffer, waiter) : waiter.rejected('not_leader');
-    if (!writeHolds.delay(command, resume)) resume(true);
+    writeHolds.pass(command, (isFresh, release) => {
+      const target = release === null ? waiter : afterResult(waiter, release);
+      if (isFresh && !replica.stopped) this.#write(replica, slot, command, buffer, target);
+      else target.rejected('not_leader');
+    });
   }
 
   #write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {

@@ -4,6 +4,8 @@
  *
  * A transaction is delayed only before it takes its first lock. The read waits for locks, so delaying a later step
  * would deadlock with it.
+ *
+ * A *reservation* is a hold for a writer: it waits for earlier ones on its keys, and lets that writer's commit pass.
  */
 import type { Clock, Timer } from '../../../raft/index.js';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
@@ -14,6 +16,8 @@ import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 const MAX_HOLDS = 512;
 /** This many writes are released early. */
 const MAX_WAITING = 8_192;
+/** The time for which a reservation may wait for others and then last. */
+export const RESERVATION_MS_MAX = 3_000;
 
 /** Tests a key in the form of `LockKey.name`. */
 export type KeyMatcher = (name: string) => boolean;
@@ -26,7 +30,8 @@ interface Hold {
   readonly scope: HoldScope;
   matches: KeyMatcher;
   readonly endMs: number;
-  readonly timer: Timer;
+  timer: Timer;
+  readonly isReservation?: true;
 }
 
 interface Waiting {
@@ -39,11 +44,15 @@ interface Waiting {
 /** Leases are renewed under reserved keys, and must not end because of a read. */
 const isUserKey: KeyMatcher = (name) => name.length <= KEY_BYTES_MAX;
 
-function namesOf(command: Buffer): string[] {
-  if (!isTxn(command)) return [writeTarget(command) ?? []].flat().map(({ key }) => lockName(key));
-  const decoded = decodeCommand(command);
-  const isDecoded = 'command' in decoded && decoded.command.kind === 'txn';
-  return isDecoded ? keysOf(decoded.command.part).map(({ name }) => name) : [];
+/** Returns the keys of an encoded write or transaction, and its idempotency key. */
+function targetOf(command: Buffer): { names: string[]; token: string | undefined } {
+  const decoded = isTxn(command) ? decodeCommand(command) : null;
+  if (decoded !== null && 'command' in decoded && decoded.command.kind === 'txn') {
+    const { part } = decoded.command;
+    return { names: keysOf(part).map(({ name }) => name), token: part.idempotency?.key };
+  }
+  const target = writeTarget(command);
+  return { names: target === null ? [] : [lockName(target.key)], token: target?.token?.key };
 }
 
 export class WriteHolds {
@@ -75,6 +84,33 @@ export class WriteHolds {
     }
   }
 
+  /**
+   * Starts a reservation, which delays later writes at once. Resolves when earlier ones on its keys have ended, to true
+   * if there were any.
+   * @param token the idempotency key of the write that may pass, and the name by which to release it
+   */
+  reserve(token: string, names: readonly string[], matches: KeyMatcher, durationMs: number): Promise<boolean> {
+    const id = `${token} writes`;
+    if (this.#holds.has(id) || this.#holds.size >= MAX_HOLDS) return Promise.resolve(false);
+    const endMs = this.#clock.monotonicMs() + RESERVATION_MS_MAX;
+    const end = (): void => this.#end([id]);
+    const timer = this.#clock.after(RESERVATION_MS_MAX, end);
+    const hold: Hold = { scope: 'writes', matches, endMs, timer, isReservation: true };
+    return new Promise((resolve) => {
+      const grant = (hasWaited: boolean): void => {
+        if (this.#holds.get(id) === hold && this.#clock.monotonicMs() + durationMs < endMs) {
+          timer.cancel();
+          hold.timer = this.#clock.after(durationMs, end);
+        }
+        resolve(hasWaited);
+      };
+      const isAhead = (other: Hold): boolean => other.isReservation === true && names.some(other.matches);
+      const mustWait = this.#wait(isAhead, () => grant(true));
+      this.#holds.set(id, hold);
+      if (!mustWait) grant(false);
+    });
+  }
+
   release(reader: string): void {
     this.#end(HOLD_SCOPES.map((scope) => `${reader} ${scope}`));
   }
@@ -89,15 +125,18 @@ export class WriteHolds {
   }
 
   /**
-   * Returns false if the encoded write or transaction may proceed. Otherwise calls `resume` later, in the order of
-   * arrival. `isFresh` is false if the host was suspended for so long that the write must be dropped.
+   * Calls `resume` once the encoded write or transaction may proceed, possibly at once, in the order of arrival.
+   * `isFresh` is false if the host was suspended for so long that the write must be dropped. If the write has a
+   * reservation, `release` must be called with its result.
    */
-  delay(command: Buffer, resume: (isFresh: boolean) => void): boolean {
-    const names = namesOf(command);
-    return this.#wait(
-      ({ scope, matches }) => (scope !== 'transactions' || isTxn(command)) && names.some(matches),
-      resume,
-    );
+  pass(command: Buffer, resume: (isFresh: boolean, release: (() => void) | null) => void): void {
+    const { names, token } = targetOf(command);
+    const isReserved = token !== undefined && this.#holds.get(`${token} writes`)?.isReservation === true;
+    const release = isReserved ? () => this.release(token) : null;
+    // The reservations behind its own are waiting for it.
+    const applies = ({ scope, matches, isReservation }: Hold): boolean =>
+      !(isReserved && isReservation) && (scope !== 'transactions' || isTxn(command)) && names.some(matches);
+    if (!this.#wait(applies, (isFresh) => resume(isFresh, release))) resume(true, release);
   }
 
   /** Resolves when a cutover may begin. */

@@ -158,7 +158,8 @@ export class AttemptHandler implements AttemptOwner {
         // Wait for the deletion to commit. Reporting the key as missing could contradict a node with a slower clock.
         if (this.#isOverdue(operation, expiresMs)) return this.#pending.retryLater(attempt, { kind: 'overdue', shard });
         const expiresInMs = expiresMs === 0 ? null : this.#expiresInMs(expiresMs, clockMs);
-        return this.#pending.finish(operation, foundOutcome(result.record, expiresInMs, shard));
+        const expiresAtMs = expiresMs === 0 ? undefined : expiresMs + this.#options.clusterClock.unixOffsetMs;
+        return this.#pending.finish(operation, foundOutcome(result.record, expiresInMs, expiresAtMs, shard));
       }
       case 'missing':
         return this.#pending.finish(operation, { kind: 'missing', shard: shardName(shard) });

@@ -9,9 +9,24 @@ export const writeOutcome = (result: WriteResult, shard: GroupId): KvOutcome => 
   ...result,
 });
 
-export function foundOutcome(record: KvRecord, expiresInMs: number | null, shard: GroupId): KvOutcome {
+export function foundOutcome(
+  record: KvRecord,
+  expiresInMs: number | null,
+  expiresAtMs: number | undefined,
+  shard: GroupId,
+): KvOutcome {
   const { value, contentType, revision, version, lease } = record;
-  return { kind: 'found', value, contentType, revision, version, expiresInMs, lease, shard: shardName(shard) };
+  return {
+    kind: 'found',
+    value,
+    contentType,
+    revision,
+    version,
+    expiresInMs,
+    expiresAtMs,
+    lease,
+    shard: shardName(shard),
+  };
 }
 
 export function txnOutcome({ succeeded, results }: Committed): TxnOutcome {

@@ -47,5 +47,11 @@ export const snapshotMethods = {
     },
     z.null(),
   ),
+  /** Responds once earlier reservations and the writes in flight have ended, with true if there were such reservations. */
+  reserve: method(
+    'reserve',
+    { reader: z.string(), names: z.array(z.string()), shards: z.array(z.number()), durationMs: z.number() },
+    z.boolean(),
+  ),
   release: method('release', { reader: z.string() }, z.null()),
 };

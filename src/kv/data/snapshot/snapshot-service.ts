@@ -59,6 +59,7 @@ export class SnapshotService {
     this.#transactionsEnded = transactionsEnded;
     rpc.serve(snapshotMethods.confirm, (request) => this.#confirm(request));
     rpc.serve(snapshotMethods.hold, (request) => this.#hold(request));
+    rpc.serve(snapshotMethods.reserve, (request) => this.#reserve(request));
     rpc.serve(snapshotMethods.release, ({ reader }) => {
       writeHolds.release(reader);
       return null;
@@ -113,20 +114,32 @@ export class SnapshotService {
   }
 
   async #hold({ reader, scope, selection, shards, drainMs, durationMs, roundMs }: Request<'hold'>): Promise<null> {
-    const { clock, host, writeHolds } = this.options;
+    const { clock, writeHolds } = this.options;
     const matches = matcherOf(selection);
     writeHolds.set(reader, scope, matches, durationMs, roundMs);
-    if (scope === 'transactions') {
-      await withTimeout(clock, this.#transactionsEnded(matches), drainMs, null);
-      return null;
-    }
-    const deadline = new Deadline(clock, drainMs);
-    // Proposals reach the log in the replica's next turn.
-    await delay(clock, DRAIN_POLL_MS);
+    if (scope === 'transactions') await withTimeout(clock, this.#transactionsEnded(matches), drainMs, null);
+    else await this.#drainLogs(shards, drainMs);
+    return null;
+  }
+
+  async #reserve({ reader, names, shards, durationMs }: Request<'reserve'>): Promise<boolean> {
+    const { clock, writeHolds } = this.options;
+    const matches = matcherOf({ names });
+    const hasWaited = await writeHolds.reserve(reader, names, matches, durationMs);
+    const drained = Promise.all([this.#transactionsEnded(matches), this.#drainLogs(shards, durationMs / 2)]);
+    await withTimeout(clock, drained, durationMs / 2, null);
+    return hasWaited;
+  }
+
+  /** Waits until this node's leaders of the shards have applied what has been proposed so far. */
+  async #drainLogs(shards: readonly number[], timeoutMs: number): Promise<void> {
+    const { clock, host } = this.options;
+    const deadline = new Deadline(clock, timeoutMs);
+    // Proposals reach the log in the replica's next turn, which is already scheduled.
+    await new Promise<void>((resolve) => clock.soon(resolve));
     const leaders = shards.flatMap((shard) => host.get(shard) ?? []).filter(({ isLeader }) => isLeader);
     for (const [replica, index] of leaders.map((leader) => [leader, leader.lastIndex] as const)) {
       while (replica.applied < index && !deadline.isExpired()) await delay(clock, DRAIN_POLL_MS);
     }
-    return null;
   }
 }

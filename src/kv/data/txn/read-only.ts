@@ -192,14 +192,15 @@ export class ReadOnlyTransactions {
     for (const { position } of reads) context.session?.observe(position);
     const result = conclude(txn, reads, []);
     if (result.kind !== 'committed') return { kind: 'failed', error: { code: result.code, detail: result.detail } };
-    // The clock of an idle shard stands still.
-    const nowMs = this.#snapshots.options.clusterClock.nowMs();
-    const lagMs = new Map(reads.map(({ shard, clockMs }) => [shardName(shard), Math.max(0, nowMs - clockMs)]));
-    const results = result.results.map((step) =>
-      step.kind === 'found' && step.expiresInMs !== null
-        ? { ...step, expiresInMs: Math.max(1, step.expiresInMs - lagMs.get(step.shard)!) }
-        : step,
-    );
+    const { clusterClock } = this.#snapshots.options;
+    const clocksMs = new Map(reads.map(({ shard, clockMs }) => [shardName(shard), clockMs]));
+    const results = result.results.map((step) => {
+      if (step.kind !== 'found' || step.expiresInMs === null) return step;
+      const expiresMs = clocksMs.get(step.shard)! + step.expiresInMs;
+      // The clock of an idle shard stands still.
+      const expiresInMs = Math.max(1, Math.min(step.expiresInMs, expiresMs - clusterClock.nowMs()));
+      return { ...step, expiresInMs, expiresAtMs: expiresMs + clusterClock.unixOffsetMs };
+    });
     return txnOutcome({ ...result, results });
   }
 

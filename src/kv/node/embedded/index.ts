@@ -19,6 +19,8 @@ export interface ClusterOptions {
 export interface EmbeddedCluster {
   /** The nodes' base URLs, starting with that of `n1`. They stay the same across restarts. */
   readonly endpoints: readonly string[];
+  /** The same for the Redis protocol. With `secure`, they begin with `rediss://`, and `token` is the password. */
+  readonly redisUrls: readonly string[];
   /** With `secure`: the client options of the same names. The token has the `admin` role. */
   readonly ca?: string;
   readonly token?: string;
@@ -53,6 +55,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Embedd
   const client = new QuorateClient({ endpoints: nodes.endpoints, ...nodes.access });
   return {
     endpoints: nodes.endpoints,
+    redisUrls: nodes.redisUrls,
     ...nodes.access,
     client,
     stopNode: (id) => nodes.stop(id),

@@ -55,6 +55,10 @@ export class NodeSet {
     return this.#configs.map(({ listen, tls }) => `${tls === null ? 'http' : 'https'}://${listen.http}`);
   }
 
+  get redisUrls(): string[] {
+    return this.#configs.map(({ listen, tls }) => `${tls === null ? 'redis' : 'rediss'}://${listen.redis}`);
+  }
+
   start(id: string): Promise<void> {
     return this.#change(id, async (config) => {
       if (this.#running.has(id)) return;
@@ -123,13 +127,14 @@ function nodeIds(count: number): string[] {
 }
 
 async function configure(ids: readonly string[], directory: string, settings: Settings): Promise<NodeConfig[]> {
-  const addresses = await freeAddresses(2 * ids.length);
+  const addresses = await freeAddresses(3 * ids.length);
   return ids.map((id, i) => {
     const flags: Record<string, string | undefined> = {
       id,
       data_dir: join(directory, id),
       'listen.peer': addresses[i],
       'listen.http': addresses[ids.length + i],
+      'listen.redis': addresses[2 * ids.length + i],
       'bootstrap.nodes': ids.map((peer, j) => `${peer}=${addresses[j]}`).join(','),
     };
     for (const [path, value] of Object.entries(settings)) {

@@ -3,25 +3,25 @@
  * hot path; all others go to Express. The caller starts listening.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { createServer as createHttpsServer } from 'node:https';
 import type { Socket } from 'node:net';
 import type { AuthService, Caller } from '../../api/access.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../api/allowance.js';
 import type { AdminService, ApiError, KvService } from '../../api/index.js';
 import type { ApiMetrics, RequestLog } from '../../api/request-observers.js';
 import type { Tracer } from '../../api/tracing.js';
-import { Clients } from '../admission/clients.js';
+import { type ClientGate, TOO_MANY_REQUESTS } from '../admission/client-gate.js';
+import type { ServerSocket } from '../admission/server-socket.js';
+import type { ApiCertificate } from '../admission/tls-handshakes.js';
 import { auditRejections } from './admin/audit-rejection.js';
 import { createExpressApp } from './admin/express-app.js';
 import { resourceOf } from './data/dispatch.js';
 import { DataListener } from './data/listener.js';
-import { AnonymousConnections } from './server/anonymous-connections.js';
 import { BrowserGuard } from './server/browser-guard.js';
 import { handleClientError, rawResponse, rejectConnect } from './server/client-error.js';
-import { Connection, connectionOf } from './server/connection.js';
-import { ConnectionLimit } from './server/connection-limit.js';
+import { Connection, connectionOf, isUnused } from './server/connection.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
-import { type ApiCertificate, createHttpsServer } from './server/https-server.js';
 import { originForm } from './server/query.js';
 import { checkCluster, headerText, requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
@@ -32,16 +32,13 @@ export interface HttpApiOptions {
   readonly kv: KvService;
   readonly admin: AdminService;
   readonly auth: AuthService;
+  readonly gate: ClientGate;
   readonly config: {
     /** Maximum size of a value. */
     readonly valueBytes: number;
-    /** The memory that requests on keys may hold together. */
-    readonly inflightBytes: number;
     readonly cors: { readonly origins: readonly string[] } | null;
     /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
     readonly hosts: readonly string[] | null;
-    /** True with TLS or tokens. Limits connections until they have passed both. */
-    readonly secure?: boolean;
   };
   /** Enables TLS. */
   readonly certificate?: ApiCertificate | undefined;
@@ -54,11 +51,8 @@ export interface HttpApiOptions {
 
 export interface HttpApi {
   readonly server: Server;
-  /** Unlimited until `setLimit` is called. */
-  readonly connections: Pick<ConnectionLimit, 'open' | 'setLimit'>;
   /** Applies to later connections. */
   setCertificate(certificate: ApiCertificate): void;
-  readonly clients: Pick<Clients, 'pools' | 'rateLimited'>;
   /**
    * Stops accepting connections and lets requests in flight finish. Connections still open after `graceMs` are
    * destroyed. Resolves when all are closed.
@@ -76,8 +70,6 @@ const SOCKET_TIMEOUT_MS = 120_000;
 /** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
 const HEADER_BYTES_MAX = 32_768;
 const GRACE_MS = 10_000;
-/** Charged for a TLS handshake, whose time is spent in native code. */
-const HANDSHAKE_MS = 0.7;
 /** The memory of a parsed header's name or value, beyond its text. */
 const HEADER_PART_BYTES = 64;
 const SERVER_OPTIONS = {
@@ -99,10 +91,6 @@ const TOO_MANY_CONNECTIONS: ApiError = {
   code: 'overloaded',
   detail: "too many client connections; use fewer, or raise the node's open file limit (ulimit -n) or memory",
 };
-const TOO_MANY_REQUESTS: ApiError = {
-  code: 'overloaded',
-  detail: "the token has exceeded its role's requests_per_second on this node; retry later",
-};
 
 /** A server property missing from `@types/node`. */
 interface HalfOpenServer {
@@ -110,10 +98,10 @@ interface HalfOpenServer {
 }
 
 export function createHttpApi(options: HttpApiOptions): HttpApi {
-  const { kv, config, certificate } = options;
+  const { kv, gate, config, certificate } = options;
   const cors = config.cors && new CorsPolicy(config.cors.origins);
   const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
-  const clients = new Clients(config.inflightBytes);
+  const { clients } = gate;
   const responder = new Responder(options.log, options.metrics, cors, () => kv.clusterId());
   responder.onRejection = auditRejections(options.auth);
   const listener = new DataListener(kv, responder, config);
@@ -123,14 +111,13 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     responder.nameCluster(response.headers);
     return rawResponse(response);
   };
-  const scheduleHandshake = (socket: Socket, begin: () => void): void => {
-    limit.markStarted(socket);
-    clients.scheduler.anonymous.run(begin, HANDSHAKE_MS);
-  };
-  const https =
-    certificate &&
-    createHttpsServer({ ...SERVER_OPTIONS, ...certificate }, scheduleHandshake, () => rawProblem(TLS_REQUIRED));
+  const https = certificate && createHttpsServer({ ...SERVER_OPTIONS, ...certificate });
   const server = https ?? createServer(SERVER_OPTIONS);
+  const reject = (socket: ServerSocket): void => {
+    const canRespond = !socket._httpMessage && (https === undefined || 'encrypted' in socket);
+    if (canRespond) socket.write(rawProblem(TOO_MANY_CONNECTIONS));
+  };
+  gate.guard(server, { reject, isUnused }, () => rawProblem(TLS_REQUIRED));
   // Limit headers by size only. Node.js silently drops those beyond its default count.
   server.maxHeadersCount = 0;
   server.timeout = SOCKET_TIMEOUT_MS;
@@ -138,10 +125,6 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
   Object.assign(server, halfOpen);
   const connections = new Connections(server);
-  const limit = new ConnectionLimit((socket) => {
-    if (https === undefined || 'encrypted' in socket) socket.write(rawProblem(TOO_MANY_CONNECTIONS));
-  });
-  const anonymous = config.secure ? new AnonymousConnections() : null;
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
     if (!connectionOf(req.socket)!.begin(req, res)) return;
@@ -209,9 +192,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     if (principal === null) {
       // Never admitted, so that it cannot take the place of a client that has a token.
       res.shouldKeepAlive = false;
-    } else if (limit.admit(socket, client.name, isProbe ? 'probe' : kind)) {
-      anonymous?.release(socket);
-    } else {
+    } else if (!gate.admit(socket, client, isProbe ? 'probe' : kind)) {
       res.shouldKeepAlive = false;
       return TOO_MANY_CONNECTIONS;
     }
@@ -229,9 +210,6 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), keepBytes);
   };
 
-  server.on('connection', (socket) => anonymous?.add(socket));
-  server.on('connection', (socket) => limit.add(socket));
-  https?.on('secureConnection', (socket) => limit.add(socket));
   server.on(https ? 'secureConnection' : 'connection', (socket: Socket) => {
     new Connection(socket, clients.of(null, socket.remoteAddress, false));
   });
@@ -246,9 +224,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
 
   return {
     server,
-    connections: limit,
     setCertificate: (next) => https?.setSecureContext(next),
-    clients,
     close: (graceMs = GRACE_MS) => {
       responder.beginClosing();
       return connections.close(graceMs);

@@ -34,6 +34,9 @@ const KINDS: Readonly<Partial<Record<ApiOperation, 'reads' | 'writes' | 'batches
   leaseRevoke: 'writes',
   lockRelease: 'writes',
   batch: 'batches',
+  redisRead: 'reads',
+  redisWrite: 'writes',
+  redisAtomic: 'writes',
 };
 
 /** True for the requests on keys whose duration is a latency, unlike that of a watch. */

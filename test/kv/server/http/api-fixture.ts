@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { ANONYMOUS, type AuthService, type Limits, TRUSTED_CALLER } from '../../../../src/kv/api/access.js';
+import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
 import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../../src/kv/server/http/http-api.js';
 import { FakeAdmin, FakeKv } from './fake-services.js';
 
@@ -23,6 +24,8 @@ export interface LogLine {
   message: string;
 }
 
+export type FixtureConfig = Partial<HttpApiOptions['config'] & { inflightBytes: number; secure: boolean }>;
+
 export class ApiFixture {
   readonly kv = new FakeKv();
   readonly admin = new FakeAdmin();
@@ -32,11 +35,16 @@ export class ApiFixture {
   readonly connections: Socket[] = [];
   readonly api: HttpApi;
   auth: AuthService = { authenticate: () => TRUSTED_CALLER, identify: () => TRUSTED_CALLER };
+  readonly gate: ClientGate;
   debug = false;
   port = 0;
   readonly #agent = new Agent({ keepAlive: true });
 
-  constructor(config: Partial<HttpApiOptions['config']> = {}, options: Partial<HttpApiOptions> = {}) {
+  constructor(
+    { inflightBytes = 64 * VALUE_BYTES, secure = false, ...config }: FixtureConfig = {},
+    options: Partial<HttpApiOptions> = {},
+  ) {
+    this.gate = new ClientGate(inflightBytes, secure);
     const line =
       (level: string) =>
       (fields: object, message: string): void => {
@@ -44,6 +52,7 @@ export class ApiFixture {
       };
     this.api = createHttpApi({
       kv: this.kv,
+      gate: this.gate,
       admin: this.admin.service,
       auth: {
         authenticate: (header, origin) => this.auth.authenticate(header, origin),
@@ -51,7 +60,6 @@ export class ApiFixture {
       },
       config: {
         valueBytes: VALUE_BYTES,
-        inflightBytes: 64 * VALUE_BYTES,
         cors: null,
         hosts: null,
         ...config,

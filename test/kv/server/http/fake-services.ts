@@ -63,6 +63,9 @@ export class FakeKv implements KvService {
     return this.mapEpoch;
   }
 
+  unixMs = Date.now;
+  reserve: KvService['reserve'] = async () => ({ hasWaited: false, release() {} });
+
   shardOf(key: Buffer): number | null {
     return this.sharded ? key[0]! : null;
   }

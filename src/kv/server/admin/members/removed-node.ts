@@ -31,6 +31,8 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
       leases: Object.fromEntries(leases),
       epoch: () => kv.epoch(),
       clusterId: () => kv.clusterId(),
+      unixMs: () => kv.unixMs(),
+      reserve: (request, context) => kv.reserve(request, context),
       shardOf: (key) => kv.shardOf(key),
       openSession: (token) => kv.openSession(token),
       execute: (request, context, done) =>

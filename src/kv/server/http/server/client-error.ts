@@ -1,8 +1,8 @@
 /** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { ServerSocket } from '../../admission/server-socket.js';
 import { connectionOf } from './connection.js';
-import type { ServerSocket } from './connections.js';
 import {
   type HttpResponse,
   methodNotAllowed,

@@ -9,8 +9,10 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type Hold, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { Claim } from '../../admission/byte-pool.js';
+import { Claim, STALLED_MS } from '../../admission/byte-pool.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
+import { IDLE_MS } from '../../admission/connection-limit.js';
+import type { ServerSocket } from '../../admission/server-socket.js';
 import { declaredLength } from './body-reader.js';
 
 /** Ends both the headers and a chunked body, so a slice that stops there never reaches into the next request. */
@@ -242,4 +244,14 @@ function takeListener(socket: Socket, event: 'data' | 'end'): (bytes?: Buffer) =
   const listener = socket.listeners(event).at(-1) as (bytes?: Buffer) => void;
   socket.off(event, listener);
   return listener;
+}
+
+/** True if the node is waiting for the client. A request being executed, or a stream that is read, is in use at any age. */
+export function isUnused(socket: ServerSocket, requestMs: number, nowMs: number): boolean {
+  const { _httpMessage: response, readableEnded } = socket;
+  // A client that abandons a long poll leaves a half-closed connection behind.
+  if (!response || readableEnded) return nowMs - requestMs >= IDLE_MS;
+  const sinceMs =
+    !response.req.complete || response.writableEnded ? requestMs : connectionOf(socket)!.claim.blockedSinceMs;
+  return nowMs - sinceMs >= STALLED_MS;
 }

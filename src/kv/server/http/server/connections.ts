@@ -2,23 +2,9 @@
  * Tracks connections for graceful shutdown. `http.Server.close` is not enough: it treats a connection whose response is
  * still buffered as idle, which truncates the response for a slow reader.
  */
-import type { Server, ServerResponse } from 'node:http';
+import type { Server } from 'node:http';
 import { Server as TcpServer } from 'node:net';
-import type { Duplex } from 'node:stream';
-
-/** A server socket, with the undeclared Node.js internals that this module uses. */
-export interface ServerSocket extends Duplex {
-  readonly _httpMessage?: ServerResponse | null;
-  readonly bytesRead?: number;
-  readonly remoteAddress?: string | undefined;
-  /** `getpeername` returns an error number once the connection has been reset. `remoteAddress` is cached. */
-  readonly _handle?: { getpeername(result: object): number } | null;
-  /** Set on a TLS socket. */
-  readonly _parent?: ServerSocket | null;
-}
-
-/** Returns the socket below a TLS socket, or a plain socket itself. Closing either one closes both. */
-export const tcpSocketOf = (socket: ServerSocket): ServerSocket => socket._parent ?? socket;
+import type { ServerSocket } from '../../admission/server-socket.js';
 
 /**
  * Delay before idle connections are closed. A busy client's next write may already be in transit while its connection

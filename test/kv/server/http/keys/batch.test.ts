@@ -36,7 +36,7 @@ it('returns everything that the single responses hold', async () => {
   ];
   const results = opResultSchema.strict().array().parse(reply.json()['results']);
   expect(results).toEqual(expected.map((result) => ({ ...result, ...key, shard: 's1' })));
-  expect(api.api.clients.pools.data.bytes).toBe(0);
+  expect(api.gate.clients.pools.data.bytes).toBe(0);
 });
 
 it.each([

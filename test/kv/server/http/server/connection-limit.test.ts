@@ -9,7 +9,7 @@ beforeEach(async () => {
   vi.useFakeTimers({ toFake: ['performance'] });
   api = await new ApiFixture().start();
   // Admits seven connections.
-  api.api.connections.setLimit(8);
+  api.gate.connections.setLimit(8);
 });
 afterEach(async () => {
   vi.useRealTimers();
@@ -72,11 +72,11 @@ it('replaces a connection whose client left during a long request', async () => 
 });
 
 it('has capacity for a new client after the limit is lowered on busy connections', async () => {
-  api.api.connections.setLimit(16);
+  api.gate.connections.setLimit(16);
   api.kv.held = [];
   await connect(10, GET);
   api.kv.held = null;
-  api.api.connections.setLimit(8);
+  api.gate.connections.setLimit(8);
   expect(await status()).toBe(404);
 });
 
@@ -86,10 +86,10 @@ it('closes idle connections before busy ones when the limit is lowered', async (
   api.kv.held = null;
   await connect(2, GET);
   vi.advanceTimersByTime(2_000);
-  api.api.connections.setLimit(3);
+  api.gate.connections.setLimit(3);
   expect(destroyed()).toEqual([false, false, true, true]);
-  api.api.connections.setLimit(2);
-  expect(api.api.connections.open).toBe(1);
+  api.gate.connections.setLimit(2);
+  expect(api.gate.connections.open).toBe(1);
 });
 
 it('takes a connection from the client that has the most, and never from a smaller one', async () => {

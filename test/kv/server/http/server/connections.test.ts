@@ -50,7 +50,7 @@ describe('value size limit', () => {
     const reply = await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(VALUE_BYTES + 1), chunked });
     expect([reply.status, reply.json()['code']]).toEqual([413, 'value_too_large']);
     expect(api.kv.requests).toEqual([]);
-    expect(api.api.clients.pools.data.bytes).toBe(0);
+    expect(api.gate.clients.pools.data.bytes).toBe(0);
     // The next request of the same client works.
     expect((await api.call('PUT', '/v1/kv/a', { body: 'x' })).status).toBe(201);
   });
@@ -83,7 +83,7 @@ describe('value size limit', () => {
     await socket.until((text) => text.split('201 Created').length === 3);
     expect((await api.call('GET', '/v1/kv/a')).text).toBe('abcdef');
     expect((await api.call('GET', '/v1/kv/b')).text).toBe('abcdef');
-    expect(api.api.clients.pools.data.bytes).toBe(0);
+    expect(api.gate.clients.pools.data.bytes).toBe(0);
     socket.socket.destroy();
   });
 });

@@ -18,7 +18,7 @@ afterEach(() => {
   return api.stop();
 });
 
-const pool = () => api.api.clients.pools.data;
+const pool = () => api.gate.clients.pools.data;
 const as = (token: string) => ({ Authorization: token });
 const upload = (key: string, token = 'a', chunked = false) =>
   api.call('PUT', `/v1/kv/${key}`, { body: VALUE, chunked, headers: as(token) });
@@ -147,7 +147,7 @@ it("limits a token's rate, counting each operation of a batch but no admin reque
   vi.advanceTimersByTime(1_900);
   expect(await get('slow')).toBe(429);
   vi.advanceTimersByTime(200);
-  expect([await get('slow'), api.api.clients.rateLimited]).toEqual([404, 3]);
+  expect([await get('slow'), api.gate.clients.rateLimited]).toEqual([404, 3]);
 });
 
 it('keeps the connection of a rate-limited upload', async () => {

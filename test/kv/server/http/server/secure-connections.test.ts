@@ -8,7 +8,7 @@ import { TRUSTED_CALLER } from '../../../../../src/kv/api/access.js';
 import { JSON_BODY_BYTES_MAX } from '../../../../../src/kv/api/cluster-limits.js';
 import { fail } from '../../../../../src/kv/api/result.js';
 import { QuorateClient, type QuorateClientOptions } from '../../../../../src/kv/client/index.js';
-import { ANONYMOUS_LIMITS } from '../../../../../src/kv/server/http/server/anonymous-connections.js';
+import { ANONYMOUS_LIMITS } from '../../../../../src/kv/server/admission/anonymous-connections.js';
 import { credentialsOf, newAuthority } from '../../../../support/certificates.js';
 import { ApiFixture } from '../api-fixture.js';
 
@@ -87,7 +87,7 @@ describe('anonymous connections', () => {
     { tags: 'slow' },
     async (limit) => {
       vi.useFakeTimers({ toFake: ['setTimeout'] });
-      api.api.connections.setLimit(limit);
+      api.gate.connections.setLimit(limit);
       const client = await open(true);
       await statusOf(client, get(TOKEN));
       for (let i = 0; i < Math.min(limit, ANONYMOUS_LIMITS.connections + 1); i++) await open(false);

@@ -5,35 +5,36 @@
  * Admitted connections never take the whole limit, so a new client can always be given a response: it replaces an idle
  * or stalled connection, or one of the client that has the most, or else gets 429.
  */
-import { FairSet } from '../../../api/fair-set.js';
-import { STALLED_MS } from '../../admission/byte-pool.js';
-import { connectionOf } from './connection.js';
-import { type ServerSocket, tcpSocketOf } from './connections.js';
+import { FairSet } from '../../api/fair-set.js';
+import { type ServerSocket, tcpSocketOf } from './server-socket.js';
 
 const ADMITTED_SHARE = 7 / 8;
 /** What remains when a lower limit closes connections. Less than is admitted, because all of them may be streams. */
 const KEPT_SHARE = 3 / 4;
 /** A more recently used connection may have its next write in transit, whose outcome the client could not know. */
-const IDLE_MS = 1_000;
+export const IDLE_MS = 1_000;
 /** Bounds the work for one rejected request. */
 const SEARCH_MAX = 1_024;
 
 /** An admin can always get one connection. A probe is served without being admitted, so it displaces no busy one. */
-type RequestKind = 'data' | 'admin' | 'probe';
+export type RequestKind = 'data' | 'admin' | 'probe';
+
+/** What depends on the listener that a connection belongs to. */
+export interface ConnectionProtocol {
+  /** Tells a displaced connection that has no request why it is closed, in case one is in transit. */
+  reject(socket: ServerSocket): void;
+  /** True if an admitted connection has been waiting for its client for long. The times are `performance.now()`. */
+  isUnused(socket: ServerSocket, requestMs: number, nowMs: number): boolean;
+}
 
 export class ConnectionLimit {
-  readonly #reject: (socket: ServerSocket) => void;
+  readonly #protocols = new WeakMap<ServerSocket, ConnectionProtocol>();
   /** By address, and by whether they have sent anything. A flood of either kind displaces only its own kind. */
   readonly #pending = new FairSet<ServerSocket>();
   readonly #clients = new FairSet<ServerSocket>();
   /** `performance.now()` at each connection's latest request. */
   readonly #admitted = new Map<ServerSocket, number>();
   #limit = Number.POSITIVE_INFINITY;
-
-  /** @param reject writes 429 to a displaced connection that has no request, in case one is in transit */
-  constructor(reject: (socket: ServerSocket) => void) {
-    this.#reject = reject;
-  }
 
   get open(): number {
     return this.#pending.size + this.#admitted.size;
@@ -49,7 +50,8 @@ export class ConnectionLimit {
   }
 
   /** Call again with the TLS socket, which then takes the place of its TCP socket. */
-  add(socket: ServerSocket): void {
+  add(socket: ServerSocket, protocol: ConnectionProtocol): void {
+    this.#protocols.set(socket, protocol);
     this.#pending.delete(tcpSocketOf(socket));
     this.#pending.add(socket, `${socket.remoteAddress}${socket === tcpSocketOf(socket) ? '' : ' started'}`);
     socket.once('close', () => this.#forget(socket));
@@ -94,7 +96,7 @@ export class ConnectionLimit {
   #trimPending(): void {
     while (this.open > this.#limit && this.#pending.size > 0) {
       const socket = this.#pending.oldestOfLargest()!;
-      if (socket.writable && !socket._httpMessage) this.#reject(socket);
+      if (socket.writable) this.#protocols.get(socket)!.reject(socket);
       this.#close(socket);
     }
   }
@@ -105,7 +107,7 @@ export class ConnectionLimit {
     let left = Math.min(this.#admitted.size, SEARCH_MAX);
     for (const [socket, requestMs] of this.#admitted) {
       if (left-- === 0) break;
-      if (isUnused(socket, requestMs, nowMs) && isEligible(socket)) return socket;
+      if (this.#protocols.get(socket)!.isUnused(socket, requestMs, nowMs) && isEligible(socket)) return socket;
       this.#admitted.delete(socket);
       this.#admitted.set(socket, requestMs);
     }
@@ -122,14 +124,4 @@ export class ConnectionLimit {
     this.#admitted.delete(socket);
     this.#clients.delete(socket);
   }
-}
-
-/** True if the node is waiting for the client. A request being executed, or a stream that is read, is in use at any age. */
-function isUnused(socket: ServerSocket, requestMs: number, nowMs: number): boolean {
-  const { _httpMessage: response, readableEnded } = socket;
-  // A client that abandons a long poll leaves a half-closed connection behind.
-  if (!response || readableEnded) return nowMs - requestMs >= IDLE_MS;
-  const sinceMs =
-    !response.req.complete || response.writableEnded ? requestMs : connectionOf(socket)!.claim.blockedSinceMs;
-  return nowMs - sinceMs >= STALLED_MS;
 }

@@ -2,8 +2,8 @@
  * Limits connections that have not yet sent an authenticated request, in number, time and bytes. It works on TCP
  * sockets, so that it also covers TLS handshakes and bytes that never form a request.
  */
-import { JSON_BODY_BYTES_MAX } from '../../../api/cluster-limits.js';
-import { type ServerSocket, tcpSocketOf } from './connections.js';
+import { JSON_BODY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { type ServerSocket, tcpSocketOf } from './server-socket.js';
 
 export const ANONYMOUS_LIMITS = {
   /** The oldest is closed for a new one. Rejecting the newest would let silent connections lock out real clients. */

@@ -1,8 +1,7 @@
-/** Creates an HTTPS server that tells a plain HTTP client what is wrong, where Node.js would only disconnect it. */
-import type { ServerOptions } from 'node:http';
-import { createServer, type Server } from 'node:https';
+/** Schedules a server's TLS handshakes, and tells a plain client what is wrong, where Node.js would only disconnect it. */
 import type { Socket } from 'node:net';
-import { tcpSocketOf } from './connections.js';
+import type { Server } from 'node:tls';
+import { tcpSocketOf } from './server-socket.js';
 
 /** PEM text. */
 export interface ApiCertificate {
@@ -15,15 +14,15 @@ const HANDSHAKE_RECORD = 22;
 const RECORD_HEADER_BYTES = 5;
 
 /**
- * @param schedule decides when a handshake begins
+ * Must be called before anything else listens for the server's connections.
  * @param rejection returns the whole response for a client without TLS
+ * @param schedule decides when a handshake begins
  */
-export function createHttpsServer(
-  options: ServerOptions & ApiCertificate,
-  schedule: (socket: Socket, begin: () => void) => void,
+export function controlHandshakes(
+  server: Server,
   rejection: () => string,
-): Server {
-  const server = createServer(options);
+  schedule: (socket: Socket, begin: () => void) => void,
+): void {
   const [startTls] = server.listeners('connection');
   server.removeAllListeners('connection');
   server.on('connection', (socket: Socket) => {
@@ -50,7 +49,6 @@ export function createHttpsServer(
     // of input, and then never completes a write, so the socket and its request would stay open.
     setImmediate(() => tcpSocketOf(socket)._handle?.getpeername({}) === 0 || socket.destroy());
   });
-  return server;
 }
 
 const recordBytes = (record: Buffer): number => RECORD_HEADER_BYTES + Math.min(record.readUInt16BE(3), 2 ** 14);

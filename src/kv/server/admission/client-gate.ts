@@ -1,0 +1,59 @@
+/** The limits that all of a node's client listeners share: memory, time and connections. See docs/design/overload.md. */
+import type { Server } from 'node:net';
+import { Server as TlsServer } from 'node:tls';
+import type { ApiError } from '../../api/index.js';
+import { AnonymousConnections } from './anonymous-connections.js';
+import { type Client, Clients } from './clients.js';
+import { ConnectionLimit, type ConnectionProtocol, type RequestKind } from './connection-limit.js';
+import type { ServerSocket } from './server-socket.js';
+import { controlHandshakes } from './tls-handshakes.js';
+
+/** Charged for a TLS handshake, whose time is spent in native code. */
+const HANDSHAKE_MS = 0.7;
+
+export const TOO_MANY_REQUESTS: ApiError = {
+  code: 'overloaded',
+  detail: "the token has exceeded its role's requests_per_second on this node; retry later",
+};
+
+export class ClientGate {
+  readonly clients: Clients;
+  /** Unlimited until `setLimit` is called. */
+  readonly connections = new ConnectionLimit();
+  readonly #anonymous: AnonymousConnections | null;
+
+  /**
+   * @param inflightBytes the memory that requests on keys may hold together
+   * @param isSecure true with TLS or tokens. Limits connections until they have passed both.
+   */
+  constructor(inflightBytes: number, isSecure: boolean) {
+    this.clients = new Clients(inflightBytes);
+    this.#anonymous = isSecure ? new AnonymousConnections() : null;
+  }
+
+  /**
+   * Subjects a new server's connections to the limits.
+   * @param tlsRequired returns the whole response of a TLS server to a client without TLS
+   */
+  guard(server: Server, protocol: ConnectionProtocol, tlsRequired: () => string): void {
+    const { connections, clients } = this;
+    if (server instanceof TlsServer) {
+      controlHandshakes(server, tlsRequired, (socket, begin) => {
+        connections.markStarted(socket);
+        clients.scheduler.anonymous.run(begin, HANDSHAKE_MS);
+      });
+      server.on('secureConnection', (socket) => connections.add(socket, protocol));
+    }
+    server.on('connection', (socket) => {
+      this.#anonymous?.add(socket);
+      connections.add(socket, protocol);
+    });
+  }
+
+  /** Call for each request that has a valid token. If it returns false, the response must close the connection. */
+  admit(socket: ServerSocket, client: Client, kind: RequestKind): boolean {
+    if (!this.connections.admit(socket, client.name, kind)) return false;
+    this.#anonymous?.release(socket);
+    return true;
+  }
+}

@@ -1,0 +1,88 @@
+/** Parses the arguments of commands, with Valkey's error texts. All functions throw `CommandError`. */
+import { EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
+import { isInt64, parseInt64 } from '../../../api/counter.js';
+import { REDIS_DATABASES } from '../../../api/redis-keys.js';
+import type { Deadline } from '../keyspace/workspace.js';
+import { type Bytes, CommandError } from '../protocol/reply.js';
+import type { Args } from './definition.js';
+
+export const syntaxError = (): CommandError => new CommandError('ERR syntax error');
+
+export const arityError = (name: string): CommandError =>
+  new CommandError(`ERR wrong number of arguments for '${name}' command`);
+
+/** Returns a keyword in lower case. It is cut short first, because an argument can have megabytes. */
+export const keyword = (arg: Bytes): string => arg.slice(0, 64).toLowerCase();
+
+export function integer(arg: Bytes, error = 'ERR value is not an integer or out of range'): bigint {
+  const value = parseInt64(arg);
+  if (value === null) throw new CommandError(error);
+  return value;
+}
+
+export function addIntegers(a: bigint, b: bigint): bigint {
+  if (!isInt64(a + b)) throw new CommandError('ERR increment or decrement would overflow');
+  return a + b;
+}
+
+export function databaseNumber(arg: Bytes): number {
+  const database = Number(integer(arg));
+  if (Math.abs(database) >= 2 ** 31)
+    throw new CommandError('ERR value is out of range, value must between -2147483648 and 2147483647');
+  if (database < 0 || database >= REDIS_DATABASES) throw new CommandError('ERR DB index is out of range');
+  return database;
+}
+
+/** How a command gives an expiry, by the name of SET's option. */
+export const TIME_UNITS = {
+  ex: { unitMs: 1_000n, isRelative: true },
+  px: { unitMs: 1n, isRelative: true },
+  exat: { unitMs: 1_000n, isRelative: false },
+  pxat: { unitMs: 1n, isRelative: false },
+} as const;
+export type TimeUnit = keyof typeof TIME_UNITS;
+
+export const invalidExpireTime = (args: Args): CommandError =>
+  new CommandError(`ERR invalid expire time in '${keyword(args[0]!)}' command`);
+
+export function deadlineOf(args: Args, time: bigint, unit: TimeUnit, nowMs: number): Deadline {
+  const { unitMs, isRelative } = TIME_UNITS[unit];
+  const atMs = time * unitMs + (isRelative ? BigInt(nowMs) : 0n);
+  if (!isInt64(time * unitMs) || !isInt64(atMs)) throw invalidExpireTime(args);
+  if (atMs > EXPIRES_AT_MAX) throw new CommandError(`${invalidExpireTime(args).message}: the limit is the year 9999`);
+  return { atMs: Number(atMs), isRelative };
+}
+
+export interface ScanOptions {
+  readonly pattern: Bytes | null;
+  readonly count: number;
+  /** In lower case. */
+  readonly type: string | null;
+  readonly hasValues: boolean;
+}
+
+export function scanCursor(arg: Bytes): bigint {
+  if (!/^\+?\d{1,20}$/.test(arg) || BigInt(arg) >= 2n ** 64n) throw new CommandError('ERR invalid cursor');
+  return BigInt(arg);
+}
+
+/** Parses what follows the cursor of SCAN, HSCAN or SSCAN. */
+export function scanOptions(options: Args, of: 'database' | 'hash' | 'set'): ScanOptions {
+  const parsed = { pattern: null as Bytes | null, count: 10, type: null as string | null, hasValues: of === 'hash' };
+  for (let at = 0; at < options.length; at++) {
+    const option = keyword(options[at]!);
+    if (option === 'novalues') {
+      if (of !== 'hash') throw new CommandError('ERR NOVALUES option can only be used in HSCAN');
+      parsed.hasValues = false;
+      continue;
+    }
+    const value = options[++at];
+    if (value === undefined) throw syntaxError();
+    if (option === 'match') parsed.pattern = value;
+    else if (option === 'count') parsed.count = Number(integer(value));
+    else if (option === 'type' && of === 'database') parsed.type = keyword(value);
+    else throw syntaxError();
+    if (parsed.count < 1) throw syntaxError();
+  }
+  return parsed;
+}

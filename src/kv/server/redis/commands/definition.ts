@@ -1,0 +1,116 @@
+/** What an entry of the command table consists of, and what it may use. */
+import type { Requirement } from '../../../api/access.js';
+import type { Idempotency, KvOutcome, KvRequest, KvService, RequestContext } from '../../../api/index.js';
+import type { Snapshot, Workspace } from '../keyspace/workspace.js';
+import type { Bytes, Protocol, Reply } from '../protocol/reply.js';
+
+/** A command's name and its arguments, as sent. */
+export type Args = readonly Bytes[];
+
+export type CommandGroup =
+  | 'connection'
+  | 'server'
+  | 'string'
+  | 'generic'
+  | 'hash'
+  | 'set'
+  | 'transactions'
+  | 'scripting'
+  | 'pubsub';
+
+/** Positions in `Args`. A negative `last` counts from the end. With `countAt`, that argument is the number of keys. */
+export type KeyPositions =
+  | { readonly first: number; readonly last: number; readonly step: number }
+  | { readonly countAt: number };
+
+export const ONE_KEY: KeyPositions = { first: 1, last: 1, step: 1 };
+export const ALL_KEYS: KeyPositions = { first: 1, last: -1, step: 1 };
+
+/** A command as operations of the store, which need no snapshot and never conflict. */
+export interface DirectCall {
+  /** Called for each distinct key of the command. */
+  readonly request: (key: Buffer, idempotency: Idempotency | null) => KvRequest;
+  /** Returns undefined if nothing was written, and `run` must determine the reply. */
+  reply(outcomes: readonly KvOutcome[]): Reply | undefined;
+}
+
+/** The node, as commands see it. */
+export interface NodeServices {
+  readonly kv: KvService;
+  readonly valueBytes: number;
+  /** The version of Quorate. */
+  readonly version: string;
+  /** Returns figures for INFO. */
+  status(): { readonly connections: number; readonly uptimeMs: number };
+}
+
+/** The state of a connection. */
+export interface Session {
+  readonly id: number;
+  readonly node: NodeServices;
+  readonly isAuthenticated: boolean;
+  protocol: Protocol;
+  database: number;
+  name: Bytes | null;
+  /** @throws CommandError if the token is not valid */
+  authenticate(token: Bytes): Promise<void>;
+  /** @throws CommandError unless the token meets the requirements now */
+  check(requirements: readonly Requirement[]): void;
+  /** Begins to queue commands. */
+  beginBlock(): void;
+  /** Ends the queueing. Returns the reply to EXEC, or undefined if that follows once the block has run. */
+  endBlock(action: 'exec' | 'discard'): Reply | undefined;
+  watch(keys: Args, context: RequestContext): Promise<void>;
+  unwatch(): void;
+  /** Returns to the state of a new connection. */
+  reset(): void;
+  /** Closes the connection after the reply. */
+  quit(): void;
+}
+
+/**
+ * A command. Its functions throw `CommandError` for an error reply. The number of arguments and the access to the keys
+ * have been checked before. A command without `run`, `serve` and `control` is a script.
+ */
+export interface Command {
+  /** In lower case. A subcommand is `client|id`. */
+  readonly name: string;
+  readonly group: CommandGroup;
+  /** The number of arguments with the name. Negative for a minimum. */
+  readonly arity: number;
+  readonly keys?: KeyPositions;
+  /** What the token must be granted on the keys. */
+  readonly access?: 'read' | 'readwrite';
+  /** May be sent before AUTH. */
+  readonly allowsAnonymous?: true;
+  /** Works on a whole database, so it cannot be part of an atomic step. */
+  readonly isDatabaseWide?: true;
+  /** What happens to it between MULTI and EXEC. Default: it is queued. */
+  readonly inBlock?: 'rejected' | 'runs';
+  /** Runs as part of an atomic step, possibly several times and in another thread. Only these exist in scripts. */
+  run?(db: Workspace, args: Args): Reply;
+  /** A faster equivalent of `run`, for a command that is alone in its step. Returns null if there is none. */
+  direct?(args: Args, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null;
+  /** Runs after the connection's earlier commands, and before its later ones. In a block, it runs after the commit. */
+  serve?(session: Session, args: Args, context: RequestContext): Reply | Promise<Reply>;
+  /** Runs on arrival, so that a pipeline of blocks needs no commit for each. See `Session.endBlock` for undefined. */
+  control?(session: Session, args: Args): Reply | undefined;
+}
+
+/** Returns the keys among the arguments, or none if their count is invalid. */
+export function keysOf({ keys }: Command, args: Args): Args {
+  if (keys === undefined) return [];
+  if ('countAt' in keys) {
+    const count = Number(args[keys.countAt]);
+    return count > 0 ? args.slice(keys.countAt + 1, keys.countAt + 1 + count) : [];
+  }
+  const found: Bytes[] = [];
+  const last = keys.last < 0 ? args.length + keys.last : keys.last;
+  for (let at = keys.first; at <= last; at += keys.step) found.push(args[at]!);
+  return found;
+}
+
+/** Gives commands their group, and their key if that is the first argument. */
+export function defineCommands(group: CommandGroup, commands: readonly Omit<Command, 'group'>[]): Command[] {
+  return commands.map((command) => ({ group, ...(command.access && { keys: ONE_KEY }), ...command }));
+}

@@ -1,0 +1,124 @@
+/** The commands on keys of any type. */
+import type { Workspace } from '../keyspace/workspace.js';
+import { CommandError, OK, type Reply } from '../protocol/reply.js';
+import { deadlineOf, integer, keyword, TIME_UNITS, type TimeUnit } from './arguments.js';
+import { ALL_KEYS, type Args, type Command, type DirectCall, defineCommands } from './definition.js';
+
+const TWO_KEYS = { first: 1, last: 2, step: 1 };
+
+const DIRECT_DELETE: DirectCall = {
+  request: (key, idempotency) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency }),
+  reply: (outcomes) => outcomes.filter(({ kind }) => kind === 'deleted').length,
+};
+
+const deleting = (name: string): Omit<Command, 'group'> => ({
+  name,
+  arity: -2,
+  keys: ALL_KEYS,
+  access: 'readwrite',
+  run: (db, args) => args.slice(1).filter((key) => db.delete(key)).length,
+  direct: () => DIRECT_DELETE,
+});
+
+/** Returns false if nothing was renamed. */
+function rename(db: Workspace, [, from, to]: Args, mayReplace: boolean): boolean {
+  if (!db.exists(from!)) throw new CommandError('ERR no such key');
+  if (from === to || (!mayReplace && db.exists(to!))) return false;
+  db.rename(from!, to!);
+  return true;
+}
+
+function expireOptions(args: Args): Set<string> {
+  const options = new Set<string>();
+  for (const arg of args.slice(3)) {
+    if (!['nx', 'xx', 'gt', 'lt'].includes(keyword(arg))) throw new CommandError(`ERR Unsupported option ${arg}`);
+    options.add(keyword(arg));
+  }
+  if (options.has('nx') && options.size > 1)
+    throw new CommandError('ERR NX and XX, GT or LT options at the same time are not compatible');
+  if (options.has('gt') && options.has('lt'))
+    throw new CommandError('ERR GT and LT options at the same time are not compatible');
+  return options;
+}
+
+const expiring = (name: string, unit: TimeUnit): Omit<Command, 'group'> => ({
+  name,
+  arity: -3,
+  access: 'readwrite',
+  run(db, args) {
+    const key = args[1]!;
+    const options = expireOptions(args);
+    const deadline = deadlineOf(args, integer(args[2]!), unit, db.nowMs);
+    if (!db.exists(key)) return 0;
+    const oldMs = db.deadline(key)?.atMs ?? Number.POSITIVE_INFINITY;
+    const holds: Record<string, boolean> = {
+      nx: !Number.isFinite(oldMs),
+      xx: Number.isFinite(oldMs),
+      gt: deadline.atMs > oldMs,
+      lt: deadline.atMs < oldMs,
+    };
+    if (![...options].every((option) => holds[option])) return 0;
+    db.expire(key, deadline);
+    return 1;
+  },
+});
+
+const reportingExpiry = (name: string, unit: TimeUnit): Omit<Command, 'group'> => ({
+  name,
+  arity: 2,
+  access: 'read',
+  run(db, [, key]): Reply {
+    const deadline = db.deadline(key!);
+    if (deadline === null) return db.exists(key!) ? -1 : -2;
+    const { unitMs, isRelative } = TIME_UNITS[unit];
+    return Math.round(Math.max(0, deadline.atMs - (isRelative ? db.nowMs : 0)) / Number(unitMs));
+  },
+});
+
+export const KEY_COMMANDS = defineCommands('generic', [
+  deleting('del'),
+  deleting('unlink'),
+  {
+    name: 'exists',
+    arity: -2,
+    keys: ALL_KEYS,
+    access: 'read',
+    run: (db, args) => args.slice(1).filter((key) => db.exists(key)).length,
+  },
+  { name: 'type', arity: 2, access: 'read', run: (db, [, key]) => ({ status: db.typeOf(key!) }) },
+  {
+    name: 'rename',
+    arity: 3,
+    keys: TWO_KEYS,
+    access: 'readwrite',
+    run(db, args) {
+      rename(db, args, true);
+      return OK;
+    },
+  },
+  {
+    name: 'renamenx',
+    arity: 3,
+    keys: TWO_KEYS,
+    access: 'readwrite',
+    run: (db, args) => Number(rename(db, args, false)),
+  },
+  expiring('expire', 'ex'),
+  expiring('pexpire', 'px'),
+  expiring('expireat', 'exat'),
+  expiring('pexpireat', 'pxat'),
+  reportingExpiry('ttl', 'ex'),
+  reportingExpiry('pttl', 'px'),
+  reportingExpiry('expiretime', 'exat'),
+  reportingExpiry('pexpiretime', 'pxat'),
+  {
+    name: 'persist',
+    arity: 2,
+    access: 'readwrite',
+    run(db, [, key]) {
+      if (db.deadline(key!) === null) return 0;
+      db.expire(key!, null);
+      return 1;
+    },
+  },
+]);

@@ -1,0 +1,120 @@
+/** The commands that describe the server. Libraries call them when they connect. */
+import { REDIS_DATABASES } from '../../../api/redis-keys.js';
+import { Glob } from '../protocol/glob.js';
+import { CommandError, type Reply } from '../protocol/reply.js';
+import { keyword } from './arguments.js';
+import { REDIS_VERSION } from './connection.js';
+import { type Args, type Command, defineCommands, keysOf, type Session } from './definition.js';
+
+const PATTERNS_MAX = 64;
+
+function info({ node }: Session, args: Args): Reply {
+  const { connections, uptimeMs } = node.status();
+  const sections = {
+    Server: {
+      redis_version: REDIS_VERSION,
+      server_name: 'quorate',
+      quorate_version: node.version,
+      redis_mode: 'standalone',
+      arch_bits: 64,
+      uptime_in_seconds: Math.floor(uptimeMs / 1_000),
+    },
+    Clients: { connected_clients: connections },
+    Memory: { maxmemory: 0, maxmemory_policy: 'noeviction' },
+    Persistence: { loading: 0 },
+    Replication: { role: 'master', connected_slaves: 0 },
+    Cluster: { cluster_enabled: 0 },
+    // Counting keys takes a scan, and would reveal those of other tokens.
+    Keyspace: {},
+  };
+  const wanted = new Set(args.slice(1).map(keyword));
+  const wantsAll = wanted.size === 0 || ['all', 'default', 'everything'].some((name) => wanted.has(name));
+  const texts = Object.entries(sections)
+    .filter(([title]) => wantsAll || wanted.has(title.toLowerCase()))
+    .map(([title, fields]) =>
+      [`# ${title}`, ...Object.entries(fields).map((field) => field.join(':')), ''].join('\r\n'),
+    );
+  return { verbatim: texts.join('\r\n'), format: 'txt' };
+}
+
+function configGet({ node }: Session, args: Args): Reply {
+  if (args.length - 2 > PATTERNS_MAX) throw new CommandError(`ERR too many patterns: the limit is ${PATTERNS_MAX}`);
+  const settings = {
+    appendonly: 'yes',
+    appendfsync: 'always',
+    'cluster-enabled': 'no',
+    databases: String(REDIS_DATABASES),
+    maxmemory: '0',
+    'maxmemory-policy': 'noeviction',
+    'proto-max-bulk-len': String(node.valueBytes),
+    save: '',
+    timeout: '0',
+  };
+  const globs = args.slice(2).map((pattern) => new Glob(pattern.toLowerCase()));
+  return {
+    map: Object.entries(settings).flatMap((entry) => (globs.some((glob) => glob.matches(entry[0])) ? entry : [])),
+  };
+}
+
+export const SERVER_COMMANDS = defineCommands('server', [
+  { name: 'info', arity: -1, serve: info },
+  { name: 'config|get', arity: -3, serve: configGet },
+  {
+    name: 'time',
+    arity: 1,
+    run: ({ nowMs }) => [String(Math.floor(nowMs / 1_000)), String((nowMs % 1_000) * 1_000)],
+  },
+]);
+
+/** What COMMAND needs of the table that it is part of. */
+interface Table {
+  all(): readonly Command[];
+  /** @throws CommandError */
+  find(args: Args): Command;
+}
+
+const topName = ({ name }: Command): string => name.split('|')[0]!;
+
+function describe(name: string, commands: readonly Command[]): Reply {
+  const command = commands.find((entry) => entry.name === name);
+  const subcommands = commands.filter((entry) => entry.name.startsWith(`${name}|`));
+  if (command === undefined && subcommands.length === 0) return null;
+  const { keys, access, run, allowsAnonymous, inBlock } = command ?? {};
+  const flags = Object.entries({
+    write: access === 'readwrite',
+    readonly: access === 'read',
+    noscript: run === undefined,
+    no_auth: allowsAnonymous,
+    no_multi: inBlock === 'rejected',
+    movablekeys: keys !== undefined && 'countAt' in keys,
+  }).flatMap(([status, isSet]) => (isSet ? [{ status }] : []));
+  const positions = keys === undefined || 'countAt' in keys ? [0, 0, 0] : [keys.first, keys.last, keys.step];
+  // The three sets are the ACL categories, tips and key specifications.
+  const details = [{ set: [] }, { set: [] }, { set: [] }, subcommands.map((entry) => describe(entry.name, commands))];
+  return [name, command?.arity ?? -2, { set: flags }, ...positions, ...details];
+}
+
+/** Returns COMMAND with its subcommands. */
+export function introspectionCommands(table: Table): Command[] {
+  const names = (): string[] => [...new Set(table.all().map(topName))];
+  const asked = (args: Args): string[] => {
+    if (args.length - 2 > 1_000) throw new CommandError('ERR too many command names: the limit is 1000');
+    return args.length > 2 ? args.slice(2).map(keyword) : names();
+  };
+  const describeAll = (_session: Session, args: Args): Reply => asked(args).map((name) => describe(name, table.all()));
+  return defineCommands('server', [
+    { name: 'command', arity: -1, serve: describeAll },
+    { name: 'command|info', arity: -2, serve: describeAll },
+    { name: 'command|count', arity: 2, serve: () => names().length },
+    { name: 'command|list', arity: 2, serve: () => table.all().map(({ name }) => name) },
+    {
+      name: 'command|getkeys',
+      arity: -3,
+      serve(_session, args) {
+        const keys = keysOf(table.find(args.slice(2)), args.slice(2));
+        if (keys.length === 0) throw new CommandError('ERR The command has no key arguments');
+        return keys;
+      },
+    },
+  ]);
+}

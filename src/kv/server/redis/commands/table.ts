@@ -1,0 +1,51 @@
+/** The table of all commands. Arity, key positions, permissions, COMMAND and the list in docs/redis.md follow from it. */
+import { CommandError } from '../protocol/reply.js';
+import { arityError, keyword } from './arguments.js';
+import { HASH_COMMANDS, SET_COMMANDS } from './collections.js';
+import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.js';
+import type { Args, Command } from './definition.js';
+import { KEY_COMMANDS } from './keys.js';
+import { introspectionCommands, SERVER_COMMANDS } from './server.js';
+import { STRING_COMMANDS } from './strings.js';
+import { UNSUPPORTED } from './unsupported.js';
+
+export const COMMANDS: readonly Command[] = [
+  ...CONNECTION_COMMANDS,
+  ...SERVER_COMMANDS,
+  ...introspectionCommands({ all: () => COMMANDS, find: findCommand }),
+  ...STRING_COMMANDS,
+  ...KEY_COMMANDS,
+  ...HASH_COMMANDS,
+  ...SET_COMMANDS,
+  ...BLOCK_COMMANDS,
+];
+
+const BY_NAME = new Map(COMMANDS.map((command) => [command.name, command]));
+const CONTAINERS = new Set(COMMANDS.flatMap(({ name }) => (name.includes('|') ? name.split('|', 1) : [])));
+/** How much of a request an error quotes. */
+const QUOTED_BYTES = 128;
+
+/** @throws CommandError if there is no such command, or the number of arguments is wrong */
+export function findCommand(args: Args): Command {
+  const top = keyword(args[0]!);
+  const isContainer = CONTAINERS.has(top);
+  const name = isContainer && args.length > 1 ? `${top}|${keyword(args[1]!)}` : top;
+  const command = isContainer || !top.includes('|') ? BY_NAME.get(name) : undefined;
+  if (command === undefined)
+    throw isContainer && name === top ? arityError(top) : unknownCommand(name, args, isContainer);
+  if (command.arity < 0 ? args.length < -command.arity : args.length !== command.arity) throw arityError(name);
+  return command;
+}
+
+/** Libraries probe for commands and look for Valkey's words in the error, so the limit only follows them. */
+function unknownCommand(name: string, args: Args, isContainer: boolean): CommandError {
+  const limit = UNSUPPORTED.get(name);
+  const [command, subcommand] = args.slice(0, 2).map((arg) => arg.slice(0, QUOTED_BYTES));
+  const unknown = isContainer ? `ERR unknown subcommand '${subcommand}'` : `ERR unknown command '${command}'`;
+  if (limit !== undefined) return new CommandError(`${unknown}: not supported; ${limit}`);
+  if (isContainer) return new CommandError(`${unknown}. Try ${command!.toUpperCase()} HELP.`);
+  let quoted = '';
+  for (let at = 1; at < args.length && quoted.length < QUOTED_BYTES; at++)
+    quoted += `'${args[at]!.slice(0, QUOTED_BYTES - quoted.length)}' `;
+  return new CommandError(`${unknown}, with args beginning with: ${quoted}`);
+}

@@ -1,0 +1,37 @@
+/** The commands of Valkey that Quorate does not have, each with the limit that its error names. */
+
+const LIMITS: Readonly<Record<string, string>> = {
+  'Quorate has no lists, so job queues do not work':
+    'blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem lset ltrim ' +
+    'rpop rpoplpush rpush rpushx sort sort_ro',
+  'Quorate has no sorted sets':
+    'bzmpop bzpopmax bzpopmin zadd zcard zcount zdiff zdiffstore zincrby zinter zintercard zinterstore zlexcount zmpop ' +
+    'zmscore zpopmax zpopmin zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex ' +
+    'zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore ' +
+    'geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore',
+  'Quorate has no streams':
+    'xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim',
+  'Quorate has no bitmaps or HyperLogLogs':
+    'bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfdebug pfmerge pfselftest',
+  'Quorate has no operations between sets, and no random picks':
+    'sdiff sdiffstore sinter sintercard sinterstore smove spop srandmember sunion sunionstore hrandfield randomkey',
+  'only whole keys expire in Quorate':
+    'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl',
+  'every Quorate node serves all keys; connect to it as to a standalone server':
+    'asking cluster readonly readwrite sentinel spublish ssubscribe sunsubscribe',
+  'Quorate replicates by Raft, and a majority has stored every write that it acknowledges':
+    'failover psync replconf replicaof role slaveof sync wait waitaof bgrewriteaof bgsave lastsave save',
+  'Quorate clears one database at a time; use FLUSHDB': 'flushall swapdb',
+  'Quorate has no functions; use EVAL': 'fcall fcall_ro function',
+  'Quorate has no client-side caching': 'client|tracking client|caching client|trackinginfo client|getredir',
+  'Quorate never evicts keys': 'object memory touch client|no-evict client|no-touch',
+  "administer Quorate with the 'quorate' command":
+    'acl commandlog debug latency module monitor shutdown slowlog config|set config|resetstat config|rewrite client|kill ' +
+    'client|list client|pause client|unpause client|unblock',
+  'see COMMAND LIST for the commands of Quorate':
+    'copy delifeq dump hgetdel lcs lolwut migrate move msetex restore substr pubsub client|info client|reply command|docs',
+};
+
+export const UNSUPPORTED: ReadonlyMap<string, string> = new Map(
+  Object.entries(LIMITS).flatMap(([limit, names]) => names.split(' ').map((name) => [name, limit] as const)),
+);

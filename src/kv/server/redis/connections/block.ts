@@ -1,0 +1,92 @@
+/** Collects commands into a step: a single one, or those between MULTI and EXEC. */
+import type { Requirement } from '../../../api/access.js';
+import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { databaseNumber } from '../commands/arguments.js';
+import { type Args, type Command, keysOf } from '../commands/definition.js';
+import { nameOf, TOO_MANY_KEYS } from '../keyspace/workspace.js';
+import { type Bytes, CommandError, ELEMENT_BYTES, replyOf, toBuffer } from '../protocol/reply.js';
+import type { Step } from '../steps/step.js';
+
+/** A command whose arguments have passed the checks that need no data. */
+export interface Call {
+  readonly command: Command;
+  readonly args: Args;
+  /** Those of its keys, each once. */
+  readonly names: readonly Bytes[];
+  readonly bytes: number;
+}
+
+/** @throws CommandError if it has too many keys, or one that is too long */
+export function callOf(command: Command, args: Args, database: number): Call {
+  const keys = keysOf(command, args);
+  const distinct = keys.length > 1 ? [...new Set(keys)] : keys;
+  if (distinct.length > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
+  const bytes = args.reduce((sum, arg) => sum + arg.length + ELEMENT_BYTES, 0);
+  return { command, args, names: distinct.map((key) => nameOf(database, key)), bytes };
+}
+
+/** A script needs only to read the keys that it declares. What it does with them is checked once it has run. */
+export const requirementsOf = ({ command, names }: Call): Requirement[] =>
+  names.map((name) => ({ access: command.access!, keys: toBuffer(name) }));
+
+export const isScript = ({ command }: Call): boolean => command.run === undefined && command.serve === undefined;
+
+/** @param watched null unless it is a block */
+export function stepOf(database: number, calls: readonly Call[], watched: Step['watched']): Step {
+  const hasScript = calls.some(isScript);
+  return {
+    database,
+    calls: calls.map(({ args }) => args),
+    watched,
+    names:
+      watched === null ? calls[0]!.names : [...new Set([...watched.keys(), ...calls.flatMap(({ names }) => names)])],
+    bytes: calls.reduce((sum, { bytes }) => sum + bytes, 0),
+    isReadOnly: !hasScript && calls.every(({ command }) => command.access !== 'readwrite'),
+    hasScript,
+    isSlow: false,
+    failure: null,
+  };
+}
+
+/** The commands since MULTI. */
+export class Block {
+  /** Empty once it is aborted. */
+  calls: Call[] = [];
+  /** That of the next command. */
+  database: number;
+  bytes = 0;
+  isAborted = false;
+  readonly #names: Set<Bytes>;
+
+  constructor(database: number, watched: Iterable<Bytes>) {
+    this.database = database;
+    this.#names = new Set(watched);
+  }
+
+  /** @throws CommandError if the command cannot be part of the block */
+  add(call: Call, bytesMax: number): void {
+    const { command, args } = call;
+    if (command.inBlock === 'rejected')
+      throw new CommandError(`ERR Command '${command.name}' not allowed inside a transaction`);
+    if (command.isDatabaseWide)
+      throw new CommandError(`ERR '${command.name}' works on a whole database, which cannot be part of an atomic step`);
+    if (this.isAborted) return;
+    for (const name of call.names) this.#names.add(name);
+    if (this.#names.size > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
+    this.bytes += call.bytes;
+    if (this.bytes > bytesMax) throw new CommandError(`ERR transaction too large: the limit is ${bytesMax} bytes`);
+    this.calls.push(call);
+    try {
+      if (command.name === 'select') this.database = databaseNumber(args[1]!);
+    } catch (error) {
+      // EXEC reports it.
+      replyOf(error);
+    }
+  }
+
+  abort(): void {
+    this.isAborted = true;
+    this.calls = [];
+    this.bytes = 0;
+  }
+}

@@ -1,0 +1,350 @@
+/**
+ * Joins a socket to its session, within the client's share of the node's time and memory. See docs/design/overload.md.
+ *
+ * Input is parsed only while no command of the connection is running. Output may queue as far as the budget allows,
+ * because many clients send a whole pipeline before they read.
+ */
+import type { Socket } from 'node:net';
+import type { Caller } from '../../../api/access.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../../api/allowance.js';
+import { TXN_NARROW_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { ERRORS } from '../../../api/errors.js';
+import type { ApiError } from '../../../api/index.js';
+import type { ApiMetrics, RequestLog } from '../../../api/request-observers.js';
+import type { Tracer } from '../../../api/tracing.js';
+import { BYTES_PER_MS, Claim, type PoolHold, STALLED_MS } from '../../admission/byte-pool.js';
+import { type ClientGate, TOO_MANY_REQUESTS } from '../../admission/client-gate.js';
+import { type Client, RequestClaim } from '../../admission/clients.js';
+import { IDLE_MS } from '../../admission/connection-limit.js';
+import { keyword } from '../commands/arguments.js';
+import type { Command } from '../commands/definition.js';
+import { type Bytes, CommandError, encodeReply, errorReply, isError, type Reply } from '../protocol/reply.js';
+import {
+  ANONYMOUS_PARSER_LIMITS,
+  ProtocolError,
+  parserLimits,
+  type Request,
+  RequestParser,
+} from '../protocol/request-parser.js';
+import { TIMEOUT_MS } from '../steps/group.js';
+import type { Call } from './block.js';
+import { ClientSession, type Peer, requestBytesMax, type SessionServices } from './session.js';
+
+/** What a paused socket may have read already. */
+const PAUSED_BYTES = 160 * 1024;
+/** A request exists as text, as a buffer and as a log entry. */
+const INPUT_COPIES = 3;
+/** Output is written in slices, so that progress shows, and a long reply is not copied all at once. */
+const SLICE_BYTES = 65_536;
+/** The typical cost of a command after it has been parsed. */
+const COMMAND_MS = 0.015;
+/** How many requests are parsed between two looks at the client's time. */
+const REQUESTS_PER_CHECK = 64;
+/** Closing with unread input makes the kernel drop the last replies, so input is discarded for this long first. */
+const LINGER_MS = 1_000;
+/** The words of an HTTP request. A web page can send one to any port, and its body would be run as commands. */
+const HTTP_WORDS = new Set(['post', 'host:']);
+
+export const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n';
+
+export const REDIS_OPERATIONS = ['redisRead', 'redisWrite', 'redisAtomic', 'redisOther'] as const;
+
+function operationOf(command: Command | null): (typeof REDIS_OPERATIONS)[number] {
+  if (command?.name === 'exec' || (command?.group === 'scripting' && command.serve === undefined)) return 'redisAtomic';
+  if (command?.access === undefined) return 'redisOther';
+  return command.access === 'read' ? 'redisRead' : 'redisWrite';
+}
+
+export interface ConnectionServices extends SessionServices {
+  readonly gate: ClientGate;
+  readonly log: RequestLog;
+  readonly metrics: ApiMetrics;
+  readonly tracer: Tracer | undefined;
+  /** Counts the answered commands by name. */
+  readonly commandCounts: Map<string, number>;
+}
+
+/** The memory that a connection holds between requests, in one direction. */
+class Buffered {
+  readonly claim: Claim;
+  readonly hold: PoolHold;
+
+  constructor(client: Client, lane: string, evict: () => void) {
+    this.claim = new Claim(client);
+    this.claim.evict = evict;
+    this.hold = this.claim.hold(lane);
+  }
+}
+
+export class Connection implements Peer {
+  readonly id: number;
+  readonly address: string | undefined;
+  readonly #socket: Socket;
+  readonly #services: ConnectionServices;
+  readonly #parser = new RequestParser();
+  readonly #session: ClientSession;
+  #client!: Client;
+  #inputMemory!: Buffered;
+  #outputMemory!: Buffered;
+  /** Encoded replies that the socket has not been given. */
+  readonly #output: Bytes[] = [];
+  #outputBytes = 0;
+  /** True while commands run, or while it waits for memory or for its turn. */
+  #isBusy = false;
+  /** Set while it waits for the client to read. */
+  #isBlocked = false;
+  /** Nothing more is parsed. */
+  #isEnding = false;
+  #stopChecking: (() => void) | null = null;
+  #lastCommand: Command | null = null;
+  #lastError: ApiError['code'] | undefined;
+
+  constructor(id: number, socket: Socket, services: ConnectionServices) {
+    this.id = id;
+    this.address = socket.remoteAddress;
+    this.#socket = socket;
+    this.#services = services;
+    this.#assign(services.gate.clients.of(null, this.address, false));
+    this.#session = new ClientSession(services, this);
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
+    // A client may half-close after sending its commands (`nc -N`) and still expect the replies.
+    socket.on('end', () => this.#wake());
+    socket.on('drain', () => this.#flush());
+    socket.on('error', () => socket.destroy());
+    socket.once('close', () => {
+      this.#stopChecking?.();
+      this.#release();
+    });
+  }
+
+  /** True if it has been waiting for the client for long. */
+  isUnused(requestMs: number, nowMs: number): boolean {
+    if (this.#outputBytes > 0) return nowMs - this.#outputMemory.claim.blockedSinceMs >= STALLED_MS;
+    return !this.#isBusy && nowMs - requestMs >= IDLE_MS;
+  }
+
+  onCaller(caller: Caller): void {
+    const { gate, valueBytes } = this.#services;
+    this.#stopChecking?.();
+    if (caller.principal === null) this.#parser.limits = ANONYMOUS_PARSER_LIMITS;
+    if (caller.principal === null || this.#socket.destroyed) return;
+    this.#parser.limits = parserLimits(requestBytesMax(valueBytes));
+    this.#assign(gate.clients.of(caller.principal, this.address, false));
+    // A connection can outlast its token by days, and would keep its place and its subscriptions.
+    this.#stopChecking = caller.keepChecking(['authenticated'], () => this.end());
+  }
+
+  admit({ command, names }: Call): void {
+    if (command.group === 'connection' || command.group === 'server' || command.control !== undefined) return;
+    const { clients } = this.#services.gate;
+    if (!this.#client.tryCount()) {
+      clients.rateLimited++;
+      throw new CommandError(errorReply(TOO_MANY_REQUESTS));
+    }
+    // As for a transaction over HTTP.
+    if (names.length > TXN_NARROW_KEYS_MAX) this.#client.count(Math.floor(names.length / TXN_NARROW_KEYS_MAX));
+  }
+
+  reply(reply: Reply, command: Command | null, arrivedMs: number): void {
+    const { metrics, commandCounts } = this.#services;
+    const code = isError(reply) ? (reply.code ?? 'invalid_argument') : undefined;
+    metrics.recordRequest(operationOf(command), code ? ERRORS[code].status : 200, performance.now() - arrivedMs);
+    if (command !== null) commandCounts.set(command.name, (commandCounts.get(command.name) ?? 0) + 1);
+    this.#lastCommand = command ?? this.#lastCommand;
+    this.#lastError = code ?? this.#lastError;
+    this.#queue(encodeReply(reply, this.#session.protocol));
+  }
+
+  end(): void {
+    this.#isEnding = true;
+    this.#wake();
+  }
+
+  #assign(client: Client): void {
+    if (client === this.#client) return;
+    if (this.#client !== undefined) this.#release();
+    const evict = (): void => void this.#socket.destroy();
+    this.#client = client;
+    client.connections++;
+    this.#inputMemory = new Buffered(client, 'redis input', evict);
+    this.#outputMemory = new Buffered(client, 'redis output', evict);
+  }
+
+  #release(): void {
+    this.#client.connections--;
+    this.#inputMemory.claim.release();
+    this.#outputMemory.claim.release();
+  }
+
+  #onData(chunk: Buffer): void {
+    if (this.#isEnding) return;
+    if (!this.#parser.isDrained) {
+      this.#socket.pause().unshift(chunk);
+      return;
+    }
+    this.#parser.push(chunk);
+    this.#wake();
+  }
+
+  #wake(): void {
+    if (this.#isBusy || this.#isBlocked) return;
+    const { turns } = this.#client;
+    this.#isBusy = true;
+    if (turns.tryBegin(performance.now())) this.#work();
+    else turns.wait(this.#work);
+  }
+
+  /** Parses what has arrived, and starts the commands. */
+  readonly #work = (): void => {
+    const socket = this.#socket;
+    const session = this.#session;
+    const { turns } = this.#client;
+    if (socket.destroyed) return;
+    const startMs = performance.now();
+    const count = this.#parse(startMs);
+    if (socket.destroyed) return;
+    const mayRun = this.#holdInput();
+    if (mayRun && session.hasPending) this.#advance();
+    turns.spend(performance.now() - startMs + count * COMMAND_MS);
+    if (!mayRun || session.hasPending) return;
+    this.#isBusy = false;
+    if (this.#isEnding || (socket.readableEnded && this.#parser.isDrained)) this.#close();
+    else if (!this.#parser.isDrained) this.#wake();
+  };
+
+  /** Returns the number of requests. */
+  #parse(nowMs: number): number {
+    const session = this.#session;
+    let count = 0;
+    try {
+      while (!this.#isEnding && session.acceptsRequests) {
+        if (++count % REQUESTS_PER_CHECK === 0 && performance.now() - nowMs > 1) break;
+        const request = this.#parser.next();
+        if (request === null) break;
+        if (count === 1 && !this.#admitConnection()) break;
+        if (isHttp(request)) this.#socket.destroy();
+        if (this.#socket.destroyed) break;
+        session.accept(request, nowMs);
+      }
+    } catch (error) {
+      if (error instanceof ProtocolError) session.accept({ error: error.message }, nowMs);
+      else this.#onFailure(error);
+      this.#isEnding = true;
+    }
+    return count;
+  }
+
+  #admitConnection(): boolean {
+    const { gate } = this.#services;
+    if (this.#session.caller.principal === null || gate.admit(this.#socket, this.#client, 'data')) return true;
+    this.#session.accept({ error: TOO_MANY_CLIENTS.slice(1, -2), code: 'overloaded' }, performance.now());
+    this.#isEnding = true;
+    return false;
+  }
+
+  /** Accounts for the input, and reads on if that is all parsed. Returns false if it waits for memory first. */
+  #holdInput(): boolean {
+    const [parser, session, socket] = [this.#parser, this.#session, this.#socket];
+    const { claim, hold } = this.#inputMemory;
+    const unparsedBytes = parser.isDrained ? 0 : socket.isPaused() ? PAUSED_BYTES : UNCOUNTED_BYTES / 2;
+    const bytes = (): number => INPUT_COPIES * (parser.pendingBytes + session.bytes) + unparsedBytes;
+    claim.blockedSinceMs = session.hasPending || !parser.isDrained ? Number.POSITIVE_INFINITY : performance.now();
+    if (hold.trySet(bytes())) {
+      if (parser.isDrained && socket.isPaused()) socket.resume();
+      return true;
+    }
+    const onResult = (isGranted: boolean): void => {
+      if (isGranted) return this.#work();
+      if (socket.destroyed) return;
+      // What has arrived in full is in memory anyway, and running it is the fastest way to free that.
+      if (parser.discard()) session.accept(errorReply(OVER_BUDGET), performance.now());
+      session.abortBlock();
+      hold.set(bytes());
+      this.#advance();
+    };
+    socket.pause();
+    // A waiter's memory is not counted, so only one that has little may wait.
+    if (hold.bytes > 0) onResult(false);
+    else hold.whenReserved(bytes, TIMEOUT_MS / 2, onResult);
+    return false;
+  }
+
+  #advance(): void {
+    const client = this.#client;
+    const claim = new RequestClaim(client);
+    const span = this.#services.tracer?.start('REDIS', { 'db.system.name': 'redis', 'client.address': this.address });
+    this.#lastCommand = null;
+    this.#lastError = undefined;
+    const { caller } = this.#session;
+    const inTurn = (work: () => void): void => client.turns.run(work);
+    this.#session
+      .advance({ caller, allowance: claim, span, isCancelled: this.#isClosed, inTurn })
+      .catch((error: unknown) => this.#onFailure(error))
+      .then(() => {
+        claim.release();
+        span?.rename(this.#lastCommand?.name.toUpperCase().replace('|', ' ') ?? 'REDIS');
+        span?.end({ 'error.type': this.#lastError });
+        if (this.#client !== client) this.#admitConnection();
+        this.#isBusy = false;
+        this.#flush();
+      });
+  }
+
+  readonly #isClosed = (): boolean => this.#socket.destroyed;
+
+  #queue(bytes: Bytes): void {
+    const last = this.#output.length - 1;
+    if (last >= 0 && this.#output[last]!.length < SLICE_BYTES) this.#output[last] += bytes;
+    else this.#output.push(bytes);
+    this.#outputBytes += bytes.length;
+  }
+
+  /** Writes what the socket takes, and goes on with the input if the rest fits in memory. */
+  #flush(): void {
+    const socket = this.#socket;
+    if (!socket.writable) return;
+    const { claim, hold } = this.#outputMemory;
+    const queuedBytes = this.#outputBytes;
+    while (this.#output.length > 0 && !socket.writableNeedDrain) {
+      const first = this.#output[0]!;
+      if (first.length > SLICE_BYTES) this.#output[0] = first.slice(SLICE_BYTES);
+      else this.#output.shift();
+      this.#outputBytes -= Math.min(first.length, SLICE_BYTES);
+      socket.write(first.slice(0, SLICE_BYTES), 'latin1');
+    }
+    const sentBytes = queuedBytes - this.#outputBytes;
+    if (sentBytes > UNCOUNTED_BYTES) this.#client.turns.spend(sentBytes / BYTES_PER_MS);
+    const bytes = this.#outputBytes + socket.writableLength;
+    if (bytes === 0) claim.blockedSinceMs = Number.POSITIVE_INFINITY;
+    else if (sentBytes > 0 || !Number.isFinite(claim.blockedSinceMs)) claim.blockedSinceMs = performance.now();
+    this.#isBlocked = !hold.trySet(bytes);
+    if (this.#isBlocked) hold.set(bytes);
+    else if (this.#hasWork) this.#wake();
+  }
+
+  get #hasWork(): boolean {
+    const socket = this.#socket;
+    if (this.#session.hasPending || !this.#parser.isDrained || this.#inputMemory.hold.bytes > 0) return true;
+    return this.#isEnding || socket.readableEnded || socket.isPaused();
+  }
+
+  #close(): void {
+    const socket = this.#socket;
+    this.#isEnding = true;
+    // `#flush` comes back here once the socket has taken everything.
+    if (this.#outputBytes > 0 || !socket.writable) return;
+    socket.resume().end(() => setTimeout(() => socket.destroy(), LINGER_MS).unref());
+  }
+
+  /** The state of the session is unknown after a bug, so the connection cannot go on. */
+  #onFailure(error: unknown): void {
+    this.#services.log.error({ err: error, protocol: 'redis' }, 'request failed');
+    this.#socket.write("-ERR internal error; the command may have been applied. See the node's log\r\n");
+    this.#socket.destroySoon();
+    this.#isEnding = true;
+    this.#isBlocked = true;
+  }
+}
+
+const isHttp = (request: Request): boolean =>
+  Array.isArray(request) && request[0]!.length <= 5 && HTTP_WORDS.has(keyword(request[0]!));

@@ -1,0 +1,302 @@
+/**
+ * A connection's state and its pipeline of commands, without the socket. Commands take effect in order. Consecutive
+ * steps are submitted together, so that a pipeline needs few commits.
+ */
+import type { AuthService, Caller, Requirement } from '../../../api/access.js';
+import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
+import type { RequestContext } from '../../../api/index.js';
+import { keyword } from '../commands/arguments.js';
+import type { Args, Command, NodeServices, Session } from '../commands/definition.js';
+import { findCommand } from '../commands/table.js';
+import { nameOf, stepBytesMax, TOO_MANY_KEYS, tooManyBytes } from '../keyspace/workspace.js';
+import {
+  type Bytes,
+  CommandError,
+  ELEMENT_BYTES,
+  errorReply,
+  OK,
+  type Protocol,
+  type Reply,
+  replyOf,
+} from '../protocol/reply.js';
+import type { Request } from '../protocol/request-parser.js';
+import type { Executor } from '../steps/executor.js';
+import { GROUP_BYTES_MAX, type Requester, TIMEOUT_MS } from '../steps/group.js';
+import type { Step, StepResult } from '../steps/step.js';
+import { Block, type Call, callOf, requirementsOf, stepOf } from './block.js';
+
+const PIPELINE_MAX = 1_000;
+/** How long the rights and limits of a token are used before it is looked up again. `Caller.check` always does that. */
+const IDENTITY_MS = 500;
+const QUEUED: Reply = { status: 'QUEUED' };
+const NO_AUTH = 'NOAUTH Authentication required.';
+
+/** Leaves room for the keys and the overhead of the arguments, beside the values of a step. */
+export const requestBytesMax = (valueBytes: number): number => stepBytesMax(valueBytes) + 2 * TXN_KEYS_MAX * 128;
+
+export interface SessionServices extends NodeServices {
+  readonly executor: Executor;
+  readonly auth: AuthService;
+  readonly monotonicMs: () => number;
+}
+
+/** What a session needs of its connection. */
+export interface Peer {
+  readonly id: number;
+  readonly address: string | undefined;
+  /** Called when the token has changed, or may have other limits. */
+  onCaller(caller: Caller): void;
+  /**
+   * Counts a command against the token's rate limit.
+   * @throws CommandError if that is exceeded
+   */
+  admit(call: Call): void;
+  /** Called once per request, in order. `command` is null if the request names none. */
+  reply(reply: Reply, command: Command | null, arrivedMs: number): void;
+  /** Closes the connection after the replies so far. */
+  end(): void;
+}
+
+/** A request that has not been answered. It has a reply, or a step, or calls to serve, or (for EXEC) the last two. */
+interface Pending {
+  readonly command: Command | null;
+  readonly arrivedMs: number;
+  readonly bytes: number;
+  readonly reply?: Reply;
+  readonly step?: Step;
+  /** Set if it may change the session, so that later requests must wait for it. */
+  readonly calls?: readonly Call[];
+}
+
+const changesSession = ({ command }: Call): boolean => command.serve !== undefined || command.name === 'select';
+
+export class ClientSession implements Session {
+  readonly id: number;
+  readonly node: SessionServices;
+  protocol: Protocol = 2;
+  database = 0;
+  name: Bytes | null = null;
+  caller!: Caller;
+  readonly #peer: Peer;
+  #authorization: string | undefined;
+  #identifiedMs = 0;
+  #block: Block | null = null;
+  #watched = new Map<Bytes, number>();
+  #pending: Pending[] = [];
+  #pendingBytes = 0;
+  /** How many steps to submit at once. It shrinks when the executor takes only a part, as it does for large values. */
+  #window = PIPELINE_MAX;
+  #arrivedMs = 0;
+
+  constructor(node: SessionServices, peer: Peer) {
+    this.id = peer.id;
+    this.node = node;
+    this.#peer = peer;
+    this.#identify(undefined);
+  }
+
+  get isAuthenticated(): boolean {
+    return this.#authorization !== undefined || this.caller.principal !== null;
+  }
+
+  /** The memory of the requests that it holds. */
+  get bytes(): number {
+    return this.#pendingBytes + (this.#block?.bytes ?? 0) + this.#watched.size * 8 * ELEMENT_BYTES;
+  }
+
+  get hasPending(): boolean {
+    return this.#pending.length > 0;
+  }
+
+  /** False until `advance` has made room. */
+  get acceptsRequests(): boolean {
+    const { length } = this.#pending;
+    return length < PIPELINE_MAX && this.#pendingBytes < GROUP_BYTES_MAX && !this.#pending[length - 1]?.calls;
+  }
+
+  /** Adds a request to the pipeline. */
+  accept(request: Request, nowMs: number): void {
+    this.#arrivedMs = nowMs;
+    if (nowMs - this.#identifiedMs > IDENTITY_MS && this.#authorization !== undefined)
+      this.#identify(this.#authorization);
+    let command: Command | null = null;
+    try {
+      if (!Array.isArray(request)) throw new CommandError(request);
+      command = findCommand(request);
+      this.#accept(callOf(command, request, this.#block?.database ?? this.database));
+    } catch (error) {
+      const reply = replyOf(error);
+      const isExec = this.#block !== null && Array.isArray(request) && keyword(request[0]!) === 'exec';
+      this.abortBlock();
+      if (isExec) this.endBlock('discard');
+      const because = reply.error.replace(/^ERR /, '');
+      this.#push(command, 0, {
+        reply: isExec ? { error: `EXECABORT Transaction discarded because of: ${because}` } : reply,
+      });
+    }
+  }
+
+  #accept(call: Call): void {
+    const { command, args, bytes } = call;
+    if (!command.allowsAnonymous) {
+      if (!this.isAuthenticated) throw new CommandError({ error: NO_AUTH, code: 'unauthenticated' });
+      this.check(requirementsOf(call));
+      this.#peer.admit(call);
+    }
+    if (this.#block !== null && command.inBlock !== 'runs') {
+      this.#block.add(call, requestBytesMax(this.node.valueBytes));
+      this.#push(null, 0, { reply: QUEUED });
+    } else if (command.control !== undefined) {
+      const reply = command.control(this, args);
+      if (reply !== undefined) this.#push(command, 0, { reply });
+    } else if (command.serve !== undefined) {
+      this.#push(command, bytes, { calls: [call] });
+    } else {
+      const step = stepOf(this.database, [call], null);
+      this.#push(command, bytes, changesSession(call) ? { step, calls: [call] } : { step });
+    }
+  }
+
+  #push(command: Command | null, bytes: number, work: Pick<Pending, 'reply' | 'step' | 'calls'>): void {
+    this.#pending.push({ command, arrivedMs: this.#arrivedMs, bytes, ...work });
+    this.#pendingBytes += bytes;
+  }
+
+  /** Answers at least the first pending request. Must not be called again before it has settled. */
+  async advance(requester: Requester): Promise<void> {
+    const steps = this.#nextSteps();
+    const results = steps.length === 0 ? [] : await this.node.executor.run(steps, requester);
+    this.#window = results.length < steps.length ? results.length : Math.min(PIPELINE_MAX, 2 * this.#window);
+    let [answered, next] = [0, 0];
+    for (const { command, arrivedMs, bytes, reply, step, calls } of this.#pending) {
+      if (step !== undefined && next === results.length) break;
+      // The replies so far must not wait for a command that may take long.
+      if (step === undefined && calls !== undefined && answered > 0) break;
+      const result = step && results[next++]!;
+      const ready =
+        calls === undefined ? (result?.reply ?? reply ?? null) : await this.#serve(calls, result, requester);
+      this.#peer.reply(ready, command, arrivedMs);
+      this.#pendingBytes -= bytes;
+      answered++;
+    }
+    this.#pending.splice(0, answered);
+  }
+
+  #nextSteps(): Step[] {
+    const steps: Step[] = [];
+    let [names, bytes] = [0, 0];
+    for (const { step } of this.#pending) {
+      if (step === undefined) continue;
+      names += step.names.length;
+      bytes += step.bytes;
+      if (steps.length > 0 && (steps.length === this.#window || names > TXN_KEYS_MAX || bytes > GROUP_BYTES_MAX)) break;
+      steps.push(step);
+    }
+    return steps;
+  }
+
+  /** Returns the reply to a command, or to a block, that may change the session. */
+  async #serve(calls: readonly Call[], result: StepResult | undefined, requester: Requester): Promise<Reply> {
+    const { allowance, span, isCancelled } = requester;
+    const context = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance, span, isCancelled };
+    const serve = async ({ command, args }: Call): Promise<Reply> => command.serve!(this, args, context);
+    if (result === undefined) return serve(calls[0]!).catch(replyOf);
+    this.database = result.database;
+    if (!Array.isArray(result.reply)) return result.reply;
+    const replies: Reply[] = [];
+    let next = 0;
+    for (const call of calls)
+      replies.push(call.command.serve ? await serve(call).catch(replyOf) : result.reply[next++]);
+    return replies;
+  }
+
+  async authenticate(token: Bytes): Promise<void> {
+    const authorization = `Bearer ${token}`;
+    const caller = await this.node.auth.authenticate(authorization, this.#origin);
+    const error = caller.check(['authenticated'])?.error;
+    if (error?.code === 'unauthenticated')
+      throw new CommandError({
+        error: 'WRONGPASS invalid username-password pair or user is disabled.',
+        code: error.code,
+      });
+    if (error !== undefined) throw new CommandError(errorReply(error));
+    this.#identify(authorization);
+  }
+
+  check(requirements: readonly Requirement[]): void {
+    const denial = this.caller.check(requirements);
+    if (denial !== null) throw new CommandError(errorReply(denial.error));
+  }
+
+  beginBlock(): void {
+    this.#block = new Block(this.database, this.#watched.keys());
+  }
+
+  /** Frees the queued commands. EXEC then fails. */
+  abortBlock(): void {
+    this.#block?.abort();
+  }
+
+  endBlock(action: 'exec' | 'discard'): Reply | undefined {
+    const [block, watched] = [this.#block, this.#watched];
+    if (block === null) throw new CommandError(`ERR ${action.toUpperCase()} without MULTI`);
+    this.#block = null;
+    this.unwatch();
+    if (action === 'discard') return OK;
+    if (block.isAborted) return { error: 'EXECABORT Transaction discarded because of previous errors.' };
+    const { calls, bytes } = block;
+    const step = stepOf(
+      this.database,
+      calls.filter(({ command }) => command.serve === undefined),
+      watched,
+    );
+    this.#push(findCommand(['exec']), bytes, calls.some(changesSession) ? { step, calls } : { step });
+    return undefined;
+  }
+
+  async watch(keys: Args, context: RequestContext): Promise<void> {
+    const names = [...new Set(keys.map((key) => nameOf(this.database, key)))].filter(
+      (name) => !this.#watched.has(name),
+    );
+    if (names.length === 0) return;
+    if (this.#watched.size + names.length > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
+    const result = await this.node.executor.store.read(names, context);
+    // A client that has pipelined its block does not see the error in time. No key has this revision, so EXEC fails.
+    const outcomes = result.ok ? result.value : [];
+    for (const [i, name] of names.entries()) {
+      const outcome = outcomes[i];
+      this.#watched.set(name, outcome === undefined ? -1 : outcome.kind === 'found' ? outcome.revision : 0);
+    }
+    if (result.ok) return;
+    const isTooLarge = result.error.code === 'value_too_large';
+    throw new CommandError(isTooLarge ? tooManyBytes(this.node.valueBytes) : errorReply(result.error));
+  }
+
+  unwatch(): void {
+    this.#watched = new Map();
+  }
+
+  reset(): void {
+    this.#block = null;
+    this.unwatch();
+    this.protocol = 2;
+    this.database = 0;
+    this.name = null;
+    this.#identify(undefined);
+  }
+
+  quit(): void {
+    this.#peer.end();
+  }
+
+  get #origin() {
+    return { address: this.#peer.address, method: 'REDIS', target: '' };
+  }
+
+  #identify(authorization: string | undefined): void {
+    this.#authorization = authorization;
+    this.#identifiedMs = this.node.monotonicMs();
+    this.caller = this.node.auth.identify(authorization, this.#origin);
+    this.#peer.onCaller(this.caller);
+  }
+}

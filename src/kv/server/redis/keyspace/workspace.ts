@@ -1,0 +1,302 @@
+/**
+ * What commands run against: a snapshot of some keys, and a buffer of writes on top of it. It does no I/O, so it also
+ * works in the thread that runs scripts. See docs/design/redis.md.
+ */
+import { DURATION_MS_MAX, KEY_BYTES_MAX, TXN_KEYS_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import {
+  COLLECTION_CONTENT_TYPES,
+  type CollectionType,
+  collectionTypeOf,
+} from '../../../api/format/collection-codec.js';
+import type { Expiry } from '../../../api/keys.js';
+import { databasePrefix } from '../../../api/redis-keys.js';
+import { type Bytes, CommandError, type ErrorReply } from '../protocol/reply.js';
+import { Collection } from './collection.js';
+
+/** A key as it was read from the store. */
+export interface Stored {
+  readonly value: Bytes;
+  readonly contentType: string;
+  readonly revision: number;
+  /** Unix time, or null if it never expires. */
+  readonly expiresAtMs: number | null;
+}
+
+/** The state of some keys at one instant, by *name*: the key with its database's prefix. Null if a key is absent. */
+export interface Snapshot {
+  readonly keys: ReadonlyMap<Bytes, Stored | null>;
+  /** Unix time. It stands still while commands run. */
+  readonly nowMs: number;
+  /** The node's limit on a value. */
+  readonly valueBytes: number;
+}
+
+export type Write = { readonly name: Bytes } & (
+  | { readonly kind: 'put'; readonly value: Bytes; readonly contentType: string; readonly expiry: Expiry }
+  | { readonly kind: 'touch'; readonly expiry: Expiry }
+  | { readonly kind: 'delete' }
+);
+
+export type Value = Bytes | Collection;
+
+/** When a key expires. */
+export interface Deadline {
+  /** Unix time. */
+  readonly atMs: number;
+  /** The client gave a TTL. It is committed as one, so that a wrong clock on this node cannot shorten it. */
+  readonly isRelative: boolean;
+}
+
+export const STRING_CONTENT_TYPE = 'application/octet-stream';
+export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
+export const TOO_MANY_KEYS: ErrorReply = {
+  error: `ERR too many keys: the limit for one atomic step is ${TXN_KEYS_MAX}; nothing was applied`,
+};
+
+/** The limit on the values that one atomic step reads, and on those that it writes. */
+export const stepBytesMax = (valueBytes: number): number => Math.max(TXN_RESULT_BYTES_MAX, valueBytes);
+
+export const tooManyBytes = (valueBytes: number): ErrorReply => ({
+  error: `ERR too much data: the limit for one atomic step is ${stepBytesMax(valueBytes)} bytes; nothing was applied`,
+});
+
+/** @throws CommandError if the key is too long */
+export function nameOf(database: number, key: Bytes): Bytes {
+  const prefix = databasePrefix(database);
+  if (prefix.length + key.length <= KEY_BYTES_MAX) return prefix + key;
+  throw new CommandError(`ERR key too long: the limit is ${KEY_BYTES_MAX - prefix.length} bytes`);
+}
+
+/** Converts a deadline for the store. */
+export function expiryOf(deadline: Deadline | null, nowMs: number): Expiry {
+  if (deadline === null) return { ttlMs: 0 };
+  const ttlMs = deadline.atMs - nowMs;
+  return deadline.isRelative && ttlMs <= DURATION_MS_MAX ? { ttlMs } : { ttlMs: 0, expiresAtMs: deadline.atMs };
+}
+
+/** @throws CommandError if a value of this size cannot be stored */
+export function checkValueBytes(bytes: number, valueBytes: number, type: CollectionType | 'string' = 'string'): void {
+  if (bytes > valueBytes) throw new CommandError(`ERR ${type} exceeds maximum allowed size (${valueBytes} bytes)`);
+}
+
+interface Slot {
+  /** Undefined until a command has read the key, and if it was overwritten first. */
+  stored: Stored | null | undefined;
+  /** A stored collection is decoded on first use. */
+  value: Value | null;
+  contentType: string;
+  deadline: Deadline | null;
+  hasNewValue: boolean;
+  hasNewDeadline: boolean;
+  writtenBytes: number;
+}
+
+const bytesOf = (value: Value): number => (typeof value === 'string' ? value.length : value.bytes);
+
+export class Workspace {
+  readonly nowMs: number;
+  readonly valueBytes: number;
+  /** The database of the keys that commands pass. */
+  database = 0;
+  /**
+   * The names that were read but are not in the snapshot. They count as absent, so that one run finds most of them. The
+   * results of such a run are void.
+   */
+  readonly missing = new Set<Bytes>();
+  /** Set once a limit on all commands together is exceeded. A script cannot catch that. */
+  failure: ErrorReply | null = null;
+  /** The work of the commands so far, as the size of replies that would take as long. */
+  costBytes = 0;
+  costBytesMax: number;
+  readonly #snapshot: Snapshot['keys'];
+  readonly #slots = new Map<Bytes, Slot>();
+  #writtenBytes = 0;
+
+  constructor({ keys, nowMs, valueBytes }: Snapshot) {
+    this.#snapshot = keys;
+    this.nowMs = nowMs;
+    this.valueBytes = valueBytes;
+    this.costBytesMax = 4 * stepBytesMax(valueBytes);
+  }
+
+  typeOf(key: Bytes): CollectionType | 'string' | 'none' {
+    const { value, contentType } = this.#read(key);
+    return value === null ? 'none' : (collectionTypeOf(contentType) ?? 'string');
+  }
+
+  exists(key: Bytes): boolean {
+    return this.#read(key).value !== null;
+  }
+
+  /** @throws CommandError if the key has another type */
+  string(key: Bytes): Bytes | null {
+    const { value, contentType } = this.#read(key);
+    if (value === null || (typeof value === 'string' && collectionTypeOf(contentType) === null)) return value;
+    throw new CommandError(WRONG_TYPE);
+  }
+
+  /**
+   * Returns an empty collection if the key is absent. Pass it to `update` after changing it.
+   * @throws CommandError if the key has another type
+   */
+  collection(key: Bytes, type: CollectionType): Collection {
+    const slot = this.#read(key);
+    if (slot.value === null) return new Collection(type);
+    if (collectionTypeOf(slot.contentType) !== type) throw new CommandError(WRONG_TYPE);
+    if (typeof slot.value === 'string') slot.value = Collection.decode(slot.value, type);
+    return slot.value;
+  }
+
+  /** Returns null if the key is absent or never expires. */
+  deadline(key: Bytes): Deadline | null {
+    return this.#read(key).deadline;
+  }
+
+  /** Replaces a key without reading it. A deadline in the past deletes it. */
+  set(key: Bytes, value: Bytes, deadline: Deadline | null): void {
+    checkValueBytes(value.length, this.valueBytes);
+    const slot = this.#slot(nameOf(this.database, key));
+    this.#write(slot, value, STRING_CONTENT_TYPE);
+    this.#expire(slot, deadline);
+  }
+
+  /** Changes a key's value, and keeps its expiry or lease. An empty collection deletes it. */
+  update(key: Bytes, value: Value): void {
+    const slot = this.#read(key);
+    if (typeof value !== 'string') {
+      this.#write(slot, value.items.size === 0 ? null : value, COLLECTION_CONTENT_TYPES[value.type]);
+      return;
+    }
+    checkValueBytes(value.length, this.valueBytes);
+    // Copying is much faster than encoding a reply.
+    this.charge(value.length / 16);
+    const isString = slot.value !== null && collectionTypeOf(slot.contentType) === null;
+    this.#write(slot, value, isString ? slot.contentType : STRING_CONTENT_TYPE);
+  }
+
+  /** The key must exist. A deadline in the past deletes it. */
+  expire(key: Bytes, deadline: Deadline | null): void {
+    this.#expire(this.#read(key), deadline);
+  }
+
+  /** Returns false if the key is absent. */
+  delete(key: Bytes): boolean {
+    const slot = this.#read(key);
+    if (slot.value === null) return false;
+    this.#write(slot, null, '');
+    return true;
+  }
+
+  /** `from` must exist and differ from `to`. */
+  rename(from: Bytes, to: Bytes): void {
+    const { value, contentType, deadline } = this.#read(from);
+    const target = this.#slot(nameOf(this.database, to));
+    this.delete(from);
+    this.#write(target, value, contentType);
+    target.deadline = deadline;
+    target.hasNewDeadline = true;
+  }
+
+  /** Returns the key's revision, which is 0 if it is absent, or null if it has been written here. */
+  revisionOf(name: Bytes): number | null {
+    const slot = this.#load(name);
+    return slot.hasNewValue || slot.hasNewDeadline ? null : (slot.stored?.revision ?? 0);
+  }
+
+  /** Counts work, preferably before it is done. */
+  charge(bytes: number): void {
+    this.costBytes += bytes;
+    if (this.costBytes <= this.costBytesMax) return;
+    const limit = `the limit for the replies and work of one atomic step is ${this.costBytesMax} bytes`;
+    this.#fail({ error: `ERR too much work: ${limit}; nothing was applied` });
+  }
+
+  /** Returns the names on whose stored state the results depend. */
+  reads(): Bytes[] {
+    const names: Bytes[] = [];
+    for (const [name, { stored }] of this.#slots) if (stored !== undefined) names.push(name);
+    return names;
+  }
+
+  /** Returns at most one write for each key. */
+  writes(): Write[] {
+    const writes: Write[] = [];
+    for (const [name, { stored, value, contentType, deadline, hasNewValue, hasNewDeadline }] of this.#slots) {
+      if (!hasNewValue && !hasNewDeadline) continue;
+      if (value === null) {
+        if (stored !== null) writes.push({ kind: 'delete', name });
+        continue;
+      }
+      // Writing the remaining TTL again would extend it by the time since the snapshot.
+      const expiry: Expiry = hasNewDeadline || !stored ? expiryOf(deadline, this.nowMs) : KEPT_EXPIRY;
+      if (!hasNewValue) writes.push({ kind: 'touch', name, expiry });
+      else
+        writes.push({
+          kind: 'put',
+          name,
+          value: typeof value === 'string' ? value : value.encode(),
+          contentType,
+          expiry,
+        });
+    }
+    return writes;
+  }
+
+  #read(key: Bytes): Slot {
+    return this.#load(nameOf(this.database, key));
+  }
+
+  #load(name: Bytes): Slot {
+    const slot = this.#slot(name);
+    if (slot.stored !== undefined || slot.hasNewValue) return slot;
+    const stored = this.#snapshot.get(name);
+    if (stored === undefined) this.missing.add(name);
+    slot.stored = stored ?? null;
+    if (!stored) return slot;
+    slot.value = stored.value;
+    slot.contentType = stored.contentType;
+    slot.deadline = stored.expiresAtMs === null ? null : { atMs: stored.expiresAtMs, isRelative: false };
+    return slot;
+  }
+
+  #slot(name: Bytes): Slot {
+    let slot = this.#slots.get(name);
+    if (slot !== undefined) return slot;
+    if (this.#slots.size === TXN_KEYS_MAX) this.#fail(TOO_MANY_KEYS);
+    slot = {
+      stored: undefined,
+      value: null,
+      contentType: '',
+      deadline: null,
+      hasNewValue: false,
+      hasNewDeadline: false,
+      writtenBytes: 0,
+    };
+    this.#slots.set(name, slot);
+    return slot;
+  }
+
+  #write(slot: Slot, value: Value | null, contentType: string): void {
+    const bytes = value === null ? 0 : bytesOf(value);
+    this.#writtenBytes += bytes - slot.writtenBytes;
+    if (this.#writtenBytes > stepBytesMax(this.valueBytes)) this.#fail(tooManyBytes(this.valueBytes));
+    slot.writtenBytes = bytes;
+    slot.value = value;
+    slot.contentType = contentType;
+    slot.hasNewValue = true;
+    if (value === null) this.#expire(slot, null);
+  }
+
+  #expire(slot: Slot, deadline: Deadline | null): void {
+    if (deadline !== null && deadline.atMs <= this.nowMs) return this.#write(slot, null, '');
+    slot.deadline = deadline;
+    slot.hasNewDeadline = true;
+  }
+
+  #fail(failure: ErrorReply): never {
+    this.failure ??= failure;
+    throw new CommandError(failure);
+  }
+}
+
+export const KEPT_EXPIRY: Expiry = { ttlMs: 0, keepsExpiry: true };

@@ -1,0 +1,70 @@
+/** Matches the glob patterns of KEYS, SCAN and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]` and `\` as an escape. */
+import { type Bytes, CommandError } from './reply.js';
+
+/** Matching takes up to the product of the lengths of pattern and subject. */
+const PATTERN_BYTES_MAX = 1_024;
+
+/** A byte, any one byte, any number of bytes, or a table of the bytes that match. */
+type Token = number | '?' | '*' | Uint8Array;
+
+export class Glob {
+  /** What every match begins with. */
+  readonly prefix: Bytes;
+  readonly #tokens: Token[] = [];
+
+  /** @throws CommandError if the pattern is too long */
+  constructor(pattern: Bytes) {
+    if (pattern.length > PATTERN_BYTES_MAX)
+      throw new CommandError(`ERR pattern too long: the limit is ${PATTERN_BYTES_MAX} bytes`);
+    const tokens = this.#tokens;
+    for (let at = 0; at < pattern.length; at++) {
+      const char = pattern[at]!;
+      if (char === '[') at = this.#addClass(pattern, at + 1);
+      else if (char === '*' || char === '?') tokens.push(char);
+      else tokens.push(pattern.charCodeAt(char === '\\' && at + 1 < pattern.length ? ++at : at));
+    }
+    const wildcard = tokens.findIndex((token) => typeof token !== 'number');
+    this.prefix = String.fromCharCode(...(tokens.slice(0, wildcard < 0 ? undefined : wildcard) as number[]));
+  }
+
+  /** Returns the position of the closing bracket. As in Valkey, the end of the pattern closes a class too. */
+  #addClass(pattern: Bytes, start: number): number {
+    const isNegated = pattern[start] === '^';
+    const table = new Uint8Array(256).fill(Number(isNegated));
+    let at = isNegated ? start + 1 : start;
+    for (; at < pattern.length && pattern[at] !== ']'; at++) {
+      const isEscape = pattern[at] === '\\' && at + 1 < pattern.length;
+      const first = pattern.charCodeAt(isEscape ? ++at : at);
+      if (!isEscape && pattern[at + 1] === '-' && at + 2 < pattern.length) at += 2;
+      const last = pattern.charCodeAt(at);
+      table.fill(Number(!isNegated), Math.min(first, last), Math.max(first, last) + 1);
+    }
+    this.#tokens.push(table);
+    return at;
+  }
+
+  /** Only the last `*` is ever tried again, so the time is never exponential. */
+  matches(subject: Bytes): boolean {
+    const tokens = this.#tokens;
+    let [next, afterStar, starEnd] = [0, -1, 0];
+    for (let at = 0; at < subject.length; ) {
+      const token = tokens[next];
+      const byte = subject.charCodeAt(at);
+      if (token === '*') {
+        afterStar = ++next;
+        starEnd = at;
+        if (next === tokens.length) return true;
+      } else if (token === byte || token === '?' || (typeof token === 'object' && token[byte] === 1)) {
+        next++;
+        at++;
+      } else if (afterStar < 0) {
+        return false;
+      } else {
+        next = afterStar;
+        at = ++starEnd;
+      }
+    }
+    while (tokens[next] === '*') next++;
+    return next === tokens.length;
+  }
+}

@@ -1,0 +1,132 @@
+/** Replies, and their encoding in RESP2 and RESP3 (https://valkey.io/topics/protocol). */
+import type { ApiError } from '../../../api/index.js';
+
+/**
+ * A string with one byte per character (Latin-1). Unlike a `Buffer`, it can be the key of a map, and passes to a worker
+ * thread without the memory around it.
+ */
+export type Bytes = string;
+
+export const toBuffer = (bytes: Bytes): Buffer => Buffer.from(bytes, 'latin1');
+export const textToBytes = (text: string): Bytes => Buffer.from(text).toString('latin1');
+
+export interface ErrorReply {
+  /** Begins with its class, such as `ERR` or `WRONGTYPE`. */
+  readonly error: Bytes;
+  /** Set if the cluster or the node has rejected the command. For metrics. */
+  readonly code?: ApiError['code'];
+}
+
+/** A string is a bulk string, and a number an integer. RESP2 has substitutes for the types that it lacks. */
+export type Reply =
+  | Bytes
+  | number
+  | bigint
+  | boolean
+  | null
+  | readonly Reply[]
+  | ErrorReply
+  | { readonly status: Bytes }
+  /** Keys and values in turn. */
+  | { readonly map: readonly Reply[] }
+  | { readonly set: readonly Reply[] }
+  | { readonly push: readonly Reply[] }
+  /** Several replies to one command. */
+  | { readonly sequence: readonly Reply[] }
+  | { readonly double: Bytes }
+  | { readonly bigNumber: Bytes }
+  | { readonly verbatim: Bytes; readonly format: Bytes }
+  | { readonly nullArray: true };
+
+export type Protocol = 2 | 3;
+
+export const OK: Reply = { status: 'OK' };
+export const NULL_ARRAY: Reply = { nullArray: true };
+
+export const isError = (reply: Reply): reply is ErrorReply =>
+  typeof reply === 'object' && reply !== null && 'error' in reply;
+
+/** Ends a command with an error reply. */
+export class CommandError extends Error {
+  readonly reply: ErrorReply;
+
+  constructor(reply: Bytes | ErrorReply) {
+    super(typeof reply === 'string' ? reply : reply.error);
+    this.reply = typeof reply === 'string' ? { error: reply } : reply;
+  }
+}
+
+/** Returns the reply of a `CommandError`, and throws anything else again. */
+export function replyOf(error: unknown): ErrorReply {
+  if (error instanceof CommandError) return error.reply;
+  throw error;
+}
+
+/** Libraries repeat a command after `TRYAGAIN`, so it is only for errors that guarantee that nothing was applied. */
+const ERROR_CLASSES: Partial<Record<ApiError['code'], string>> = {
+  unauthenticated: 'NOAUTH',
+  permission_denied: 'NOPERM',
+  overloaded: 'TRYAGAIN',
+  no_leader: 'TRYAGAIN',
+  slot_moving: 'TRYAGAIN',
+  unavailable: 'TRYAGAIN',
+};
+
+export function errorReply({ code, detail, reason, shard }: ApiError): ErrorReply {
+  if (code === 'outcome_unknown') {
+    const source = shard === undefined ? 'the cluster' : `shard ${shard}`;
+    return { code, error: `ERR outcome unknown: ${source} did not respond in time; the command may have been applied` };
+  }
+  const errorClass = reason === 'disk_full' ? 'OOM' : (ERROR_CLASSES[code] ?? 'ERR');
+  return { code, error: `${errorClass} ${textToBytes(detail)}` };
+}
+
+/** The memory and time that an element of a reply or a request costs besides its content, in bytes. */
+export const ELEMENT_BYTES = 32;
+
+function elementsOf(reply: Exclude<Reply, Bytes | number | bigint | boolean | null>): readonly Reply[] {
+  if (Array.isArray(reply)) return reply;
+  return Object.values(reply).flat();
+}
+
+/** Estimates the memory that a reply takes while it is encoded. */
+export function replyBytes(reply: Reply): number {
+  if (typeof reply === 'string') return ELEMENT_BYTES + reply.length;
+  if (typeof reply !== 'object' || reply === null || reply === OK) return ELEMENT_BYTES;
+  let bytes = ELEMENT_BYTES;
+  for (const element of elementsOf(reply)) bytes += replyBytes(element);
+  return bytes;
+}
+
+const bulk = (bytes: Bytes): Bytes => `$${bytes.length}\r\n${bytes}\r\n`;
+
+/** Errors quote their input, in which a line break would begin another reply. */
+const line = (type: string, text: Bytes): Bytes => `${type}${text.replace(/[\r\n]/g, ' ')}\r\n`;
+
+function aggregate(header: string, elements: readonly Reply[], protocol: Protocol): Bytes {
+  let bytes = header;
+  for (const element of elements) bytes += encodeReply(element, protocol);
+  return bytes;
+}
+
+export function encodeReply(reply: Reply, protocol: Protocol): Bytes {
+  if (typeof reply === 'string') return bulk(reply);
+  if (reply === OK) return '+OK\r\n';
+  if (typeof reply === 'number' || typeof reply === 'bigint') return `:${reply}\r\n`;
+  const isResp3 = protocol === 3;
+  if (reply === null) return isResp3 ? '_\r\n' : '$-1\r\n';
+  if (typeof reply === 'boolean') return isResp3 ? `#${reply ? 't' : 'f'}\r\n` : `:${Number(reply)}\r\n`;
+  const list = (type: string, elements: readonly Reply[], count = elements.length): Bytes =>
+    aggregate(isResp3 ? `${type}${count}\r\n` : `*${elements.length}\r\n`, elements, protocol);
+  if ('length' in reply) return list('*', reply);
+  if ('error' in reply) return line('-', reply.error);
+  if ('status' in reply) return line('+', reply.status);
+  if ('map' in reply) return list('%', reply.map, reply.map.length / 2);
+  if ('set' in reply) return list('~', reply.set);
+  if ('push' in reply) return list('>', reply.push);
+  if ('sequence' in reply) return aggregate('', reply.sequence, protocol);
+  if ('nullArray' in reply) return isResp3 ? '_\r\n' : '*-1\r\n';
+  if ('double' in reply) return isResp3 ? line(',', reply.double) : bulk(reply.double);
+  if ('bigNumber' in reply) return isResp3 ? line('(', reply.bigNumber) : bulk(reply.bigNumber);
+  return isResp3 ? `=${reply.verbatim.length + 4}\r\n${reply.format}:${reply.verbatim}\r\n` : bulk(reply.verbatim);
+}

@@ -1,0 +1,89 @@
+/** Creates the server for the Redis protocol. The caller starts listening. See docs/redis.md. */
+import { randomBytes } from 'node:crypto';
+import { createServer, type Server, type Socket } from 'node:net';
+import { createServer as createTlsServer } from 'node:tls';
+import type { KvService } from '../../api/index.js';
+import type { ConnectionProtocol } from '../admission/connection-limit.js';
+import type { ApiCertificate } from '../admission/tls-handshakes.js';
+import { Connection, type ConnectionServices, TOO_MANY_CLIENTS } from './connections/connection.js';
+import { Executor } from './steps/executor.js';
+import type { ScriptRunner } from './steps/step.js';
+
+export { REDIS_OPERATIONS } from './connections/connection.js';
+
+export interface RedisApiOptions
+  extends Pick<ConnectionServices, 'auth' | 'gate' | 'log' | 'metrics' | 'tracer' | 'valueBytes' | 'version'> {
+  readonly kv: KvService;
+  /** Enables TLS. */
+  readonly certificate: ApiCertificate | undefined;
+}
+
+export interface RedisApi {
+  readonly server: Server;
+  readonly statistics: {
+    readonly connections: () => number;
+    readonly commandCounts: ReadonlyMap<string, number>;
+    readonly commits: Executor['commits'];
+  };
+  /** Applies to later connections. */
+  setCertificate(certificate: ApiCertificate): void;
+  /** Stops accepting connections, and closes each after the commands that have begun, or else after `graceMs`. */
+  close(graceMs: number): Promise<void>;
+}
+
+const TLS_REQUIRED = '-ERR this node requires TLS; use rediss:// instead of redis://\r\n';
+/** Finds the peers that have vanished, since an idle connection is never closed. */
+const KEEP_ALIVE_MS = 60_000;
+const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
+
+export function createRedisApi({ certificate, ...options }: RedisApiOptions): RedisApi {
+  const { kv, gate, valueBytes } = options;
+  const sockets = new Set<Socket>();
+  const connections = new Map<object, Connection>();
+  const monotonicMs = (): number => performance.now();
+  const startMs = monotonicMs();
+  const scripts: ScriptRunner = {
+    run: () => Promise.reject(new Error('invariant: no command is a script')),
+  };
+  const services: ConnectionServices = {
+    ...options,
+    executor: new Executor({ kv, scripts, valueBytes, monotonicMs, uniqueId: randomBytes(12).toString('base64url') }),
+    monotonicMs,
+    commandCounts: new Map(),
+    status: () => ({ connections: connections.size, uptimeMs: monotonicMs() - startMs }),
+  };
+  const protocol: ConnectionProtocol = {
+    reject: (socket) => void (connections.has(socket) && socket.write(TOO_MANY_CLIENTS)),
+    isUnused: (socket, requestMs, nowMs) => connections.get(socket)!.isUnused(requestMs, nowMs),
+  };
+  const tls = certificate && createTlsServer({ ...SOCKET_OPTIONS, ...certificate });
+  const server = tls ?? createServer(SOCKET_OPTIONS);
+  gate.guard(server, protocol, () => TLS_REQUIRED);
+  let lastId = 0;
+  server.on('connection', (socket) => {
+    sockets.add(socket.once('close', () => sockets.delete(socket)));
+  });
+  server.on(tls ? 'secureConnection' : 'connection', (socket: Socket) => {
+    connections.set(socket, new Connection(++lastId, socket, services));
+    socket.once('close', () => connections.delete(socket));
+  });
+
+  return {
+    server,
+    statistics: {
+      connections: () => connections.size,
+      commandCounts: services.commandCounts,
+      commits: services.executor.commits,
+    },
+    setCertificate: (next) => tls?.setSecureContext(next),
+    async close(graceMs) {
+      const timer = setTimeout(() => {
+        for (const socket of sockets) socket.destroy();
+      }, graceMs);
+      const closed = new Promise((resolve) => server.close(resolve));
+      for (const connection of connections.values()) connection.end();
+      await closed;
+      clearTimeout(timer);
+    },
+  };
+}

@@ -1,0 +1,136 @@
+/** Runs atomic steps against a snapshot. Everything here is plain data, so that it can pass to another thread. */
+import type { Access } from '../../../api/access.js';
+import { type Args, type Command, keysOf } from '../commands/definition.js';
+import { findCommand } from '../commands/table.js';
+import { nameOf, type Snapshot, Workspace, type Write } from '../keyspace/workspace.js';
+import { type Bytes, type ErrorReply, NULL_ARRAY, type Reply, replyBytes, replyOf } from '../protocol/reply.js';
+
+/** Further steps wait for another run, so that the replies of one run stay small. */
+const RUN_COST_BYTES = 1_048_576;
+
+/** What takes effect atomically: one command or script, or the commands between MULTI and EXEC. */
+export interface Step {
+  readonly database: number;
+  readonly calls: readonly Args[];
+  /** Null unless it is a block. The block does not run if one of these names has another revision. */
+  readonly watched: ReadonlyMap<Bytes, number> | null;
+  /** The names of the keys that it watches or has as arguments. A script may use others too. */
+  readonly names: readonly Bytes[];
+  /** The size of its arguments. */
+  readonly bytes: number;
+  readonly isReadOnly: boolean;
+  readonly hasScript: boolean;
+  /** Its script needs more time than may be taken while other steps wait. */
+  isSlow: boolean;
+  /** Once set, it is the step's reply, and the step does not run. */
+  failure: ErrorReply | null;
+}
+
+export interface StepResult {
+  readonly reply: Reply;
+  /** As SELECT has left it. */
+  readonly database: number;
+  /** What its scripts have done, by name. That is checked against the token's grants before anything takes effect. */
+  readonly accesses: ReadonlyMap<Bytes, Access> | null;
+}
+
+interface RunBase {
+  /** The names whose state in the snapshot was used, including the missing ones. */
+  readonly reads: readonly Bytes[];
+  /** The names that the snapshot lacks. If there are any, the rest of the run is void. */
+  readonly missing: readonly Bytes[];
+}
+
+/** At least the first step has run. */
+export interface CompletedRun extends RunBase {
+  readonly kind: 'completed';
+  readonly results: readonly StepResult[];
+  readonly writes: readonly Write[];
+  readonly costBytes: number;
+}
+
+/** The step at `index` has exceeded a limit, possibly together with those before it. No step has a result. */
+export interface StoppedRun extends RunBase {
+  readonly kind: 'stopped';
+  readonly index: number;
+  /** Null if its script was stopped only for the sake of other steps. It is run again with `isSlow`. */
+  readonly error: ErrorReply | null;
+}
+
+export type Run = CompletedRun | StoppedRun;
+
+/** Runs steps of which at least one has a script. A step with `isSlow` is passed alone. Never rejects. */
+export interface ScriptRunner {
+  /** @param client steps of different clients take turns */
+  run(snapshot: Snapshot, steps: readonly Step[], client: string): Promise<Run>;
+}
+
+/**
+ * Runs a script, or throws `CommandError`.
+ * @param call runs a command for the script, and throws `CommandError` if that fails
+ */
+export type Evaluate = (db: Workspace, args: Args, call: (command: Command, args: Args) => Reply) => Reply;
+
+function call(db: Workspace, command: Command, args: Args): Reply {
+  const missingBefore = db.missing.size;
+  try {
+    return command.run!(db, args);
+  } finally {
+    // The command may have ended early on a key that only seems absent. Its other keys would each take another round.
+    if (db.missing.size > missingBefore) for (const key of keysOf(command, args)) db.exists(key);
+  }
+}
+
+function runStep(db: Workspace, step: Step, evaluate: Evaluate | undefined): StepResult {
+  const { database, calls, watched, failure } = step;
+  if (failure !== null) return { reply: failure, database, accesses: null };
+  if (watched !== null && [...watched].filter(([name, revision]) => db.revisionOf(name) !== revision).length > 0)
+    return { reply: NULL_ARRAY, database, accesses: null };
+  db.database = database;
+  const accesses = step.hasScript ? new Map<Bytes, Access>() : null;
+  const callFromScript = (command: Command, args: Args): Reply => {
+    for (const key of keysOf(command, args)) {
+      const name = nameOf(db.database, key);
+      if (accesses!.get(name) !== 'readwrite') accesses!.set(name, command.access!);
+    }
+    return call(db, command, args);
+  };
+  const replies: Reply[] = [];
+  for (let i = 0; i < calls.length && db.failure === null; i++) {
+    const args = calls[i]!;
+    try {
+      const command = findCommand(args);
+      const reply = command.run === undefined ? evaluate!(db, args, callFromScript) : call(db, command, args);
+      db.charge(replyBytes(reply));
+      replies.push(reply);
+    } catch (error) {
+      replies.push(replyOf(error));
+    }
+  }
+  return { reply: watched === null ? replies[0]! : replies, database: db.database, accesses };
+}
+
+/** Runs steps in order, each on the writes of those before it. `evaluate` is needed if one has a script. */
+export function runSteps(snapshot: Snapshot, steps: readonly Step[], evaluate?: Evaluate): Run {
+  const db = new Workspace(snapshot);
+  const results: StepResult[] = [];
+  for (const step of steps) {
+    if (db.costBytes > RUN_COST_BYTES) break;
+    try {
+      results.push(runStep(db, step, evaluate));
+    } catch (error) {
+      if (db.failure === null) throw error;
+    }
+    if (db.failure === null) continue;
+    return {
+      kind: 'stopped',
+      index: steps.indexOf(step),
+      error: db.failure,
+      reads: db.reads(),
+      missing: [...db.missing],
+    };
+  }
+  const missing = [...db.missing];
+  const writes = missing.length === 0 ? db.writes() : [];
+  return { kind: 'completed', results, reads: db.reads(), missing, writes, costBytes: db.costBytes };
+}

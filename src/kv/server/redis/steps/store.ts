@@ -1,0 +1,160 @@
+/** The requests to the key-value service by which steps are read and committed. */
+import { type Hold, OVER_BUDGET, type Size, UNCOUNTED_BYTES, UNLIMITED, workOf } from '../../../api/allowance.js';
+import { TXN_NARROW_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
+import type {
+  Compare,
+  Condition,
+  Idempotency,
+  KvOutcome,
+  KvRequest,
+  KvService,
+  KvWrite,
+  RequestContext,
+  TxnOutcome,
+} from '../../../api/index.js';
+import { type Failure, ok, type Result } from '../../../api/result.js';
+import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
+import { type Bytes, toBuffer } from '../protocol/reply.js';
+
+const UNCONDITIONAL: Condition = { kind: 'none' };
+/** A generated key is never used for another request, so there is nothing to tell apart. */
+const FINGERPRINT = new Uint8Array(FINGERPRINT_BYTES);
+const NO_ROOM: Failure = { ok: false, error: OVER_BUDGET };
+
+const getOf = (name: Bytes): KvRequest => ({
+  kind: 'get',
+  key: toBuffer(name),
+  consistency: 'linearizable',
+  maxStalenessMs: null,
+});
+
+function requestOf(write: Write, condition: Condition, idempotency: Idempotency | null): KvWrite {
+  const base = { key: toBuffer(write.name), condition, idempotency };
+  if (write.kind === 'delete') return { kind: 'delete', ...base };
+  if (write.kind === 'touch') return { kind: 'touch', ...base, ...write.expiry };
+  return { kind: 'put', ...base, value: toBuffer(write.value), contentType: write.contentType, ...write.expiry };
+}
+
+export function storedOf(outcome: KvOutcome): Stored | null {
+  if (outcome.kind !== 'found') return null;
+  const { value, contentType, revision, expiresAtMs = null } = outcome;
+  return { value: value.toString('latin1'), contentType, revision, expiresAtMs };
+}
+
+export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
+  outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'found' ? outcome.value.length : 0), 0);
+
+/** Resolves to null once the hold has the size, or to the reason why the request must fail. */
+export async function waitForRoom(hold: Hold, bytes: Size, { timeoutMs }: RequestContext): Promise<Failure | null> {
+  return (await hold.reserve(bytes, timeoutMs / 2)) ? null : NO_ROOM;
+}
+
+export class Store {
+  readonly kv: KvService;
+  readonly #prefix: string;
+  #writes = 0;
+
+  /** @param uniqueId visible ASCII that no other process of the cluster has had, and that no client can guess */
+  constructor(kv: KvService, uniqueId: string) {
+    this.kv = kv;
+    this.#prefix = uniqueId;
+  }
+
+  /** Every write has a key of its own, so that the router can repeat it after a failover. */
+  nextIdempotency(): Idempotency {
+    return { key: this.#prefix + (this.#writes++).toString(36), fingerprint: FINGERPRINT };
+  }
+
+  /** Returns the state of at least one key at one instant. None of them had expired when the read began. */
+  async read(names: readonly Bytes[], context: RequestContext): Promise<Result<readonly KvOutcome[]>> {
+    const gets = names.map(getOf);
+    if (gets.length === 1) {
+      const nowMs = this.kv.unixMs();
+      const result = await this.#execute(gets[0]!, context);
+      const found = result.ok ? result.value[0]! : null;
+      // A get returns an expired key until its deletion has committed, whereas a transaction waits for that.
+      if (found?.kind !== 'found' || (found.expiresAtMs ?? Number.POSITIVE_INFINITY) > nowMs) return result;
+    }
+    return resultsOf(await this.#transact([], gets, null, context));
+  }
+
+  /**
+   * Runs requests atomically. A value that is not a number gives no outcome, instead of an error.
+   * @param bytes the size of their values
+   */
+  run(
+    build: (key: Buffer, idempotency: Idempotency | null) => KvRequest,
+    names: readonly Bytes[],
+    bytes: number,
+    context: RequestContext,
+  ): Promise<Result<readonly KvOutcome[]>> {
+    const idempotency = this.nextIdempotency();
+    return this.#inTurn(names, bytes, context, () => {
+      if (names.length === 1) return this.#execute(build(toBuffer(names[0]!), idempotency), context);
+      const requests = names.map((name) => build(toBuffer(name), null));
+      return this.#transact([], requests, idempotency, context).then(resultsOf);
+    });
+  }
+
+  /** Applies the writes if the keys in `reads` are still as in the snapshot. Returns false if they are not. */
+  commit(
+    { keys }: Snapshot,
+    { reads, writes }: { readonly reads: readonly Bytes[]; readonly writes: readonly Write[] },
+    idempotency: Idempotency,
+    context: RequestContext,
+  ): Promise<Result<boolean>> {
+    const compare = reads.map((name) => ({ key: toBuffer(name), revision: keys.get(name)?.revision ?? 0 }));
+    const names = [...new Set([...writes.map(({ name }) => name), ...reads])];
+    const bytes = writes.reduce((sum, write) => sum + (write.kind === 'put' ? write.value.length : 0), 0);
+    return this.#inTurn(names, bytes, context, async () => {
+      if (names.length > 1) {
+        const requests = writes.map((write) => requestOf(write, UNCONDITIONAL, null));
+        const outcome = await this.#transact(compare, requests, idempotency, context);
+        return outcome.kind === 'failed' ? { ok: false, error: outcome.error } : ok(outcome.succeeded);
+      }
+      const condition = conditionOf(compare[0]?.revision);
+      const result = await this.#execute(requestOf(writes[0]!, condition, idempotency), context);
+      if (!result.ok) return result;
+      const { kind } = result.value[0]!;
+      return ok(kind !== 'precondition_failed' && (kind !== 'missing' || condition === UNCONDITIONAL));
+    });
+  }
+
+  /** Starts a costly write once there is room for it among the node's work in flight. */
+  #inTurn<T>(
+    names: readonly Bytes[],
+    bytes: number,
+    context: RequestContext,
+    write: () => Promise<Result<T>>,
+  ): Promise<Result<T>> {
+    const work = workOf(names.length, bytes);
+    if (work <= UNCOUNTED_BYTES) return write();
+    const hold = (context.allowance ?? UNLIMITED).work(`shard ${this.kv.shardOf(toBuffer(names[0]!))}`);
+    return waitForRoom(hold, work, context)
+      .then((failure) => failure ?? write())
+      .finally(() => hold.set(0));
+  }
+
+  #execute(request: KvRequest, context: RequestContext): Promise<Result<readonly KvOutcome[]>> {
+    return new Promise((resolve) => {
+      this.kv.execute(request, context, (outcome) => {
+        if (outcome.kind !== 'failed') resolve(ok([outcome]));
+        else resolve(outcome.error.code === 'not_a_number' ? ok([]) : { ok: false, error: outcome.error });
+      });
+    });
+  }
+
+  #transact(compare: Compare[], success: KvRequest[], idempotency: Idempotency | null, context: RequestContext) {
+    const limitsStoredBytes = compare.length + success.length > TXN_NARROW_KEYS_MAX;
+    return this.kv.transact({ compare, success, failure: [], idempotency, limitsStoredBytes }, context);
+  }
+}
+
+function conditionOf(revision: number | undefined): Condition {
+  if (revision === undefined) return UNCONDITIONAL;
+  return revision === 0 ? { kind: 'absent' } : { kind: 'revision', revision };
+}
+
+const resultsOf = (outcome: TxnOutcome): Result<readonly KvOutcome[]> =>
+  outcome.kind === 'failed' ? { ok: false, error: outcome.error } : ok(outcome.results);

@@ -1,0 +1,84 @@
+/** Connections of the Redis protocol to a simulated cluster, without sockets. */
+import { UNLIMITED } from '../../src/kv/api/allowance.js';
+import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
+import { encodeReply } from '../../src/kv/server/redis/protocol/reply.js';
+import { Executor } from '../../src/kv/server/redis/steps/executor.js';
+import type { ScriptRunner } from '../../src/kv/server/redis/steps/step.js';
+import { parseReply, type Resp } from './resp-client.js';
+import type { SimCluster } from './sim-cluster.js';
+
+type Command = string | readonly (string | number)[];
+
+const NO_SCRIPTS: ScriptRunner = { run: () => Promise.reject(new Error('no script runner')) };
+
+export class SimRedis {
+  readonly #cluster: SimCluster;
+  readonly #scripts: ScriptRunner;
+  readonly #listeners = new Map<object, SessionServices>();
+  #connections = 0;
+
+  constructor(cluster: SimCluster, scripts = NO_SCRIPTS) {
+    this.#cluster = cluster;
+    this.#scripts = scripts;
+  }
+
+  /** Returns what the connections to a node share. A restarted node has new ones. */
+  listener(id: string): SessionServices {
+    const node = this.#cluster.node(id);
+    const base = { kv: node.kv, valueBytes: 1_048_576, monotonicMs: () => this.#cluster.scheduler.nowMs };
+    const services = this.#listeners.get(node) ?? {
+      ...base,
+      auth: node.auth,
+      version: 'test',
+      status: () => ({ connections: this.#connections, uptimeMs: 0 }),
+      executor: new Executor({ ...base, scripts: this.#scripts, uniqueId: `listener${this.#listeners.size}.` }),
+    };
+    this.#listeners.set(node, services);
+    return services;
+  }
+
+  connect(id: string): SimConnection {
+    return new SimConnection(this.#cluster, this.listener(id), ++this.#connections);
+  }
+}
+
+/** A command may be one string with spaces between its arguments. */
+export class SimConnection {
+  readonly #cluster: SimCluster;
+  readonly #session: ClientSession;
+  readonly #replies: Resp[] = [];
+
+  constructor(cluster: SimCluster, services: SessionServices, id: number) {
+    this.#cluster = cluster;
+    this.#session = new ClientSession(services, {
+      id,
+      address: undefined,
+      onCaller() {},
+      admit() {},
+      end() {},
+      reply: (reply) => this.#replies.push(parseReply(encodeReply(reply, this.#session.protocol))![0]),
+    });
+  }
+
+  /** Sends a pipeline. Somebody else must advance the time. */
+  async send(...commands: Command[]): Promise<Resp[]> {
+    const session = this.#session;
+    const left = commands.map((command) => (typeof command === 'string' ? command.split(' ') : command.map(String)));
+    while (left.length > 0 || session.hasPending) {
+      while (left.length > 0 && session.acceptsRequests) session.accept(left.shift()!, this.#cluster.scheduler.nowMs);
+      const { caller } = session;
+      const inTurn = (work: () => void): void => work();
+      await session.advance({ caller, allowance: UNLIMITED, span: undefined, isCancelled: () => false, inTurn });
+    }
+    return this.#replies.splice(0);
+  }
+
+  /** Sends a pipeline, and advances the time until it is answered. */
+  run(...commands: Command[]): Promise<Resp[]> {
+    return this.#cluster.settle(this.send(...commands), 60_000);
+  }
+
+  async call(command: Command): Promise<Resp> {
+    return (await this.run(command))[0]!;
+  }
+}
