@@ -21,6 +21,8 @@ export interface ClientContext {
   readonly random: ClientRandom;
   /** The default timeout of a call. */
   readonly timeoutMs: number;
+  /** See `QuorateClientOptions.coalesce`. */
+  readonly coalesce: boolean;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
   /** Returns a globally unique ID. */
@@ -104,6 +106,7 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     clock,
     random,
     timeoutMs,
+    coalesce,
     closed,
     newId: idGenerator(options.random),
     close: () => closing.abort(new DOMException('the client was closed', 'AbortError')),

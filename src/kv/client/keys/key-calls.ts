@@ -27,6 +27,7 @@ import type {
   ValueOptions,
   WriteOptions,
 } from '../types.js';
+import { LeasedPuts } from './leased-puts.js';
 import { operations, readCall, writeCall } from './operations.js';
 
 export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
@@ -44,9 +45,11 @@ export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE
 /** Each method checks its arguments and returns a function that makes the call. */
 export class KeyCalls {
   readonly #context: ClientContext;
+  readonly #leasedPuts: LeasedPuts;
 
   constructor(context: ClientContext) {
     this.#context = context;
+    this.#leasedPuts = new LeasedPuts(context);
   }
 
   get(key: KeyInput, options: ReadOptions) {
@@ -56,7 +59,12 @@ export class KeyCalls {
 
   put(key: KeyInput, value: ValueInput, options: PutOptions) {
     checkOptions(options, PUT_OPTIONS);
-    return this.#sender('put', writeCall(this.#context, operations.put(key, value, options), options), options);
+    const operation = operations.put(key, value, options);
+    const call = writeCall(this.#context, operation, options);
+    const { lease, ifMatch, ifNoneMatch, idempotencyKey = true } = options;
+    const mayJoin = lease !== undefined && (ifMatch ?? ifNoneMatch) === undefined && idempotencyKey === true;
+    if (!mayJoin || !this.#context.coalesce) return this.#sender('put', call, options);
+    return async () => this.#leasedPuts.put(operation, options, (rest) => this.#sender('put', call, rest)());
   }
 
   delete(key: KeyInput, options: WriteOptions) {

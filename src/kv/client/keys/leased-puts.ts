@@ -1,0 +1,153 @@
+/**
+ * Sends concurrent puts with one lease as transactions. The nodes run the writes of a lease one at a time, and cannot
+ * join those that have idempotency keys, so several hundred single requests would time out.
+ *
+ * Unlike the `Coalescer`, this sits above the retry loop: a transaction has one idempotency key, and is retried as a whole.
+ */
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import { abortable } from '../abort.js';
+import { activeTrace } from '../calls/active-trace.js';
+import { type Call, jsonBody } from '../calls/call.js';
+import { checkTimeout } from '../calls/retrying-caller.js';
+import type { ClientContext } from '../context.js';
+import { clientError, hasCode, isTransient, OutcomeUnknown, QuorateError } from '../errors.js';
+import { readResult, readResults } from '../responses.js';
+import type { CallOptions, PutResult } from '../types.js';
+import { type Operation, operationJson } from './operations.js';
+
+const GROUP_BYTES = 512 * 1024;
+/** A transaction ends at the earliest deadline of its puts, which may cost the others this share of their timeout. */
+const DEADLINE_SPREAD = 0.1;
+/** Until the shards are known, puts go singly, because one unavailable shard would fail a whole transaction. */
+const UNMAPPED_IN_FLIGHT_MAX = 8;
+
+interface Put {
+  readonly operation: Operation;
+  readonly slot: number;
+  /** The same for puts that may share a transaction if they are in one shard. */
+  readonly kind: string;
+  readonly timeoutMs: number;
+  readonly deadlineMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly sendAlone: (options: CallOptions) => Promise<PutResult>;
+  readonly resolve: (result: PutResult) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+interface Lane {
+  readonly name: string;
+  readonly isMapped: boolean;
+  readonly waiting: Put[];
+  inFlight: number;
+}
+
+const hasRoom = ({ isMapped, inFlight }: Lane): boolean => inFlight < (isMapped ? 1 : UNMAPPED_IN_FLIGHT_MAX);
+
+export class LeasedPuts {
+  readonly #context: ClientContext;
+  /** Holds only lanes that are in use. */
+  readonly #lanes = new Map<string, Lane>();
+
+  constructor(context: ClientContext) {
+    this.#context = context;
+  }
+
+  /** Takes an unconditional put. It is sent at once and by itself, unless others of its lease and shard are in flight. */
+  put(operation: Operation, options: CallOptions, sendAlone: Put['sendAlone']): Promise<PutResult> {
+    const { timeoutMs = this.#context.timeoutMs, signal } = options;
+    const trace = activeTrace();
+    // With equal timeouts, the puts that one waits for end before its deadline.
+    const kind = `${operation.lease} ${checkTimeout(timeoutMs)} ${trace?.isSampled && trace.headers.traceparent}`;
+    const slot = slotOfKey(operation.key);
+    const lane = this.#laneOf(kind, slot);
+    if (hasRoom(lane)) return this.#occupy(lane, sendAlone(options));
+    const deadlineMs = this.#context.clock.monotonicMs() + timeoutMs;
+    if (!lane.isMapped) this.#context.directory.requireMap();
+    const result = new Promise<PutResult>((resolve, reject) => {
+      lane.waiting.push({ operation, slot, kind, timeoutMs, deadlineMs, signal, sendAlone, resolve, reject });
+    });
+    return abortable(result, signal);
+  }
+
+  #laneOf(kind: string, slot: number): Lane {
+    const shard = this.#context.directory.shardOf(slot);
+    const name = `${kind} ${shard}`;
+    const lane = this.#lanes.get(name) ?? { name, isMapped: shard !== undefined, waiting: [], inFlight: 0 };
+    this.#lanes.set(name, lane);
+    return lane;
+  }
+
+  #occupy<T>(lane: Lane, request: Promise<T>): Promise<T> {
+    lane.inFlight++;
+    return request.finally(() => {
+      if (--lane.inFlight === 0) this.#lanes.delete(lane.name);
+      // The shard map may have arrived or changed meanwhile.
+      const lanes = new Set<Lane>();
+      for (const put of lane.waiting.splice(0)) {
+        const next = this.#laneOf(put.kind, put.slot);
+        next.waiting.push(put);
+        lanes.add(next);
+      }
+      for (const next of lanes) {
+        while (next.waiting.length > 0 && hasRoom(next)) void this.#occupy(next, this.#send(takeGroup(next)));
+      }
+    });
+  }
+
+  /** Settles the puts. Never rejects. */
+  async #send(puts: readonly Put[]): Promise<void> {
+    const nowMs = this.#context.clock.monotonicMs();
+    const group: Put[] = [];
+    for (const put of puts) {
+      if (put.deadlineMs > nowMs && !put.signal?.aborted) group.push(put);
+      else put.reject(timedOut());
+    }
+    if (group.length === 0) return;
+    const timeoutMs = Math.min(...group.map(({ deadlineMs }) => deadlineMs)) - nowMs;
+    try {
+      const { sendAlone, signal } = group[0]!;
+      const results =
+        group.length > 1 ? await this.#transact(group, timeoutMs) : [await sendAlone({ timeoutMs, signal })];
+      for (const [i, { resolve }] of group.entries()) resolve(results[i]!);
+    } catch (error) {
+      const isRejection = error instanceof QuorateError && !isTransient(error) && !hasCode(error, 'lease_not_found');
+      if (isRejection && group.length > 1) {
+        // Nothing was applied, and the cause may lie with just one of the puts.
+        await this.#send(group.slice(0, group.length >> 1));
+        return this.#send(group.slice(group.length >> 1));
+      }
+      // The caller cannot repeat the request that the idempotency key belongs to.
+      for (const { reject } of group)
+        reject(error instanceof OutcomeUnknown ? new OutcomeUnknown(error.detail, null) : error);
+    }
+  }
+
+  #transact(group: readonly Put[], timeoutMs: number): Promise<PutResult[]> {
+    const { headers, body } = jsonBody({ success: group.map(({ operation }) => operationJson(operation)) });
+    headers['Idempotency-Key'] = this.#context.newId();
+    const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot: group[0]!.slot, safety: 'keyed' };
+    return this.#context.caller.call(call, { timeoutMs }, (response) =>
+      readResults(response, group.length).map((result) => readResult('put', result) as PutResult),
+    );
+  }
+}
+
+function timedOut(): QuorateError {
+  const { problem } = clientError('unavailable', 'timed out while waiting for earlier puts with this lease');
+  return new QuorateError({ ...problem, status: 0, retryable: true });
+}
+
+/** Removes the first puts that can share a transaction, which writes a key only once. */
+function takeGroup({ waiting, isMapped }: Lane): Put[] {
+  const keys = new Set<string>();
+  let bytes = 0;
+  for (const { operation, timeoutMs, deadlineMs } of waiting.slice(0, isMapped ? TXN_NARROW_KEYS_MAX : 1)) {
+    const key = operation.key.toString('latin1');
+    bytes += operation.value!.length;
+    const isMuchLater = deadlineMs - waiting[0]!.deadlineMs > DEADLINE_SPREAD * timeoutMs;
+    if (keys.size > 0 && (keys.has(key) || isMuchLater || bytes > GROUP_BYTES)) break;
+    keys.add(key);
+  }
+  return waiting.splice(0, keys.size);
+}
