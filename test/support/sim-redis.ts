@@ -54,6 +54,7 @@ export class SimConnection {
       id,
       address: undefined,
       onCaller() {},
+      onAuthenticated() {},
       admit() {},
       end() {},
       reply: (reply) => this.#replies.push(parseReply(encodeReply(reply, this.#session.protocol))![0]),

@@ -18,7 +18,7 @@ export async function reserve(
   // Any shard can be the home of a transaction on these keys.
   const homes = isOnAllShards ? (maps.map?.shards.map(({ id }) => id) ?? []) : shards;
   // Every writer queues on the nodes in the same order, so no two wait for each other.
-  const nodes = leaders.reachable([...new Set(homes.flatMap((shard) => leaders.leaderOf(shard) ?? []))]).toSorted();
+  const nodes = [...new Set(homes.flatMap((shard) => leaders.leaderOf(shard) ?? []))].sort();
   const request = { kind: 'reserve', reader, names: keys.map(lockName), shards, durationMs } as const;
   let hasWaited = false;
   for (const node of nodes) {

@@ -53,7 +53,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     status: () => ({ connections: connections.size, uptimeMs: monotonicMs() - startMs }),
   };
   const protocol: ConnectionProtocol = {
-    reject: (socket) => void (connections.has(socket) && socket.write(TOO_MANY_CLIENTS)),
+    reject: (socket) => void (connections.has(socket) && socket.write(`-${TOO_MANY_CLIENTS.error}\r\n`)),
     isUnused: (socket, requestMs, nowMs) => connections.get(socket)!.isUnused(requestMs, nowMs),
   };
   const tls = certificate && createTlsServer({ ...SOCKET_OPTIONS, ...certificate });

@@ -18,7 +18,15 @@ import { type Client, RequestClaim } from '../../admission/clients.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';
 import { keyword } from '../commands/arguments.js';
 import type { Command } from '../commands/definition.js';
-import { type Bytes, CommandError, encodeReply, errorReply, isError, type Reply } from '../protocol/reply.js';
+import {
+  type Bytes,
+  CommandError,
+  type ErrorReply,
+  encodeReply,
+  errorReply,
+  isError,
+  type Reply,
+} from '../protocol/reply.js';
 import {
   ANONYMOUS_PARSER_LIMITS,
   ProtocolError,
@@ -45,7 +53,7 @@ const LINGER_MS = 1_000;
 /** The words of an HTTP request. A web page can send one to any port, and its body would be run as commands. */
 const HTTP_WORDS = new Set(['post', 'host:']);
 
-export const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n';
+export const TOO_MANY_CLIENTS: ErrorReply = { error: 'ERR max number of clients reached', code: 'overloaded' };
 
 export const REDIS_OPERATIONS = ['redisRead', 'redisWrite', 'redisAtomic', 'redisOther'] as const;
 
@@ -132,6 +140,10 @@ export class Connection implements Peer {
     this.#assign(gate.clients.of(caller.principal, this.address, false));
     // A connection can outlast its token by days, and would keep its place and its subscriptions.
     this.#stopChecking = caller.keepChecking(['authenticated'], () => this.end());
+  }
+
+  onAuthenticated(): void {
+    if (!this.#admitConnection()) throw new CommandError(TOO_MANY_CLIENTS);
   }
 
   admit({ command, names }: Call): void {
@@ -221,10 +233,9 @@ export class Connection implements Peer {
         if (++count % REQUESTS_PER_CHECK === 0 && performance.now() - nowMs > 1) break;
         const request = this.#parser.next();
         if (request === null) break;
-        if (count === 1 && !this.#admitConnection()) break;
         if (isHttp(request)) this.#socket.destroy();
         if (this.#socket.destroyed) break;
-        session.accept(request, nowMs);
+        session.accept(count > 1 || this.#admitConnection() ? request : TOO_MANY_CLIENTS, nowMs);
       }
     } catch (error) {
       if (error instanceof ProtocolError) session.accept({ error: error.message }, nowMs);
@@ -234,10 +245,10 @@ export class Connection implements Peer {
     return count;
   }
 
+  /** Returns false, and ends the connection, if there is no room for it. */
   #admitConnection(): boolean {
     const { gate } = this.#services;
     if (this.#session.caller.principal === null || gate.admit(this.#socket, this.#client, 'data')) return true;
-    this.#session.accept({ error: TOO_MANY_CLIENTS.slice(1, -2), code: 'overloaded' }, performance.now());
     this.#isEnding = true;
     return false;
   }
@@ -284,7 +295,6 @@ export class Connection implements Peer {
         claim.release();
         span?.rename(this.#lastCommand?.name.toUpperCase().replace('|', ' ') ?? 'REDIS');
         span?.end({ 'error.type': this.#lastError });
-        if (this.#client !== client) this.#admitConnection();
         this.#isBusy = false;
         this.#flush();
       });

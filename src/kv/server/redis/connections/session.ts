@@ -46,6 +46,8 @@ export interface Peer {
   readonly address: string | undefined;
   /** Called when the token has changed, or may have other limits. */
   onCaller(caller: Caller): void;
+  /** @throws CommandError if the token has too many connections */
+  onAuthenticated(): void;
   /**
    * Counts a command against the token's rate limit.
    * @throws CommandError if that is exceeded
@@ -221,6 +223,7 @@ export class ClientSession implements Session {
       });
     if (error !== undefined) throw new CommandError(errorReply(error));
     this.#identify(authorization);
+    this.#peer.onAuthenticated();
   }
 
   check(requirements: readonly Requirement[]): void {
@@ -240,6 +243,8 @@ export class ClientSession implements Session {
   endBlock(action: 'exec' | 'discard'): Reply | undefined {
     const [block, watched] = [this.#block, this.#watched];
     if (block === null) throw new CommandError(`ERR ${action.toUpperCase()} without MULTI`);
+    // A block may have been open for long, and the token may have lost a grant since its commands were queued.
+    if (action === 'exec') this.check(block.calls.flatMap(requirementsOf));
     this.#block = null;
     this.unwatch();
     if (action === 'discard') return OK;

@@ -1,0 +1,200 @@
+/** The listener on real sockets, in front of a fake store: hostile input, budgets and shutdown. */
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { ANONYMOUS, type Caller, TRUSTED_CALLER } from '../../../../src/kv/api/access.js';
+import type { Tracer } from '../../../../src/kv/api/tracing.js';
+import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
+import { createRedisApi } from '../../../../src/kv/server/redis/redis-api.js';
+import { encodeCommand, OK, RespClient } from '../../../support/resp-client.js';
+import { FakeKv } from '../http/fake-services.js';
+
+const MIB = 1_048_576;
+const PONG = { '+': 'PONG' };
+const error = (pattern: RegExp) => ({ '-': expect.stringMatching(pattern) });
+const until = (condition: () => boolean) => vi.waitUntil(condition, { timeout: 20_000, interval: 5 });
+
+/** Every token is valid and is its own client. The token `limited` may send two commands a second. */
+async function start({ inflightBytes = 64 * MIB, tracer = undefined as Tracer | undefined } = {}) {
+  const kv = new FakeKv();
+  const gate = new ClientGate(inflightBytes, false);
+  const recorded: string[] = [];
+  const logged: string[] = [];
+  const revocations = new Map<string, () => void>();
+  const identify = (header: string | undefined): Caller => {
+    const name = header?.replace('Bearer ', '');
+    if (name === undefined) return { ...TRUSTED_CALLER, principal: null };
+    const principal = { ...ANONYMOUS, name, limits: name === 'limited' ? { requests_per_second: 2 } : {} };
+    const keepChecking: Caller['keepChecking'] = (_, onDenied) => {
+      revocations.set(name, () => onDenied({ code: 'unauthenticated', detail: 'revoked' }));
+      return () => {};
+    };
+    return { ...TRUSTED_CALLER, principal, keepChecking };
+  };
+  const log = (_fields: object, message: string): void => void logged.push(message);
+  const api = createRedisApi({
+    kv,
+    gate,
+    tracer,
+    auth: { authenticate: identify, identify },
+    certificate: undefined,
+    log: { isLevelEnabled: () => false, debug: log, info: log, error: log },
+    metrics: { recordRequest: (operation, status) => recorded.push(`${operation} ${status}`) },
+    valueBytes: MIB,
+    version: 'test',
+  });
+  await once(api.server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => api.close(0));
+  const url = `redis://127.0.0.1:${(api.server.address() as AddressInfo).port}`;
+  const connect = (token = 'app') => RespClient.connect(url, { token });
+  return { kv, api, gate, pool: gate.clients.pools.data, connect, recorded, logged, revocations };
+}
+
+it('answers the commands before a malformed frame, then closes only that connection', async () => {
+  const { connect } = await start();
+  const [client, other] = [await connect(), await connect()];
+  client.write(`${encodeCommand(['set', 'k', 'v'])}*1\r\n$x\r\n${encodeCommand(['set', 'k', 'late'])}`);
+  expect([await client.next(), await client.next()]).toEqual([OK, error(/^ERR Protocol error/)]);
+  await client.closed;
+  expect(await other.call('get', 'k')).toBe('v');
+});
+
+it.each(['POST / HTTP/1.1\r\n', 'PUT /x HTTP/1.1\r\nHost: localhost\r\n'])(
+  'runs nothing of an HTTP request that begins with %j',
+  async (head) => {
+    const { kv, connect } = await start();
+    const client = await connect();
+    client.write(`${head}Content-Type: text/plain\r\n\r\nset k v\r\n`);
+    await client.closed;
+    expect(kv.requests).toEqual([]);
+  },
+);
+
+it('rejects an oversized value, and keeps the connection', async () => {
+  const { connect } = await start();
+  const client = await connect();
+  expect(await client.call('set', 'k', 'v'.repeat(MIB + 1))).toEqual(error(/exceeds maximum allowed size \(1048576/));
+  expect(await client.call('set', 'k', 'v'.repeat(5 * MIB))).toEqual(error(/^ERR command too large/));
+  expect(await client.call('ping')).toEqual(PONG);
+});
+
+it('replies to a client that has closed its sending side', async () => {
+  const client = await (await start()).connect();
+  client.socket.end('set k v\r\nclient id\r\nget k\r\n');
+  expect([await client.next(), await client.next(), await client.next()]).toEqual([OK, 1, 'v']);
+  await client.closed;
+});
+
+it('takes a long pipeline from a client that reads only afterwards', async () => {
+  const client = await (await start()).connect();
+  const [count, text] = [12_000, 'x'.repeat(1_000)];
+  client.socket.pause();
+  await new Promise((resolve) => client.socket.write(encodeCommand(['echo', text]).repeat(count), resolve));
+  client.socket.resume();
+  for (let i = 0; i < count; i++) if ((await client.next()) !== text) throw new Error(`reply ${i} is wrong`);
+});
+
+it('stops running the commands of clients that do not read, and serves others', async () => {
+  const { kv, pool, connect } = await start({ inflightBytes: 16 * MIB });
+  const other = await connect('other');
+  await other.call('set', 'big', 'v'.repeat(MIB));
+  const clients = await Promise.all([1, 2, 3, 4].map(() => connect('hostile')));
+  for (const client of clients) client.socket.pause().write('get big\r\nclient id\r\n'.repeat(500));
+  await until(() => pool.bytes > 6 * MIB);
+  for (let i = 0; i < 10; i++) expect(await other.call('get', 'big')).toHaveLength(MIB);
+  expect(kv.requests.length).toBeLessThan(100);
+  expect(pool.bytes).toBeLessThanOrEqual(16 * MIB);
+  for (const client of clients) client.close();
+  await until(() => pool.bytes === 0);
+});
+
+it('bounds the memory of unfinished commands and blocks, and serves others', async () => {
+  const { pool, connect } = await start({ inflightBytes: 16 * MIB });
+  const clients = await Promise.all(Array.from({ length: 20 }, () => connect('hostile')));
+  const set = encodeCommand(['set', 'k', 'v'.repeat(MIB)]);
+  for (const [i, client] of clients.entries()) client.write(i % 2 === 0 ? set.slice(0, -9) : `multi\r\n${set}`);
+  await until(() => pool.bytes > 5 * MIB);
+  expect(await (await connect('other')).call('set', 'k', 'v'.repeat(MIB))).toEqual(OK);
+  expect(pool.bytes).toBeLessThanOrEqual(16 * MIB);
+  for (const client of clients) client.close();
+  await until(() => pool.bytes === 0);
+});
+
+it('serves many large uploads in turn', async () => {
+  const { pool, connect } = await start({ inflightBytes: 16 * MIB });
+  const clients = await Promise.all(Array.from({ length: 12 }, () => connect()));
+  const replies = await Promise.all(clients.map((client, i) => client.call('set', `k${i}`, 'v'.repeat(MIB))));
+  expect(replies).toEqual(clients.map(() => OK));
+  await until(() => pool.bytes === 0);
+});
+
+it("applies a role's rate limit to the commands on keys", async () => {
+  const client = await (await start()).connect('limited');
+  const replies = await client.pipeline([
+    ['del', 'a'],
+    ['client', 'id'],
+    ['del', 'b'],
+    ['del', 'c'],
+    ['client', 'id'],
+  ]);
+  expect(replies).toEqual([0, 1, 0, error(/^TRYAGAIN .*requests_per_second/), 1]);
+});
+
+it('counts towards the limit on connections, where the largest client gives way', async () => {
+  const { kv, gate, connect } = await start();
+  gate.connections.setLimit(8);
+  const clients = await Promise.all(Array.from({ length: 7 }, () => connect('large')));
+  kv.held = [];
+  for (const client of clients) client.write('get k\r\n');
+  await until(() => kv.held!.length === clients.length);
+  await expect(connect('large')).rejects.toThrow('max number of clients');
+  expect(await (await connect('small')).call('ping')).toEqual(PONG);
+  await Promise.race(clients.map(({ closed }) => closed));
+});
+
+it('closes the idle connection of a revoked token', async () => {
+  const { connect, revocations } = await start();
+  const client = await connect('app');
+  revocations.get('app')!();
+  await client.closed;
+});
+
+it('answers a running command before it shuts down', async () => {
+  const { kv, api, connect } = await start();
+  const [client, idle] = [await connect(), await connect()];
+  kv.held = [];
+  const reply = client.call('set', 'k', 'v');
+  await until(() => kv.held!.length > 0);
+  const closed = api.close(20_000);
+  await idle.closed;
+  kv.held[0]!();
+  expect(await reply).toEqual(OK);
+  await closed;
+});
+
+it('closes the connection, and nothing else, after a bug', async () => {
+  const { kv, connect, logged } = await start();
+  const client = await connect();
+  kv.throws = new Error('bug');
+  expect(await client.call('get', 'k')).toEqual(error(/^ERR internal error/));
+  await client.closed;
+  expect(logged).toEqual(['request failed']);
+});
+
+it('measures and traces commands, without their keys', async () => {
+  const spans: object[] = [];
+  const begin: Tracer['start'] = (_name, attributes) => {
+    const seen = { ...attributes };
+    const rename = (name: string) => Object.assign(seen, { name });
+    return { rename, end: (more) => spans.push({ ...seen, ...more }) } as never as ReturnType<Tracer['start']> & object;
+  };
+  const { kv, connect, recorded } = await start({ tracer: { start: begin } });
+  const client = await connect();
+  await client.call('set', 'secret', 'v');
+  kv.scripted = { kind: 'failed', error: { code: 'no_leader', detail: 'no leader' } };
+  expect(await client.call('get', 'secret')).toEqual({ '-': 'TRYAGAIN no leader' });
+  expect(recorded.slice(1)).toEqual(['redisWrite 200', 'redisRead 503']);
+  expect(spans).toMatchObject([{ name: 'AUTH' }, { name: 'SET' }, { name: 'GET', 'error.type': 'no_leader' }]);
+  expect(JSON.stringify(spans)).not.toContain('secret');
+  expect(kv.requests[0]!.context.span).toBeDefined();
+});
