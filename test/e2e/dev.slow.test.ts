@@ -1,19 +1,17 @@
 /** Starts, stops, kills and restarts `quorate dev`, and checks that it leaves no process behind. */
-import { type ChildProcess, execSync, spawn } from 'node:child_process';
+import { type ChildProcess, execSync, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { type ExitStatus, nodeEnvironment } from './support/local-cluster.js';
-import { freePortWith } from './support/ports.js';
+import { DEV_OFFSETS, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
 import { rawRequest } from './support/raw-http.js';
 import { logMeasurement } from './support/report.js';
 import { until } from './support/until.js';
 
-/** Offsets of the HTTP and peer ports of three nodes. */
-const OFFSETS = [0, 1, 2, 100, 101, 102];
 const READY_MS = 45_000;
 
 interface Dev {
@@ -104,7 +102,7 @@ async function stop(dev: Dev, nodes: readonly number[], signal: NodeJS.Signals):
 describe('quorate dev', () => {
   it('prints its endpoints, keeps its data and stops all nodes on SIGTERM and SIGINT', async () => {
     const data = newDirectory();
-    const port = await freePortWith(OFFSETS);
+    const port = await freePortWith(DEV_OFFSETS);
     const startMs = performance.now();
     const first = startDev(data, port);
     const endpoints = await whenReady(first);
@@ -128,7 +126,7 @@ describe('quorate dev', () => {
 
   it('restarts a killed node, and its nodes exit when it is killed', async () => {
     const data = newDirectory();
-    const dev = startDev(data, await freePortWith(OFFSETS));
+    const dev = startDev(data, await freePortWith(DEV_OFFSETS));
     const endpoints = await whenReady(dev);
     await put(endpoints[0]!, 'before', 'x');
     const before = nodesOf(dev);
@@ -156,7 +154,7 @@ describe('quorate dev', () => {
   }, 150_000);
 
   it('does not restart a killed node with --no-restart', async () => {
-    const dev = startDev(newDirectory(), await freePortWith(OFFSETS), '--no-restart');
+    const dev = startDev(newDirectory(), await freePortWith(DEV_OFFSETS), '--no-restart');
     const endpoints = await whenReady(dev);
     const [killed, ...others] = nodesOf(dev);
     process.kill(killed!, 'SIGKILL');
@@ -170,7 +168,7 @@ describe('quorate dev', () => {
   }, 90_000);
 
   it.each([0, 2, 101])('exits with 1 and names the port if the port at offset %i is in use', async (offset) => {
-    const port = await freePortWith(OFFSETS);
+    const port = await freePortWith(DEV_OFFSETS);
     const server = createServer();
     await new Promise<void>((done) => server.listen(port + offset, '127.0.0.1', done));
     try {
@@ -186,8 +184,10 @@ describe('quorate dev', () => {
   });
 });
 
-it('prints working commands with --secure, and stays secure without it', { timeout: 3 * READY_MS }, async () => {
-  const [data, port] = [`${newDirectory()} it's`, await freePortWith(OFFSETS)];
+it('prints working commands with --secure, and stays secure without it', { timeout: 3 * READY_MS }, async ({
+  skip,
+}) => {
+  const [data, port] = [`${newDirectory()} it's`, await freePortWith(DEV_OFFSETS)];
   const shell = (script: string) => execSync(script, { encoding: 'utf8', stdio: 'pipe', env: nodeEnvironment() });
   const first = startDev(data, port, '--secure');
   await whenReady(first);
@@ -197,4 +197,6 @@ it('prints working commands with --secure, and stays secure without it', { timeo
   await first.exited;
   expect(await whenReady(startDev(data, port))).toContain(`https://127.0.0.1:${port}`);
   expect(shell(`${/^export .*/m.exec(first.out())![0]}; '${PROGRAM}' get greeting`)).toBe('hello');
+  skip(spawnSync('redis-cli', ['--version']).status !== 0, 'the last line needs redis-cli');
+  expect(shell(`${/^redis-cli .*/m.exec(first.out())![0]} INCR visits`)).toBe('1\n');
 });

@@ -14,6 +14,7 @@ async function run(body: string): Promise<void> {
   onTestFinished(() => rmSync(TMPDIR, { recursive: true }));
   const script = `
     import assert from 'node:assert/strict';
+    import { Redis } from 'ioredis';
     import { QuorateClient, QuorateError } from 'quorate';
     import { startCluster } from 'quorate/embedded';
     ${body}`;
@@ -36,6 +37,10 @@ it('serves through a node restart and a reshard, and leaves no handle open', () 
     await cluster.reshard(3);
     assert.equal((await client.cluster()).shards.length, 3);
     assert.equal(await (await fetch(endpoints[0] + '/v1/kv/k')).text(), 'v');
+    const redis = new Redis(cluster.redisUrls[0]);
+    await redis.set('k', 'r');
+    await redis.quit();
+    assert.equal(await (await fetch(endpoints[1] + '/v1/kv/redis/0/k')).text(), 'r');
     await cluster.close();
     await new Promise(setImmediate);
     assert.deepEqual(process.getActiveResourcesInfo().filter((type) => /Timeout|TCP|Port/.test(type)), []);
@@ -59,10 +64,13 @@ it('runs independent clusters side by side and closes one during a restart', () 
 
 it('runs a secure cluster', () =>
   run(`
-    const { client, endpoints, ca, token, close } = await startCluster({ nodes: 2, secure: true });
+    const { client, endpoints, redisUrls, ca, token, close } = await startCluster({ nodes: 2, secure: true });
     await client.put('k', 'v');
     assert.ok(await new QuorateClient({ endpoints, ca, token }).get('k'));
     await assert.rejects(new QuorateClient({ endpoints, ca }).get('k'), { code: 'unauthenticated' });
+    const redis = new Redis(redisUrls[1], { password: token, tls: { ca } });
+    assert.equal(await redis.incr('n'), 1);
+    await redis.quit();
     await close();
   `));
 

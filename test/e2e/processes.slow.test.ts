@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { nodeEnvironment } from './support/local-cluster.js';
-import { freePorts, freePortWith } from './support/ports.js';
+import { DEV_OFFSETS, freePorts, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
 import { until } from './support/until.js';
 
@@ -46,7 +46,7 @@ it.each(['npm start --', 'npx --no quorate dev'])(
     mkdirSync(join(directory, 'node_modules/.bin'), { recursive: true });
     symlinkSync(PROGRAM, join(directory, 'node_modules/.bin/quorate'));
     const [command = '', ...args] = line.split(' ');
-    const port = await freePortWith([0, 1, 2, 100, 101, 102]);
+    const port = await freePortWith(DEV_OFFSETS);
     const flags = ['--data', join(directory, 'data'), '--port', String(port)];
     const cwd = command === 'npx' ? directory : join(import.meta.dirname, '../..');
     const { child } = await start(command, [...args, ...flags], cwd, 'Ctrl-C');

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { nodeEnvironment } from './support/local-cluster.js';
-import { freePortWith } from './support/ports.js';
+import { DEV_OFFSETS, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
 import { until } from './support/until.js';
 
@@ -28,12 +28,12 @@ function tourSteps(): { command: string; expected: string[] }[] {
 }
 
 it('the README tour works as written', { timeout: 120_000 }, async ({ skip }) => {
-  skip(spawnSync('bash', ['-c', 'type curl pgrep']).status !== 0, 'needs bash, curl and pgrep');
+  skip(spawnSync('bash', ['-c', 'type curl pgrep redis-cli']).status !== 0, 'needs bash, curl, pgrep and redis-cli');
   const steps = tourSteps();
   expect(steps.map(({ command }) => command)).toContainEqual(expect.stringContaining('quorate reshard'));
 
   const cwd = mkdtempSync(join(tmpdir(), 'quorate-tour-'));
-  const port = await freePortWith([0, 1, 2, 100, 101, 102]);
+  const port = await freePortWith(DEV_OFFSETS);
   const dev = spawn(process.execPath, [PROGRAM, 'dev', '--port', String(port)], { cwd, env: nodeEnvironment() });
   const exited = once(dev, 'close');
   onTestFinished(async () => {
@@ -54,7 +54,7 @@ it('the README tour works as written', { timeout: 120_000 }, async ({ skip }) =>
     ...steps.flatMap(({ command }) => [command, "printf '\\0'"]),
   ]
     .join('\n')
-    .replaceAll(/:(700\d)\b/g, (_, readmePort) => `:${port + Number(readmePort) - 7001}`);
+    .replaceAll(/(?<=:|-p )7[02]0\d\b/g, (readmePort) => String(port + Number(readmePort) - 7001));
   const { stdout } = await promisify(execFile)('bash', ['-c', script], { cwd, env: nodeEnvironment() });
   const outputs = stdout.split('\0');
   for (const [i, { command, expected }] of steps.entries()) {

@@ -14,6 +14,9 @@ const worker = Number(process.env['VITEST_POOL_ID'] ?? RANGES);
 const range = FIRST + ((worker - 1) % RANGES) * RANGE_PORTS;
 let next = Math.floor(Math.random() * RANGE_PORTS);
 
+/** For `freePortWith`: the HTTP, peer and Redis ports of `quorate dev` with three nodes. */
+export const DEV_OFFSETS = [0, 1, 2, 100, 101, 102, 200, 201, 202];
+
 function isFree(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer();

@@ -93,8 +93,8 @@ const oneLine = (text: string): string => text.replaceAll(/\s*[\n\r]\s*/g, ' ').
 
 /** Hints for system errors at node startup. */
 const SYSTEM_HINTS: Readonly<Record<string, string>> = {
-  EADDRINUSE: 'stop the process using that port, or change listen.http and listen.peer',
-  EADDRNOTAVAIL: 'set listen.http and listen.peer to addresses of this host',
+  EADDRINUSE: 'stop the process using that port, or change listen.http, listen.peer or listen.redis',
+  EADDRNOTAVAIL: 'set listen.http, listen.peer and listen.redis to addresses of this host',
   EMFILE: 'raise the open file limit (ulimit -n)',
   EACCES: 'check permissions, or use a different path or port',
 };

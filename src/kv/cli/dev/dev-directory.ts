@@ -33,6 +33,7 @@ const FORMAT = 2;
 const MARKER = 'quorate-dev.json';
 const LOCK = 'dev.pid';
 export const PEER_PORT_OFFSET = 100;
+const REDIS_PORT_OFFSET = 200;
 
 const markerSchema = z.strictObject({
   format: z.literal(FORMAT),
@@ -57,8 +58,10 @@ export interface NodeFiles {
   readonly config: string;
   readonly log: string;
   readonly url: string;
+  readonly redisUrl: string;
   readonly httpPort: number;
   readonly peerPort: number;
+  readonly redisPort: number;
 }
 
 const HOST = '127.0.0.1';
@@ -120,14 +123,17 @@ export function filesOf(directory: string, topology: Topology, httpPort: number,
   return Array.from({ length: topology.nodes }, (_, i) => {
     const id = `n${i + 1}`;
     const home = join(resolve(directory), id);
+    const redisPort = httpPort + REDIS_PORT_OFFSET + i;
     return {
       id,
       directory: home,
       config: join(home, 'node.yaml'),
       log: join(home, 'node.log'),
       url: `${secure ? 'https' : 'http'}://${HOST}:${httpPort + i}`,
+      redisUrl: `${secure ? 'rediss' : 'redis'}://${HOST}:${redisPort}`,
       httpPort: httpPort + i,
       peerPort: topology.port + PEER_PORT_OFFSET + i,
+      redisPort,
     };
   });
 }
@@ -140,7 +146,11 @@ export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology
     const text = stringify({
       id: node.id,
       data_dir: join(node.directory, 'data'),
-      listen: { http: `${HOST}:${node.httpPort}`, peer: `${HOST}:${node.peerPort}` },
+      listen: {
+        http: `${HOST}:${node.httpPort}`,
+        peer: `${HOST}:${node.peerPort}`,
+        redis: `${HOST}:${node.redisPort}`,
+      },
       bootstrap: { nodes: peers, shards: topology.shards, replicas: topology.replicas },
       ...shared,
     });

@@ -79,10 +79,10 @@ async function prepare(options: DevOptions, directory: string, lock: DirectoryLo
   }
   const secure = options.secure || isSecured(directory);
   const nodes = filesOf(directory, topology, httpPort, secure);
-  const ports = nodes.flatMap((node) => [node.httpPort, node.peerPort]);
+  const ports = nodes.flatMap((node) => [node.httpPort, node.peerPort, node.redisPort]);
   const highest = Math.max(...ports);
   if (highest > 65_535) throw new UsageError(`--port: the cluster would need port ${highest}, above 65535`);
-  if (new Set(ports).size < ports.length) throw new UsageError('--port: HTTP ports and peer ports would overlap');
+  if (new Set(ports).size < ports.length) throw new UsageError('--port: client ports and peer ports would overlap');
   await checkPorts(ports, lock.wasStale ? STALE_LOCK_WAIT_MS : 0);
   if (found === null) writeTopology(directory, topology);
   const tls = secure ? await import('../../config/tls/cert-directory.js') : undefined;
@@ -103,28 +103,41 @@ function accessHints({ config }: LocalSecurity, endpoints: readonly string[]) {
   return {
     files,
     curl: `curl --cacert ${ca} -H "Authorization: Bearer ${token}"`,
+    redisFlags: ` --tls --cacert ${ca} --no-auth-warning -a "${token}"`,
     lines: [`export QUORATE_ENDPOINTS=${endpoints.join(',')} QUORATE_CA=${ca} QUORATE_TOKEN=${token}`, ''],
   };
 }
 
+const OPEN_ACCESS = { files: {}, curl: 'curl', redisFlags: '', lines: [] };
+
 function announce(options: DevOptions, directory: string, { topology, nodes, security }: Prepared): Promise<void> {
   const endpoints = nodes.map(({ url }) => url);
-  const { files, curl, lines } = security ? accessHints(security, endpoints) : { files: {}, curl: 'curl', lines: [] };
+  const { files, curl, redisFlags, lines } = security ? accessHints(security, endpoints) : OPEN_ACCESS;
   const at = (i: number): string => endpoints[i % endpoints.length] ?? '';
   const curls = [
     `${curl} -X PUT ${at(0)}/v1/kv/greeting -H 'Content-Type: text/plain' --data-binary 'hello'`,
     `${curl} ${at(1)}/v1/kv/greeting`,
     `${curl} ${at(2)}/v1/cluster`,
   ];
-  const result = { endpoints, console: `${at(0)}/ui/`, data: directory, ...topology, ...files, curl: curls };
+  const result = {
+    endpoints,
+    redis_urls: nodes.map(({ redisUrl }) => redisUrl),
+    console: `${at(0)}/ui/`,
+    data: directory,
+    ...topology,
+    ...files,
+    curl: curls,
+    redis_cli: `redis-cli -p ${nodes[0]!.redisPort}${redisFlags}`,
+  };
   return print(options.output, result, (colors) =>
     [
       `${colors.green('ready')}: ${topology.nodes} nodes, data in ${directory}`,
-      ...nodes.map((node) => `  ${node.id}  ${node.url}  log ${node.log}`),
+      ...nodes.map((node) => `  ${node.id}  ${node.url}  ${node.redisUrl}  log ${node.log}`),
       '',
       `web console: ${colors.bold(result.console)}`,
       '',
       ...curls,
+      result.redis_cli,
       '',
       ...lines,
       'Press Ctrl-C to stop',

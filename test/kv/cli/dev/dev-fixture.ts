@@ -61,12 +61,12 @@ export function occupy(port: number): Promise<Server> {
   });
 }
 
-/** Finds `count` consecutive free HTTP ports with free peer ports, and returns the first. */
+/** Finds `count` consecutive free HTTP ports with free peer and Redis ports, and returns the first. */
 export async function freePorts(count: number): Promise<number> {
   for (let port = 21_000 + (process.pid % 200) * 50; ; port += 10) {
     const held: Server[] = [];
     try {
-      for (let i = 0; i < count; i++) held.push(await occupy(port + i), await occupy(port + 100 + i));
+      for (let i = 0; i < count; i++) for (const offset of [0, 100, 200]) held.push(await occupy(port + offset + i));
       return port;
     } catch {
       // In use; try the next range.

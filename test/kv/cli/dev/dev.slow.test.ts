@@ -60,6 +60,7 @@ describe('dev', { timeout: 90_000 }, () => {
     expect(second.out).toContain(`http://127.0.0.1:${other}`);
     const config = readFileSync(join(data, 'n1', 'node.yaml'), 'utf8');
     expect(config).toContain(`peer: 127.0.0.1:${port + 100}`);
+    expect(config).toContain(`redis: 127.0.0.1:${other + 200}`);
     expect(config).toContain(`http: 127.0.0.1:${other}`);
   });
 
@@ -75,9 +76,9 @@ describe('dev', { timeout: 90_000 }, () => {
     }
   });
 
-  test('reports an HTTP or peer port in use', async () => {
+  test('reports an HTTP, peer or Redis port in use', async () => {
     const port = await freePorts(3);
-    for (const taken of [port + 1, port + 102]) {
+    for (const taken of [port + 1, port + 102, port + 202]) {
       const holder = await occupy(taken);
       const dev = new Dev({ port });
       expect(await dev.exited()).toBe(1);

@@ -17,6 +17,7 @@ describe('dev', { timeout: 90_000 }, () => {
     const curls = dev.out.split('\n').filter((line) => line.startsWith('curl '));
     expect(curls).toHaveLength(3);
     for (const line of curls) expect(line).toMatch(/^curl (-X PUT )?http:\/\/127\.0\.0\.1:\d+\/v1\//);
+    expect(dev.out).toContain(`\nredis-cli -p ${port + 200}\n`);
     const pids = ['n1', 'n2', 'n3'].flatMap(pidsOf);
     expect(new Set(pids).size).toBe(3);
     const config = loadNodeConfig({ file: join(data, 'n2', 'node.yaml'), env: {}, flags: {} });
@@ -26,7 +27,7 @@ describe('dev', { timeout: 90_000 }, () => {
       config: {
         id: 'n2',
         dataDir: join(data, 'n2', 'data'),
-        listen: { http: `127.0.0.1:${port + 1}`, peer: peers.n2 },
+        listen: { http: `127.0.0.1:${port + 1}`, peer: peers.n2, redis: `127.0.0.1:${port + 201}` },
         bootstrap: { nodes: peers, shards: 2, replicas: 3 },
       },
     });
