@@ -14,7 +14,7 @@ const LAYERS = {
   'src/kv/tools': 'import mirror backup',
   'src/kv/storage': 'engine store',
   'src/kv/cluster': 'rpc throttle map peers replica',
-  'src/kv/data': 'snapshot routing txn watch lease',
+  'src/kv/data': 'snapshot routing txn watch lease broadcast',
   'src/kv/reshard': 'cleanup load migration',
   'src/kv/maintenance': 'compaction verify recovery backup restore',
   'src/kv/telemetry': 'monitor metrics traces',

@@ -15,6 +15,7 @@ export type * from './admin/routes.js';
 export type * from './admin/settings.js';
 export type * from './admin/upgrade.js';
 export type * from './admin/verification.js';
+export type * from './broadcast.js';
 export type * from './errors.js';
 export type * from './keys.js';
 export type * from './kv-service.js';

@@ -4,6 +4,7 @@ import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
 import { isReadOnly } from '../api/read-only.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
+import { CursorTable } from '../data/broadcast/cursor-table.js';
 import { Coordination } from '../data/lease/coordination.js';
 import { isLeasedPut } from '../data/lease/leased-writes.js';
 import { runBatch } from '../data/routing/batch.js';
@@ -95,8 +96,10 @@ export class KeyServices {
       isLeasedPut(request)
         ? writes.execute(request, context, done)
         : this.router.execute(request, context, done, batch);
+    const peers = () => (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
     this.kv = {
       leases: service,
+      cursors: new CursorTable(rpc, () => peers().filter((id) => liveness.responds(id))),
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       unixMs: () => clusterClock.unixMs(),

@@ -43,6 +43,8 @@ export const Method = {
   ExpediteCleanup: 59,
   Snapshot: 70,
   ReadPart: 71,
+  SaveCursor: 80,
+  FindCursor: 81,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -63,6 +63,7 @@ export class FakeKv implements KvService {
     return this.mapEpoch;
   }
 
+  cursors: KvService['cursors'] = { save() {}, find: async () => null };
   unixMs = Date.now;
   reserve: KvService['reserve'] = async () => ({ hasWaited: false, release() {} });
 

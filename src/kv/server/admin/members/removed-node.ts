@@ -29,6 +29,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
   return {
     kv: {
       leases: Object.fromEntries(leases),
+      cursors: kv.cursors,
       epoch: () => kv.epoch(),
       clusterId: () => kv.clusterId(),
       unixMs: () => kv.unixMs(),

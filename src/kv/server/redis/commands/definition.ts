@@ -1,5 +1,5 @@
 /** What an entry of the command table consists of, and what it may use. */
-import type { Requirement } from '../../../api/access.js';
+import type { Caller, Requirement } from '../../../api/access.js';
 import type { Idempotency, KvOutcome, KvRequest, KvService, RequestContext } from '../../../api/index.js';
 import type { Snapshot, Workspace } from '../keyspace/workspace.js';
 import type { Bytes, Protocol, Reply } from '../protocol/reply.js';
@@ -44,10 +44,16 @@ export interface NodeServices {
   status(): { readonly connections: number; readonly uptimeMs: number };
 }
 
+export interface ServeContext extends RequestContext {
+  /** Runs long synchronous work within the client's share of the event loop. */
+  readonly inTurn: (work: () => void) => void;
+}
+
 /** The state of a connection. */
 export interface Session {
   readonly id: number;
   readonly node: NodeServices;
+  readonly caller: Caller;
   readonly isAuthenticated: boolean;
   protocol: Protocol;
   database: number;
@@ -92,7 +98,7 @@ export interface Command {
   /** A faster equivalent of `run`, for a command that is alone in its step. Returns null if there is none. */
   direct?(args: Args, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null;
   /** Runs after the connection's earlier commands, and before its later ones. In a block, it runs after the commit. */
-  serve?(session: Session, args: Args, context: RequestContext): Reply | Promise<Reply>;
+  serve?(session: Session, args: Args, context: ServeContext): Reply | Promise<Reply>;
   /** Runs on arrival, so that a pipeline of blocks needs no commit for each. See `Session.endBlock` for undefined. */
   control?(session: Session, args: Args): Reply | undefined;
 }

@@ -3,6 +3,7 @@ import { CommandError } from '../protocol/reply.js';
 import { arityError, keyword } from './arguments.js';
 import { HASH_COMMANDS, SET_COMMANDS } from './collections.js';
 import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.js';
+import { DATABASE_COMMANDS } from './database.js';
 import type { Args, Command } from './definition.js';
 import { KEY_COMMANDS } from './keys.js';
 import { introspectionCommands, SERVER_COMMANDS } from './server.js';
@@ -15,6 +16,7 @@ export const COMMANDS: readonly Command[] = [
   ...introspectionCommands({ all: () => COMMANDS, find: findCommand }),
   ...STRING_COMMANDS,
   ...KEY_COMMANDS,
+  ...DATABASE_COMMANDS,
   ...HASH_COMMANDS,
   ...SET_COMMANDS,
   ...BLOCK_COMMANDS,

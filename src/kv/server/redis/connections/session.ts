@@ -199,8 +199,8 @@ export class ClientSession implements Session {
 
   /** Returns the reply to a command, or to a block, that may change the session. */
   async #serve(calls: readonly Call[], result: StepResult | undefined, requester: Requester): Promise<Reply> {
-    const { allowance, span, isCancelled } = requester;
-    const context = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance, span, isCancelled };
+    const { allowance, span, isCancelled, inTurn } = requester;
+    const context = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance, span, isCancelled, inTurn };
     const serve = async ({ command, args }: Call): Promise<Reply> => command.serve!(this, args, context);
     if (result === undefined) return serve(calls[0]!).catch(replyOf);
     this.database = result.database;

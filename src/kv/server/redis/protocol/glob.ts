@@ -10,6 +10,8 @@ type Token = number | '?' | '*' | Uint8Array;
 export class Glob {
   /** What every match begins with. */
   readonly prefix: Bytes;
+  /** The most steps that matching takes per byte of the subject. 0 if a subject with the prefix needs no further look. */
+  readonly complexity: number;
   readonly #tokens: Token[] = [];
 
   /** @throws CommandError if the pattern is too long */
@@ -25,6 +27,7 @@ export class Glob {
     }
     const wildcard = tokens.findIndex((token) => typeof token !== 'number');
     this.prefix = String.fromCharCode(...(tokens.slice(0, wildcard < 0 ? undefined : wildcard) as number[]));
+    this.complexity = tokens.length - this.prefix.length - Number(tokens.at(-1) === '*');
   }
 
   /** Returns the position of the closing bracket. As in Valkey, the end of the pattern closes a class too. */

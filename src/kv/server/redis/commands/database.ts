@@ -1,0 +1,184 @@
+/** The commands on a whole database. They work on the part of it that the token may use, and are not atomic. */
+import { createHash } from 'node:crypto';
+import { type Access, toWrite } from '../../../api/access.js';
+import { OVER_BUDGET, UNLIMITED, workOf } from '../../../api/allowance.js';
+import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import { collectionTypeOf } from '../../../api/format/collection-codec.js';
+import type { ApiError, KvRequest, ListedItem } from '../../../api/index.js';
+import { databasePrefix } from '../../../api/redis-keys.js';
+import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
+import { KeyWalk } from '../keyspace/key-walk.js';
+import { Glob } from '../protocol/glob.js';
+import { type Bytes, CommandError, ELEMENT_BYTES, errorReply, OK, type Reply, replyOf } from '../protocol/reply.js';
+import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.js';
+import { type Args, defineCommands, type ServeContext, type Session } from './definition.js';
+
+/** As for a count over HTTP. With smaller pages, most of what each shard returns would be read again. */
+const PAGE_KEYS = 10_000;
+const KEYS_REPLY_BYTES_MAX = 16 * 1_048_576;
+/** One call of SCAN ends after the page that passes either. */
+const SCAN_MAX = { keys: 100_000, replyBytes: 1_048_576 } as const;
+/** Every call costs a read of all shards, so a long iteration takes this share of the keys so far, if COUNT is less. */
+const SCAN_GROWTH = { share: 1 / 8, keysMax: 1_000 } as const;
+/** The steps of matching between two looks at the client's time. They take about a millisecond. */
+const SLICE_STEPS = 250_000;
+const TYPES = ['string', 'hash', 'set', 'list', 'zset', 'stream'];
+
+/** A list returns an expired key, with the least possible TTL, until its deletion has committed. */
+const isLive = ({ expiresInMs }: ListedItem): boolean => expiresInMs !== 1;
+
+/** Walks over the keys that begin with `prefix`. The token can lose its access meanwhile, so each page is checked. */
+function walkOf(session: Session, access: Access, prefix: Bytes, from?: Bytes): KeyWalk {
+  const prefixes = grantedPrefixes(session.caller.principal, access, databasePrefix(session.database) + prefix);
+  return new KeyWalk(session.node.kv, prefixes, (keys) => session.check([{ access, keys }]), from);
+}
+
+/** Collects the keys of a reply. */
+class Matches {
+  readonly keys: Bytes[] = [];
+  bytes = 0;
+  readonly #glob: Glob;
+  readonly #type: string | null;
+  readonly #prefixBytes: number;
+  readonly #context: ServeContext;
+  readonly #memory;
+
+  constructor(database: number, glob: Glob, type: string | null, context: ServeContext) {
+    this.#glob = glob;
+    this.#type = type;
+    this.#prefixBytes = databasePrefix(database).length;
+    this.#context = context;
+    this.#memory = (context.allowance ?? UNLIMITED).hold('redis keys');
+  }
+
+  /** @throws CommandError if there is no memory for them */
+  async add(items: readonly ListedItem[]): Promise<void> {
+    const pageBytes = items.reduce((sum, { key }) => sum + key.length + ELEMENT_BYTES, 0);
+    // The keys exist once more when the reply is encoded.
+    if (!this.#memory.trySet(2 * (this.bytes + pageBytes))) throw new CommandError(errorReply(OVER_BUDGET));
+    for (let at = 0; at < items.length && !this.#context.isCancelled?.(); )
+      at = await new Promise<number>((resolve) => this.#context.inTurn(() => resolve(this.#addSlice(items, at))));
+  }
+
+  /** Returns where the next slice begins. */
+  #addSlice(items: readonly ListedItem[], start: number): number {
+    let at = start;
+    for (let steps = 0; at < items.length && steps < SLICE_STEPS; at++) {
+      const item = items[at]!;
+      const key = item.key.toString('latin1', this.#prefixBytes);
+      steps += ELEMENT_BYTES + key.length * (1 + this.#glob.complexity);
+      const hasType = this.#type === null || this.#type === (collectionTypeOf(item.contentType) ?? 'string');
+      if (!hasType || !isLive(item) || !this.#glob.matches(key)) continue;
+      this.keys.push(key);
+      this.bytes += key.length + ELEMENT_BYTES;
+    }
+    return at;
+  }
+}
+
+/** Is below 2^53, because some clients keep a cursor in a double, and is never 0. */
+const cursorOf = (state: string): number =>
+  Number(createHash('sha256').update(state).digest().readBigUInt64BE() >> 11n) || 1;
+
+async function scan(session: Session, args: Args, context: ServeContext): Promise<Reply> {
+  const cursor = scanCursor(args[1]!);
+  const { pattern, count, type } = scanOptions(args.slice(2), 'database');
+  if (type !== null && !TYPES.includes(type))
+    throw new CommandError(`ERR unknown type name '${args.findLast((arg) => keyword(arg) === type)!.slice(0, 128)}'`);
+  const glob = new Glob(pattern ?? '*');
+  const { database, caller, node } = session;
+  // A position is a key, which another token must not learn.
+  const owner = `${caller.idempotencyScope} ${database}`;
+  // An unknown cursor starts over. That repeats keys, which SCAN may do, but skips none.
+  const state = (cursor === 0n ? null : await node.kv.cursors.find(`${owner} ${cursor}`)) ?? '[0,""]';
+  const [before, from] = JSON.parse(state) as [number, Bytes];
+  const walk = walkOf(session, 'read', glob.prefix, from);
+  const matches = new Matches(database, glob, type, context);
+  const grown = Math.min(SCAN_GROWTH.keysMax, Math.floor(before * SCAN_GROWTH.share));
+  const wanted = Math.min(SCAN_MAX.keys, Math.max(count, grown));
+  let seen = 0;
+  while (walk.position !== null && seen < wanted && matches.bytes < SCAN_MAX.replyBytes) {
+    const items = await walk.next(Math.min(PAGE_KEYS, wanted - seen), context);
+    await matches.add(items);
+    seen += Math.max(1, items.length);
+  }
+  if (walk.position === null) return ['0', matches.keys];
+  const nextState = JSON.stringify([before + seen, walk.position]);
+  const next = cursorOf(nextState);
+  node.kv.cursors.save(`${owner} ${next}`, nextState, (context.allowance ?? UNLIMITED).client);
+  return [String(next), matches.keys];
+}
+
+async function keys(session: Session, [, pattern]: Args, context: ServeContext): Promise<Reply> {
+  const glob = new Glob(pattern!);
+  const matches = new Matches(session.database, glob, null, context);
+  for (const walk = walkOf(session, 'read', glob.prefix); walk.position !== null; ) {
+    await matches.add(await walk.next(PAGE_KEYS, context));
+    if (matches.bytes > KEYS_REPLY_BYTES_MAX)
+      throw new CommandError(`ERR too many keys: the limit for the reply is ${KEYS_REPLY_BYTES_MAX} bytes; use SCAN`);
+  }
+  return matches.keys;
+}
+
+async function countKeys(session: Session, _args: Args, context: ServeContext): Promise<Reply> {
+  let count = 0;
+  for (const walk = walkOf(session, 'read', ''); walk.position !== null; )
+    count += (await walk.next(PAGE_KEYS, context)).filter(isLive).length;
+  return count;
+}
+
+/** Repeats the deletions that fail, as long as others succeed. Returns the error otherwise. */
+async function deleteAll(session: Session, names: readonly Buffer[], context: ServeContext): Promise<ApiError | null> {
+  const condition = { kind: 'none' } as const;
+  let left = names.map((key): KvRequest => ({ kind: 'delete', key, condition, idempotency: null }));
+  while (left.length > 0) {
+    const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true });
+    const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
+    if (errors.length === left.length) return errors[0]!;
+    left = left.filter((_, i) => outcomes[i]!.kind === 'failed');
+  }
+  return null;
+}
+
+/** Passes over the keys once. Starting each page at the first key would never end while other clients write. */
+async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext): Promise<void> {
+  const allowance = context.allowance ?? UNLIMITED;
+  const [memory, work] = [allowance.hold('redis keys'), allowance.work('redis flush')];
+  while (walk.position !== null) {
+    const names = (await walk.next(PAGE_KEYS, context)).map(({ key }) => key);
+    if (!memory.trySet(names.reduce((sum, { length }) => sum + length + 4 * ELEMENT_BYTES, 0)))
+      throw new CommandError(errorReply(OVER_BUDGET));
+    while (names.length > 0 && !context.isCancelled?.()) {
+      const batch = names.splice(0, BATCH_OPS_MAX);
+      const hasRoom = await work.reserve(workOf(batch.length, 0), context.timeoutMs / 2);
+      session.check(batch.map(toWrite));
+      allowance.countOperations(batch.length);
+      const error = hasRoom ? await deleteAll(session, batch, context) : OVER_BUDGET;
+      work.set(0);
+      if (error !== null) throw new CommandError(errorReply(error));
+    }
+  }
+}
+
+/** ASYNC waits too: in Valkey it only defers freeing the memory, and the keys are gone when it replies. */
+async function flush(session: Session, args: Args, context: ServeContext): Promise<Reply> {
+  if (args.length > 2 || !['sync', 'async'].includes(keyword(args[1] ?? 'sync'))) throw syntaxError();
+  const walk = walkOf(session, 'readwrite', '');
+  // OK would tell a token that may delete nothing that its cache is empty.
+  if (walk.position === null) session.check([toWrite(prefixRange(databasePrefix(session.database)))]);
+  try {
+    await deleteKeys(session, walk, context);
+  } catch (error) {
+    // TRYAGAIN would promise that nothing was applied.
+    const reply = replyOf(error);
+    return { ...reply, error: reply.error.replace(/^(TRYAGAIN|ERR) /, 'ERR some keys may remain: ') };
+  }
+  return OK;
+}
+
+export const DATABASE_COMMANDS = defineCommands('generic', [
+  { name: 'scan', arity: -2, isDatabaseWide: true, serve: scan },
+  { name: 'keys', arity: 2, isDatabaseWide: true, serve: keys },
+  { name: 'dbsize', arity: 1, isDatabaseWide: true, serve: countKeys },
+  { name: 'flushdb', arity: -1, isDatabaseWide: true, serve: flush },
+]);

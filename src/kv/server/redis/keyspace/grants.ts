@@ -1,0 +1,19 @@
+/** Finds the part of the key space that a token may use. */
+import type { Access, Principal } from '../../../api/access.js';
+import type { KeyRange } from '../../../api/index.js';
+import { rangeOf } from '../../../api/key-range.js';
+import { type Bytes, toBuffer } from '../protocol/reply.js';
+
+export const prefixRange = (prefix: Bytes): KeyRange => rangeOf({ kind: 'prefix', bytes: toBuffer(prefix) });
+
+/** Returns the prefixes of the names that begin with `within` and are granted. They are sorted and do not overlap. */
+export function grantedPrefixes(principal: Principal | null, access: Access, within: Bytes): Bytes[] {
+  const granted = (principal?.grants ?? [])
+    .filter((grant) => access === 'read' || grant.access === access)
+    .map(({ prefix, prefix_encoding }) => Buffer.from(prefix, prefix_encoding).toString('latin1'));
+  if (granted.some((prefix) => within.startsWith(prefix))) return [within];
+  const outermost: Bytes[] = [];
+  for (const prefix of granted.filter((prefix) => prefix.startsWith(within)).sort())
+    if (outermost.length === 0 || !prefix.startsWith(outermost.at(-1)!)) outermost.push(prefix);
+  return outermost;
+}
