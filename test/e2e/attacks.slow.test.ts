@@ -8,7 +8,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { pidOf, watchMemory } from '../bench/support/process-usage.js';
-import { ATTACKS, type AttackName, type AttackOrder, type AttackReport, BIG_VALUES } from './support/attacks.js';
+import { OK, RespClient } from '../support/resp-client.js';
+import {
+  ATTACKS,
+  type AttackName,
+  type AttackOrder,
+  type AttackReport,
+  BIG_SET_MEMBERS,
+  BIG_VALUES,
+} from './support/attacks.js';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { rawRequest } from './support/raw-http.js';
 import { logMeasurement } from './support/report.js';
@@ -23,6 +31,7 @@ const ATTACKED_NODES = Number(process.env['QUORATE_E2E_ATTACKED_NODES'] ?? 1);
 const MAIN_ATTACKS: readonly AttackName[] = [
   'initial states that are not read',
   'large lists',
+  'Redis replies that are not read',
   'full batches of writes',
   'pipelining without a token',
   'cursors of invented shards',
@@ -35,14 +44,22 @@ let admin: QuorateClient;
 let victim: string;
 
 beforeAll(async () => {
-  cluster = await LocalCluster.start({ secure: true, config: { memory: `${MEMORY_MIB}MiB` } });
+  cluster = await LocalCluster.start({ secure: true, redis: true, config: { memory: `${MEMORY_MIB}MiB` } });
   admin = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
-  await admin.putRole('big', [{ prefix: 'big/', access: 'readwrite' }]);
+  await admin.putRole(
+    'big',
+    ['big/', 'redis/0/big/'].map((prefix) => ({ prefix, access: 'readwrite' as const })),
+  );
   await admin.putRole('app', [{ prefix: 'app/', access: 'readwrite' }]);
   victim = (await admin.createToken({ name: 'victim', roles: ['app'] })).token;
   // Zeros are valid UTF-8, whose escapes would take six times the space.
   for (let i = 0; i < BIG_VALUES; i++) await admin.put(`big/${i}`, i % 2 === 0 ? randomBytes(MIB) : Buffer.alloc(MIB));
   await admin.put('app/large', randomBytes(MIB));
+  const redis = await RespClient.connect(cluster.nodes[0]!.redis!, cluster.access);
+  expect(await redis.call('SET', 'big/string', 'v'.repeat(MIB))).toEqual(OK);
+  const members = Array.from({ length: BIG_SET_MEMBERS }, (_, i) => `member${i}`);
+  expect(await redis.call('SADD', 'big/set', ...members)).toBe(BIG_SET_MEMBERS);
+  redis.close();
 }, 120_000);
 afterAll(async () => {
   admin?.close();
@@ -122,7 +139,9 @@ it.each(NAMES)('withstands %s', { timeout: 120_000 }, async (name) => {
   const { cluster_id: clusterId } = await cluster.clusterView();
   const order: AttackOrder = {
     name,
-    endpoints: cluster.endpoints.slice(0, ATTACKED_NODES),
+    endpoints: cluster.nodes
+      .slice(0, ATTACKED_NODES)
+      .map((node) => ('isRedis' in ATTACKS[name] ? node.redis! : node.http)),
     ca: cluster.access.ca!,
     token,
     clusterId,

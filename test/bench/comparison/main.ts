@@ -11,7 +11,7 @@ import { chart } from './chart.js';
 import { checkEtcd } from './etcd.js';
 import { PARTS, ROUNDS } from './parts.js';
 import { type Row, replaceGenerated, tableRow, tables } from './report.js';
-import { buildGenerator, etcdLauncher, quorateLauncher } from './systems.js';
+import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher } from './systems.js';
 
 const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
 const DEFAULT_SHARDS = 2;
@@ -61,14 +61,16 @@ const results = flags.continue ? earlierResults() : {};
 console.log('Building the load generator');
 const hasGo = buildGenerator();
 if (etcd && !hasGo) throw new Error('could not build the load generator; the comparison needs Go 1.26 or newer');
-if (!hasGo) console.log('That needs Go 1.26 or newer. Using the Node.js generator instead, and skipping YCSB.');
+if (!hasGo)
+  console.log('That needs Go 1.26 or newer. Using the Node.js generator instead, and skipping YCSB and Redis.');
 if (!etcd) console.log('Measuring Quorate alone. Pass --etcd for the comparison.');
 
-for (const part of flags.parts.filter((name) => hasGo || name !== 'ycsb')) {
+for (const part of flags.parts.filter((name) => hasGo || (name !== 'ycsb' && name !== 'redis'))) {
   console.log(`\nPart: ${part}`);
   const rows: Row[] = [];
   await PARTS[part]({
     contenders: [quorateLauncher('Quorate', DEFAULT_SHARDS, hasGo), ...(etcd ? [etcdLauncher(etcd)] : [])],
+    redis: redisLauncher(DEFAULT_SHARDS),
     withShards: (count) => quorateLauncher(`${count}-shard cluster`, count, hasGo),
     keys,
     durationMs: flags.seconds * 1000,

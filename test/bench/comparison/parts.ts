@@ -19,6 +19,8 @@ const SHARD_COUNTS = [16, 64];
 export interface Setup {
   /** Quorate, then etcd if there is one. */
   readonly contenders: readonly Launcher[];
+  /** Quorate through the Redis protocol. */
+  readonly redis: Launcher;
   readonly withShards: (count: number) => Launcher;
   readonly keys: { readonly small: number; readonly ycsb: number; readonly large: number };
   /** The length of a round. */
@@ -116,6 +118,15 @@ export const PARTS = {
         const series = await measure(systems, { workload, durationMs, library: true });
         report(rowOf(`Client library, ${CALLERS} concurrent ${workload.toUpperCase()}s`, series));
       }
+    }),
+
+  redis: ({ redis, contenders, keys, durationMs, report }) =>
+    withSystems([redis, ...contenders.slice(1)], keys.small, async (systems) => {
+      report(rowOf('Redis protocol, GET', await measure(systems, { workload: 'get', durationMs })));
+      const sets = await measure(systems, { workload: 'put', durationMs });
+      report(rowOf('Redis protocol, SET', sets));
+      const [script] = await measure(systems.slice(0, 1), { workload: 'rate-limit', durationMs });
+      report({ ...rowOf('Rate-limit script on one key', [script!, sets[0]!]), section: 'scripts' });
     }),
 
   ycsb: ({ contenders, keys, durationMs, report }) =>

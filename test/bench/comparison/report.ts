@@ -6,6 +6,7 @@ const SECTIONS = {
   throughput: { title: 'Throughput', against: 'etcd', better: 'higher' },
   cost: { title: 'Latency and memory', against: 'etcd', better: 'lower' },
   shards: { title: 'Many shards', against: 'one shard', better: 'higher' },
+  scripts: { title: 'Scripts', against: 'SET', better: 'higher' },
 } as const;
 
 const GENERATED = /(?<=<!-- npm run bench: begin -->\n).*(?=<!-- npm run bench: end -->)/s;

@@ -14,7 +14,7 @@ const GENERATOR = join(CHECKOUT, '.tmp/kvload');
 const FILL_CLIENTS = 24;
 
 export interface Job {
-  readonly workload: 'put' | 'get' | `ycsb-${string}`;
+  readonly workload: 'put' | 'get' | 'rate-limit' | `ycsb-${string}`;
   readonly durationMs: number;
   /** Scheduled operations per second. */
   readonly rate?: number;
@@ -76,6 +76,19 @@ export const quorateLauncher =
       const run = (job: Job) =>
         job.library ? runClientLoad(endpoints, job.workload === 'get' ? get : put, job.durationMs) : generate(job);
       return work({ name, pids: nodes.map(pidOf), run });
+    });
+
+/** Quorate through the Redis protocol. Needs Go. */
+export const redisLauncher =
+  (shards: number): Launcher =>
+  (keys, work) =>
+    withCluster({ shards, redis: true }, async ({ nodes }) => {
+      const run = await goGenerator(
+        'redis',
+        nodes.map(({ redis }) => redis!),
+        keys,
+      );
+      return work({ name: 'Quorate, Redis protocol', pids: nodes.map(pidOf), run });
     });
 
 /** Runs `work` while all the systems are up. */

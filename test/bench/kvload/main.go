@@ -23,9 +23,9 @@ type store interface {
 }
 
 var (
-	system    = flag.String("system", "quorate", "quorate or etcd")
+	system    = flag.String("system", "quorate", "quorate, etcd or redis")
 	endpoints = flag.String("endpoints", "http://127.0.0.1:7001", "comma-separated URLs")
-	name      = flag.String("workload", "put", "fill, put, get, or ycsb- and one of a, b, c, e, f")
+	name      = flag.String("workload", "put", "fill, put, get, rate-limit, or ycsb- and one of a, b, c, e, f")
 	keys      = flag.Int("keys", 10_000, "number of keys; write them first with the fill workload")
 	clients   = flag.Int("clients", 64, "concurrent clients, each bound to one endpoint")
 	shared    = flag.Bool("shared", false, "share one etcd client that balances over all endpoints instead")
@@ -62,6 +62,8 @@ func connect(urls []string) (stores []store, err error) {
 		switch {
 		case *system == "quorate":
 			stores[i] = &quorate{address: strings.TrimPrefix(urls[i%len(urls)], "http://")}
+		case *system == "redis":
+			stores[i] = &redis{address: strings.TrimPrefix(urls[i%len(urls)], "redis://")}
 		case *system != "etcd":
 			err = fmt.Errorf("unknown system %q", *system)
 		case *shared:

@@ -29,13 +29,14 @@ type workload struct {
 }
 
 var workloads = map[string]workload{
-	"put":    {uniform, 0, nil, update},
-	"get":    {uniform, 1, read, nil},
-	"ycsb-a": {zipfian, 0.5, read, update},
-	"ycsb-b": {zipfian, 0.95, read, update},
-	"ycsb-c": {zipfian, 1, read, nil},
-	"ycsb-e": {zipfian, 0.95, scan, insert},
-	"ycsb-f": {zipfian, 0.5, read, readModifyWrite},
+	"put":        {uniform, 0, nil, update},
+	"get":        {uniform, 1, read, nil},
+	"rate-limit": {uniform, 0, nil, limitRate},
+	"ycsb-a":     {zipfian, 0.5, read, update},
+	"ycsb-b":     {zipfian, 0.95, read, update},
+	"ycsb-c":     {zipfian, 1, read, nil},
+	"ycsb-e":     {zipfian, 0.95, scan, insert},
+	"ycsb-f":     {zipfian, 0.5, read, readModifyWrite},
 }
 
 // over returns a function that performs one random operation. It is safe for concurrent use.

@@ -1,5 +1,6 @@
 /** What a hostile client sends. attacker.ts opens the connections, in a process of its own. */
 import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch-cursor.js';
+import { encodeCommand } from '../../support/resp-client.js';
 
 const MIB = 1_048_576;
 /** The keys `big/0`, `big/1` and so on hold 1 MiB each. */
@@ -15,6 +16,8 @@ export interface Attack {
   readonly connections: number;
   /** Whether a connection reads each response and then sends again, or never reads. Closed ones are reopened. */
   readonly reads: boolean;
+  /** Attacks the listener for the Redis protocol. It must not read. */
+  readonly isRedis?: true;
   /** Returns the bytes for the nth connection. */
   readonly send: (target: Target, n: number) => string | Buffer;
 }
@@ -26,6 +29,9 @@ const withBody = (line: string, token: string, body: string): string =>
 const bigKey = (n: number): string => `big/${n % BIG_VALUES}`;
 const bigGets = (n: number) => [0, 1, 2].map((i) => ({ op: 'get', key: bigKey(3 * n + i) }));
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
+const commands = (token: string, ...all: string[][]): string => [['AUTH', token], ...all].map(encodeCommand).join('');
+/** The key `big/set` of the first Redis database has this many members. */
+export const BIG_SET_MEMBERS = 50_000;
 const TINY_REQUESTS = 'GET / HTTP/1.1\r\n\r\n'.repeat(3_500);
 
 function forgedCursor({ clusterId }: Target): string {
@@ -39,6 +45,46 @@ export const ATTACKS = {
     connections: 600,
     reads: false,
     send: ({ token }) => head('GET /v1/watch?prefix=big/&initial=true', token),
+  },
+  'Redis replies that are not read': {
+    connections: 200,
+    reads: false,
+    isRedis: true,
+    send: ({ token }, n) =>
+      commands(
+        token,
+        ...times(
+          100,
+          () =>
+            [
+              ['GET', 'big/string'],
+              ['SMEMBERS', 'big/set'],
+              ['MGET', ...times(12, () => 'big/string')],
+            ][n % 3]!,
+        ),
+      ),
+  },
+  'Redis blocks and commands that never end': {
+    connections: 200,
+    reads: false,
+    isRedis: true,
+    send: ({ token }, n) =>
+      commands(token, ['MULTI'], ...times(1 + (n % 3), (i) => ['SET', bigKey(i), 'v'.repeat(MIB)])).slice(
+        0,
+        n % 2 ? -9 : undefined,
+      ),
+  },
+  'Redis pipelines of large writes': {
+    connections: 100,
+    reads: false,
+    isRedis: true,
+    send: ({ token }, n) =>
+      commands(
+        token,
+        ...times(5_000, (i) =>
+          n % 2 ? ['SET', `big/${n}/${i}`, 'v'.repeat(500)] : ['SADD', 'big/set', `${n}-${i % 9}`],
+        ),
+      ),
   },
   'large lists': { connections: 200, reads: true, send: ({ token }) => head('GET /v1/kv?prefix=big/', token) },
   'large lists that are not read': {
