@@ -65,7 +65,7 @@ groups:
       - alert: QuorateSlowRequests
         expr: |-
           histogram_quantile(0.99, sum by (job, namespace, node, le) (
-            rate(quorate_http_request_duration_seconds_bucket{operation=~"get|head|put|update|delete"}[5m])
+            rate(quorate_http_request_duration_seconds_bucket{operation=~"get|head|put|update|delete|redisRead|redisWrite"}[5m])
           )) > 0.5
         for: 10m
         labels: { severity: warning }
