@@ -175,11 +175,10 @@ export class Connection implements Peer {
   #assign(client: Client): void {
     if (client === this.#client) return;
     if (this.#client !== undefined) this.#release();
-    const evict = (): void => void this.#socket.destroy();
     this.#client = client;
     client.connections++;
-    this.#inputMemory = new Buffered(client, 'redis input', evict);
-    this.#outputMemory = new Buffered(client, 'redis output', evict);
+    this.#inputMemory = new Buffered(client, 'redis input', this.#evict);
+    this.#outputMemory = new Buffered(client, 'redis output', this.#evict);
   }
 
   #release(): void {
@@ -259,6 +258,8 @@ export class Connection implements Peer {
     const { claim, hold } = this.#inputMemory;
     const unparsedBytes = parser.isDrained ? 0 : socket.isPaused() ? PAUSED_BYTES : UNCOUNTED_BYTES / 2;
     const bytes = (): number => INPUT_COPIES * (parser.pendingBytes + session.bytes) + unparsedBytes;
+    // Closing the connection would not free a running command, and would make its client send it again.
+    claim.evict = session.hasPending ? null : this.#evict;
     claim.blockedSinceMs = session.hasPending || !parser.isDrained ? Number.POSITIVE_INFINITY : performance.now();
     if (hold.trySet(bytes())) {
       if (parser.isDrained && socket.isPaused()) socket.resume();
@@ -300,6 +301,7 @@ export class Connection implements Peer {
       });
   }
 
+  readonly #evict = (): void => void this.#socket.destroy();
   readonly #isClosed = (): boolean => this.#socket.destroyed;
 
   #queue(bytes: Bytes): void {
@@ -324,7 +326,8 @@ export class Connection implements Peer {
     }
     const sentBytes = queuedBytes - this.#outputBytes;
     if (sentBytes > UNCOUNTED_BYTES) this.#client.turns.spend(sentBytes / BYTES_PER_MS);
-    const bytes = this.#outputBytes + socket.writableLength;
+    // Below the socket's high-water mark, no event would report that its buffer has emptied.
+    const bytes = this.#outputBytes + (socket.writableNeedDrain ? socket.writableLength : 0);
     if (bytes === 0) claim.blockedSinceMs = Number.POSITIVE_INFINITY;
     else if (sentBytes > 0 || !Number.isFinite(claim.blockedSinceMs)) claim.blockedSinceMs = performance.now();
     this.#isBlocked = !hold.trySet(bytes);

@@ -265,13 +265,9 @@ export class ClientSession implements Session {
     );
     if (names.length === 0) return;
     if (this.#watched.size + names.length > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
-    const result = await this.node.executor.store.read(names, context);
+    const result = await this.node.executor.store.revisions(names, context);
     // A client that has pipelined its block does not see the error in time. No key has this revision, so EXEC fails.
-    const outcomes = result.ok ? result.value : [];
-    for (const [i, name] of names.entries()) {
-      const outcome = outcomes[i];
-      this.#watched.set(name, outcome === undefined ? -1 : outcome.kind === 'found' ? outcome.revision : 0);
-    }
+    for (const [i, name] of names.entries()) this.#watched.set(name, result.ok ? result.value[i]! : -1);
     if (result.ok) return;
     const isTooLarge = result.error.code === 'value_too_large';
     throw new CommandError(isTooLarge ? tooManyBytes(this.node.valueBytes) : errorReply(result.error));

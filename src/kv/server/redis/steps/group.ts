@@ -7,11 +7,11 @@ import { type Allowance, type Hold, UNCOUNTED_BYTES } from '../../../api/allowan
 import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
 import type { ApiError, Idempotency, RequestContext, Reservation } from '../../../api/index.js';
 import type { Span } from '../../../api/tracing.js';
-import { type Snapshot, stepBytesMax, tooManyBytes } from '../keyspace/workspace.js';
+import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';
 import { type Bytes, type ErrorReply, errorReply, toBuffer } from '../protocol/reply.js';
 import type { HotKeys } from './hot-keys.js';
 import { type CompletedRun, type Run, runSteps, type ScriptRunner, type Step, type StepResult } from './step.js';
-import { bytesFound, type Store, storedOf, waitForRoom } from './store.js';
+import { bytesFound, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
 
 /** As over HTTP. It outlasts an election or a cutover. */
 export const TIMEOUT_MS = 8_000;
@@ -177,8 +177,7 @@ export class Group {
     const { store, valueBytes } = this.#services;
     const names = this.#reads;
     const memory = this.#memory;
-    const typical = (): number => memory.recentBytes ?? (names.length > 1 ? stepBytesMax(valueBytes) : 0);
-    const expected = (): number => Math.max(this.#neededBytes, names.length === 0 ? 0 : typical());
+    const expected = (): number => Math.max(this.#neededBytes, typicalBytes(memory, names.length));
     const failure = memory.trySet(expected()) ? null : await waitForRoom(memory, expected, this.#context());
     if (failure === null && names.length === 0)
       return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes }, bytes: 0 };

@@ -1,6 +1,6 @@
 /** The requests to the key-value service by which steps are read and committed. */
 import { type Hold, OVER_BUDGET, type Size, UNCOUNTED_BYTES, UNLIMITED, workOf } from '../../../api/allowance.js';
-import { TXN_NARROW_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type {
   Compare,
@@ -45,6 +45,10 @@ export function storedOf(outcome: KvOutcome): Stored | null {
 export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
   outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'found' ? outcome.value.length : 0), 0);
 
+/** Returns the memory to reserve for a read. Each read of a single key is small enough to be counted afterwards. */
+export const typicalBytes = (hold: Hold, keys: number): number =>
+  keys === 0 ? 0 : (hold.recentBytes ?? (keys > 1 ? TXN_RESULT_BYTES_MAX : 0));
+
 /** Resolves to null once the hold has the size, or to the reason why the request must fail. */
 export async function waitForRoom(hold: Hold, bytes: Size, { timeoutMs }: RequestContext): Promise<Failure | null> {
   return (await hold.reserve(bytes, timeoutMs / 2)) ? null : NO_ROOM;
@@ -77,6 +81,16 @@ export class Store {
       if (found?.kind !== 'found' || (found.expiresAtMs ?? Number.POSITIVE_INFINITY) > nowMs) return result;
     }
     return resultsOf(await this.#transact([], gets, null, context));
+  }
+
+  /** Like `read`, but returns only each key's revision, or 0 if it is absent. */
+  async revisions(names: readonly Bytes[], context: RequestContext): Promise<Result<number[]>> {
+    const hold = (context.allowance ?? UNLIMITED).hold('redis');
+    const failure = await waitForRoom(hold, () => typicalBytes(hold, names.length), context);
+    const result = failure ?? (await this.read(names, context));
+    if (!result.ok) return result;
+    hold.record(bytesFound(result.value));
+    return ok(result.value.map((outcome) => (outcome.kind === 'found' ? outcome.revision : 0)));
   }
 
   /**
