@@ -19,7 +19,7 @@ const LAYERS = {
   'src/kv/maintenance': 'compaction verify recovery backup restore',
   'src/kv/telemetry': 'monitor metrics traces',
   'src/kv/server': 'admin admission http redis',
-  'src/kv/server/redis': 'protocol keyspace commands steps connections',
+  'src/kv/server/redis': 'protocol keyspace commands steps pubsub connections',
   'src/kv/server/admin': 'status members plans',
   'src/kv/console': 'styles lib ui cluster reshard overview keys shell',
   'src/kv/storage/store': 'format state commands txn migration verify recovery backup',

@@ -1,7 +1,8 @@
 /** Connections of the Redis protocol to a simulated cluster, without sockets. */
 import { UNLIMITED } from '../../src/kv/api/allowance.js';
 import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
-import { encodeReply } from '../../src/kv/server/redis/protocol/reply.js';
+import { encodeReply, type Reply } from '../../src/kv/server/redis/protocol/reply.js';
+import { Hub } from '../../src/kv/server/redis/pubsub/hub.js';
 import { Executor } from '../../src/kv/server/redis/steps/executor.js';
 import type { ScriptRunner } from '../../src/kv/server/redis/steps/step.js';
 import { parseReply, type Resp } from './resp-client.js';
@@ -29,6 +30,7 @@ export class SimRedis {
     const services = this.#listeners.get(node) ?? {
       ...base,
       auth: node.auth,
+      hub: new Hub(node.kv),
       version: 'test',
       status: () => ({ connections: this.#connections, uptimeMs: 0 }),
       executor: new Executor({ ...base, scripts: this.#scripts, uniqueId: `listener${this.#listeners.size}.` }),
@@ -44,20 +46,36 @@ export class SimRedis {
 
 /** A command may be one string with spaces between its arguments. */
 export class SimConnection {
+  /** What has been pushed to it. */
+  readonly messages: Resp[] = [];
+  isEnded = false;
   readonly #cluster: SimCluster;
   readonly #session: ClientSession;
   readonly #replies: Resp[] = [];
 
   constructor(cluster: SimCluster, services: SessionServices, id: number) {
     this.#cluster = cluster;
+    const decode = (reply: Reply): Resp => parseReply(encodeReply(reply, this.#session.protocol))![0];
     this.#session = new ClientSession(services, {
       id,
       address: undefined,
       onCaller() {},
       onAuthenticated() {},
       admit() {},
-      end() {},
-      reply: (reply) => this.#replies.push(parseReply(encodeReply(reply, this.#session.protocol))![0]),
+      end: () => {
+        this.isEnded = true;
+      },
+      holdPushes() {},
+      push: (reply) => this.messages.push(decode(reply)) > 0,
+      openBudget: () => {
+        const { name, limits } = this.#session.caller.principal!;
+        const allowance = { ...UNLIMITED, client: name, maxWatches: limits.watches ?? UNLIMITED.maxWatches };
+        return { allowance, inTurn: (work) => work(), release() {} };
+      },
+      reply: (reply) => {
+        const isSequence = typeof reply === 'object' && reply !== null && 'sequence' in reply;
+        this.#replies.push(...(isSequence ? reply.sequence : [reply]).map(decode));
+      },
     });
   }
 

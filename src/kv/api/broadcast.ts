@@ -1,4 +1,5 @@
 /** What nodes pass to each other in memory, without a log. See docs/design/redis.md. */
+import type { Result } from './result.js';
 
 /** Positions of iterations, for protocols whose cursors are too short to contain one. */
 export interface CursorStore {
@@ -9,4 +10,23 @@ export interface CursorStore {
   save(name: string, position: string, client: string): void;
   /** Resolves to null if no reachable node has it. */
   find(name: string): Promise<string | null>;
+}
+
+/** Its strings have one byte per character. */
+export interface Message {
+  /** That of the publisher. It decides who may receive the message. */
+  readonly database: number;
+  readonly channel: string;
+  readonly payload: string;
+}
+
+/** Passes messages to every node, at most once. */
+export interface MessageBus {
+  /**
+   * Resolves to the number of receivers of each message, on the nodes that respond. A client's messages arrive in order.
+   * @param client clients take turns
+   */
+  publish(messages: readonly Message[], client: string): Promise<Result<readonly number[]>>;
+  /** Sets the function that delivers a message on this node, and returns the number of its receivers. */
+  setReceiver(receive: (message: Message) => number): void;
 }

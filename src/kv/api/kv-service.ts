@@ -1,6 +1,6 @@
 /** The operations on keys that a node offers to its client listeners. */
 
-import type { CursorStore } from './broadcast.js';
+import type { CursorStore, MessageBus } from './broadcast.js';
 import type {
   DeleteRangeOutcome,
   KeyRange,
@@ -22,6 +22,7 @@ import type { WatchRequest, WatchStream } from './watch.js';
 export interface KvService {
   readonly leases: LeaseService;
   readonly cursors: CursorStore;
+  readonly messages: MessageBus;
   /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
   epoch(): number;
   /** Returns the id that every response carries as `X-Quorate-Cluster`, or null until the node has joined a cluster. */

@@ -20,7 +20,14 @@ export interface WatchRequest {
 }
 
 export type WatchEvent =
-  | { readonly kind: 'put'; readonly cursor: string; readonly item: ListedItem; readonly valueOmitted: boolean }
+  | {
+      readonly kind: 'put';
+      readonly cursor: string;
+      readonly item: ListedItem;
+      readonly valueOmitted: boolean;
+      /** Only the expiry has changed. */
+      readonly isTouch?: true | undefined;
+    }
   | { readonly kind: 'delete' | 'expire'; readonly cursor: string; readonly key: Buffer; readonly revision: number }
   | { readonly kind: 'synced' | 'reset' | 'progress'; readonly cursor: string }
   /** Ends the stream. */

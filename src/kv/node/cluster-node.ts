@@ -301,6 +301,10 @@ export class ClusterNode {
     return this.#keys.coordination;
   }
 
+  get broadcaster(): KeyServices['broadcaster'] {
+    return this.#keys.broadcaster;
+  }
+
   get cacheReads(): KeyServices['cacheReads'] {
     return this.#keys.cacheReads;
   }

@@ -4,6 +4,7 @@ import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
 import { isReadOnly } from '../api/read-only.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
+import { Broadcaster } from '../data/broadcast/broadcaster.js';
 import { CursorTable } from '../data/broadcast/cursor-table.js';
 import { Coordination } from '../data/lease/coordination.js';
 import { isLeasedPut } from '../data/lease/leased-writes.js';
@@ -32,6 +33,7 @@ export class KeyServices {
   readonly transactions: Transactions;
   readonly coordination: Coordination;
   readonly snapshots: SnapshotService;
+  readonly broadcaster: Broadcaster;
   readonly kv: KvService;
 
   constructor(context: NodeContext, setup: NodeSetup, watches: WatchService, randomBytes: (length: number) => Buffer) {
@@ -97,8 +99,10 @@ export class KeyServices {
         ? writes.execute(request, context, done)
         : this.router.execute(request, context, done, batch);
     const peers = () => (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
+    this.broadcaster = new Broadcaster({ clock, random, rpc, peers });
     this.kv = {
       leases: service,
+      messages: this.broadcaster,
       cursors: new CursorTable(rpc, () => peers().filter((id) => liveness.responds(id))),
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
@@ -123,6 +127,7 @@ export class KeyServices {
 
   close(): void {
     this.coordination.close();
+    this.broadcaster.close();
     this.router.close();
     this.snapshots.close();
     this.meter.close();

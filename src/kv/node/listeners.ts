@@ -98,7 +98,7 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
     const redisApi = createRedisApi({ ...shared, valueBytes, version: readVersion() });
     redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;
     apis.push(redisApi);
-    telemetry.register(redisMetrics(redisApi.statistics));
+    telemetry.register(redisMetrics({ ...redisApi.statistics, broadcasts: node.broadcaster.counts }));
   }
   const setCertificate = (next: ApiCertificate): void => {
     for (const api of apis) api.setCertificate(next);

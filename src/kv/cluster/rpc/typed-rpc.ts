@@ -45,6 +45,7 @@ export const Method = {
   ReadPart: 71,
   SaveCursor: 80,
   FindCursor: 81,
+  Publish: 82,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -205,12 +205,12 @@ export class Watcher implements WatchStream {
 
   #sendChange(event: KeyEvent): void {
     const { kind, key } = event;
-    if (kind === 'put') this.#sendPut({ key, ...event.record }, event.valueOmitted);
+    if (kind === 'put') this.#sendPut({ key, ...event.record }, event.valueOmitted, event.isTouch);
     else this.#queue.push({ kind, cursor: this.#cursor(), key, revision: event.revision });
   }
 
-  #sendPut(item: ListItem, valueOmitted: boolean): void {
+  #sendPut(item: ListItem, valueOmitted: boolean, isTouch?: true): void {
     const expiresInMs = item.expiresMs === 0 ? null : Math.max(1, Math.ceil(item.expiresMs - this.#options.nowMs()));
-    this.#queue.push({ kind: 'put', cursor: this.#cursor(), item: { expiresInMs, ...item }, valueOmitted });
+    this.#queue.push({ kind: 'put', cursor: this.#cursor(), item: { expiresInMs, ...item }, valueOmitted, isTouch });
   }
 }

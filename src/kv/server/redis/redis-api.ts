@@ -6,6 +6,7 @@ import type { KvService } from '../../api/index.js';
 import type { ConnectionProtocol } from '../admission/connection-limit.js';
 import type { ApiCertificate } from '../admission/tls-handshakes.js';
 import { Connection, type ConnectionServices, TOO_MANY_CLIENTS } from './connections/connection.js';
+import { Hub } from './pubsub/hub.js';
 import { Executor } from './steps/executor.js';
 import type { ScriptRunner } from './steps/step.js';
 
@@ -24,6 +25,7 @@ export interface RedisApi {
     readonly connections: () => number;
     readonly commandCounts: ReadonlyMap<string, number>;
     readonly commits: Executor['commits'];
+    readonly pubsub: Hub['counts'];
   };
   /** Applies to later connections. */
   setCertificate(certificate: ApiCertificate): void;
@@ -48,6 +50,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
   const services: ConnectionServices = {
     ...options,
     executor: new Executor({ kv, scripts, valueBytes, monotonicMs, uniqueId: randomBytes(12).toString('base64url') }),
+    hub: new Hub(kv),
     monotonicMs,
     commandCounts: new Map(),
     status: () => ({ connections: connections.size, uptimeMs: monotonicMs() - startMs }),
@@ -74,6 +77,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
       connections: () => connections.size,
       commandCounts: services.commandCounts,
       commits: services.executor.commits,
+      pubsub: services.hub.counts,
     },
     setCertificate: (next) => tls?.setSecureContext(next),
     async close(graceMs) {

@@ -5,7 +5,10 @@ export function redisMetrics(statistics: {
   readonly connections: () => number;
   readonly commandCounts: ReadonlyMap<string, number>;
   readonly commits: Readonly<Record<string, number>>;
+  readonly broadcasts: Readonly<Record<'published' | 'dropped', number>>;
+  readonly pubsub: Readonly<Record<'subscriptions' | 'messages' | 'notifications' | 'slowSubscribers', number>>;
 }): Metric[] {
+  const { broadcasts, pubsub } = statistics;
   return [
     gauge('quorate_redis_connections', 'Open connections of the Redis protocol', statistics.connections),
     counter('quorate_redis_commands_total', 'Redis commands answered', () =>
@@ -13,6 +16,18 @@ export function redisMetrics(statistics: {
     ),
     counter('quorate_redis_commits_total', 'Attempts to commit Redis commands that ran on a snapshot', () =>
       Object.entries(statistics.commits).map(([result, count]): Series => [{ result }, count]),
+    ),
+    gauge('quorate_redis_subscriptions', 'Subscriptions to channels and patterns', () => pubsub.subscriptions),
+    counter('quorate_redis_published_total', 'Messages published through this node', () => broadcasts.published),
+    counter('quorate_redis_dropped_total', 'Messages that a node may not have got', () => broadcasts.dropped),
+    counter('quorate_redis_delivered_total', 'Messages sent to subscribers', (): Series[] => [
+      [{ kind: 'message' }, pubsub.messages],
+      [{ kind: 'notification' }, pubsub.notifications],
+    ]),
+    counter(
+      'quorate_redis_slow_subscribers_total',
+      'Subscribers closed for unread messages',
+      () => pubsub.slowSubscribers,
     ),
   ];
 }

@@ -64,6 +64,13 @@ export class FakeKv implements KvService {
   }
 
   cursors: KvService['cursors'] = { save() {}, find: async () => null };
+  #receive: Parameters<KvService['messages']['setReceiver']>[0] = () => 0;
+  messages: KvService['messages'] = {
+    publish: async (messages) => ({ ok: true, value: messages.map(this.#receive) }),
+    setReceiver: (receive) => {
+      this.#receive = receive;
+    },
+  };
   unixMs = Date.now;
   reserve: KvService['reserve'] = async () => ({ hasWaited: false, release() {} });
 

@@ -186,7 +186,8 @@ it('measures and traces commands, without their keys', async () => {
   const begin: Tracer['start'] = (_name, attributes) => {
     const seen = { ...attributes };
     const rename = (name: string) => Object.assign(seen, { name });
-    return { rename, end: (more) => spans.push({ ...seen, ...more }) } as never as ReturnType<Tracer['start']> & object;
+    return { rename, end: (more: object) => spans.push({ ...seen, ...more }) } as never as ReturnType<Tracer['start']> &
+      object;
   };
   const { kv, connect, recorded } = await start({ tracer: { start: begin } });
   const client = await connect();
@@ -197,4 +198,41 @@ it('measures and traces commands, without their keys', async () => {
   expect(spans).toMatchObject([{ name: 'AUTH' }, { name: 'SET' }, { name: 'GET', 'error.type': 'no_leader' }]);
   expect(JSON.stringify(spans)).not.toContain('secret');
   expect(kv.requests[0]!.context.span).toBeDefined();
+});
+
+it('closes a subscriber that does not read, and no other', async () => {
+  const { api, connect, pool } = await start({ inflightBytes: 8 * MIB });
+  const [slow, fast, publisher] = [await connect(), await connect(), await connect()];
+  for (const subscriber of [slow, fast]) await subscriber.call('subscribe', 'c');
+  slow.socket.pause();
+  const payload = 'x'.repeat(100_000);
+  for (let receivers: unknown = 2; receivers === 2; ) {
+    receivers = await publisher.call('publish', 'c', payload);
+    expect(await fast.next()).toEqual(['message', 'c', payload]);
+    expect(pool.bytes).toBeLessThanOrEqual(pool.limitBytes);
+  }
+  expect(await publisher.call('publish', 'c', 'last')).toBe(1);
+  expect(api.statistics.pubsub).toMatchObject({ slowSubscribers: 1, subscriptions: 1 });
+  slow.close();
+});
+
+it('sends a connection its own message after the reply, and before the end of the subscription', async () => {
+  const client = await (await start()).connect();
+  await client.call('hello', 3);
+  client.write('subscribe c\r\npublish c m\r\nunsubscribe\r\n');
+  expect([await client.next(), await client.next(), await client.next(), await client.next()]).toEqual([
+    { '>': ['subscribe', 'c', 1] },
+    1,
+    { '>': ['message', 'c', 'm'] },
+    { '>': ['unsubscribe', 'c', 0] },
+  ]);
+});
+
+it('counts the memory of subscriptions until their connection closes', async () => {
+  const { api, connect, pool } = await start();
+  const client = await connect();
+  await client.call('subscribe', ...Array.from({ length: 1_000 }, (_, i) => i));
+  expect(pool.bytes).toBeGreaterThan(500_000);
+  client.close();
+  await until(() => pool.bytes === 0 && api.statistics.pubsub.subscriptions === 0);
 });

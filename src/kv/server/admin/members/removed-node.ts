@@ -30,6 +30,11 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     kv: {
       leases: Object.fromEntries(leases),
       cursors: kv.cursors,
+      messages: {
+        publish: async (messages, client) =>
+          removal.reason === null ? kv.messages.publish(messages, client) : fail('unavailable', removal.reason),
+        setReceiver: (receive) => kv.messages.setReceiver(receive),
+      },
       epoch: () => kv.epoch(),
       clusterId: () => kv.clusterId(),
       unixMs: () => kv.unixMs(),

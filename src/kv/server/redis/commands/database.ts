@@ -11,7 +11,7 @@ import { KeyWalk } from '../keyspace/key-walk.js';
 import { Glob } from '../protocol/glob.js';
 import { type Bytes, CommandError, ELEMENT_BYTES, errorReply, OK, type Reply, replyOf } from '../protocol/reply.js';
 import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.js';
-import { type Args, defineCommands, type ServeContext, type Session } from './definition.js';
+import { type Args, defineCommands, runInTurn, type ServeContext, type Session } from './definition.js';
 
 /** As for a count over HTTP. With smaller pages, most of what each shard returns would be read again. */
 const PAGE_KEYS = 10_000;
@@ -57,7 +57,7 @@ class Matches {
     // The keys exist once more when the reply is encoded.
     if (!this.#memory.trySet(2 * (this.bytes + pageBytes))) throw new CommandError(errorReply(OVER_BUDGET));
     for (let at = 0; at < items.length && !this.#context.isCancelled?.(); )
-      at = await new Promise<number>((resolve) => this.#context.inTurn(() => resolve(this.#addSlice(items, at))));
+      at = await runInTurn(this.#context, () => this.#addSlice(items, at));
   }
 
   /** Returns where the next slice begins. */

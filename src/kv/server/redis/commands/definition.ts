@@ -49,11 +49,34 @@ export interface ServeContext extends RequestContext {
   readonly inTurn: (work: () => void) => void;
 }
 
+/** Like `inTurn`, but settles with the outcome of the work. */
+export const runInTurn = <T>({ inTurn }: Pick<ServeContext, 'inTurn'>, work: () => T): Promise<T> =>
+  new Promise((resolve, reject) => {
+    inTurn(() => {
+      try {
+        resolve(work());
+      } catch (error) {
+        reject(error);
+      }
+    });
+  });
+
+export type TopicKind = 'channel' | 'pattern';
+
+/** A connection's subscriptions. Both functions return the replies of their command. */
+export interface Subscriptions {
+  /** Adds all or none. Rejects with `CommandError`. */
+  subscribe(kind: TopicKind, names: Args, context: ServeContext): Promise<Reply>;
+  /** Without names, ends all of the kind. */
+  unsubscribe(kind: TopicKind, names: Args): Reply;
+}
+
 /** The state of a connection. */
 export interface Session {
   readonly id: number;
   readonly node: NodeServices;
   readonly caller: Caller;
+  readonly subscriber: Subscriptions;
   readonly isAuthenticated: boolean;
   protocol: Protocol;
   database: number;

@@ -1,12 +1,13 @@
 /** The commands that describe the server. Libraries call them when they connect. */
 import { REDIS_DATABASES } from '../../../api/redis-keys.js';
 import { Glob } from '../protocol/glob.js';
-import { CommandError, type Reply } from '../protocol/reply.js';
-import { keyword } from './arguments.js';
+import { CommandError, OK, type Reply } from '../protocol/reply.js';
+import { keyword, syntaxError } from './arguments.js';
 import { REDIS_VERSION } from './connection.js';
 import { type Args, type Command, defineCommands, keysOf, type Session } from './definition.js';
 
 const PATTERNS_MAX = 64;
+const NOTIFY_SETTING = 'notify-keyspace-events';
 
 function info({ node }: Session, args: Args): Reply {
   const { connections, uptimeMs } = node.status();
@@ -46,6 +47,7 @@ function configGet({ node }: Session, args: Args): Reply {
     databases: String(REDIS_DATABASES),
     maxmemory: '0',
     'maxmemory-policy': 'noeviction',
+    [NOTIFY_SETTING]: 'g$xKE',
     'proto-max-bulk-len': String(node.valueBytes),
     save: '',
     timeout: '0',
@@ -56,9 +58,23 @@ function configGet({ node }: Session, args: Args): Reply {
   };
 }
 
+/** Libraries turn notifications on before they subscribe. They are always on, so that no token can end another's. */
+function configSet(_session: Session, args: Args): Reply {
+  if (args.length % 2 === 1) throw syntaxError();
+  for (let at = 2; at < args.length; at += 2) {
+    const failed = `ERR CONFIG SET failed (possibly related to argument '${keyword(args[at]!)}')`;
+    if (keyword(args[at]!) !== NOTIFY_SETTING)
+      throw new CommandError(`${failed} - not supported; administer Quorate with the 'quorate' command`);
+    if (/[^Ag$lshzxeKEtmdn]/.test(args[at + 1]!))
+      throw new CommandError(`${failed} - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.`);
+  }
+  return OK;
+}
+
 export const SERVER_COMMANDS = defineCommands('server', [
   { name: 'info', arity: -1, serve: info },
   { name: 'config|get', arity: -3, serve: configGet },
+  { name: 'config|set', arity: -4, serve: configSet },
   {
     name: 'time',
     arity: 1,

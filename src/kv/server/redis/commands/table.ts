@@ -6,6 +6,7 @@ import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.js';
 import { DATABASE_COMMANDS } from './database.js';
 import type { Args, Command } from './definition.js';
 import { KEY_COMMANDS } from './keys.js';
+import { PUBSUB_COMMANDS } from './pubsub.js';
 import { introspectionCommands, SERVER_COMMANDS } from './server.js';
 import { STRING_COMMANDS } from './strings.js';
 import { UNSUPPORTED } from './unsupported.js';
@@ -20,6 +21,7 @@ export const COMMANDS: readonly Command[] = [
   ...HASH_COMMANDS,
   ...SET_COMMANDS,
   ...BLOCK_COMMANDS,
+  ...PUBSUB_COMMANDS,
 ];
 
 const BY_NAME = new Map(COMMANDS.map((command) => [command.name, command]));

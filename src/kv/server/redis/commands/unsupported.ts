@@ -26,7 +26,7 @@ const LIMITS: Readonly<Record<string, string>> = {
   'Quorate has no client-side caching': 'client|tracking client|caching client|trackinginfo client|getredir',
   'Quorate never evicts keys': 'object memory touch client|no-evict client|no-touch',
   "administer Quorate with the 'quorate' command":
-    'acl commandlog debug latency module monitor shutdown slowlog config|set config|resetstat config|rewrite client|kill ' +
+    'acl commandlog debug latency module monitor shutdown slowlog config|resetstat config|rewrite client|kill ' +
     'client|list client|pause client|unpause client|unblock',
   'see COMMAND LIST for the commands of Quorate':
     'copy delifeq dump hgetdel lcs lolwut migrate move msetex restore substr pubsub client|info client|reply command|docs',

@@ -34,6 +34,7 @@ import {
   type Request,
   RequestParser,
 } from '../protocol/request-parser.js';
+import type { Budget } from '../pubsub/feed.js';
 import { TIMEOUT_MS } from '../steps/group.js';
 import type { Call } from './block.js';
 import { ClientSession, type Peer, requestBytesMax, type SessionServices } from './session.js';
@@ -50,6 +51,10 @@ const COMMAND_MS = 0.015;
 const REQUESTS_PER_CHECK = 64;
 /** Closing with unread input makes the kernel drop the last replies, so input is discarded for this long first. */
 const LINGER_MS = 1_000;
+/** Valkey's limit on a subscriber's unread output. */
+const UNREAD_BYTES_MAX = 32 * 1_048_576;
+/** How long a subscriber may read nothing while its messages exceed the client's memory. */
+const UNREAD_MS_MAX = 250;
 /** The words of an HTTP request. A web page can send one to any port, and its body would be run as commands. */
 const HTTP_WORDS = new Set(['post', 'host:']);
 
@@ -97,6 +102,9 @@ export class Connection implements Peer {
   /** Encoded replies that the socket has not been given. */
   readonly #output: Bytes[] = [];
   #outputBytes = 0;
+  /** Messages that wait for the replies of the running commands, or null if they need not. */
+  #heldPushes: Bytes | null = null;
+  #hasNewPushes = false;
   /** True while commands run, or while it waits for memory or for its turn. */
   #isBusy = false;
   /** Set while it waits for the client to read. */
@@ -121,6 +129,7 @@ export class Connection implements Peer {
     socket.on('error', () => socket.destroy());
     socket.once('close', () => {
       this.#stopChecking?.();
+      this.#session.subscriber.clear();
       this.#release();
     });
   }
@@ -128,7 +137,7 @@ export class Connection implements Peer {
   /** True if it has been waiting for the client for long. */
   isUnused(requestMs: number, nowMs: number): boolean {
     if (this.#outputBytes > 0) return nowMs - this.#outputMemory.claim.blockedSinceMs >= STALLED_MS;
-    return !this.#isBusy && nowMs - requestMs >= IDLE_MS;
+    return !this.#isBusy && this.#session.subscriber.count === 0 && nowMs - requestMs >= IDLE_MS;
   }
 
   onCaller(caller: Caller): void {
@@ -165,6 +174,51 @@ export class Connection implements Peer {
     this.#lastCommand = command ?? this.#lastCommand;
     this.#lastError = code ?? this.#lastError;
     this.#queue(encodeReply(reply, this.#session.protocol));
+  }
+
+  push(reply: Reply): boolean {
+    if (this.#isEnding || !this.#socket.writable) return false;
+    // The pool counts no hold for more than a quarter of its size.
+    const bytesMax = Math.min(UNREAD_BYTES_MAX, this.#client.pool.limitBytes / 4);
+    if (this.#unsentBytes > bytesMax) return this.#closeAsSlow();
+    const bytes = encodeReply(reply, this.#session.protocol);
+    if (this.#heldPushes === null) this.#queue(bytes);
+    else this.#heldPushes += bytes;
+    // The messages that arrive together share a write.
+    if (!this.#hasNewPushes) queueMicrotask(this.#flushPushes);
+    this.#hasNewPushes = true;
+    return true;
+  }
+
+  holdPushes(isHeld: boolean): void {
+    if (this.#heldPushes) this.#queue(this.#heldPushes);
+    this.#heldPushes = isHeld ? '' : null;
+  }
+
+  /** Publishers do not wait for a subscriber, so its output cannot be limited by pausing its input. */
+  readonly #flushPushes = (): void => {
+    this.#hasNewPushes = false;
+    this.#flush();
+    const blockedMs = performance.now() - this.#outputMemory.claim.blockedSinceMs;
+    if (this.#isBlocked && blockedMs > UNREAD_MS_MAX && this.#socket.writable) this.#closeAsSlow();
+  };
+
+  #closeAsSlow(): false {
+    this.#services.hub.counts.slowSubscribers++;
+    this.#socket.destroy();
+    return false;
+  }
+
+  get #unsentBytes(): number {
+    const socket = this.#socket;
+    // Below the socket's high-water mark, no event would report that its buffer has emptied.
+    return this.#outputBytes + (socket.writableNeedDrain ? socket.writableLength : 0) + (this.#heldPushes?.length ?? 0);
+  }
+
+  openBudget(): Budget {
+    const client = this.#client;
+    const allowance = new RequestClaim(client);
+    return { allowance, inTurn: (work) => client.turns.run(work), release: () => allowance.release() };
   }
 
   end(): void {
@@ -326,8 +380,7 @@ export class Connection implements Peer {
     }
     const sentBytes = queuedBytes - this.#outputBytes;
     if (sentBytes > UNCOUNTED_BYTES) this.#client.turns.spend(sentBytes / BYTES_PER_MS);
-    // Below the socket's high-water mark, no event would report that its buffer has emptied.
-    const bytes = this.#outputBytes + (socket.writableNeedDrain ? socket.writableLength : 0);
+    const bytes = this.#unsentBytes;
     if (bytes === 0) claim.blockedSinceMs = Number.POSITIVE_INFINITY;
     else if (sentBytes > 0 || !Number.isFinite(claim.blockedSinceMs)) claim.blockedSinceMs = performance.now();
     this.#isBlocked = !hold.trySet(bytes);

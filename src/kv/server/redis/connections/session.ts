@@ -5,7 +5,7 @@
 import type { AuthService, Caller, Requirement } from '../../../api/access.js';
 import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
 import type { RequestContext } from '../../../api/index.js';
-import { keyword } from '../commands/arguments.js';
+import { arityError, keyword } from '../commands/arguments.js';
 import type { Args, Command, NodeServices, Session } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { nameOf, stepBytesMax, TOO_MANY_KEYS, tooManyBytes } from '../keyspace/workspace.js';
@@ -20,6 +20,9 @@ import {
   replyOf,
 } from '../protocol/reply.js';
 import type { Request } from '../protocol/request-parser.js';
+import type { Hub } from '../pubsub/hub.js';
+import { publish } from '../pubsub/publish.js';
+import { type Outlet, Subscriber } from '../pubsub/subscriber.js';
 import type { Executor } from '../steps/executor.js';
 import { GROUP_BYTES_MAX, type Requester, TIMEOUT_MS } from '../steps/group.js';
 import type { Step, StepResult } from '../steps/step.js';
@@ -29,6 +32,8 @@ const PIPELINE_MAX = 1_000;
 /** How long the rights and limits of a token are used before it is looked up again. `Caller.check` always does that. */
 const IDENTITY_MS = 500;
 const QUEUED: Reply = { status: 'QUEUED' };
+/** In RESP2 a client could not tell other replies from messages. */
+const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/;
 const NO_AUTH = 'NOAUTH Authentication required.';
 
 /** Leaves room for the keys and the overhead of the arguments, beside the values of a step. */
@@ -36,12 +41,13 @@ export const requestBytesMax = (valueBytes: number): number => stepBytesMax(valu
 
 export interface SessionServices extends NodeServices {
   readonly executor: Executor;
+  readonly hub: Hub;
   readonly auth: AuthService;
   readonly monotonicMs: () => number;
 }
 
 /** What a session needs of its connection. */
-export interface Peer {
+export interface Peer extends Outlet {
   readonly id: number;
   readonly address: string | undefined;
   /** Called when the token has changed, or may have other limits. */
@@ -55,8 +61,8 @@ export interface Peer {
   admit(call: Call): void;
   /** Called once per request, in order. `command` is null if the request names none. */
   reply(reply: Reply, command: Command | null, arrivedMs: number): void;
-  /** Closes the connection after the replies so far. */
-  end(): void;
+  /** Keeps pushed messages back, or sends those that were kept. */
+  holdPushes(isHeld: boolean): void;
 }
 
 /** A request that has not been answered. It has a reply, or a step, or calls to serve, or (for EXEC) the last two. */
@@ -79,6 +85,7 @@ export class ClientSession implements Session {
   database = 0;
   name: Bytes | null = null;
   caller!: Caller;
+  readonly subscriber: Subscriber;
   readonly #peer: Peer;
   #authorization: string | undefined;
   #identifiedMs = 0;
@@ -94,6 +101,7 @@ export class ClientSession implements Session {
     this.id = peer.id;
     this.node = node;
     this.#peer = peer;
+    this.subscriber = new Subscriber(node.hub, this, peer);
     this.#identify(undefined);
   }
 
@@ -145,7 +153,15 @@ export class ClientSession implements Session {
       this.check(requirementsOf(call));
       this.#peer.admit(call);
     }
-    if (this.#block !== null && command.inBlock !== 'runs') {
+    const isListening = this.protocol === 2 && this.subscriber.count > 0;
+    if (isListening && !WHILE_SUBSCRIBED.test(command.name)) {
+      const allowed = 'only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context';
+      throw new CommandError(`ERR Can't execute '${command.name}': ${allowed}`);
+    }
+    if (isListening && command.name === 'ping') {
+      if (args.length > 2) throw arityError('ping');
+      this.#push(command, 0, { reply: ['pong', args[1] ?? ''] });
+    } else if (this.#block !== null && command.inBlock !== 'runs') {
       this.#block.add(call, requestBytesMax(this.node.valueBytes));
       this.#push(null, 0, { reply: QUEUED });
     } else if (command.control !== undefined) {
@@ -167,7 +183,12 @@ export class ClientSession implements Session {
   /** Answers at least the first pending request. Must not be called again before it has settled. */
   async advance(requester: Requester): Promise<void> {
     const steps = this.#nextSteps();
-    const results = steps.length === 0 ? [] : await this.node.executor.run(steps, requester);
+    let results = steps.length === 0 ? [] : await this.node.executor.run(steps, requester);
+    if (results.some(({ published }) => published !== undefined)) {
+      // As in Valkey, a connection gets its own message after the reply to the command that has published it.
+      this.#peer.holdPushes(true);
+      results = await publish(this.node.kv.messages, results, requester.allowance.client);
+    }
     this.#window = results.length < steps.length ? results.length : Math.min(PIPELINE_MAX, 2 * this.#window);
     let [answered, next] = [0, 0];
     for (const { command, arrivedMs, bytes, reply, step, calls } of this.#pending) {
@@ -175,6 +196,8 @@ export class ClientSession implements Session {
       // The replies so far must not wait for a command that may take long.
       if (step === undefined && calls !== undefined && answered > 0) break;
       const result = step && results[next++]!;
+      // Messages must not follow the reply that ends their subscription.
+      if (calls !== undefined) this.#peer.holdPushes(false);
       const ready =
         calls === undefined ? (result?.reply ?? reply ?? null) : await this.#serve(calls, result, requester);
       this.#peer.reply(ready, command, arrivedMs);
@@ -182,6 +205,8 @@ export class ClientSession implements Session {
       answered++;
     }
     this.#pending.splice(0, answered);
+    this.subscriber.confirm();
+    this.#peer.holdPushes(false);
   }
 
   #nextSteps(): Step[] {
@@ -214,6 +239,8 @@ export class ClientSession implements Session {
 
   async authenticate(token: Bytes): Promise<void> {
     const authorization = `Bearer ${token}`;
+    if (this.subscriber.count > 0 && authorization !== this.#authorization)
+      throw new CommandError('ERR a connection cannot change its token while it has subscriptions');
     const caller = await this.node.auth.authenticate(authorization, this.#origin);
     const error = caller.check(['authenticated'])?.error;
     if (error?.code === 'unauthenticated')
@@ -280,6 +307,7 @@ export class ClientSession implements Session {
   reset(): void {
     this.#block = null;
     this.unwatch();
+    this.subscriber.clear();
     this.protocol = 2;
     this.database = 0;
     this.name = null;

@@ -8,7 +8,7 @@ import {
   type CollectionType,
   collectionTypeOf,
 } from '../../../api/format/collection-codec.js';
-import type { Expiry } from '../../../api/keys.js';
+import type { Expiry, Message } from '../../../api/index.js';
 import { databasePrefix } from '../../../api/redis-keys.js';
 import { type Bytes, CommandError, type ErrorReply } from '../protocol/reply.js';
 import { Collection } from './collection.js';
@@ -46,6 +46,9 @@ export interface Deadline {
   /** The client gave a TTL. It is committed as one, so that a wrong clock on this node cannot shorten it. */
   readonly isRelative: boolean;
 }
+
+/** What a message costs besides its content, until every node has it. */
+const MESSAGE_BYTES = 512;
 
 export const STRING_CONTENT_TYPE = 'application/octet-stream';
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
@@ -103,6 +106,8 @@ export class Workspace {
    * results of such a run are void.
    */
   readonly missing = new Set<Bytes>();
+  /** What has been published. Whoever runs the commands takes it from here. */
+  readonly messages: Message[] = [];
   /** Set once a limit on all commands together is exceeded. A script cannot catch that. */
   failure: ErrorReply | null = null;
   /** The work of the commands so far, as the size of replies that would take as long. */
@@ -195,6 +200,11 @@ export class Workspace {
     this.#write(target, value, contentType);
     target.deadline = deadline;
     target.hasNewDeadline = true;
+  }
+
+  publish(channel: Bytes, payload: Bytes): void {
+    this.charge(MESSAGE_BYTES + channel.length + payload.length);
+    this.messages.push({ database: this.database, channel, payload });
   }
 
   /** Returns the key's revision, which is 0 if it is absent, or null if it has been written here. */

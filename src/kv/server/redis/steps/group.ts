@@ -2,11 +2,13 @@
  * Runs the steps of one or more connections in one commit: reads a snapshot, runs the steps against it, commits if
  * what they read is unchanged, and otherwise starts again. See docs/design/redis.md.
  */
-import { type Caller, toRead } from '../../../api/access.js';
+import { type Caller, toRead, toWrite } from '../../../api/access.js';
 import { type Allowance, type Hold, UNCOUNTED_BYTES } from '../../../api/allowance.js';
 import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
 import type { ApiError, Idempotency, RequestContext, Reservation } from '../../../api/index.js';
 import type { Span } from '../../../api/tracing.js';
+import { runInTurn } from '../commands/definition.js';
+import { subjectOf } from '../keyspace/channels.js';
 import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';
 import { type Bytes, type ErrorReply, errorReply, toBuffer } from '../protocol/reply.js';
 import type { HotKeys } from './hot-keys.js';
@@ -202,19 +204,11 @@ export class Group {
 
   #runSteps(snapshot: Snapshot, readBytes: number): Run | Promise<Run> {
     const steps = this.#steps;
-    const { allowance, inTurn } = this.#requester;
+    const { allowance } = this.#requester;
     if (steps.some(({ hasScript, failure }) => hasScript && failure === null))
       return this.#services.scripts.run(snapshot, steps, allowance.client);
     if (readBytes + this.#bytes <= UNCOUNTED_BYTES) return runSteps(snapshot, steps);
-    return new Promise((resolve, reject) => {
-      inTurn(() => {
-        try {
-          resolve(runSteps(snapshot, steps));
-        } catch (error) {
-          reject(error);
-        }
-      });
-    });
+    return runInTurn(this.#requester, () => runSteps(snapshot, steps));
   }
 
   /** Returns false after preparing another round, if the run lacked keys, exceeded a limit or exceeded the grants. */
@@ -233,10 +227,11 @@ export class Group {
       else steps[0]!.failure = run.error;
       return false;
     }
-    for (const [i, { accesses }] of run.results.entries()) {
+    for (const [i, { accesses, published }] of run.results.entries()) {
       const denial =
-        accesses && caller.check([...accesses].map(([name, access]) => ({ access, keys: toBuffer(name) })));
-      if (denial === null) continue;
+        (accesses && caller.check([...accesses].map(([name, access]) => ({ access, keys: toBuffer(name) })))) ??
+        (published && caller.check(published.map(({ message }) => toWrite(toBuffer(subjectOf(message))))));
+      if (!denial) continue;
       steps[i]!.failure = errorReply(denial.error);
       return false;
     }

@@ -1,5 +1,7 @@
 /** Runs atomic steps against a snapshot. Everything here is plain data, so that it can pass to another thread. */
 import type { Access } from '../../../api/access.js';
+import type { Message } from '../../../api/index.js';
+import { keyword } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { nameOf, type Snapshot, Workspace, type Write } from '../keyspace/workspace.js';
@@ -32,6 +34,8 @@ export interface StepResult {
   readonly database: number;
   /** What its scripts have done, by name. That is checked against the token's grants before anything takes effect. */
   readonly accesses: ReadonlyMap<Bytes, Access> | null;
+  /** To be sent once the step has taken effect. `replyAt` is the position of the PUBLISH, or null in a script. */
+  readonly published?: readonly { readonly message: Message; readonly replyAt: number | null }[];
 }
 
 interface RunBase {
@@ -96,6 +100,7 @@ function runStep(db: Workspace, step: Step, evaluate: Evaluate | undefined): Ste
     return call(db, command, args);
   };
   const replies: Reply[] = [];
+  const published: { message: Message; replyAt: number | null }[] = [];
   for (let i = 0; i < calls.length && db.failure === null; i++) {
     const args = calls[i]!;
     try {
@@ -106,8 +111,11 @@ function runStep(db: Workspace, step: Step, evaluate: Evaluate | undefined): Ste
     } catch (error) {
       replies.push(replyOf(error));
     }
+    for (const message of db.messages.splice(0))
+      published.push({ message, replyAt: keyword(args[0]!) === 'publish' ? i : null });
   }
-  return { reply: watched === null ? replies[0]! : replies, database: db.database, accesses };
+  const result = { reply: watched === null ? replies[0]! : replies, database: db.database, accesses };
+  return published.length === 0 ? result : { ...result, published };
 }
 
 /** Runs steps in order, each on the writes of those before it. `evaluate` is needed if one has a script. */

@@ -70,13 +70,19 @@ export class KeyHandle {
     return this.#live === undefined ? null : decodeCheckedRecord(this.#key, this.#live);
   }
 
-  /** Stores a value and returns its revision. */
-  put(value: Uint8Array, contentType: string, expiresMs: number, lease?: string): number {
+  /** Stores a value and returns its revision. `kind` tells watchers whether only the expiry has changed. */
+  put(
+    value: Uint8Array,
+    contentType: string,
+    expiresMs: number,
+    lease?: string,
+    kind: 'put' | 'touch' = 'put',
+  ): number {
     const revision = this.#state.nextRevision(this.#fixedRevision);
     const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs, lease };
     const row = encodeRecord(this.#key, fields, value);
     putRecord(this.#state, this.#slot, this.#key, this.#rowKey, this.#stored, row);
-    this.#changed('put', revision, row);
+    this.#changed(kind, revision, row);
     return revision;
   }
 
@@ -101,7 +107,7 @@ export class KeyHandle {
     return revision;
   }
 
-  #changed(kind: 'put' | 'delete' | 'expire', revision: number, row: Buffer | undefined): void {
+  #changed(kind: 'put' | 'touch' | 'delete' | 'expire', revision: number, row: Buffer | undefined): void {
     const state = this.#state;
     const slot = this.#slot;
     const key = this.#key;
@@ -109,6 +115,10 @@ export class KeyHandle {
     this.#live = row;
     if (kind !== 'expire') state.recent.addKey('written', key);
     if (state.exporting(slot)) state.dirtyKeys.record(state.rows, slot, keySubject(key), revision);
-    if (!isReserved(key)) state.history.append(kind === 'put' ? { kind, key, row: row! } : { kind, key, revision });
+    if (isReserved(key)) return;
+    const isRemoval = kind === 'delete' || kind === 'expire';
+    state.history.append(
+      isRemoval ? { kind, key, revision } : { kind: 'put', key, row: row!, isTouch: kind === 'touch' },
+    );
   }
 }

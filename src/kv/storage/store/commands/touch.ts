@@ -11,7 +11,7 @@ export const touch = defineWrite<TouchCommand>({
   apply(key, command) {
     const old = key.read();
     if (old === null) return { kind: 'missing' };
-    const revision = key.put(old.value, old.contentType, expiryTime(command, key.clockMs));
+    const revision = key.put(old.value, old.contentType, expiryTime(command, key.clockMs), undefined, 'touch');
     return { kind: 'touched', revision, version: key.version };
   },
 });

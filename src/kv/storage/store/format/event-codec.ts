@@ -3,6 +3,7 @@
  *
  *   event          := kind:u8 index:f64 body
  *   put, large put := key length:u32 record    -- see record-codec.ts; a large put has an empty value
+ *   touch, large touch: the same, for a put that has changed only the expiry
  *   delete, expire := key revision:f64
  *   arrived        := freeze:position
  *   departed       := slots install:position
@@ -18,7 +19,17 @@ import { readKey, readPosition, readSlots, writePosition, writeSlots } from './c
 import { readId, readManifest, writeId, writeManifest } from './txn-codec.js';
 import type { CommittedTxn } from './txn-types.js';
 
-const Kind = { put: 1, largePut: 2, delete: 3, expire: 4, arrived: 5, departed: 6, committed: 7 } as const;
+const Kind = {
+  put: 1,
+  largePut: 2,
+  delete: 3,
+  expire: 4,
+  arrived: 5,
+  departed: 6,
+  committed: 7,
+  touch: 8,
+  largeTouch: 9,
+} as const;
 const VALUE_BYTES_MAX = 4_096;
 const NO_VALUE = Buffer.alloc(0);
 
@@ -37,21 +48,29 @@ interface Removal<Key> {
 
 /** An event as a command reports it. `row` is the encoded record. */
 export type NewEvent =
-  | { readonly kind: 'put'; readonly key: Uint8Array; readonly row: Buffer }
+  | { readonly kind: 'put'; readonly key: Uint8Array; readonly row: Buffer; readonly isTouch?: boolean }
   | { readonly kind: 'committed'; readonly txn: CommittedTxn }
   | Removal<Uint8Array>
   | Marker;
 
 /** `index` is the log entry that caused the event. */
 export type HistoryEvent = { readonly index: number } & (
-  | { readonly kind: 'put'; readonly key: Buffer; readonly record: KvRecord; readonly valueOmitted: boolean }
+  | {
+      readonly kind: 'put';
+      readonly key: Buffer;
+      readonly record: KvRecord;
+      readonly valueOmitted: boolean;
+      readonly isTouch?: true;
+    }
   | Removal<Buffer>
   | Marker
 );
 
 export function writeEvent(writer: ByteWriter, index: number, event: NewEvent): void {
   const stripped = event.kind === 'put' ? withoutLargeValue(event.key, event.row) : null;
-  writer.u8(stripped === null ? Kind[event.kind] : Kind.largePut).f64(index);
+  const [small, large] =
+    event.kind === 'put' && event.isTouch ? [Kind.touch, Kind.largeTouch] : [Kind[event.kind], Kind.largePut];
+  writer.u8(stripped === null ? small : large).f64(index);
   switch (event.kind) {
     case 'put':
       writer.bytes16(event.key).bytes32(stripped ?? event.row);
@@ -119,10 +138,19 @@ function readEvent(reader: ByteReader): HistoryEvent | { readonly kind: 'committ
   const index = reader.count('index');
   switch (code) {
     case Kind.put:
-    case Kind.largePut: {
+    case Kind.largePut:
+    case Kind.touch:
+    case Kind.largeTouch: {
       const key = readKey(reader);
       const record = decodeRecord(reader.bytes32('record'));
-      return { kind: 'put', index, key, record, valueOmitted: code === Kind.largePut };
+      const put = {
+        kind: 'put',
+        index,
+        key,
+        record,
+        valueOmitted: code === Kind.largePut || code === Kind.largeTouch,
+      } as const;
+      return code === Kind.touch || code === Kind.largeTouch ? { ...put, isTouch: true } : put;
     }
     case Kind.delete:
       return { kind: 'delete', index, key: readKey(reader), revision: reader.count('revision') };

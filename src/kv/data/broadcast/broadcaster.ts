@@ -1,0 +1,76 @@
+/** Passes each published message to every node, whether or not it has subscribers. See docs/design/redis.md. */
+import type { NodeId, Random } from '../../../raft/index.js';
+import type { Message, MessageBus } from '../../api/index.js';
+import { ok, type Result } from '../../api/result.js';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { MessageLink, type MessageLinkOptions, publishMethod } from './message-link.js';
+
+/** A message can have thousands of receivers. After this long, the rest of a call is left for the next. */
+const DELIVERY_MS = 4;
+
+interface BroadcasterOptions extends Pick<MessageLinkOptions, 'clock' | 'rpc' | 'peers'> {
+  readonly random: Random;
+}
+
+export class Broadcaster implements MessageBus {
+  /** A message counts as dropped once for each node that may not have got it. */
+  readonly counts = { published: 0, dropped: 0 };
+  readonly #options: MessageLinkOptions;
+  readonly #links = new Map<NodeId, MessageLink>();
+  /** The latest call from each node. */
+  readonly #latest = new Map<NodeId, { readonly process: number; readonly sequence: number }>();
+  #receive: (message: Message) => number = () => 0;
+
+  constructor({ random, ...options }: BroadcasterOptions) {
+    let process: number | undefined;
+    let sequence = 0;
+    const nextCall = () => {
+      process ??= random.next();
+      return { process, sequence: ++sequence };
+    };
+    this.#options = { ...options, nextCall, onDrop: () => this.counts.dropped++ };
+    options.rpc.serve(publishMethod, (request, from) => this.#deliver(request, from));
+  }
+
+  setReceiver(receive: (message: Message) => number): void {
+    this.#receive = receive;
+  }
+
+  publish(messages: readonly Message[], client: string): Promise<Result<readonly number[]>> {
+    if (messages.length === 0) return Promise.resolve(ok([]));
+    const nodes = [...this.#options.peers(), this.#options.rpc.self];
+    for (const [node, link] of this.#links) if (link.isIdle && !nodes.includes(node)) this.#links.delete(node);
+    this.counts.published += messages.length;
+    const receivers = messages.map(() => 0);
+    let left = nodes.length * messages.length;
+    return new Promise((resolve) => {
+      for (const node of nodes) {
+        const link = this.#links.get(node) ?? new MessageLink(node, this.#options);
+        this.#links.set(node, link);
+        link.send(messages, client, (index, count) => {
+          receivers[index]! += count;
+          if (--left === 0) resolve(ok(receivers));
+        });
+      }
+    });
+  }
+
+  close(): void {
+    for (const link of this.#links.values()) link.close();
+  }
+
+  #deliver({ process, sequence, messages }: RequestOf<typeof publishMethod>, from: NodeId): number[] {
+    const { clock } = this.#options;
+    const latest = this.#latest.get(from);
+    // A call that has timed out can still arrive after its successor, through a relay or an old connection.
+    if (latest?.process === process && latest.sequence >= sequence) return messages.map(() => 0);
+    this.#latest.set(from, { process, sequence });
+    const endMs = clock.monotonicMs() + DELIVERY_MS;
+    const receivers: number[] = [];
+    for (const message of messages) {
+      receivers.push(this.#receive(message));
+      if (clock.monotonicMs() >= endMs) break;
+    }
+    return receivers;
+  }
+}

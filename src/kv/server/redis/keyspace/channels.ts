@@ -1,0 +1,42 @@
+/** Relates channels to keys, so that a token's grants apply to them. See docs/design/redis.md. */
+import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { Message } from '../../../api/index.js';
+import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../../api/redis-keys.js';
+import { type Bytes, CommandError } from '../protocol/reply.js';
+
+/** Leaves room for the notifications of the longest key. */
+const CHANNEL_BYTES_MAX = KEY_BYTES_MAX + 16;
+const NOTIFICATION = /^__key(space|event)@(?:(0|[1-9]\d?)__:)?/;
+
+/** @throws CommandError if it is too long */
+export function checkChannel(channel: Bytes): void {
+  if (channel.length > CHANNEL_BYTES_MAX)
+    throw new CommandError(`ERR channel name too long: the limit is ${CHANNEL_BYTES_MAX} bytes`);
+}
+
+export const isNotificationChannel = (channel: Bytes): boolean => NOTIFICATION.test(channel);
+
+/**
+ * Returns the name that a message counts as. One that looks like a notification counts as the key that it is about, so
+ * that only a token which could cause it can forge it.
+ */
+export function subjectOf({ database, channel, payload }: Message): Bytes {
+  const match = NOTIFICATION.exec(channel);
+  if (match === null) return databasePrefix(database) + channel;
+  const named = Number(match[2]);
+  // Subscribers may read any database into a malformed number.
+  if (!(named < REDIS_DATABASES)) return REDIS_PREFIX;
+  const key = match[1] === 'space' ? channel.slice(match[0].length) : payload.slice(0, KEY_BYTES_MAX);
+  return databasePrefix(named) + key;
+}
+
+/** Returns the two notifications of an event, or none if the name is not that of a Redis key. */
+export function notificationsOf(event: string, name: Bytes): Message[] {
+  const database = Number.parseInt(name.slice(REDIS_PREFIX.length, REDIS_PREFIX.length + 2), 10);
+  if (!(database >= 0 && database < REDIS_DATABASES) || !name.startsWith(databasePrefix(database))) return [];
+  const key = name.slice(databasePrefix(database).length);
+  return [
+    { database, channel: `__keyspace@${database}__:${key}`, payload: event },
+    { database, channel: `__keyevent@${database}__:${event}`, payload: key },
+  ];
+}

@@ -1,0 +1,99 @@
+/** The subscriptions of a node's connections, and the watches that they share. See docs/design/redis.md. */
+import type { KvService, Message } from '../../../api/index.js';
+import type { TopicKind } from '../commands/definition.js';
+import { subjectOf } from '../keyspace/channels.js';
+import { type Bytes, toBuffer } from '../protocol/reply.js';
+import { Audience, type Listener, type Topic } from './audience.js';
+import { type Budget, Feed } from './feed.js';
+
+export interface Member extends Listener {
+  /** Ends its subscriptions and its connection. */
+  disconnect(): void;
+}
+
+/** A member's use of a watch. */
+export interface FeedUse {
+  readonly prefix: Bytes;
+  readonly started: Feed['started'];
+  /** Lets the member get the watch's notifications. */
+  activate(): void;
+  release(): void;
+}
+
+interface SharedFeed {
+  readonly feed: Feed;
+  readonly members: Set<Member>;
+  /** Includes those that wait for the start. */
+  users: number;
+}
+
+export class Hub {
+  readonly counts = { subscriptions: 0, messages: 0, notifications: 0, slowSubscribers: 0 };
+  readonly #kv: KvService;
+  /** By client. */
+  readonly #audiences = new Map<string, Audience>();
+  /** By client and prefix. */
+  readonly #feeds = new Map<string, SharedFeed>();
+
+  constructor(kv: KvService) {
+    this.#kv = kv;
+    kv.messages.setReceiver((message) => this.#deliver(message));
+  }
+
+  /** The member must not have the subscription yet. See `Audience.add` for errors. */
+  add(client: string, kind: TopicKind, name: Bytes, member: Member): Topic {
+    const audience = this.#audiences.get(client) ?? new Audience();
+    const topic = audience.add(kind, name, member);
+    this.#audiences.set(client, audience);
+    this.counts.subscriptions++;
+    return topic;
+  }
+
+  delete(client: string, topic: Topic, member: Member): void {
+    const audience = this.#audiences.get(client)!;
+    audience.delete(topic, member);
+    if (audience.isEmpty) this.#audiences.delete(client);
+    this.counts.subscriptions--;
+  }
+
+  /** Starts a watch of the prefix, unless the client has one. */
+  useFeed(client: string, prefix: Bytes, member: Member, openBudget: () => Budget): FeedUse {
+    const key = `${client} ${prefix}`;
+    const shared = this.#feeds.get(key) ?? this.#startFeed(client, prefix, openBudget());
+    this.#feeds.set(key, shared);
+    shared.users++;
+    return {
+      prefix,
+      started: shared.feed.started,
+      activate: () => void shared.members.add(member),
+      release: () => {
+        shared.members.delete(member);
+        if (--shared.users > 0) return;
+        shared.feed.close();
+        if (this.#feeds.get(key) === shared) this.#feeds.delete(key);
+      },
+    };
+  }
+
+  #startFeed(client: string, prefix: Bytes, budget: Budget): SharedFeed {
+    const members = new Set<Member>();
+    const notify = (message: Message, subject: Buffer): void => {
+      this.counts.notifications += this.#audiences.get(client)?.deliver(message, subject, members) ?? 0;
+    };
+    // A client learns of a gap only by losing its connection, after which libraries subscribe again.
+    const onLost = (): void => {
+      this.#feeds.delete(`${client} ${prefix}`);
+      for (const member of members) member.disconnect();
+    };
+    return { feed: new Feed({ kv: this.#kv, prefix, budget, notify, onLost }), members, users: 0 };
+  }
+
+  #deliver(message: Message): number {
+    if (this.#audiences.size === 0) return 0;
+    const subject = toBuffer(subjectOf(message));
+    let receivers = 0;
+    for (const audience of this.#audiences.values()) receivers += audience.deliver(message, subject);
+    this.counts.messages += receivers;
+    return receivers;
+  }
+}

@@ -1,0 +1,217 @@
+/** The subscriptions of one connection. */
+import { type Caller, toRead } from '../../../api/access.js';
+import { type Hold, OVER_BUDGET } from '../../../api/allowance.js';
+import type { Message } from '../../../api/index.js';
+import { REDIS_PREFIX } from '../../../api/redis-keys.js';
+import {
+  type Args,
+  runInTurn,
+  type ServeContext,
+  type Session,
+  type Subscriptions,
+  type TopicKind,
+} from '../commands/definition.js';
+import { checkChannel, subjectOf } from '../keyspace/channels.js';
+import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
+import { type Bytes, CommandError, errorReply, type Reply, toBuffer } from '../protocol/reply.js';
+import { type Topic, wantsNotifications } from './audience.js';
+import type { Budget } from './feed.js';
+import type { FeedUse, Hub, Member } from './hub.js';
+
+const SUBSCRIPTION_BYTES_MAX = 16 * 1_048_576;
+const COMMAND_PREFIX = { channel: '', pattern: 'p' } as const;
+
+/** What a subscriber needs of its connection. */
+export interface Outlet {
+  /** Sends a message. Returns false if the connection is closing, perhaps because it has too many unread ones. */
+  push(reply: Reply): boolean;
+  openBudget(): Budget;
+  /** Closes the connection after the replies so far. */
+  end(): void;
+}
+
+/** What a connection has only while it has subscriptions. */
+interface Membership {
+  readonly budget: Budget;
+  readonly memory: Hold;
+  /** With the grants that it had at the latest subscription. */
+  caller: Caller;
+  stopChecking: () => void;
+  feed: FeedUse | null;
+}
+
+/** The prefixes must be sorted. */
+function commonPrefix(prefixes: readonly Bytes[]): Bytes {
+  const [first, last] = [prefixes[0]!, prefixes.at(-1)!];
+  let length = 0;
+  while (length < first.length && first[length] === last[length]) length++;
+  return first.slice(0, length);
+}
+
+export class Subscriber implements Subscriptions, Member {
+  readonly #hub: Hub;
+  readonly #session: Pick<Session, 'caller' | 'database' | 'check'>;
+  readonly #outlet: Outlet;
+  readonly #topics = { channel: new Map<Bytes, Topic>(), pattern: new Map<Bytes, Topic>() };
+  /** Those whose reply has not been sent. A message must not overtake it. */
+  readonly #unconfirmed = new Set<Topic>();
+  #membership: Membership | null = null;
+  #bytes = 0;
+  #notifiedTopics = 0;
+
+  constructor(hub: Hub, session: Pick<Session, 'caller' | 'database' | 'check'>, outlet: Outlet) {
+    this.#hub = hub;
+    this.#session = session;
+    this.#outlet = outlet;
+  }
+
+  get count(): number {
+    return this.#topics.channel.size + this.#topics.pattern.size;
+  }
+
+  async subscribe(kind: TopicKind, names: Args, context: ServeContext): Promise<Reply> {
+    const { caller } = this.#session;
+    const readable = grantedPrefixes(caller.principal, 'read', REDIS_PREFIX);
+    if (kind === 'channel') for (const name of names) this.#checkAccess(name, readable);
+    this.#session.check((readable.length > 0 ? readable : [REDIS_PREFIX]).map((prefix) => toRead(prefixRange(prefix))));
+    const membership = this.#join(caller, readable);
+    try {
+      if (names.some((name) => wantsNotifications(kind, name))) await this.#follow(membership, commonPrefix(readable));
+      return await runInTurn(context, () => {
+        if (this.#membership !== membership || context.isCancelled?.())
+          throw new CommandError('ERR the connection was closed');
+        return this.#addAll(kind, names, membership);
+      });
+    } finally {
+      this.#releaseUnused();
+    }
+  }
+
+  /** Call once the replies to `subscribe` have been sent. */
+  confirm(): void {
+    if (this.#unconfirmed.size > 0) this.#unconfirmed.clear();
+  }
+
+  unsubscribe(kind: TopicKind, names: Args): Reply {
+    const topics = this.#topics[kind];
+    const all = topics.size > 0 ? [...topics.keys()] : [null];
+    const sequence = (names.length > 0 ? names : all).map((name): Reply => {
+      const topic = name === null ? undefined : topics.get(name);
+      if (topic !== undefined) this.#remove(topic);
+      return { push: [`${COMMAND_PREFIX[kind]}unsubscribe`, name, this.count] };
+    });
+    this.#releaseUnused();
+    return { sequence };
+  }
+
+  /** Ends all subscriptions without a reply. */
+  clear(): void {
+    for (const topics of Object.values(this.#topics)) for (const topic of topics.values()) this.#remove(topic);
+    this.#releaseUnused();
+  }
+
+  disconnect(): void {
+    this.clear();
+    this.#outlet.end();
+  }
+
+  mayReceive(subject: Buffer): boolean {
+    const { caller } = this.#membership!;
+    const requirement = toRead(subject);
+    if (!caller.principal!.allows(requirement)) return false;
+    // The periodic check serves idle subscribers. This one lets nothing through in between.
+    if (caller.check([requirement]) === null) return true;
+    this.disconnect();
+    return false;
+  }
+
+  receive(topic: Topic, { channel, payload }: Message): boolean {
+    if (this.#unconfirmed.has(topic)) return false;
+    const push = topic.kind === 'channel' ? ['message', channel, payload] : ['pmessage', topic.name, channel, payload];
+    return this.#outlet.push({ push });
+  }
+
+  /** The messages of an event's channel are about any key of its database, so a part of that is enough. */
+  #checkAccess(channel: Bytes, readable: readonly Bytes[]): void {
+    checkChannel(channel);
+    const subject = subjectOf({ database: this.#session.database, channel, payload: '' });
+    if (channel.startsWith('__keyevent@') && readable.some((prefix) => prefix.startsWith(subject))) return;
+    this.#session.check([toRead(toBuffer(subject))]);
+  }
+
+  #join(caller: Caller, readable: readonly Bytes[]): Membership {
+    this.#membership?.stopChecking();
+    const requirements = readable.map((prefix) => toRead(prefixRange(prefix)));
+    const access = { caller, stopChecking: caller.keepChecking(requirements, () => this.disconnect()) };
+    if (this.#membership !== null) return Object.assign(this.#membership, access);
+    const budget = this.#outlet.openBudget();
+    this.#membership = { ...access, budget, memory: budget.allowance.hold('redis subscriptions'), feed: null };
+    return this.#membership;
+  }
+
+  /** A connection has one watch for all its subscriptions, so that overlapping ones cannot repeat an event. */
+  async #follow(membership: Membership, prefix: Bytes): Promise<void> {
+    if (membership.feed?.prefix === prefix) return;
+    const feed = this.#hub.useFeed(membership.budget.allowance.client, prefix, this, () => this.#outlet.openBudget());
+    const error = await feed.started;
+    if (error !== null || this.#membership !== membership) {
+      feed.release();
+      if (error !== null) throw new CommandError(errorReply(error));
+      return;
+    }
+    membership.feed?.release();
+    membership.feed = feed;
+    feed.activate();
+  }
+
+  /** Adds all subscriptions or none. */
+  #addAll(kind: TopicKind, names: Args, { budget, memory }: Membership): Reply {
+    const topics = this.#topics[kind];
+    const added: Topic[] = [];
+    try {
+      const sequence = names.map((name): Reply => {
+        if (!topics.has(name)) added.push(this.#add(budget.allowance.client, kind, name));
+        if (this.#bytes > SUBSCRIPTION_BYTES_MAX) {
+          const limit = `the limit for their memory is ${SUBSCRIPTION_BYTES_MAX} bytes per connection`;
+          throw new CommandError(`ERR too many subscriptions: ${limit}`);
+        }
+        return { push: [`${COMMAND_PREFIX[kind]}subscribe`, name, this.count] };
+      });
+      if (!memory.trySet(this.#bytes)) throw new CommandError(errorReply(OVER_BUDGET));
+      return { sequence };
+    } catch (error) {
+      for (const topic of added) this.#remove(topic);
+      throw error;
+    }
+  }
+
+  #add(client: string, kind: TopicKind, name: Bytes): Topic {
+    const topic = this.#hub.add(client, kind, name, this);
+    this.#topics[kind].set(topic.name, topic);
+    this.#unconfirmed.add(topic);
+    this.#bytes += topic.bytes;
+    this.#notifiedTopics += Number(topic.wantsNotifications);
+    return topic;
+  }
+
+  #remove(topic: Topic): void {
+    this.#hub.delete(this.#membership!.budget.allowance.client, topic, this);
+    this.#topics[topic.kind].delete(topic.name);
+    this.#unconfirmed.delete(topic);
+    this.#bytes -= topic.bytes;
+    this.#notifiedTopics -= Number(topic.wantsNotifications);
+  }
+
+  #releaseUnused(): void {
+    const membership = this.#membership;
+    if (membership === null) return;
+    membership.memory.set(this.#bytes);
+    if (this.#notifiedTopics > 0) return;
+    membership.feed?.release();
+    membership.feed = null;
+    if (this.count > 0) return;
+    membership.stopChecking();
+    membership.budget.release();
+    this.#membership = null;
+  }
+}
