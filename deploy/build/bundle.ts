@@ -2,7 +2,7 @@
  * Bundles the program and its libraries into `dist/kv/lib/`. Loading unbundled modules takes about a third of a node's
  * startup time (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
  */
-import { chmodSync, readdirSync, rmSync } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build, type OutputFile, type Plugin } from 'esbuild';
 import { LICENSES_FILE, licensesOf } from './licenses.js';
@@ -23,11 +23,12 @@ const sharedClient: Plugin = {
 
 const { outputFiles, metafile } = await build({
   absWorkingDir: ROOT,
-  // The write-ahead log loads its worker from the same directory.
+  // Workers are loaded from the same directory.
   entryPoints: {
     main: 'src/kv/cli/main.ts',
     embedded: 'src/kv/node/embedded/index.ts',
     'log-worker': 'src/raft/log/log-worker.ts',
+    'script-worker': 'src/kv/server/redis/scripts/script-worker.ts',
   },
   outdir: OUT,
   bundle: true,
@@ -73,7 +74,12 @@ function replaceFiles(directory: string, files: readonly Pick<OutputFile, 'path'
 }
 
 const licenses = { path: join(OUT, LICENSES_FILE), contents: Buffer.from(licensesOf(Object.keys(metafile.inputs))) };
-replaceFiles(OUT, [licenses, ...outputFiles]);
+// The Lua engine loads these from the directory of its module.
+const engineFiles = ['redis_lua.mjs', 'redis_lua.wasm'].map((name) => ({
+  path: join(OUT, name),
+  contents: readFileSync(join(ROOT, 'node_modules/lua-redis-wasm/dist', name)),
+}));
+replaceFiles(OUT, [licenses, ...engineFiles, ...outputFiles]);
 const commonJs = { path: join(BIN, 'package.json'), contents: Buffer.from('{ "type": "commonjs" }\n') };
 replaceFiles(BIN, [commonJs, ...launcher.outputFiles]);
 chmodSync(join(BIN, 'main.js'), 0o755);

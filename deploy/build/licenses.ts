@@ -18,7 +18,7 @@ function noticeOf(directory: string): string {
     const copyright = read(/^readme/i)[0]?.match(/^Copyright .*/m)?.[0] ?? `Copyright (c) ${author.name ?? author}`;
     texts.push(copyright, readFileSync(join(import.meta.dirname, 'mit-license.txt'), 'utf8'));
   }
-  return [`=== ${name} ${version} ===`, ...texts, ...read(/^(copyright)?notice/i)].join('\n\n');
+  return [`=== ${name} ${version} ===`, ...texts, ...read(/^(copyright|third_party_)?notice/i)].join('\n\n');
 }
 
 /** Returns the licenses and notices of the packages that a bundle's input files belong to. */

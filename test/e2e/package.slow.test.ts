@@ -44,14 +44,16 @@ test('runs a secure embedded cluster, and has types for it', async () => {
 });
 
 test('can load every part that is imported on demand, such as trace export and S3', async () => {
-  const chunks = readdirSync(LIB).filter((name) => name.endsWith('.js') && !/^(main|log-worker)\.js$/.test(name));
+  const chunks = readdirSync(LIB).filter(
+    (name) => name.endsWith('.js') && !/^(main|log-worker|script-worker)\.js$/.test(name),
+  );
   expect(chunks).toEqual(expect.arrayContaining([expect.stringMatching(/^otlp-export/), expect.stringMatching(/^s3/)]));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';
   await project.run(process.execPath, '--input-type=module', '-e', script, ...chunks.map((name) => join(LIB, name)));
 });
 
 test.each([
-  ['kv/lib', ['express', 'pino', 'minio', '@opentelemetry/api']],
+  ['kv/lib', ['express', 'lua-redis-wasm', 'pino', 'minio', '@opentelemetry/api']],
   ['kv/client', ['axios', '@opentelemetry/api']],
   ['console', ['preact', 'uplot', '@fontsource-variable/inter']],
 ])('ships license texts for the libraries in dist/%s', (folder, libraries) => {

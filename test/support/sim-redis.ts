@@ -3,6 +3,7 @@ import { UNLIMITED } from '../../src/kv/api/allowance.js';
 import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
 import { encodeReply, type Reply } from '../../src/kv/server/redis/protocol/reply.js';
 import { Hub } from '../../src/kv/server/redis/pubsub/hub.js';
+import { ScriptCache } from '../../src/kv/server/redis/scripts/script-cache.js';
 import { Executor } from '../../src/kv/server/redis/steps/executor.js';
 import type { ScriptRunner } from '../../src/kv/server/redis/steps/step.js';
 import { parseReply, type Resp } from './resp-client.js';
@@ -32,6 +33,7 @@ export class SimRedis {
       auth: node.auth,
       hub: new Hub(node.kv),
       version: 'test',
+      scriptCache: new ScriptCache(),
       status: () => ({ connections: this.#connections, uptimeMs: 0 }),
       executor: new Executor({ ...base, scripts: this.#scripts, uniqueId: `listener${this.#listeners.size}.` }),
     };

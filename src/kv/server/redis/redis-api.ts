@@ -7,8 +7,10 @@ import type { ConnectionProtocol } from '../admission/connection-limit.js';
 import type { ApiCertificate } from '../admission/tls-handshakes.js';
 import { Connection, type ConnectionServices, TOO_MANY_CLIENTS } from './connections/connection.js';
 import { Hub } from './pubsub/hub.js';
+import { ScriptCache } from './scripts/script-cache.js';
+import { ScriptPool } from './scripts/script-pool.js';
+import { ScriptThread } from './scripts/script-thread.js';
 import { Executor } from './steps/executor.js';
-import type { ScriptRunner } from './steps/step.js';
 
 export { REDIS_OPERATIONS } from './connections/connection.js';
 
@@ -25,6 +27,7 @@ export interface RedisApi {
     readonly connections: () => number;
     readonly commandCounts: ReadonlyMap<string, number>;
     readonly commits: Executor['commits'];
+    readonly scriptStops: ScriptPool['stops'];
     readonly pubsub: Hub['counts'];
   };
   /** Applies to later connections. */
@@ -33,6 +36,8 @@ export interface RedisApi {
   close(graceMs: number): Promise<void>;
 }
 
+/** The build puts it beside this module. */
+const SCRIPT_WORKER = new URL('./script-worker.js', import.meta.url);
 const TLS_REQUIRED = '-ERR this node requires TLS; use rediss:// instead of redis://\r\n';
 /** Finds the peers that have vanished, since an idle connection is never closed. */
 const KEEP_ALIVE_MS = 60_000;
@@ -44,12 +49,13 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
   const connections = new Map<object, Connection>();
   const monotonicMs = (): number => performance.now();
   const startMs = monotonicMs();
-  const scripts: ScriptRunner = {
-    run: () => Promise.reject(new Error('invariant: no command is a script')),
-  };
+  const onThreadError = (err: Error): void => options.log.error({ err, protocol: 'redis' }, 'script thread failed');
+  const createThread = (): ScriptThread => new ScriptThread(SCRIPT_WORKER, onThreadError);
+  const scripts = new ScriptPool({ createThread, monotonicMs, random: Math.random });
   const services: ConnectionServices = {
     ...options,
     executor: new Executor({ kv, scripts, valueBytes, monotonicMs, uniqueId: randomBytes(12).toString('base64url') }),
+    scriptCache: new ScriptCache(),
     hub: new Hub(kv),
     monotonicMs,
     commandCounts: new Map(),
@@ -77,6 +83,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
       connections: () => connections.size,
       commandCounts: services.commandCounts,
       commits: services.executor.commits,
+      scriptStops: scripts.stops,
       pubsub: services.hub.counts,
     },
     setCertificate: (next) => tls?.setSecureContext(next),
@@ -88,6 +95,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
       for (const connection of connections.values()) connection.end();
       await closed;
       clearTimeout(timer);
+      await scripts.close();
     },
   };
 }

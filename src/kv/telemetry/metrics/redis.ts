@@ -5,6 +5,7 @@ export function redisMetrics(statistics: {
   readonly connections: () => number;
   readonly commandCounts: ReadonlyMap<string, number>;
   readonly commits: Readonly<Record<string, number>>;
+  readonly scriptStops: Readonly<Record<string, number>>;
   readonly broadcasts: Readonly<Record<'published' | 'dropped', number>>;
   readonly pubsub: Readonly<Record<'subscriptions' | 'messages' | 'notifications' | 'slowSubscribers', number>>;
 }): Metric[] {
@@ -16,6 +17,9 @@ export function redisMetrics(statistics: {
     ),
     counter('quorate_redis_commits_total', 'Attempts to commit Redis commands that ran on a snapshot', () =>
       Object.entries(statistics.commits).map(([result, count]): Series => [{ result }, count]),
+    ),
+    counter('quorate_redis_scripts_stopped_total', 'Scripts that were stopped or rejected for a limit', () =>
+      Object.entries(statistics.scriptStops).map(([reason, count]): Series => [{ reason }, count]),
     ),
     gauge('quorate_redis_subscriptions', 'Subscriptions to channels and patterns', () => pubsub.subscriptions),
     counter('quorate_redis_published_total', 'Messages published through this node', () => broadcasts.published),

@@ -77,6 +77,8 @@ export interface Session {
   readonly node: NodeServices;
   readonly caller: Caller;
   readonly subscriber: Subscriptions;
+  /** The scripts that the node has cached for the connection's token. */
+  readonly scripts: { has(sha: Bytes): boolean; flush(): void };
   readonly isAuthenticated: boolean;
   protocol: Protocol;
   database: number;

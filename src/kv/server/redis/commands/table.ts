@@ -7,6 +7,7 @@ import { DATABASE_COMMANDS } from './database.js';
 import type { Args, Command } from './definition.js';
 import { KEY_COMMANDS } from './keys.js';
 import { PUBSUB_COMMANDS } from './pubsub.js';
+import { SCRIPT_COMMANDS } from './scripting.js';
 import { introspectionCommands, SERVER_COMMANDS } from './server.js';
 import { STRING_COMMANDS } from './strings.js';
 import { UNSUPPORTED } from './unsupported.js';
@@ -21,6 +22,7 @@ export const COMMANDS: readonly Command[] = [
   ...HASH_COMMANDS,
   ...SET_COMMANDS,
   ...BLOCK_COMMANDS,
+  ...SCRIPT_COMMANDS,
   ...PUBSUB_COMMANDS,
 ];
 

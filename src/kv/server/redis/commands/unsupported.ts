@@ -23,6 +23,7 @@ const LIMITS: Readonly<Record<string, string>> = {
     'failover psync replconf replicaof role slaveof sync wait waitaof bgrewriteaof bgsave lastsave save',
   'Quorate clears one database at a time; use FLUSHDB': 'flushall swapdb',
   'Quorate has no functions; use EVAL': 'fcall fcall_ro function',
+  'Quorate has no script debugger': 'script|debug script|show',
   'Quorate has no client-side caching': 'client|tracking client|caching client|trackinginfo client|getredir',
   'Quorate never evicts keys': 'object memory touch client|no-evict client|no-touch',
   "administer Quorate with the 'quorate' command":

@@ -5,7 +5,8 @@ import { databaseNumber } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
 import { nameOf, TOO_MANY_KEYS } from '../keyspace/workspace.js';
 import { type Bytes, CommandError, ELEMENT_BYTES, replyOf, toBuffer } from '../protocol/reply.js';
-import type { Step } from '../steps/step.js';
+import type { SessionScripts } from '../scripts/session-scripts.js';
+import { isScriptUse, type Step } from '../steps/step.js';
 
 /** A command whose arguments have passed the checks that need no data. */
 export interface Call {
@@ -14,36 +15,39 @@ export interface Call {
   /** Those of its keys, each once. */
   readonly names: readonly Bytes[];
   readonly bytes: number;
+  readonly script: Step['scripts'][number];
 }
 
 /** @throws CommandError if it has too many keys, or one that is too long */
-export function callOf(command: Command, args: Args, database: number): Call {
+export function callOf(command: Command, args: Args, database: number, scripts: SessionScripts): Call {
   const keys = keysOf(command, args);
   const distinct = keys.length > 1 ? [...new Set(keys)] : keys;
   if (distinct.length > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
   const bytes = args.reduce((sum, arg) => sum + arg.length + ELEMENT_BYTES, 0);
-  return { command, args, names: distinct.map((key) => nameOf(database, key)), bytes };
+  const names = distinct.map((key) => nameOf(database, key));
+  const script = (command.run ?? command.serve ?? command.control) ? undefined : scripts.resolve(command, args);
+  return { command, args, names, bytes: isScriptUse(script) ? bytes + script.bytes : bytes, script };
 }
 
 /** A script needs only to read the keys that it declares. What it does with them is checked once it has run. */
 export const requirementsOf = ({ command, names }: Call): Requirement[] =>
   names.map((name) => ({ access: command.access!, keys: toBuffer(name) }));
 
-export const isScript = ({ command }: Call): boolean => command.run === undefined && command.serve === undefined;
-
 /** @param watched null unless it is a block */
 export function stepOf(database: number, calls: readonly Call[], watched: Step['watched']): Step {
-  const hasScript = calls.some(isScript);
+  const scripts = calls.map(({ script }) => script);
+  const hasScript = scripts.some(isScriptUse);
   return {
     database,
     calls: calls.map(({ args }) => args),
+    scripts,
     watched,
     names:
       watched === null ? calls[0]!.names : [...new Set([...watched.keys(), ...calls.flatMap(({ names }) => names)])],
     bytes: calls.reduce((sum, { bytes }) => sum + bytes, 0),
     isReadOnly: !hasScript && calls.every(({ command }) => command.access !== 'readwrite'),
     hasScript,
-    isSlow: false,
+    isSlow: scripts.some((use) => isScriptUse(use) && use.isSlow),
     failure: null,
   };
 }

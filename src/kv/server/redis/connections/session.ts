@@ -23,6 +23,8 @@ import type { Request } from '../protocol/request-parser.js';
 import type { Hub } from '../pubsub/hub.js';
 import { publish } from '../pubsub/publish.js';
 import { type Outlet, Subscriber } from '../pubsub/subscriber.js';
+import type { ScriptCache } from '../scripts/script-cache.js';
+import { SessionScripts } from '../scripts/session-scripts.js';
 import type { Executor } from '../steps/executor.js';
 import { GROUP_BYTES_MAX, type Requester, TIMEOUT_MS } from '../steps/group.js';
 import type { Step, StepResult } from '../steps/step.js';
@@ -42,6 +44,7 @@ export const requestBytesMax = (valueBytes: number): number => stepBytesMax(valu
 export interface SessionServices extends NodeServices {
   readonly executor: Executor;
   readonly hub: Hub;
+  readonly scriptCache: ScriptCache;
   readonly auth: AuthService;
   readonly monotonicMs: () => number;
 }
@@ -86,6 +89,7 @@ export class ClientSession implements Session {
   name: Bytes | null = null;
   caller!: Caller;
   readonly subscriber: Subscriber;
+  readonly scripts: SessionScripts;
   readonly #peer: Peer;
   #authorization: string | undefined;
   #identifiedMs = 0;
@@ -102,6 +106,7 @@ export class ClientSession implements Session {
     this.node = node;
     this.#peer = peer;
     this.subscriber = new Subscriber(node.hub, this, peer);
+    this.scripts = new SessionScripts(node.scriptCache, () => this.caller.idempotencyScope);
     this.#identify(undefined);
   }
 
@@ -133,7 +138,7 @@ export class ClientSession implements Session {
     try {
       if (!Array.isArray(request)) throw new CommandError(request);
       command = findCommand(request);
-      this.#accept(callOf(command, request, this.#block?.database ?? this.database));
+      this.#accept(callOf(command, request, this.#block?.database ?? this.database, this.scripts));
     } catch (error) {
       const reply = replyOf(error);
       const isExec = this.#block !== null && Array.isArray(request) && keyword(request[0]!) === 'exec';

@@ -157,6 +157,8 @@ export class Group {
   /** Without this, the node that leads a key would win every race for it, and steps on other nodes would starve. */
   async #reserve(): Promise<void> {
     if (this.#steps.every(({ isReadOnly }) => isReadOnly)) return;
+    // A slow script may never end. It holds up other writes only once it has ended and lost a race.
+    if (this.#steps[0]!.isSlow && this.#conflicts === 0) return;
     const { store, hotKeys } = this.#services;
     const idempotency = store.nextIdempotency();
     const reservation = await store.kv.reserve(

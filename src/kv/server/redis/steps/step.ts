@@ -10,10 +10,40 @@ import { type Bytes, type ErrorReply, NULL_ARRAY, type Reply, replyBytes, replyO
 /** Further steps wait for another run, so that the replies of one run stay small. */
 const RUN_COST_BYTES = 1_048_576;
 
+/** An entry of a token's script cache. */
+export interface Script {
+  readonly sha: string;
+  readonly source: Bytes;
+  /** It does not compile, and counts as absent. */
+  isInvalid: boolean;
+  /** Whether any run has been fast, and whether any has been slow. */
+  wasFast: boolean;
+  wasSlow: boolean;
+}
+
+/** A command's use of a script. */
+export interface ScriptUse {
+  readonly script: Script;
+  /** Identifies the token. */
+  readonly token: string;
+  /** Null if the script is only compiled. */
+  readonly keyCount: number | null;
+  readonly isReadOnly: boolean;
+  /** The memory that it holds besides the command's arguments. */
+  readonly bytes: number;
+  /** As expected, and later as found. */
+  isSlow: boolean;
+}
+
+export const isScriptUse = (use: ScriptUse | ErrorReply | undefined): use is ScriptUse =>
+  use !== undefined && 'script' in use;
+
 /** What takes effect atomically: one command or script, or the commands between MULTI and EXEC. */
 export interface Step {
   readonly database: number;
   readonly calls: readonly Args[];
+  /** For each of the calls that is a script: its script, or else its reply. */
+  readonly scripts: readonly (ScriptUse | ErrorReply | undefined)[];
   /** Null unless it is a block. The block does not run if one of these names has another revision. */
   readonly watched: ReadonlyMap<Bytes, number> | null;
   /** The names of the keys that it watches or has as arguments. A script may use others too. */
@@ -69,11 +99,15 @@ export interface ScriptRunner {
   run(snapshot: Snapshot, steps: readonly Step[], client: string): Promise<Run>;
 }
 
-/**
- * Runs a script, or throws `CommandError`.
- * @param call runs a command for the script, and throws `CommandError` if that fails
- */
-export type Evaluate = (db: Workspace, args: Args, call: (command: Command, args: Args) => Reply) => Reply;
+/** A script that must be run before a step can go on. */
+export interface ScriptCall {
+  readonly use: ScriptUse;
+  readonly args: Args;
+  /** Among the calls of its step. */
+  readonly position: number;
+  /** Runs a command for the script, and throws `CommandError` if that fails. */
+  readonly call: (command: Command, args: Args) => Reply;
+}
 
 function call(db: Workspace, command: Command, args: Args): Reply {
   const missingBefore = db.missing.size;
@@ -85,7 +119,7 @@ function call(db: Workspace, command: Command, args: Args): Reply {
   }
 }
 
-function runStep(db: Workspace, step: Step, evaluate: Evaluate | undefined): StepResult {
+function* runStep(db: Workspace, step: Step): Generator<ScriptCall, StepResult, Reply> {
   const { database, calls, watched, failure } = step;
   if (failure !== null) return { reply: failure, database, accesses: null };
   if (watched !== null && [...watched].filter(([name, revision]) => db.revisionOf(name) !== revision).length > 0)
@@ -104,8 +138,16 @@ function runStep(db: Workspace, step: Step, evaluate: Evaluate | undefined): Ste
   for (let i = 0; i < calls.length && db.failure === null; i++) {
     const args = calls[i]!;
     try {
-      const command = findCommand(args);
-      const reply = command.run === undefined ? evaluate!(db, args, callFromScript) : call(db, command, args);
+      const use = step.scripts[i];
+      let reply: Reply;
+      if (use === undefined) reply = call(db, findCommand(args), args);
+      else if ('error' in use) reply = use;
+      else {
+        // SELECT in a script lasts only for that script.
+        const selected = db.database;
+        reply = yield { use, args, position: i, call: callFromScript };
+        db.database = selected;
+      }
       db.charge(replyBytes(reply));
       replies.push(reply);
     } catch (error) {
@@ -118,25 +160,39 @@ function runStep(db: Workspace, step: Step, evaluate: Evaluate | undefined): Ste
   return published.length === 0 ? result : { ...result, published };
 }
 
-/** Runs steps in order, each on the writes of those before it. `evaluate` is needed if one has a script. */
-export function runSteps(snapshot: Snapshot, steps: readonly Step[], evaluate?: Evaluate): Run {
-  const db = new Workspace(snapshot);
+export const stoppedRun = (db: Workspace, index: number): StoppedRun => ({
+  kind: 'stopped',
+  index,
+  error: db.failure,
+  reads: db.reads(),
+  missing: [...db.missing],
+});
+
+/** Runs steps without scripts in order, each on the writes of those before it. */
+export function runSteps(snapshot: Snapshot, steps: readonly Step[]): Run {
+  const { done, value } = runStepwise(new Workspace(snapshot), steps, () => true).next();
+  if (!done) throw new Error('invariant: scripts run in their own threads');
+  return value;
+}
+
+/**
+ * Like `runSteps`, but yields each script and takes its reply. The Lua engine keeps compiled scripts only while it
+ * runs, so it has to call this code and not the other way round.
+ * @param mayBegin is asked before each step, and must allow the first
+ */
+export function* runStepwise(
+  db: Workspace,
+  steps: readonly Step[],
+  mayBegin: (index: number) => boolean,
+): Generator<ScriptCall, Run, Reply> {
   const results: StepResult[] = [];
-  for (const step of steps) {
-    if (db.costBytes > RUN_COST_BYTES) break;
+  for (let index = 0; index < steps.length && db.costBytes <= RUN_COST_BYTES && mayBegin(index); index++) {
     try {
-      results.push(runStep(db, step, evaluate));
+      results.push(yield* runStep(db, steps[index]!));
     } catch (error) {
       if (db.failure === null) throw error;
     }
-    if (db.failure === null) continue;
-    return {
-      kind: 'stopped',
-      index: steps.indexOf(step),
-      error: db.failure,
-      reads: db.reads(),
-      missing: [...db.missing],
-    };
+    if (db.failure !== null) return stoppedRun(db, index);
   }
   const missing = [...db.missing];
   const writes = missing.length === 0 ? db.writes() : [];

@@ -1,0 +1,28 @@
+/** The commands for Lua scripts. Those that run or compile one have no function: see `Session.scripts`. */
+import { CommandError, OK } from '../protocol/reply.js';
+import { keyword } from './arguments.js';
+import { defineCommands } from './definition.js';
+
+export const SCRIPT_COMMANDS = defineCommands('scripting', [
+  ...['eval', 'eval_ro', 'evalsha', 'evalsha_ro'].map(
+    (name) => ({ name, arity: -3, keys: { countAt: 2 }, access: 'read' }) as const,
+  ),
+  { name: 'script|load', arity: 3 },
+  {
+    name: 'script|exists',
+    arity: -3,
+    serve: ({ scripts }, args) => args.slice(2).map((sha) => Number(scripts.has(sha))),
+  },
+  {
+    name: 'script|flush',
+    arity: -2,
+    serve({ scripts }, args) {
+      if (args.length > 3 || !['sync', 'async'].includes(keyword(args[2] ?? 'sync')))
+        throw new CommandError('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
+      scripts.flush();
+      return OK;
+    },
+  },
+  // No script keeps a node busy, and each ends at the time limit.
+  { name: 'script|kill', arity: 2, serve: () => ({ error: 'NOTBUSY No scripts in execution right now.' }) },
+]);

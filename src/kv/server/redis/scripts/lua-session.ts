@@ -1,0 +1,165 @@
+/** Runs groups of steps during one run of the Lua runtime, and serves the calls that the runtime makes. */
+import { createHash } from 'node:crypto';
+import type { ReplyValue } from 'lua-redis-wasm';
+import { keyword } from '../commands/arguments.js';
+import type { Args, Command } from '../commands/definition.js';
+import { findCommand } from '../commands/table.js';
+import { UNSUPPORTED } from '../commands/unsupported.js';
+import { type Snapshot, Workspace } from '../keyspace/workspace.js';
+import {
+  type Bytes,
+  CommandError,
+  ELEMENT_BYTES,
+  type Protocol,
+  type Reply,
+  replyBytes,
+  replyOf,
+  toBuffer,
+} from '../protocol/reply.js';
+import { type Run, runStepwise, type ScriptCall, type Step, stoppedRun } from '../steps/step.js';
+import { LIBRARY } from './lua-runtime.js';
+import { prepareSource } from './lua-source.js';
+import { decodeResult, formatNumber, parseNumber, toLua } from './lua-values.js';
+
+export interface ScriptJob {
+  readonly snapshot: Snapshot;
+  readonly steps: readonly Step[];
+  /** For `math.random`, by step. A step keeps its seed, or keys derived from it would differ in each round. */
+  readonly seeds: readonly number[];
+}
+
+const MISSING_GLOBAL = /__RLUA_E__:global-read:(.*)(?= script: on )/s;
+
+/** @throws CommandError unless a script may call the command */
+function commandInScript(args: Args, isReadOnly: boolean): Command {
+  if (args.length === 0) throw new CommandError('ERR Please specify at least one argument for this call');
+  let command: Command;
+  try {
+    command = findCommand(args);
+  } catch (error) {
+    const text = replyOf(error).error;
+    if (text.startsWith('ERR wrong number'))
+      throw new CommandError('ERR Wrong number of args calling command from script');
+    if (!text.startsWith('ERR unknown command')) throw error;
+    const limit = UNSUPPORTED.get(keyword(args[0]!));
+    throw new CommandError(`ERR Unknown command called from script${limit ? `: not supported; ${limit}` : ''}`);
+  }
+  if (command.isDatabaseWide)
+    throw new CommandError(`ERR '${command.name}' works on a whole database, which cannot be part of an atomic step`);
+  if (command.run === undefined) throw new CommandError('ERR This Valkey command is not allowed from script');
+  if (isReadOnly && (command.access === 'readwrite' || command.name === 'publish'))
+    throw new CommandError('ERR Write commands are not allowed from read-only scripts.');
+  return command;
+}
+
+export class LuaSession {
+  /** Those of the first jobs. */
+  readonly runs: Run[] = [];
+  /** The SHA-1 of the scripts that do not compile. */
+  readonly invalid: string[] = [];
+  /** As the current script has set it. */
+  protocol: Protocol = 2;
+  readonly #jobs: readonly ScriptJob[];
+  readonly #mayBegin: () => boolean;
+  readonly #compiled = new Set<string>();
+  #db!: Workspace;
+  #steps: Generator<ScriptCall, Run, Reply> | null = null;
+  #current!: ScriptCall;
+  #index = 0;
+  #costBytes = 0;
+
+  /** @param mayBegin is asked before each step. The first one runs in any case. */
+  constructor(jobs: readonly ScriptJob[], mayBegin: () => boolean) {
+    this.#jobs = jobs;
+    this.#mayBegin = mayBegin;
+  }
+
+  /** Returns the run of the job that was interrupted, if there is one. */
+  stopped(): Run | null {
+    return this.#steps && stoppedRun(this.#db, this.#index);
+  }
+
+  serve([request, ...buffers]: Buffer[]): ReplyValue {
+    const [kind, ...positions] = request!.toString('latin1').split(' ');
+    if (kind === 'c') return toLua(this.#call(buffers, positions), this.protocol);
+    if (kind === 'h') return toBuffer(createHash('sha1').update(buffers[0]!).digest('hex'));
+    const text = buffers[0]!.toString('latin1');
+    if (kind === 'p') return toBuffer(prepareSource(text));
+    if (kind === 'l') return LIBRARY.has(text) ? toBuffer(LIBRARY.get(text)!) : null;
+    return this.#next(kind === 'n' ? null : this.#replyOf(kind!, text));
+  }
+
+  #call(buffers: readonly Buffer[], numberPositions: readonly string[]): Reply {
+    const db = this.#db;
+    if (db.failure !== null) return db.failure;
+    try {
+      // The time limit bounds the sum of a script's calls, so each has the limit on work to itself.
+      db.costBytes = this.#costBytes;
+      db.charge(buffers.reduce((sum, { length }) => sum + ELEMENT_BYTES + length, 0));
+      const args = buffers.map((buffer) => buffer.toString('latin1'));
+      for (const position of numberPositions) {
+        const at = Number(position) - 1;
+        args[at] = formatNumber(parseNumber(args[at]!));
+      }
+      const [costBefore, messagesBefore] = [db.costBytes, db.messages.length];
+      const reply = this.#current.call(commandInScript(args, this.#current.use.isReadOnly), args);
+      // Only messages add up, since they are kept.
+      if (db.messages.length > messagesBefore) this.#costBytes += db.costBytes - costBefore;
+      db.charge(replyBytes(reply));
+      return reply;
+    } catch (error) {
+      return replyOf(error);
+    }
+  }
+
+  #replyOf(outcome: string, text: Bytes): Reply {
+    const { sha } = this.#current.use.script;
+    this.#db.costBytes = this.#costBytes;
+    if (outcome === 's') {
+      this.invalid.push(sha);
+      return { error: `ERR Error compiling script (new function): ${text}` };
+    }
+    this.#compiled.add(sha);
+    if (outcome === 'k') return sha;
+    if (outcome === 'r') return decodeResult(text, this.protocol);
+    if (outcome === 'e')
+      return { error: text.replace(MISSING_GLOBAL, "Script attempted to access nonexistent global variable '$1'") };
+    // The result is too large. Charging for it fails the step.
+    this.#db.costBytes = this.#db.costBytesMax;
+    return null;
+  }
+
+  /** Passes a script's reply on, and returns the next script for the runtime, or null. */
+  #next(reply: Reply): ReplyValue {
+    for (;;) {
+      const job = this.#jobs[this.runs.length];
+      if (this.#steps === null) {
+        if (job === undefined || (!this.#mayBegin() && this.runs.length > 0)) return null;
+        this.#db = new Workspace(job.snapshot);
+        this.#index = 0;
+        this.#steps = runStepwise(this.#db, job.steps, (index) => {
+          if (index > 0 && !this.#mayBegin()) return false;
+          this.#index = index;
+          return true;
+        });
+      }
+      const { done, value } = this.#steps.next(reply);
+      if (!done) return this.#begin(value, job!.seeds[this.#index]!);
+      this.#steps = null;
+      this.runs.push(value);
+    }
+  }
+
+  #begin(call: ScriptCall, seed: number): ReplyValue {
+    const { args, use, position } = call;
+    const { sha, source } = use.script;
+    this.#current = call;
+    this.#costBytes = this.#db.costBytes;
+    const body = source.startsWith('#!') ? source.slice(source.indexOf('\n')) : source;
+    const script = [toBuffer(sha), this.#compiled.has(sha) ? 0 : toBuffer(prepareSource(body))];
+    if (use.keyCount === null) return script;
+    const values = args.slice(3).map(toBuffer);
+    const roomBytes = this.#db.costBytesMax - this.#costBytes;
+    return [...script, values.slice(0, use.keyCount), values.slice(use.keyCount), seed + position, roomBytes];
+  }
+}

@@ -1,0 +1,96 @@
+/** Converts between replies and Lua's values, as Valkey does. */
+import type { ReplyValue } from 'lua-redis-wasm';
+import { type Bytes, type Protocol, type Reply, toBuffer } from '../protocol/reply.js';
+
+/** Parses what `%.17g` prints. */
+export const parseNumber = (text: string): number => Number(text.replace('inf', 'Infinity'));
+
+/** Returns the shortest text that gives the same number, in the notation of Valkey's `double2string`. */
+export function formatNumber(value: number): Bytes {
+  if (Number.isSafeInteger(value)) return String(value);
+  if (!Number.isFinite(value)) return Number.isNaN(value) ? 'nan' : value > 0 ? 'inf' : '-inf';
+  if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
+  const scientific = value.toExponential();
+  const [mantissa, exponent] = scientific.split('e') as [string, string];
+  const digits = mantissa.replace(/\D/g, '');
+  const zeros = Number(exponent) + 1 - digits.length;
+  if (zeros >= 0) return zeros < 8 ? `${value < 0 ? '-' : ''}${digits}${'0'.repeat(zeros)}` : scientific;
+  return zeros > -7 || Math.abs(Number(exponent)) < 4 ? String(value) : scientific;
+}
+
+/** Truncates like a cast in C on x86. */
+function toInteger(value: number): number | bigint {
+  if (Math.abs(value) <= Number.MAX_SAFE_INTEGER) return Math.trunc(value) + 0;
+  return Math.abs(value) < 2 ** 63 ? BigInt(value) : -(2n ** 63n);
+}
+
+const untilNul = (text: Bytes): Bytes => text.split('\0', 1)[0]!;
+
+/**
+ * Decodes the tokens in which the runtime passes a script's result.
+ * @param protocol as the script has set it
+ */
+export function decodeResult(tokens: Bytes, protocol: Protocol): Reply {
+  let at = 0;
+  const elements = (): Reply[] => {
+    const found: Reply[] = [];
+    while (tokens[at] !== '.') found.push(next());
+    at += 2;
+    return found;
+  };
+  const text = (length: string): Bytes => {
+    at += Number(length);
+    return tokens.slice(at - Number(length), at);
+  };
+  const next = (): Reply => {
+    const type = tokens[at];
+    const end = tokens.indexOf(':', at + 1);
+    if (end < 0) throw new Error('the result of a script is cut short');
+    const number = tokens.slice(at + 1, end);
+    at = end + 1;
+    switch (type) {
+      case '$':
+        return text(number);
+      case ':':
+        return toInteger(parseNumber(number));
+      case '*':
+        return elements();
+      case '%':
+        return { map: elements() };
+      case '~':
+        return { set: elements() };
+      case '+':
+        return { status: untilNul(text(number)) };
+      case '-':
+        return { error: untilNul(text(number)) };
+      case ',':
+        return { double: formatNumber(parseNumber(number)) };
+      case '(':
+        return { bigNumber: text(number).replace(/[\r\n]/g, ' ') };
+      case '=': {
+        const content = text(number);
+        return { format: content.slice(0, 3), verbatim: content.slice(3) };
+      }
+      case '#':
+        return protocol === 3 ? number === '1' : number === '1' ? 1 : null;
+      default:
+        return null;
+    }
+  };
+  return next();
+}
+
+/** Converts the reply to a script's command. */
+export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
+  if (typeof reply === 'string') return toBuffer(reply);
+  if (typeof reply !== 'object' || reply === null) return reply;
+  const list = (elements: readonly Reply[]): ReplyValue[] => elements.map((element) => toLua(element, protocol));
+  if ('length' in reply) return list(reply);
+  if ('status' in reply) return { ok: toBuffer(reply.status) };
+  if ('error' in reply) return { err: toBuffer(reply.error) };
+  if ('set' in reply) return protocol === 3 ? { set: list(reply.set) } : list(reply.set);
+  if (!('map' in reply)) throw new Error('invariant: commands in scripts have no other replies');
+  const flat = list(reply.map);
+  if (protocol === 2) return flat;
+  return { map: Array.from({ length: flat.length / 2 }, (_, i) => [flat[2 * i]!, flat[2 * i + 1]!]) };
+}

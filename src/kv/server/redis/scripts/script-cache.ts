@@ -1,0 +1,74 @@
+/** The scripts that a node has seen, apart for each token. */
+import { createHash } from 'node:crypto';
+import type { Bytes } from '../protocol/reply.js';
+import type { Script } from '../steps/step.js';
+
+const MIB = 1_048_576;
+export const TOKEN_CACHE_BYTES_MAX = 5 * MIB;
+export const CACHE_BYTES_MAX = 20 * MIB;
+/** The memory that a script takes besides its source. */
+const ENTRY_BYTES = 512;
+
+/** Each map is by SHA-1, with the least recently used script first. */
+interface TokenScripts {
+  /** From SCRIPT LOAD. They are evicted last, because a client may not be prepared to send them again. */
+  readonly loaded: Map<string, Script>;
+  readonly evaluated: Map<string, Script>;
+  bytes: number;
+}
+
+export class ScriptCache {
+  readonly #tokens = new Map<string, TokenScripts>();
+  #bytes = 0;
+
+  find(token: string, sha: string): Script | undefined {
+    const scripts = this.#tokens.get(token);
+    const map = scripts?.loaded.has(sha) ? scripts.loaded : scripts?.evaluated;
+    const script = map?.get(sha);
+    if (script === undefined) return undefined;
+    map!.delete(sha);
+    map!.set(sha, script);
+    return script;
+  }
+
+  add(token: string, source: Bytes, origin: 'loaded' | 'evaluated'): Script {
+    const sha = createHash('sha1').update(source, 'latin1').digest('hex');
+    const known = this.find(token, sha);
+    const scripts = this.#tokens.get(token) ?? { loaded: new Map(), evaluated: new Map(), bytes: 0 };
+    if (known !== undefined) {
+      if (origin === 'loaded' && scripts.evaluated.delete(sha)) scripts.loaded.set(sha, known);
+      return known;
+    }
+    const bytes = ENTRY_BYTES + source.length;
+    while (scripts.bytes > 0 && scripts.bytes + bytes > TOKEN_CACHE_BYTES_MAX) this.#evict(token);
+    // The token that has the most loses a script, so a flood does not displace those of modest tokens.
+    while (this.#bytes > 0 && this.#bytes + bytes > CACHE_BYTES_MAX) this.#evict(this.#largest());
+    const script = { sha, source, isInvalid: false, wasFast: false, wasSlow: false };
+    scripts[origin].set(sha, script);
+    scripts.bytes += bytes;
+    this.#bytes += bytes;
+    this.#tokens.set(token, scripts);
+    return script;
+  }
+
+  flush(token: string): void {
+    this.#bytes -= this.#tokens.get(token)?.bytes ?? 0;
+    this.#tokens.delete(token);
+  }
+
+  #largest(): string {
+    let [largest, most] = ['', 0];
+    for (const [token, { bytes }] of this.#tokens) if (bytes > most) [largest, most] = [token, bytes];
+    return largest;
+  }
+
+  #evict(token: string): void {
+    const scripts = this.#tokens.get(token)!;
+    const map = scripts.evaluated.size > 0 ? scripts.evaluated : scripts.loaded;
+    const { sha, source } = map.values().next().value!;
+    map.delete(sha);
+    scripts.bytes -= ENTRY_BYTES + source.length;
+    this.#bytes -= ENTRY_BYTES + source.length;
+    if (scripts.bytes === 0) this.#tokens.delete(token);
+  }
+}

@@ -1,0 +1,215 @@
+/**
+ * Runs scripts in two threads: first in one that allows a few milliseconds, and if that is too little, in one with the
+ * real limit. So a script that never ends delays short ones only briefly. See docs/design/redis.md.
+ */
+import { type Snapshot, Workspace } from '../keyspace/workspace.js';
+import { type ErrorReply, errorReply } from '../protocol/reply.js';
+import { isScriptUse, type Run, type ScriptRunner, type ScriptUse, type Step, stoppedRun } from '../steps/step.js';
+import type { ScriptJob } from './lua-session.js';
+import type { ScriptThread } from './script-thread.js';
+import type { BatchResult } from './script-worker.js';
+
+export const SCRIPT_MS_MAX = 1_000;
+/** A step that needs more processor time is slow. */
+const FAST_MS = 4;
+/** In the fast thread, the steps of a batch begin for this long. */
+const WINDOW_MS = 5;
+/** Together with the limit, it must be well below the timeout of a command. */
+export const WAIT_MS_MAX = 4_000;
+const BATCH = { jobsMax: 64, bytesMax: 262_144 } as const;
+
+const stopError = (reason: string): ErrorReply => ({ error: `ERR script stopped: ${reason}; nothing was applied` });
+const STOP_ERRORS = {
+  time: stopError(`the time limit is ${SCRIPT_MS_MAX} ms`),
+  memory: stopError('the memory limit is 64 MiB'),
+  stack: stopError('C stack overflow: calls or data are nested too deeply'),
+  crash: stopError('its thread has failed'),
+  busy: errorReply({ code: 'overloaded', detail: 'too many slow scripts are waiting on this node' }),
+};
+export type StopReason = keyof typeof STOP_ERRORS;
+
+interface Waiting {
+  readonly job: ScriptJob;
+  readonly uses: readonly ScriptUse[];
+  readonly bytes: number;
+  readonly sinceMs: number;
+  readonly resolve: (run: Run) => void;
+  /** How often it was interrupted without having had its time. */
+  retries: number;
+}
+
+export interface ScriptPoolOptions {
+  readonly createThread: () => Pick<ScriptThread, 'run' | 'end'>;
+  readonly monotonicMs: () => number;
+  readonly random: () => number;
+}
+
+interface Tier {
+  readonly isSlow: boolean;
+  readonly thread: Pick<ScriptThread, 'run' | 'end'>;
+  /** By client, in the order of their turns. A connection has at most one job. */
+  readonly queues: Map<string, Waiting[]>;
+  isRunning: boolean;
+  turns: number;
+}
+
+const usesOf = ({ scripts, failure }: Step): ScriptUse[] => (failure === null ? scripts.filter(isScriptUse) : []);
+
+const stoppedAt = ({ job }: Waiting, index: number): Run => stoppedRun(new Workspace(job.snapshot), index);
+
+export class ScriptPool implements ScriptRunner {
+  /** Counts the scripts that got an error for a limit. */
+  readonly stops: Record<StopReason, number> = { time: 0, memory: 0, stack: 0, crash: 0, busy: 0 };
+  readonly #options: ScriptPoolOptions;
+  readonly #tiers: readonly Tier[];
+  readonly #seeds = new WeakMap<Step, number>();
+  #isClosed = false;
+
+  constructor(options: ScriptPoolOptions) {
+    this.#options = options;
+    this.#tiers = [false, true].map((isSlow) => ({
+      isSlow,
+      thread: options.createThread(),
+      queues: new Map(),
+      isRunning: false,
+      turns: 0,
+    }));
+  }
+
+  run(snapshot: Snapshot, steps: readonly Step[], client: string): Promise<Run> {
+    const tier = this.#tiers[Number(steps[0]!.isSlow)]!;
+    const job = { snapshot, steps, seeds: steps.map((step) => this.#seedOf(step)) };
+    let bytes = steps.reduce((sum, step) => sum + step.bytes, 0);
+    for (const stored of snapshot.keys.values()) bytes += stored?.value.length ?? 0;
+    return new Promise((resolve) => {
+      const queue = tier.queues.get(client) ?? [];
+      queue.push({
+        job,
+        uses: steps.flatMap(usesOf),
+        bytes,
+        sinceMs: this.#options.monotonicMs(),
+        resolve,
+        retries: 0,
+      });
+      tier.queues.set(client, queue);
+      if (!tier.isRunning) void this.#drain(tier);
+    });
+  }
+
+  /** Fails the scripts that have not finished, and resolves once the threads have ended. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all(this.#tiers.map(({ thread }) => thread.end()));
+  }
+
+  #seedOf(step: Step): number {
+    const seed = this.#seeds.get(step) ?? Math.floor(this.#options.random() * 2 ** 30);
+    this.#seeds.set(step, seed);
+    return seed;
+  }
+
+  async #drain(tier: Tier): Promise<void> {
+    tier.isRunning = true;
+    // A client that is added again comes last in this iteration, after those that have arrived meanwhile.
+    for (const [client, queue] of tier.queues) {
+      for (const [, jobs] of tier.queues) jobs.splice(0, jobs.length, ...jobs.filter((job) => !this.#ends(tier, job)));
+      if (queue.length > 0) queue.unshift(...(await this.#runBatch(tier, this.#takeBatch(tier, queue))));
+      tier.queues.delete(client);
+      if (queue.length > 0) tier.queues.set(client, queue);
+    }
+    tier.isRunning = false;
+  }
+
+  /** Answers a job and returns true, if it should not wait any longer. */
+  #ends(tier: Tier, waiting: Waiting): boolean {
+    if (this.#isClosed || this.#options.monotonicMs() - waiting.sinceMs > WAIT_MS_MAX) {
+      this.#fail(waiting, stoppedAt(waiting, 0), 'busy');
+      return true;
+    }
+    // Another connection may have shown meanwhile that the script is slow.
+    const isSlow = ({ script }: ScriptUse): boolean => script.wasSlow && !script.wasFast;
+    if (tier.isSlow || !waiting.uses.some(isSlow)) return false;
+    const index = waiting.job.steps.findIndex((step) => usesOf(step).some(isSlow));
+    waiting.resolve(stoppedAt(waiting, index));
+    return true;
+  }
+
+  /**
+   * Scripts that have been fast go first, and together. Any other may use up its time, so at most one follows them. It is
+   * the oldest and the newest in turn, so that a new script does not wait for a whole burst of endless ones.
+   */
+  #takeBatch(tier: Tier, queue: Waiting[]): Waiting[] {
+    const batch: Waiting[] = [];
+    const others: Waiting[] = [];
+    let bytes = 0;
+    const fits = (waiting: Waiting): boolean =>
+      batch.length === 0 ||
+      (batch.length < BATCH.jobsMax &&
+        bytes + waiting.bytes <= BATCH.bytesMax &&
+        waiting.uses[0]?.token === batch[0]!.uses[0]?.token);
+    const take = (waiting: Waiting): void => {
+      batch.push(waiting);
+      bytes += waiting.bytes;
+      queue.splice(queue.indexOf(waiting), 1);
+    };
+    for (const waiting of [...queue]) {
+      if (tier.isSlow || !waiting.uses.every(({ script }) => script.wasFast)) others.push(waiting);
+      else if (fits(waiting)) take(waiting);
+    }
+    const other = others.at(tier.turns++ % 2 === 0 ? 0 : -1);
+    if (other !== undefined && fits(other)) take(other);
+    return batch;
+  }
+
+  /** Returns the jobs that must run again. */
+  async #runBatch(tier: Tier, batch: Waiting[]): Promise<Waiting[]> {
+    const { retries, uses } = batch[0]!;
+    const result = await tier.thread.run({
+      token: uses[0]?.token ?? '',
+      jobs: batch.map(({ job }) => job),
+      windowMs: WINDOW_MS,
+      timeoutMs: tier.isSlow ? SCRIPT_MS_MAX : Math.min(SCRIPT_MS_MAX, (WINDOW_MS + FAST_MS + 1) * 2 ** retries),
+    });
+    if (result === null) {
+      for (const waiting of batch) this.#stop(tier, waiting, stoppedAt(waiting, 0), 'crash');
+      return [];
+    }
+    for (const run of result.runs) this.#finish(batch.shift()!, run, !tier.isSlow || result.stepMs < FAST_MS, result);
+    if (result.stop === null) return batch;
+    const { cause, run } = result.stop;
+    // On a busy machine, the time may have passed while the thread was not running.
+    if (cause === 'time' && !tier.isSlow && result.stepMs < FAST_MS) batch[0]!.retries++;
+    else this.#stop(tier, batch.shift()!, run, cause);
+    // That frees the engine's memory at once.
+    if (tier.isSlow && cause === 'memory') await tier.thread.end();
+    return batch;
+  }
+
+  #finish(waiting: Waiting, run: Run, isFast: boolean, { invalid }: BatchResult): void {
+    const steps = run.kind === 'completed' ? waiting.job.steps.slice(0, run.results.length) : [];
+    for (const use of steps.flatMap(usesOf)) {
+      use.isSlow = !isFast;
+      if (invalid.includes(use.script.sha)) use.script.isInvalid = true;
+      else if (use.keyCount !== null && run.missing.length === 0) use.script[isFast ? 'wasFast' : 'wasSlow'] = true;
+    }
+    waiting.resolve(run);
+  }
+
+  /** Whatever has stopped a script in the fast thread, it gets another run in the slow one. */
+  #stop(tier: Tier, waiting: Waiting, run: Run, reason: StopReason): void {
+    if (run.kind !== 'stopped') throw new Error('invariant: an interrupted run has no results');
+    // A key that was missing from the snapshot may be what it was waiting for.
+    if (run.missing.length === 0) {
+      const uses = usesOf(waiting.job.steps[run.index]!);
+      for (const use of uses) use.isSlow = true;
+      if (uses.length === 1) uses[0]!.script.wasSlow = true;
+    }
+    if (tier.isSlow && run.error === null) this.#fail(waiting, run, reason);
+    else waiting.resolve(run);
+  }
+
+  #fail({ resolve }: Waiting, run: Run, reason: StopReason): void {
+    this.stops[reason]++;
+    resolve({ ...run, kind: 'stopped', index: 0, error: STOP_ERRORS[reason] });
+  }
+}

@@ -1,0 +1,75 @@
+/** A worker thread for scripts, which starts on first use and ends when it is idle or does not respond. */
+import { Worker } from 'node:worker_threads';
+import type { Batch, BatchResult } from './script-worker.js';
+
+const IDLE_MS = 30_000;
+/** The worker interrupts a script itself. This much later, the thread is terminated. It includes starting. */
+const GRACE_MS = 3_000;
+/** A last resort: the limits of a step keep the heap far smaller. The engines' memory is not part of it. */
+const WORKER_LIMITS = { maxYoungGenerationSizeMb: 4, maxOldGenerationSizeMb: 256 };
+
+export class ScriptThread {
+  readonly #url: URL;
+  readonly #onError: (error: Error) => void;
+  readonly #ending = new Set<Promise<unknown>>();
+  #worker: Worker | null = null;
+  #timer: NodeJS.Timeout | undefined;
+  #resolve: ((result: BatchResult | null) => void) | null = null;
+
+  constructor(url: URL, onError: (error: Error) => void) {
+    this.#url = url;
+    this.#onError = onError;
+  }
+
+  /** Resolves to null if the thread was lost. Must not be called again before that. */
+  run(batch: Batch): Promise<BatchResult | null> {
+    return new Promise((resolve) => {
+      this.#resolve = resolve;
+      try {
+        this.#worker ??= this.#start();
+        this.#worker.postMessage(batch);
+        this.#endAfter(batch.timeoutMs + GRACE_MS);
+      } catch (error) {
+        this.#fail(error as Error);
+      }
+    });
+  }
+
+  /** Ends the thread. The next batch starts another. */
+  async end(): Promise<void> {
+    clearTimeout(this.#timer);
+    const ending = this.#worker?.terminate().finally(() => this.#ending.delete(ending!));
+    if (ending !== undefined) this.#ending.add(ending);
+    this.#worker = null;
+    this.#settle(null);
+    await Promise.all(this.#ending);
+  }
+
+  #start(): Worker {
+    // An embedding process may have flags that break a worker. The engine prints a line when it runs out of memory.
+    const worker = new Worker(this.#url, { execArgv: [], resourceLimits: WORKER_LIMITS, stderr: true });
+    worker.stderr.resume();
+    const fail = (error: Error): void => void (worker === this.#worker && this.#fail(error));
+    worker.on('error', fail).on('messageerror', fail);
+    return worker.on('message', (result: BatchResult) => {
+      if (worker !== this.#worker) return;
+      this.#endAfter(IDLE_MS);
+      this.#settle(result);
+    });
+  }
+
+  #fail(error: Error): void {
+    this.#onError(error);
+    void this.end();
+  }
+
+  #settle(result: BatchResult | null): void {
+    this.#resolve?.(result);
+    this.#resolve = null;
+  }
+
+  #endAfter(delayMs: number): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => void this.end(), delayMs);
+  }
+}

@@ -1,0 +1,94 @@
+/** Finds the script that a connection's command refers to, and checks the command's other arguments. */
+import { integer, keyword } from '../commands/arguments.js';
+import type { Args, Command } from '../commands/definition.js';
+import { type Bytes, CommandError, type ErrorReply, replyOf } from '../protocol/reply.js';
+import type { Script, ScriptUse } from '../steps/step.js';
+import type { ScriptCache } from './script-cache.js';
+
+const NO_SCRIPT = 'NOSCRIPT No matching script.';
+const SHA_LENGTH = 40;
+const SHEBANG_BYTES_MAX = 1_024;
+const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
+
+/**
+ * Returns the flags in a first line like `#!lua flags=no-writes`, or null if there is no such line.
+ * @throws CommandError if it is invalid
+ */
+function flagsOf(source: Bytes): string[] | null {
+  if (!source.startsWith('#!')) return null;
+  const end = source.indexOf('\n');
+  if (end < 0 || end > SHEBANG_BYTES_MAX) throw new CommandError('ERR Invalid script shebang');
+  const [engine, ...options] = source.slice(2, end).trimEnd().split(/\s+/);
+  if (keyword(engine!) !== 'lua') throw new CommandError(`ERR Could not find scripting engine '${engine}'`);
+  return options.flatMap((option) => {
+    if (!option.startsWith('flags=')) throw new CommandError(`ERR Unknown lua shebang option: ${option}`);
+    const flags = option === 'flags=' ? [] : option.slice('flags='.length).split(',');
+    const unknown = flags.find((flag) => !FLAGS.includes(flag));
+    if (unknown !== undefined) throw new CommandError(`ERR Unexpected flag in script shebang: ${unknown}`);
+    return flags;
+  });
+}
+
+function keyCountOf(args: Args): number {
+  const count = Number(integer(args[2]!));
+  if (count > args.length - 3) throw new CommandError("ERR Number of keys can't be greater than number of args");
+  if (count < 0) throw new CommandError("ERR Number of keys can't be negative");
+  return count;
+}
+
+export class SessionScripts {
+  readonly #cache: ScriptCache;
+  readonly #token: () => string;
+  #last: ScriptUse | null = null;
+
+  /** @param token identifies the connection's current token */
+  constructor(cache: ScriptCache, token: () => string) {
+    this.#cache = cache;
+    this.#token = token;
+  }
+
+  has(sha: Bytes): boolean {
+    return this.#find(sha) !== undefined;
+  }
+
+  flush(): void {
+    this.#cache.flush(this.#token());
+  }
+
+  /** Called when the command arrives, so that a later one in the same pipeline or block finds the script. */
+  resolve(command: Command, args: Args): ScriptUse | ErrorReply {
+    try {
+      this.#last = this.#use(command.name, args);
+      return this.#last;
+    } catch (error) {
+      return replyOf(error);
+    }
+  }
+
+  #use(name: string, args: Args): ScriptUse {
+    const isBySha = name.startsWith('evalsha');
+    if (isBySha && args[1]!.length !== SHA_LENGTH) throw new CommandError(NO_SCRIPT);
+    const keyCount = name === 'script|load' ? null : keyCountOf(args);
+    const source = isBySha ? this.#find(args[1]!)?.source : args[keyCount === null ? 2 : 1];
+    if (source === undefined) throw new CommandError(NO_SCRIPT);
+    const flags = flagsOf(source);
+    const token = this.#token();
+    const script = isBySha
+      ? this.#find(args[1]!)!
+      : this.#cache.add(token, source, keyCount === null ? 'loaded' : 'evaluated');
+    const isReadOnly = flags?.includes('no-writes') ?? name.endsWith('_ro');
+    if (name.endsWith('_ro') && !isReadOnly)
+      throw new CommandError('ERR Can not execute a script with write flag using *_ro command.');
+    const isRepeated = this.#last?.script === script;
+    // A script that has been fast may be slow for some arguments, which must not affect other connections. Without the
+    // test of the last script, a connection could delay short scripts by sending a new endless one each time.
+    const followsSlow = this.#last?.isSlow ?? false;
+    const isSlow = script.wasFast ? followsSlow && isRepeated : followsSlow || script.wasSlow;
+    return { script, token, keyCount, isReadOnly, isSlow, bytes: isBySha && !isRepeated ? source.length : 0 };
+  }
+
+  #find(sha: Bytes): Script | undefined {
+    const script = this.#cache.find(this.#token(), keyword(sha));
+    return script?.isInvalid ? undefined : script;
+  }
+}
