@@ -4,15 +4,20 @@ import { type Bytes, CommandError } from './reply.js';
 /** Matching takes up to the product of the lengths of pattern and subject. */
 const PATTERN_BYTES_MAX = 1_024;
 
-/** A byte, any one byte, any number of bytes, or a table of the bytes that match. */
-type Token = number | '?' | '*' | Uint8Array;
+/** Tokens other than bytes. All are numbers, because matching is several times slower with mixed types. */
+const STAR = -1;
+const ANY = -2;
+const END = -3;
+const FIRST_CLASS = 256;
 
 export class Glob {
   /** What every match begins with. */
   readonly prefix: Bytes;
   /** The most steps that matching takes per byte of the subject. 0 if a subject with the prefix needs no further look. */
   readonly complexity: number;
-  readonly #tokens: Token[] = [];
+  readonly #tokens: number[] = [];
+  /** For each class, a table of the bytes that match. */
+  readonly #classes: Uint8Array[] = [];
 
   /** @throws CommandError if the pattern is too long */
   constructor(pattern: Bytes) {
@@ -22,12 +27,13 @@ export class Glob {
     for (let at = 0; at < pattern.length; at++) {
       const char = pattern[at]!;
       if (char === '[') at = this.#addClass(pattern, at + 1);
-      else if (char === '*' || char === '?') tokens.push(char);
+      else if (char === '*' || char === '?') tokens.push(char === '*' ? STAR : ANY);
       else tokens.push(pattern.charCodeAt(char === '\\' && at + 1 < pattern.length ? ++at : at));
     }
-    const wildcard = tokens.findIndex((token) => typeof token !== 'number');
-    this.prefix = String.fromCharCode(...(tokens.slice(0, wildcard < 0 ? undefined : wildcard) as number[]));
-    this.complexity = tokens.length - this.prefix.length - Number(tokens.at(-1) === '*');
+    const wildcard = tokens.findIndex((token) => token < 0 || token >= FIRST_CLASS);
+    this.prefix = String.fromCharCode(...tokens.slice(0, wildcard < 0 ? undefined : wildcard));
+    this.complexity = tokens.length - this.prefix.length - Number(tokens.at(-1) === STAR);
+    tokens.push(END);
   }
 
   /** Returns the position of the closing bracket. As in Valkey, the end of the pattern closes a class too. */
@@ -42,22 +48,30 @@ export class Glob {
       const last = pattern.charCodeAt(at);
       table.fill(Number(!isNegated), Math.min(first, last), Math.max(first, last) + 1);
     }
-    this.#tokens.push(table);
+    this.#tokens.push(FIRST_CLASS + this.#classes.length);
+    this.#classes.push(table);
     return at;
   }
 
   /** Only the last `*` is ever tried again, so the time is never exponential. */
   matches(subject: Bytes): boolean {
     const tokens = this.#tokens;
-    let [next, afterStar, starEnd] = [0, -1, 0];
+    const classes = this.#classes;
+    let next = 0;
+    let afterStar = -1;
+    let starEnd = 0;
     for (let at = 0; at < subject.length; ) {
-      const token = tokens[next];
+      const token = tokens[next]!;
       const byte = subject.charCodeAt(at);
-      if (token === '*') {
+      if (token === STAR) {
         afterStar = ++next;
         starEnd = at;
-        if (next === tokens.length) return true;
-      } else if (token === byte || token === '?' || (typeof token === 'object' && token[byte] === 1)) {
+        if (tokens[next] === END) return true;
+      } else if (
+        token === byte ||
+        token === ANY ||
+        (token >= FIRST_CLASS && classes[token - FIRST_CLASS]![byte] === 1)
+      ) {
         next++;
         at++;
       } else if (afterStar < 0) {
@@ -67,7 +81,7 @@ export class Glob {
         at = ++starEnd;
       }
     }
-    while (tokens[next] === '*') next++;
-    return next === tokens.length;
+    while (tokens[next] === STAR) next++;
+    return tokens[next] === END;
   }
 }

@@ -5,7 +5,7 @@ import { isNotificationChannel } from '../keyspace/channels.js';
 import { Glob } from '../protocol/glob.js';
 import { type Bytes, CommandError } from '../protocol/reply.js';
 
-/** Bounds the time that a client's patterns take for a message: 15 ms for the longest channel, at the very worst. */
+/** Bounds the steps that a client's patterns take for each byte of a message's channel. */
 const COMPLEXITY_MAX = 8_192;
 /** Valkey sends no notifications by default, so a program that subscribes to `*` does not expect any. */
 const NOTIFICATION_PATTERN = /^__|__key/;
