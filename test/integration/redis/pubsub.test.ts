@@ -109,15 +109,20 @@ describe('PUBLISH', () => {
     expect(counts).toEqual({ published: 20, dropped: 20 });
   });
 
-  it('ignores a call that arrives after its successor', async () => {
-    const { cluster, client, listen } = await start();
+  it('ignores a call that arrives after its successor, which another node has relayed', async () => {
+    const { cluster, listen } = await start();
     const request = vi.spyOn(Rpc.prototype, 'request');
-    await client.call('publish c early');
-    const rpc = (request.mock.contexts as Rpc[]).find(({ self }) => self === 'n1')!;
+    for (const id of ['n1', 'n3']) await listen(id, 'publish c early');
     const subscriber = await listen('n2', 'subscribe c');
-    for (const sequence of [2, 1, 2, 3]) {
-      const messages = [{ database: 0, channel: 'c', payload: String(sequence) }];
-      await cluster.settle(rpc.request('n2', publishMethod, { process: 1, sequence, messages }, 500));
+    for (const [sender, sequence] of [
+      ['n3', 2],
+      ['n1', 1],
+      ['n1', 2],
+      ['n1', 3],
+    ] as const) {
+      const rpc = (request.mock.contexts as Rpc[]).find(({ self }) => self === sender)!;
+      const messages = [{ database: 0, channel: 'c', payload: Buffer.from(String(sequence)) }];
+      await cluster.settle(rpc.request('n2', publishMethod, { origin: 'n1', process: 1, sequence, messages }, 500));
     }
     expect(payloads(subscriber)).toEqual(['2', '3']);
   });

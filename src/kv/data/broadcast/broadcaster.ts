@@ -29,7 +29,7 @@ export class Broadcaster implements MessageBus {
       return { process, sequence: ++sequence };
     };
     this.#options = { ...options, nextCall, onDrop: () => this.counts.dropped++ };
-    options.rpc.serve(publishMethod, (request, from) => this.#deliver(request, from));
+    options.rpc.serve(publishMethod, (request) => this.#deliver(request));
   }
 
   setReceiver(receive: (message: Message) => number): void {
@@ -59,16 +59,16 @@ export class Broadcaster implements MessageBus {
     for (const link of this.#links.values()) link.close();
   }
 
-  #deliver({ process, sequence, messages }: RequestOf<typeof publishMethod>, from: NodeId): number[] {
+  #deliver({ origin, process, sequence, messages }: RequestOf<typeof publishMethod>): number[] {
     const { clock } = this.#options;
-    const latest = this.#latest.get(from);
+    const latest = this.#latest.get(origin);
     // A call that has timed out can still arrive after its successor, through a relay or an old connection.
     if (latest?.process === process && latest.sequence >= sequence) return messages.map(() => 0);
-    this.#latest.set(from, { process, sequence });
+    this.#latest.set(origin, { process, sequence });
     const endMs = clock.monotonicMs() + DELIVERY_MS;
     const receivers: number[] = [];
     for (const message of messages) {
-      receivers.push(this.#receive(message));
+      receivers.push(this.#receive({ ...message, payload: message.payload.toString('latin1') }));
       if (clock.monotonicMs() >= endMs) break;
     }
     return receivers;

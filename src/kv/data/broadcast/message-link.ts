@@ -5,6 +5,7 @@ import type { Message } from '../../api/index.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../cluster/rpc/waiting.js';
+import { bytes as binary } from '../routing/page-reader.js';
 
 /** Publishers stop waiting for a node that takes this long to respond. */
 const WAIT_MS = 1_000;
@@ -20,9 +21,11 @@ const MESSAGE_BYTES = 256;
 export const publishMethod = defineMethod(
   Method.Publish,
   z.object({
+    /** The sender of a relayed call is the relay. */
+    origin: z.string(),
     process: z.number(),
     sequence: z.number(),
-    messages: z.array(z.object({ database: z.number(), channel: z.string(), payload: z.string() })),
+    messages: z.array(z.object({ database: z.number(), channel: z.string(), payload: binary })),
   }),
   z.array(z.number()),
 );
@@ -108,8 +111,14 @@ export class MessageLink {
   async #call(batch: readonly Entry[]) {
     const { clock, rpc, nextCall } = this.#options;
     const timer = clock.after(WAIT_MS, () => this.#stopWaiting());
-    const request = { ...nextCall(), messages: batch.map(({ message }) => message) };
-    const result = await rpc.request(this.#node, publishMethod, request, TIMEOUT_MS);
+    // A string would be converted to UTF-8, which is slow for binary data and doubles its size.
+    const messages = batch.map(({ message }) => ({ ...message, payload: Buffer.from(message.payload, 'latin1') }));
+    const result = await rpc.request(
+      this.#node,
+      publishMethod,
+      { origin: rpc.self, ...nextCall(), messages },
+      TIMEOUT_MS,
+    );
     timer.cancel();
     if (result.kind === 'reply') {
       this.#isLagging = this.#isClosed;
