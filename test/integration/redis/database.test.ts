@@ -3,6 +3,7 @@ import { CURSORS_MAX } from '../../../src/kv/data/broadcast/cursor-table.js';
 import { OK } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
+import { reshard } from '../watch/test-watch.js';
 
 async function start() {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
@@ -53,6 +54,17 @@ describe('SCAN', () => {
     await cluster.start('n1');
     await cluster.untilHealthy();
     expect((await scan(redis.connect('n1'), cursor))[1]).toEqual(keys.slice(10, 20));
+  });
+
+  it('continues after shards were split and merged', async () => {
+    const { cluster, client } = await start();
+    const keys = named('k', 40);
+    await fill(client, keys);
+    const result = await scanAll(async (call) => {
+      if (call === 1 || call === 2) await reshard(cluster, call === 1 ? 3 : 1);
+      return client;
+    });
+    expect(result.keys).toEqual(keys);
   });
 
   it('returns every key while the client deletes what it has seen', async () => {
@@ -130,6 +142,20 @@ describe('KEYS, DBSIZE and FLUSHDB', () => {
     await cluster.until(() => batch.mock.calls.length > 0, 'deletions are in flight');
     cluster.kill(leader);
     expect(await cluster.settle(replies)).toEqual([OK, 0]);
+  });
+
+  it('KEYS names the limit on its reply', async () => {
+    const { cluster, client } = await start();
+    const key = Buffer.from(`redis/0/${'k'.repeat(1_000)}`);
+    const item = { key, value: key, contentType: '', revision: 1, version: 1, expiresMs: 0, expiresInMs: null };
+    vi.spyOn(cluster.node('n1').kv, 'list').mockResolvedValue({
+      kind: 'page',
+      items: Array(4_000).fill(item),
+      next: key,
+    });
+    expect(await client.call('keys *')).toEqual({
+      '-': expect.stringMatching(/the limit .* 16777216 bytes; use SCAN/),
+    });
   });
 
   it('are rejected in a block', async () => {
