@@ -18,6 +18,8 @@ export interface Message {
   readonly database: number;
   readonly channel: string;
   readonly payload: string;
+  /** Its receivers are only counted. */
+  readonly isProbe?: boolean | undefined;
 }
 
 /** Passes messages to every node, at most once. */

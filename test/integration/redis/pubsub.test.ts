@@ -1,6 +1,9 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
 import { BACKLOG, publishMethod } from '../../../src/kv/data/broadcast/message-link.js';
+import { findCommand } from '../../../src/kv/server/redis/commands/table.js';
+import { Workspace } from '../../../src/kv/server/redis/keyspace/workspace.js';
+import { runStepwise, type ScriptRunner } from '../../../src/kv/server/redis/steps/step.js';
 import { OK, type Resp } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
@@ -9,11 +12,25 @@ const error = (text: string) => ({ '-': expect.stringContaining(text) });
 const payloads = ({ messages }: SimConnection): Resp[] => messages.map((message) => (message as Resp[]).at(-1)!);
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i));
 
+/** Takes each argument of a script as a command, and returns their replies. */
+const scripts: ScriptRunner = {
+  async run(snapshot, steps) {
+    const running = runStepwise(new Workspace(snapshot), steps, () => true);
+    let next = running.next();
+    while (!next.done) {
+      const { args, call } = next.value;
+      const commands = args.slice(3).map((text) => text.split(' '));
+      next = running.next(commands.map((command) => call(findCommand(command), command)));
+    }
+    return next.value;
+  },
+};
+
 afterEach(() => void vi.restoreAllMocks());
 
 async function start() {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-  const redis = new SimRedis(cluster);
+  const redis = new SimRedis(cluster, scripts);
   const listen = async (id: string, ...commands: string[]): Promise<SimConnection> => {
     const connection = redis.connect(id);
     await connection.run(...commands);
@@ -67,6 +84,15 @@ describe('PUBLISH', () => {
       expect(reply.at(-1)).toEqual([expect.any(Number), 1, expect.any(Number), 0]);
     expect(payloads(subscriber)).toEqual(['m', 'm', 'm']);
     expect(total('conflict')).toBeGreaterThan(0);
+  });
+
+  it("sends a script's message once, and tells the script the number of receivers", async () => {
+    const { cluster, redis, listen } = await start();
+    const subscribers = [await listen('n2', 'subscribe c'), await listen('n3', 'psubscribe c*')];
+    const script = ['eval', 'script', 0, 'publish c m', 'incr k', 'publish void m'];
+    const replies = await cluster.settle(Promise.all(['n1', 'n2', 'n3'].map((id) => redis.connect(id).send(script))));
+    expect(replies.flat().sort()).toEqual([1, 2, 3].map((value) => [2, value, 0]));
+    for (const subscriber of subscribers) expect(payloads(subscriber)).toEqual(['m', 'm', 'm']);
   });
 
   it('sends nothing for a block that does not run', async () => {

@@ -40,7 +40,7 @@ export class Broadcaster implements MessageBus {
     if (messages.length === 0) return Promise.resolve(ok([]));
     const nodes = [...this.#options.peers(), this.#options.rpc.self];
     for (const [node, link] of this.#links) if (link.isIdle && !nodes.includes(node)) this.#links.delete(node);
-    this.counts.published += messages.length;
+    this.counts.published += messages.filter(({ isProbe }) => !isProbe).length;
     const receivers = messages.map(() => 0);
     let left = nodes.length * messages.length;
     return new Promise((resolve) => {

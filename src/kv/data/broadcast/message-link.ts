@@ -25,7 +25,9 @@ export const publishMethod = defineMethod(
     origin: z.string(),
     process: z.number(),
     sequence: z.number(),
-    messages: z.array(z.object({ database: z.number(), channel: z.string(), payload: binary })),
+    messages: z.array(
+      z.object({ database: z.number(), channel: z.string(), payload: binary, isProbe: z.boolean().optional() }),
+    ),
   }),
   z.array(z.number()),
 );

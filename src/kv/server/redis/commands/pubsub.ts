@@ -20,13 +20,12 @@ export const PUBSUB_COMMANDS = defineCommands('pubsub', [
   {
     name: 'publish',
     arity: 3,
-    /** The message is sent after the commit, and the number of its receivers then replaces the reply. */
+    /** The message is sent after the commit. Outside scripts, the number of its receivers then replaces the reply. */
     run(db, [, channel, payload]) {
       checkChannel(channel!);
       if (payload!.length > db.valueBytes)
         throw new CommandError(`ERR message too large: the limit is ${db.valueBytes} bytes`);
-      db.publish(channel!, payload!);
-      return 0;
+      return db.publish(channel!, payload!);
     },
   },
   ...subscribing('', 'channel'),

@@ -29,7 +29,11 @@ export interface Snapshot {
   readonly nowMs: number;
   /** The node's limit on a value. */
   readonly valueBytes: number;
+  /** The subscribers of the channels that scripts publish on, by `audienceOf`, as far as they have been counted. */
+  readonly receivers?: ReadonlyMap<Bytes, number> | undefined;
 }
+
+export const audienceOf = ({ database, channel }: Message): Bytes => `${database} ${channel}`;
 
 export type Write = { readonly name: Bytes } & (
   | { readonly kind: 'put'; readonly value: Bytes; readonly contentType: string; readonly expiry: Expiry }
@@ -114,10 +118,12 @@ export class Workspace {
   costBytes = 0;
   costBytesMax: number;
   readonly #snapshot: Snapshot['keys'];
+  readonly #receivers: Snapshot['receivers'];
   readonly #slots = new Map<Bytes, Slot>();
   #writtenBytes = 0;
 
-  constructor({ keys, nowMs, valueBytes }: Snapshot) {
+  constructor({ keys, nowMs, valueBytes, receivers }: Snapshot) {
+    this.#receivers = receivers;
     this.#snapshot = keys;
     this.nowMs = nowMs;
     this.valueBytes = valueBytes;
@@ -202,9 +208,12 @@ export class Workspace {
     target.hasNewDeadline = true;
   }
 
-  publish(channel: Bytes, payload: Bytes): void {
+  /** Returns the expected number of receivers. */
+  publish(channel: Bytes, payload: Bytes): number {
     this.charge(MESSAGE_BYTES + channel.length + payload.length);
-    this.messages.push({ database: this.database, channel, payload });
+    const message = { database: this.database, channel, payload };
+    this.messages.push(message);
+    return this.#receivers?.get(audienceOf(message)) ?? 0;
   }
 
   /** Returns the key's revision, which is 0 if it is absent, or null if it has been written here. */

@@ -107,7 +107,7 @@ export class Audience {
         if (feed?.has(listener) === false || !listener.mayReceive(subject)) continue;
         isMatch ??= topic.glob?.matches(message.channel) ?? true;
         if (!isMatch) break;
-        if (listener.receive(topic, message)) receivers++;
+        if (message.isProbe || listener.receive(topic, message)) receivers++;
       }
     }
     return receivers;

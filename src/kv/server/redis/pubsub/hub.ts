@@ -93,7 +93,7 @@ export class Hub {
     const subject = toBuffer(subjectOf(message));
     let receivers = 0;
     for (const audience of this.#audiences.values()) receivers += audience.deliver(message, subject);
-    this.counts.messages += receivers;
+    if (!message.isProbe) this.counts.messages += receivers;
     return receivers;
   }
 }

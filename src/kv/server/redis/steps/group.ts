@@ -12,6 +12,7 @@ import { subjectOf } from '../keyspace/channels.js';
 import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';
 import { type Bytes, type ErrorReply, errorReply, toBuffer } from '../protocol/reply.js';
 import type { HotKeys } from './hot-keys.js';
+import { countReceivers, probesOf } from './receivers.js';
 import { type CompletedRun, type Run, runSteps, type ScriptRunner, type Step, type StepResult } from './step.js';
 import { bytesFound, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
 
@@ -85,6 +86,7 @@ export class Group {
   #reads: readonly Bytes[] = [];
   /** Stays the same until a commit has failed, or a script that derives its keys from it would never have them all. */
   #nowMs: number | null = null;
+  #receivers: Snapshot['receivers'];
   #conflicts = 0;
   #roundMs = 0;
   #reserved: { readonly idempotency: Idempotency; readonly reservation: Reservation } | null = null;
@@ -146,8 +148,21 @@ export class Group {
     const startMs = monotonicMs();
     const read = await this.#read();
     if (read === null) return;
-    const run = await this.#runSteps(read.snapshot, read.bytes);
+    let run = await this.#runSteps(read.snapshot, read.bytes);
     if (!this.#isValid(run)) return;
+    const probes = probesOf(run, this.#receivers);
+    if (probes !== null) {
+      this.#receivers = await countReceivers(
+        this.#services.store.kv.messages,
+        probes,
+        this.#requester.allowance.client,
+      );
+      // The scripts have assumed that there are none.
+      if ([...this.#receivers.values()].some((count) => count > 0)) {
+        run = await this.#runSteps(read.snapshot, read.bytes);
+        if (!this.#isValid(run)) return;
+      }
+    }
     if (!this.#fits(COPIES * read.bytes + run.costBytes)) return;
     if (run.writes.length === 0) return this.#finish(run.results);
     await this.#commit(read.snapshot, run);
@@ -208,7 +223,7 @@ export class Group {
     const steps = this.#steps;
     const { allowance } = this.#requester;
     if (steps.some(({ hasScript, failure }) => hasScript && failure === null))
-      return this.#services.scripts.run(snapshot, steps, allowance.client);
+      return this.#services.scripts.run({ ...snapshot, receivers: this.#receivers }, steps, allowance.client);
     if (readBytes + this.#bytes <= UNCOUNTED_BYTES) return runSteps(snapshot, steps);
     return runInTurn(this.#requester, () => runSteps(snapshot, steps));
   }

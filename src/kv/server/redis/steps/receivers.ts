@@ -1,0 +1,29 @@
+/** A script needs the result of PUBLISH while it runs, but its messages are sent only after the commit. */
+import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import type { Message, MessageBus } from '../../../api/index.js';
+import { audienceOf, type Snapshot } from '../keyspace/workspace.js';
+import type { Bytes } from '../protocol/reply.js';
+import type { CompletedRun } from './step.js';
+
+/** Returns a probe for each channel that a script has published on, or null if all have been counted already. */
+export function probesOf({ results }: CompletedRun, known: Snapshot['receivers']): Map<Bytes, Message> | null {
+  let probes: Map<Bytes, Message> | null = null;
+  for (const { published = [] } of results) {
+    for (const { message, replyAt } of published) {
+      if (replyAt !== null) continue;
+      // The payload of a notification is a key, which decides who may receive it.
+      const probe = { ...message, payload: message.payload.slice(0, KEY_BYTES_MAX), isProbe: true };
+      probes = (probes ?? new Map<Bytes, Message>()).set(audienceOf(message), probe);
+    }
+  }
+  return probes !== null && [...probes.keys()].some((name) => !known?.has(name)) ? probes : null;
+}
+
+export async function countReceivers(
+  bus: MessageBus,
+  probes: ReadonlyMap<Bytes, Message>,
+  client: string,
+): Promise<Map<Bytes, number>> {
+  const counts = await bus.publish([...probes.values()], client);
+  return new Map([...probes.keys()].map((name, i) => [name, counts.ok ? counts.value[i]! : 0]));
+}
