@@ -36,15 +36,20 @@ it('parses inline commands, and skips empty requests', () => {
   expect(parse(slices(input, 3))).toEqual([['set', 'aA\n b', "c'\\d", ''], ['ping']]);
 });
 
+it('joins the quoted and unquoted parts of an inline argument', () => {
+  expect(parse([`\vecho "a"b'c d'"e" \f'f\\'\r\n`])).toEqual([['echo', 'abc de', 'f\\']]);
+});
+
 it.each([
   ['*x\r\n', 'invalid multibulk length'],
   ['*2000000\r\n', 'the limit is 1048576 arguments'],
   ['*1\r\n+ok\r\n', "expected '$', got '+'"],
   ['*1\r\n$-1\r\n', 'invalid bulk length'],
-  ['*1\r\n$2000000000\r\n', 'the limit is 16777216 bytes'],
+  ['*1\r\n$-0\r\n', 'invalid bulk length'],
+  ['*1\r\n$20000000\r\n', 'the limit is 16777216 bytes'],
+  ['*1\r\n$2000000000\r\n', /invalid bulk length$/],
   ['*1\r\n$1\r\nab\r\n', 'invalid CRLF'],
   ['get "a\r\n', 'unbalanced quotes'],
-  ['get "a"b\r\n', 'unbalanced quotes'],
   ['x'.repeat(70_000), 'too big inline request'],
 ])('rejects malformed input %#', (input, problem) => {
   expect(() => parse([input])).toThrow(problem);

@@ -14,6 +14,9 @@ export const arityError = (name: string): CommandError =>
 /** Returns a keyword in lower case. It is cut short first, because an argument can have megabytes. */
 export const keyword = (arg: Bytes): string => arg.slice(0, 64).toLowerCase();
 
+/** Returns what Valkey sees where it treats an argument as a C string, as it does in errors. */
+export const untilNul = (arg: Bytes): Bytes => arg.split('\0', 1)[0]!;
+
 export function integer(arg: Bytes, error = 'ERR value is not an integer or out of range'): bigint {
   const value = parseInt64(arg);
   if (value === null) throw new CommandError(error);
@@ -49,9 +52,11 @@ export function deadlineOf(args: Args, time: bigint, unit: TimeUnit, nowMs: numb
   const { unitMs, isRelative } = TIME_UNITS[unit];
   const atMs = time * unitMs + (isRelative ? BigInt(nowMs) : 0n);
   if (!isInt64(time * unitMs) || !isInt64(atMs)) throw invalidExpireTime(args);
-  if (atMs > EXPIRES_AT_MAX) throw new CommandError(`${invalidExpireTime(args).message}: the limit is the year 9999`);
-  return { atMs: Number(atMs), isRelative };
+  // Applications pass a huge TTL to mean "never", so it is shortened instead of rejected.
+  return { atMs: Math.min(Number(atMs), EXPIRES_AT_MAX), isRelative };
 }
+
+const TYPES = ['string', 'hash', 'set', 'list', 'zset', 'stream'];
 
 export interface ScanOptions {
   readonly pattern: Bytes | null;
@@ -61,9 +66,12 @@ export interface ScanOptions {
   readonly hasValues: boolean;
 }
 
+/** Accepts what C's `strtoull` does, except negative numbers. */
 export function scanCursor(arg: Bytes): bigint {
-  if (!/^\+?\d{1,20}$/.test(arg) || BigInt(arg) >= 2n ** 64n) throw new CommandError('ERR invalid cursor');
-  return BigInt(arg);
+  const text = untilNul(arg.slice(0, 64));
+  if (!/^[ \t-\r]*(?:\+?\d+|-0+)$/.test(text) || BigInt(text) >= 2n ** 64n)
+    throw new CommandError('ERR invalid cursor');
+  return BigInt(text);
 }
 
 /** Parses what follows the cursor of SCAN, HSCAN or SSCAN. */
@@ -71,6 +79,7 @@ export function scanOptions(options: Args, of: 'database' | 'hash' | 'set'): Sca
   const parsed = { pattern: null as Bytes | null, count: 10, type: null as string | null, hasValues: of === 'hash' };
   for (let at = 0; at < options.length; at++) {
     const option = keyword(options[at]!);
+    if (option === 'noscores') throw new CommandError('ERR NOSCORES option can only be used in ZSCAN');
     if (option === 'novalues') {
       if (of !== 'hash') throw new CommandError('ERR NOVALUES option can only be used in HSCAN');
       parsed.hasValues = false;
@@ -83,6 +92,8 @@ export function scanOptions(options: Args, of: 'database' | 'hash' | 'set'): Sca
     else if (option === 'type' && of === 'database') parsed.type = keyword(value);
     else throw syntaxError();
     if (parsed.count < 1) throw syntaxError();
+    if (parsed.type !== null && !TYPES.includes(parsed.type))
+      throw new CommandError(`ERR unknown type name '${untilNul(value.slice(0, 128))}'`);
   }
   return parsed;
 }

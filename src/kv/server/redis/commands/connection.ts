@@ -1,6 +1,6 @@
 /** The commands on a connection's own state, including MULTI and WATCH. */
 import { type Bytes, CommandError, OK, type Reply } from '../protocol/reply.js';
-import { arityError, databaseNumber, integer, keyword, syntaxError } from './arguments.js';
+import { arityError, databaseNumber, integer, keyword, syntaxError, untilNul } from './arguments.js';
 import { ALL_KEYS, type Args, type Command, defineCommands, type Session } from './definition.js';
 
 /** Libraries choose their commands by this version. It is the one that Valkey reports for Redis. */
@@ -8,7 +8,7 @@ export const REDIS_VERSION = '7.2.4';
 const NAME_BYTES_MAX = 1_024;
 
 function checkPrintable(text: Bytes, subject: string): void {
-  if (/[^!-~]/.test(text))
+  if (/[^!-~]/.test(untilNul(text)))
     throw new CommandError(`ERR ${subject} cannot contain spaces, newlines or special characters.`);
   if (text.length > NAME_BYTES_MAX) throw new CommandError(`ERR ${subject} cannot exceed ${NAME_BYTES_MAX} bytes`);
 }
@@ -27,7 +27,7 @@ function parseHello(args: Args): { protocol?: 2 | 3; token?: Bytes; name?: Bytes
       options.name = args[++at]!;
       checkPrintable(options.name, 'Client names');
     } else {
-      throw new CommandError(`ERR Syntax error in HELLO option '${args[at]}'`);
+      throw new CommandError(`ERR Syntax error in HELLO option '${untilNul(args[at]!)}'`);
     }
   }
   return { protocol, ...options };
@@ -73,7 +73,7 @@ const CLIENT_SUBCOMMANDS: readonly Omit<Command, 'group'>[] = [
     // Only CLIENT LIST and CLIENT INFO would show the value.
     serve: confirming((_session, [, , attribute, value]) => {
       if (!['lib-name', 'lib-ver'].includes(keyword(attribute!)))
-        throw new CommandError(`ERR Unrecognized option '${attribute}'`);
+        throw new CommandError(`ERR Unrecognized option '${untilNul(attribute!)}'`);
       checkPrintable(value!, attribute!);
     }),
   },

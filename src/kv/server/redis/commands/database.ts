@@ -22,7 +22,6 @@ const SCAN_MAX = { keys: 100_000, replyBytes: 1_048_576 } as const;
 const SCAN_GROWTH = { share: 1 / 8, keysMax: 1_000 } as const;
 /** The steps of matching between two looks at the client's time. They take about a millisecond. */
 const SLICE_STEPS = 250_000;
-const TYPES = ['string', 'hash', 'set', 'list', 'zset', 'stream'];
 
 /** A list returns an expired key, with the least possible TTL, until its deletion has committed. */
 const isLive = ({ expiresInMs }: ListedItem): boolean => expiresInMs !== 1;
@@ -83,8 +82,6 @@ const cursorOf = (state: string): number =>
 async function scan(session: Session, args: Args, context: ServeContext): Promise<Reply> {
   const cursor = scanCursor(args[1]!);
   const { pattern, count, type } = scanOptions(args.slice(2), 'database');
-  if (type !== null && !TYPES.includes(type))
-    throw new CommandError(`ERR unknown type name '${args.findLast((arg) => keyword(arg) === type)!.slice(0, 128)}'`);
   const glob = new Glob(pattern ?? '*');
   const { database, caller, node } = session;
   // A position is a key, which another token must not learn.

@@ -1,7 +1,7 @@
 /** The commands on keys of any type. */
 import type { Workspace } from '../keyspace/workspace.js';
 import { CommandError, OK, type Reply } from '../protocol/reply.js';
-import { deadlineOf, integer, keyword, TIME_UNITS, type TimeUnit } from './arguments.js';
+import { deadlineOf, integer, keyword, TIME_UNITS, type TimeUnit, untilNul } from './arguments.js';
 import { ALL_KEYS, type Args, type Command, type DirectCall, defineCommands } from './definition.js';
 
 const TWO_KEYS = { first: 1, last: 2, step: 1 };
@@ -31,7 +31,8 @@ function rename(db: Workspace, [, from, to]: Args, mayReplace: boolean): boolean
 function expireOptions(args: Args): Set<string> {
   const options = new Set<string>();
   for (const arg of args.slice(3)) {
-    if (!['nx', 'xx', 'gt', 'lt'].includes(keyword(arg))) throw new CommandError(`ERR Unsupported option ${arg}`);
+    if (!['nx', 'xx', 'gt', 'lt'].includes(keyword(arg)))
+      throw new CommandError(`ERR Unsupported option ${untilNul(arg)}`);
     options.add(keyword(arg));
   }
   if (options.has('nx') && options.size > 1)

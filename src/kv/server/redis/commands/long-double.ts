@@ -7,7 +7,8 @@ import { type Bytes, CommandError } from '../protocol/reply.js';
 /** A fraction with a positive denominator, or an infinity. */
 export type LongDouble = { readonly numerator: bigint; readonly denominator: bigint } | 'infinite';
 
-const DECIMAL = /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d{1,5}))?$/i;
+const DECIMAL = /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i;
+const HEXADECIMAL = /^([+-]?)0x([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const TEXT_BYTES_MAX = 5 * 1_024;
 const SIGNIFICAND_BITS = 64;
 const EXPONENT = { min: -16_445, max: 16_384 } as const;
@@ -42,12 +43,15 @@ function round(numerator: bigint, denominator: bigint): Exclude<LongDouble, 'inf
 /** @throws CommandError with `error` if the text is not a number */
 export function longDouble(text: Bytes, error = 'ERR value is not a valid float'): LongDouble {
   if (/^[+-]?inf(?:inity)?$/i.test(text)) return 'infinite';
+  const isHexadecimal = text.length < TEXT_BYTES_MAX && HEXADECIMAL.test(text);
   const [, sign, whole = '', fraction = '', exponent = '0'] =
-    (text.length < TEXT_BYTES_MAX && DECIMAL.exec(text)) || [];
-  const power = Number(exponent) - fraction.length;
-  if (whole + fraction === '' || Math.abs(power) > 2 * TEXT_BYTES_MAX) throw new CommandError(error);
-  const digits = BigInt(sign + whole + fraction);
-  const factor = 10n ** BigInt(Math.abs(power));
+    (text.length < TEXT_BYTES_MAX && (isHexadecimal ? HEXADECIMAL : DECIMAL).exec(text)) || [];
+  if (whole + fraction === '') throw new CommandError(error);
+  const digits = BigInt((isHexadecimal ? '0x' : '') + whole + fraction) * (sign === '-' ? -1n : 1n);
+  const [base, powerPerDigit] = isHexadecimal ? [2n, 4] : [10n, 1];
+  const power = digits === 0n ? 0 : Number(exponent) - fraction.length * powerPerDigit;
+  if (Math.abs(power) > 2 * TEXT_BYTES_MAX * powerPerDigit) throw new CommandError(error);
+  const factor = base ** BigInt(Math.abs(power));
   const value = power < 0 ? round(digits, factor) : round(digits * factor, 1n);
   if (value === null) throw new CommandError(error);
   return value;

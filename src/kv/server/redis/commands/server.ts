@@ -1,13 +1,15 @@
 /** The commands that describe the server. Libraries call them when they connect. */
 import { REDIS_DATABASES } from '../../../api/redis-keys.js';
 import { Glob } from '../protocol/glob.js';
-import { CommandError, OK, type Reply } from '../protocol/reply.js';
+import { type Bytes, CommandError, OK, type Reply, replyOf } from '../protocol/reply.js';
 import { keyword, syntaxError } from './arguments.js';
 import { REDIS_VERSION } from './connection.js';
 import { type Args, type Command, defineCommands, keysOf, type Session } from './definition.js';
+import { argumentDocs, SYNTAX } from './syntax.js';
 
 const PATTERNS_MAX = 64;
 const NOTIFY_SETTING = 'notify-keyspace-events';
+const NO_KEYS = 'ERR The command has no key arguments';
 
 function info({ node }: Session, args: Args): Reply {
   const { connections, uptimeMs } = node.status();
@@ -52,10 +54,14 @@ function configGet({ node }: Session, args: Args): Reply {
     save: '',
     timeout: '0',
   };
-  const globs = args.slice(2).map((pattern) => new Glob(pattern.toLowerCase()));
-  return {
-    map: Object.entries(settings).flatMap((entry) => (globs.some((glob) => glob.matches(entry[0])) ? entry : [])),
-  };
+  const found = new Map<string, Bytes[]>();
+  for (const pattern of args.slice(2)) {
+    const glob = new Glob(pattern.toLowerCase());
+    // Clients look for a name in the reply as they have spelled it.
+    for (const [name, value] of Object.entries(settings))
+      if (glob.matches(name) && !found.has(name)) found.set(name, [/[[*?]/.test(pattern) ? name : pattern, value]);
+  }
+  return { map: [...found.values()].flat() };
 }
 
 /** Libraries turn notifications on before they subscribe. They are always on, so that no token can end another's. */
@@ -110,7 +116,56 @@ function describe(name: string, commands: readonly Command[]): Reply {
   return [name, command?.arity ?? -2, { set: flags }, ...positions, ...details];
 }
 
-/** Returns COMMAND with its subcommands. */
+/** Returns a name and its documentation, or nothing if there is no such command. */
+function document(name: string, commands: readonly Command[]): Reply[] {
+  const subcommands = commands.filter((entry) => entry.name.startsWith(`${name}|`));
+  const command = commands.find((entry) => entry.name === name) ?? subcommands[0];
+  if (command === undefined) return [];
+  const summary = `See https://valkey.io/commands/${name.replace('|', '-')}`;
+  const fields: Reply[] = ['summary', summary, 'group', command.group];
+  if (SYNTAX.has(name)) fields.push('arguments', argumentDocs(name));
+  if (subcommands.length > 0)
+    fields.push('subcommands', { map: subcommands.flatMap((entry) => document(entry.name, commands)) });
+  return [name, { map: fields }];
+}
+
+function list(commands: readonly Command[], [filter, kind, pattern, ...rest]: Args): Reply {
+  if (filter !== undefined && (keyword(filter) !== 'filterby' || pattern === undefined || rest.length > 0))
+    throw syntaxError();
+  if (kind !== undefined && keyword(kind) !== 'pattern')
+    throw new CommandError('ERR syntax error: Quorate has no modules or ACL categories; filter by PATTERN');
+  const glob = new Glob(pattern?.toLowerCase() ?? '*');
+  return [...new Set(commands.flatMap((command) => [topName(command), command.name]))].filter((name) =>
+    glob.matches(name),
+  );
+}
+
+function getKeys(table: Table, args: Args): Reply {
+  let command: Command;
+  try {
+    command = table.find(args);
+  } catch (error) {
+    const isKnown = replyOf(error).error.startsWith('ERR wrong number');
+    if (!isKnown) throw new CommandError('ERR Invalid command specified');
+    const hasKeys = table.all().some(({ name, keys }) => keys !== undefined && name === keyword(args[0]!));
+    throw new CommandError(hasKeys ? 'ERR Invalid number of arguments specified for command' : NO_KEYS);
+  }
+  if (command.keys === undefined) throw new CommandError(NO_KEYS);
+  return keysOf(command, args);
+}
+
+/** The error for an unknown subcommand refers to this one. */
+const helping = (table: Table, container: string): Omit<Command, 'group'> => ({
+  name: `${container}|help`,
+  arity: 2,
+  serve: () =>
+    table
+      .all()
+      .filter(({ name }) => name.startsWith(`${container}|`))
+      .map(({ name }) => ({ status: `${name.toUpperCase().replace('|', ' ')} ${SYNTAX.get(name) ?? ''}`.trim() })),
+});
+
+/** Returns COMMAND with its subcommands, and the HELP of all commands that have subcommands. */
 export function introspectionCommands(table: Table): Command[] {
   const names = (): string[] => [...new Set(table.all().map(topName))];
   const asked = (args: Args): string[] => {
@@ -122,15 +177,13 @@ export function introspectionCommands(table: Table): Command[] {
     { name: 'command', arity: -1, serve: describeAll },
     { name: 'command|info', arity: -2, serve: describeAll },
     { name: 'command|count', arity: 2, serve: () => names().length },
-    { name: 'command|list', arity: 2, serve: () => table.all().map(({ name }) => name) },
+    { name: 'command|list', arity: -2, serve: (_session, args) => list(table.all(), args.slice(2)) },
     {
-      name: 'command|getkeys',
-      arity: -3,
-      serve(_session, args) {
-        const keys = keysOf(table.find(args.slice(2)), args.slice(2));
-        if (keys.length === 0) throw new CommandError('ERR The command has no key arguments');
-        return keys;
-      },
+      name: 'command|docs',
+      arity: -2,
+      serve: (_session, args) => ({ map: asked(args).flatMap((name) => document(name, table.all())) }),
     },
+    { name: 'command|getkeys', arity: -3, serve: (_session, args) => getKeys(table, args.slice(2)) },
+    ...['client', 'command', 'config', 'script'].map((container) => helping(table, container)),
   ]);
 }

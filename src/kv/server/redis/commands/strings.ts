@@ -11,6 +11,7 @@ import {
   type Workspace,
 } from '../keyspace/workspace.js';
 import { type Bytes, CommandError, OK, type Reply, toBuffer } from '../protocol/reply.js';
+import { VALKEY_BULK_BYTES_MAX } from '../protocol/request-parser.js';
 import {
   addIntegers,
   arityError,
@@ -59,12 +60,14 @@ function parseOptions(args: Args, start: number, flags: readonly string[], nowMs
   for (let at = start; at < args.length; at++) {
     const option = keyword(args[at]!);
     if (isTimeUnit(option) && at + 1 < args.length) time = args[++at];
+    else if (option === 'ifeq' && flags.includes('nx'))
+      throw new CommandError('ERR syntax error: IFEQ is not supported; use WATCH or a script');
     else if (!flags.includes(option)) throw syntaxError();
     const kind = option === 'get' ? 'get' : option === 'nx' || option === 'xx' ? 'condition' : 'expiry';
     if ((chosen[kind] ?? option) !== option) throw syntaxError();
     chosen[kind] = option;
   }
-  const deadline = () => (time === undefined ? null : positiveDeadline(args, time, chosen.expiry as TimeUnit, nowMs));
+  const deadline = time === undefined ? null : positiveDeadline(args, time, chosen.expiry as TimeUnit, nowMs);
   return { ...chosen, deadline };
 }
 
@@ -74,7 +77,7 @@ function parseSet(args: Args, nowMs: number): Assignment {
   return {
     value: args[2]!,
     condition: condition as Assignment['condition'],
-    deadline: expiry === 'keepttl' ? 'keep' : deadline(),
+    deadline: expiry === 'keepttl' ? 'keep' : deadline,
     returnsOld: get !== undefined,
   };
 }
@@ -178,7 +181,7 @@ function getEx(db: Workspace, args: Args): Reply {
   const { expiry, deadline } = parseOptions(args, 2, ['persist'], db.nowMs);
   const value = db.string(key);
   if (value === null) return null;
-  if (expiry !== undefined && (expiry !== 'persist' || db.deadline(key) !== null)) db.expire(key, deadline());
+  if (expiry !== undefined && (expiry !== 'persist' || db.deadline(key) !== null)) db.expire(key, deadline);
   return value;
 }
 
@@ -196,6 +199,8 @@ function setRange(db: Workspace, [, key, at, part]: Args): Reply {
   const old = db.string(key!) ?? '';
   if (part === '') return old.length;
   const end = offset + part!.length;
+  if (end > VALKEY_BULK_BYTES_MAX)
+    throw new CommandError('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
   checkValueBytes(end, db.valueBytes);
   db.update(key!, old.slice(0, offset).padEnd(offset, '\0') + part + old.slice(end));
   return Math.max(old.length, end);

@@ -1,6 +1,6 @@
 /** The table of all commands. Arity, key positions, permissions, COMMAND and the list in docs/redis.md follow from it. */
 import { CommandError } from '../protocol/reply.js';
-import { arityError, keyword } from './arguments.js';
+import { arityError, keyword, untilNul } from './arguments.js';
 import { HASH_COMMANDS, SET_COMMANDS } from './collections.js';
 import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.js';
 import { DATABASE_COMMANDS } from './database.js';
@@ -46,12 +46,12 @@ export function findCommand(args: Args): Command {
 /** Libraries probe for commands and look for Valkey's words in the error, so the limit only follows them. */
 function unknownCommand(name: string, args: Args, isContainer: boolean): CommandError {
   const limit = UNSUPPORTED.get(name);
-  const [command, subcommand] = args.slice(0, 2).map((arg) => arg.slice(0, QUOTED_BYTES));
+  const [command, subcommand] = args.slice(0, 2).map((arg) => untilNul(arg.slice(0, QUOTED_BYTES)));
   const unknown = isContainer ? `ERR unknown subcommand '${subcommand}'` : `ERR unknown command '${command}'`;
   if (limit !== undefined) return new CommandError(`${unknown}: not supported; ${limit}`);
   if (isContainer) return new CommandError(`${unknown}. Try ${command!.toUpperCase()} HELP.`);
-  let quoted = '';
-  for (let at = 1; at < args.length && quoted.length < QUOTED_BYTES; at++)
-    quoted += `'${args[at]!.slice(0, QUOTED_BYTES - quoted.length)}' `;
-  return new CommandError(`${unknown}, with args beginning with: ${quoted}`);
+  let start = '';
+  for (let at = 1; at < args.length && start.length < QUOTED_BYTES; at++)
+    start += `'${untilNul(args[at]!.slice(0, QUOTED_BYTES - start.length))}' `;
+  return new CommandError(`${unknown}, with args beginning with: ${start}`);
 }

@@ -18,7 +18,7 @@ const LIMITS: Readonly<Record<string, string>> = {
   'only whole keys expire in Quorate':
     'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl',
   'every Quorate node serves all keys; connect to it as to a standalone server':
-    'asking cluster readonly readwrite sentinel spublish ssubscribe sunsubscribe',
+    'asking client|capa cluster readonly readwrite sentinel spublish ssubscribe sunsubscribe',
   'Quorate replicates by Raft, and a majority has stored every write that it acknowledges':
     'failover psync replconf replicaof role slaveof sync wait waitaof bgrewriteaof bgsave lastsave save',
   'Quorate clears one database at a time; use FLUSHDB': 'flushall swapdb',
@@ -30,7 +30,7 @@ const LIMITS: Readonly<Record<string, string>> = {
     'acl commandlog debug latency module monitor shutdown slowlog config|resetstat config|rewrite client|kill ' +
     'client|list client|pause client|unpause client|unblock',
   'see COMMAND LIST for the commands of Quorate':
-    'copy delifeq dump hgetdel lcs lolwut migrate move msetex restore substr pubsub client|info client|reply command|docs',
+    'copy delifeq dump hgetdel lcs lolwut migrate move msetex restore substr pubsub client|info client|reply',
 };
 
 export const UNSUPPORTED: ReadonlyMap<string, string> = new Map(

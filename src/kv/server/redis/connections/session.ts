@@ -141,9 +141,11 @@ export class ClientSession implements Session {
       this.#accept(callOf(command, request, this.#block?.database ?? this.database, this.scripts));
     } catch (error) {
       const reply = replyOf(error);
-      const isExec = this.#block !== null && Array.isArray(request) && keyword(request[0]!) === 'exec';
+      const isExec =
+        (this.#block !== null || command === null) && Array.isArray(request) && keyword(request[0]!) === 'exec';
       this.abortBlock();
-      if (isExec) this.endBlock('discard');
+      if (isExec) this.#block = null;
+      if (isExec) this.unwatch();
       const because = reply.error.replace(/^ERR /, '');
       this.#push(command, 0, {
         reply: isExec ? { error: `EXECABORT Transaction discarded because of: ${because}` } : reply,

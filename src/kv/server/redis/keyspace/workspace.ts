@@ -224,7 +224,8 @@ export class Workspace {
 
   /** Counts work, preferably before it is done. */
   charge(bytes: number): void {
-    this.costBytes += bytes;
+    // The remainder is passed to scripts, whose engine accepts only integers.
+    this.costBytes += Math.ceil(bytes);
     if (this.costBytes <= this.costBytesMax) return;
     const limit = `the limit for the replies and work of one atomic step is ${this.costBytesMax} bytes`;
     this.#fail({ error: `ERR too much work: ${limit}; nothing was applied` });

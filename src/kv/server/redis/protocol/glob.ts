@@ -56,6 +56,8 @@ export class Glob {
   /** Only the last `*` is ever tried again, so the time is never exponential. */
   matches(subject: Bytes): boolean {
     const tokens = this.#tokens;
+    // As in Valkey, not even `**` matches the empty string.
+    if (subject === '' && tokens[0] === STAR) return tokens[1] === END;
     const classes = this.#classes;
     let next = 0;
     let afterStar = -1;

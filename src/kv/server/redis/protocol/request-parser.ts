@@ -29,6 +29,8 @@ export class ProtocolError extends Error {
 /** The command and its arguments, or why it was discarded. */
 export type Request = Bytes[] | ErrorReply;
 
+/** Beyond this size, Valkey rejects a string too, and errors have its text instead of naming Quorate's limit. */
+export const VALKEY_BULK_BYTES_MAX = 512 * 1_048_576;
 const LINE_BYTES_MAX = 65_536;
 const EMPTY: Buffer = Buffer.alloc(0);
 const [LF, CR, STAR, DOLLAR, ZERO] = [0x0a, 0x0d, 0x2a, 0x24, 0x30];
@@ -107,7 +109,7 @@ export class RequestParser {
     if (this.#missingArgs > 0) return this.#onArgumentHeader(input, start, end);
     if (input[start] !== STAR) return splitInline(input.toString('latin1', start, end));
     const count = lengthOf(input, start, end);
-    if (count === null || count > 2 ** 31) throw new ProtocolError('invalid multibulk length');
+    if (count === null || count >= 2 ** 31 || count < -(2 ** 63)) throw new ProtocolError('invalid multibulk length');
     if (count > this.limits.arguments)
       throw this.#beyondLimit('multibulk length', `${this.limits.arguments} arguments`);
     this.#missingArgs = Math.max(0, count);
@@ -118,7 +120,7 @@ export class RequestParser {
     if (input[start] !== DOLLAR) throw new ProtocolError(`expected '$', got '${String.fromCharCode(input[start]!)}'`);
     const length = lengthOf(input, start, end);
     const { argumentBytes, requestBytes } = this.limits;
-    if (length === null || length < 0) throw new ProtocolError('invalid bulk length');
+    if (length === null || length < 0 || length > VALKEY_BULK_BYTES_MAX) throw new ProtocolError('invalid bulk length');
     if (length > argumentBytes) throw this.#beyondLimit('bulk length', `${argumentBytes} bytes`);
     this.#missingBytes = length + 2;
     if (this.#args === null) return null;
@@ -159,7 +161,7 @@ function lengthOf(input: Buffer, start: number, end: number): number | null {
   const isNegative = input[start + 1] === 0x2d;
   const first = start + (isNegative ? 2 : 1);
   const last = end - 2;
-  if (input[end - 1] !== CR || last < first || (last > first && input[first] === ZERO)) return null;
+  if (input[end - 1] !== CR || last < first || ((last > first || isNegative) && input[first] === ZERO)) return null;
   let value = 0;
   for (let at = first; at <= last; at++) {
     const digit = input[at]! - ZERO;
@@ -170,23 +172,28 @@ function lengthOf(input: Buffer, start: number, end: number): number | null {
 }
 
 const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' };
-/** A word, which may end with a quoted part. */
-const INLINE_ARGUMENT = /([^ \t\r"']*)(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\'|\\(?!'))*)')?(?:[ \t\r]+|$)/sy;
+/** A part of an argument, and the white space that ends the argument. */
+const INLINE_PART =
+  /(?:([^ \t\r"']+)|"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\'(?!\r?$)|\\(?!'(?!\r?$)))*)')([ \t\r][ \t\r\v\f]*)?/sy;
 
 /** Splits a line at white space, with the quoting rules of valkey-cli. Returns null for an empty line. */
 function splitInline(text: Bytes): Bytes[] | null {
-  const line = text.replace(/^[ \t\r]+/, '');
+  const line = text.replace(/^[ \t\r\v\f]+/, '');
   const args: Bytes[] = [];
-  for (INLINE_ARGUMENT.lastIndex = 0; INLINE_ARGUMENT.lastIndex < line.length; ) {
-    const match = INLINE_ARGUMENT.exec(line);
+  let arg = '';
+  for (INLINE_PART.lastIndex = 0; INLINE_PART.lastIndex < line.length; ) {
+    const match = INLINE_PART.exec(line);
     if (match === null) throw new ProtocolError('unbalanced quotes in request');
-    const [, word, doubleQuoted = '', singleQuoted = ''] = match;
+    const [, word = '', doubleQuoted = '', singleQuoted = '', space] = match;
     const unescaped = doubleQuoted.replace(
       /\\(?:x([\da-fA-F]{2})|(.))/gs,
       (_, hex: string | undefined, other: string) =>
         hex === undefined ? (ESCAPES[other] ?? other) : String.fromCharCode(Number.parseInt(hex, 16)),
     );
-    args.push(word + unescaped + singleQuoted.replaceAll("\\'", "'"));
+    arg += word + unescaped + singleQuoted.replaceAll("\\'", "'");
+    if (space === undefined && INLINE_PART.lastIndex < line.length) continue;
+    args.push(arg);
+    arg = '';
   }
   return args.length === 0 ? null : args;
 }
