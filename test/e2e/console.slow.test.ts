@@ -1,6 +1,11 @@
 /** Uses the web console in Chromium on a real, secure cluster. The tests run in order and share it. */
 import type { Browser } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import {
+  COLLECTION_CONTENT_TYPES,
+  type CollectionType,
+  encodeItems,
+} from '../../src/kv/api/format/collection-codec.js';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { HAS_CHROMIUM, launchBrowser } from './support/browser.js';
 import { ConsoleTab } from './support/console-tab.js';
@@ -150,6 +155,49 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     }
     await tab.page.goto('/ui/');
     expect(await tab.page.evaluate('Object.keys(sessionStorage)')).toEqual(['quorate.token']);
+  });
+
+  it('shows hashes and sets as tables, and edits only their TTL', async () => {
+    const put = (key: string, type: CollectionType, value: string) =>
+      client.put(`redis/0/${key}`, Buffer.from(value, 'latin1'), { contentType: COLLECTION_CONTENT_TYPES[type] });
+    const long = Buffer.from(`a${'é'.repeat(50_000)}`).toString('latin1');
+    const hash = encodeItems(['name', 'Ada', '\xff\r\n', '', 'long', long]);
+    await put('user', 'hash', hash);
+    await put('many', 'set', encodeItems(Array.from({ length: 50_000 }, (_, i) => `m${i}`)));
+    await put('broken', 'hash', '4:name,9:Ada,');
+    const cells = () => tab.page.getByRole('cell').allTextContents();
+
+    await visit('keys?prefix=redis/0/&key=redis/0/user');
+    await tab.sees('A hash with 3 fields');
+    expect(await cells()).toEqual([
+      'name',
+      'Ada',
+      '\\xff\\x0d\\x0a',
+      'empty',
+      'long',
+      expect.stringMatching(/^aé{511}… /),
+    ]);
+    await expectAccessible();
+    await tab.button('Edit').click();
+    await tab.labelled('TTL').fill('1h');
+    expect(await tab.page.locator('textarea').count()).toBe(0);
+    await tab.button('Save').click();
+    await tab.button('Edit').waitFor();
+    expect((await client.get('redis/0/user'))?.expiresInMs).toBeTypeOf('number');
+    expect(await client.get('redis/0/user')).toMatchObject({
+      value: Buffer.from(hash, 'latin1'),
+      contentType: COLLECTION_CONTENT_TYPES.hash,
+    });
+
+    await tab.link('many Set').click();
+    await tab.sees('A set with 50,000 members');
+    expect(await cells()).toHaveLength(100);
+
+    await tab.link('broken Hash').click();
+    await tab.sees('but not its format');
+    await tab.button('Edit').click();
+    await tab.button('Save').click();
+    await tab.sees('The value is not a valid hash');
   });
 
   it('offers a prefix token only its keys, until it is revoked', async () => {

@@ -78,7 +78,7 @@ function Contents({ name, stored }: { name: string; stored: StoredKey | null }) 
   return (
     <>
       <Facts facts={facts} />
-      <ValueView name={name} value={stored.value} />
+      <ValueView name={name} stored={stored} />
     </>
   );
 }

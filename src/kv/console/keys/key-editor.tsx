@@ -1,6 +1,7 @@
 /** Creates or edits a key. Every write is conditional, so it cannot overwrite a change that the user has not seen. */
 import { useState } from 'preact/hooks';
 import { formatDuration, parseDuration } from '../../api/duration.js';
+import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { hasCode } from '../../client/errors.js';
 import type { PutOptions } from '../../client/index.js';
 import { useAction } from '../lib/hooks.js';
@@ -9,9 +10,10 @@ import { useLeaveGuard } from '../lib/route.js';
 import { useSession } from '../lib/session.js';
 import { Button, Field, Form, focus } from '../ui/controls.js';
 import { ErrorNotice, Notice } from '../ui/states.js';
+import { CollectionTable } from './collection-table.js';
 import type { StoredKey } from './live-key.js';
 import { ValueField } from './value-field.js';
-import { fromDraft, jsonError, toDraft } from './value-formats.js';
+import { collectionOf, fromDraft, jsonError, toDraft } from './value-formats.js';
 import { ValueView } from './value-view.js';
 
 interface KeyEditorProps {
@@ -46,6 +48,8 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   const [base, setBase] = useState(current);
   const [name, setName] = useState(initial.name);
   const [original] = useState(() => toDraft(current?.value ?? Buffer.alloc(0), 'Text'));
+  // An edit of a collection's text would have to correct the lengths in it.
+  const [collection] = useState(() => current && collectionOf(current.value, current.contentType));
   const [draft, setDraft] = useState(original);
   const [contentType, setContentType] = useState(current?.contentType ?? 'text/plain');
   // Until the user types a TTL, the key keeps its expiry.
@@ -61,9 +65,14 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   async function save() {
     const invalid = draft.encoding === 'Text' && /[/+]json\s*(;|$)/i.test(contentType) && jsonError(draft.text);
     if (invalid) throw new Error(`The value is not valid JSON: ${invalid}`);
+    const value = fromDraft(draft);
+    const type = collectionTypeOf(contentType.trim());
+    if (type !== null && !collectionOf(value, contentType.trim())?.rows.length) {
+      throw new Error(`The value is not a valid ${type}. Write it with a Redis client, or use another content type.`);
+    }
     const expiry = ttl === undefined || (base?.lease && ttl.trim() === '') ? 'keep' : parseTtl(ttl);
     try {
-      await client.put(parseKey(name), fromDraft(draft), { contentType, ttl: expiry, ...unchangedSince(base) });
+      await client.put(parseKey(name), value, { contentType, ttl: expiry, ...unchangedSince(base) });
     } catch (failure) {
       if (!hasCode(failure, 'precondition_failed')) throw failure;
       throw new Error(`Nothing was saved: the key ${base ? 'has changed' : 'already exists'}.`);
@@ -79,13 +88,26 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
           {(control) => <input {...control} ref={focus} class="mono" required />}
         </Field>
       )}
-      <ValueField draft={draft} focused={!isNew} onChange={setDraft} />
+      {collection ? (
+        <>
+          <CollectionTable collection={collection} />
+          <small>Use a Redis client to change the contents of a {collection.type}.</small>
+        </>
+      ) : (
+        <ValueField draft={draft} focused={!isNew} onChange={setDraft} />
+      )}
       <div class="fields">
         <Field label="Content type" value={contentType} onChange={setContentType}>
-          {(control) => <input {...control} required />}
+          {(control) => <input {...control} required readOnly={collection !== null} />}
         </Field>
         <Field label="TTL" hint="Such as 90s, 15m or 7d." value={ttl ?? remainingTtl(base)} onChange={setTtl}>
-          {(control) => <input {...control} placeholder={base?.lease ? 'Keep the lease' : 'No expiry'} />}
+          {(control) => (
+            <input
+              {...control}
+              ref={collection ? focus : null}
+              placeholder={base?.lease ? 'Keep the lease' : 'No expiry'}
+            />
+          )}
         </Field>
       </div>
       {conflict && <Conflict name={name} current={current} onAccept={() => setBase(current)} />}
@@ -110,6 +132,6 @@ const Conflict = ({ name, current, onAccept }: { name: string; current: StoredKe
         <Button onClick={onAccept}>Keep my version</Button>
       </div>
     </Notice>
-    {current && <ValueView name={name} value={current.value} />}
+    {current && <ValueView name={name} stored={current} />}
   </>
 );

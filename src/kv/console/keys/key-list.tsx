@@ -1,4 +1,5 @@
 /** The keys and folders under a prefix. */
+import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { durationText } from '../lib/format.js';
 import { keyText, parseKey } from '../lib/key-text.js';
 import { useQuery } from '../lib/query.js';
@@ -57,12 +58,14 @@ export function KeyList({ params }: { params: Params }) {
 
 function Row({ entry: { path, item }, folder, params }: { entry: Entry; folder: Buffer; params: Params }) {
   const name = keyText(path);
+  const type = collectionTypeOf(item?.contentType ?? '');
   const target = item ? { ...params, key: name } : { prefix: name };
   return (
     <li>
       <a href={href('keys', target)} title={name} aria-current={item !== null && name === params.key}>
         <Icon name={item ? 'file' : 'folder'} />
         <span class="mono">{keyText(Buffer.from(path.subarray(folder.length))) || name}</span>
+        {type !== null && <small>{type === 'hash' ? 'Hash' : 'Set'}</small>}
         {item === null ? (
           <Icon name="next" />
         ) : item.lease !== undefined ? (

@@ -1,10 +1,27 @@
 /** Converts values to text for viewing and editing, without changing their bytes. */
+import { type CollectionType, collectionTypeOf, decodeItems } from '../../api/format/collection-codec.js';
 import { decodeUtf8 } from '../lib/key-text.js';
 
 /** Returns null if the value is binary. */
 export function textOf(value: Uint8Array): string | null {
   const text = decodeUtf8(value);
   return text === null || /[^\P{Cc}\t\n\r]/u.test(text) ? null : text;
+}
+
+/** A hash or a set. Strings have one byte per character, and the values of a set are empty. */
+export interface CollectionRows {
+  readonly type: CollectionType;
+  readonly rows: readonly (readonly [name: string, value: string])[];
+}
+
+/** Returns null for any other content type, and for a malformed value. The last of repeated fields counts, as in a node. */
+export function collectionOf(value: Buffer, contentType: string): CollectionRows | null {
+  const type = collectionTypeOf(contentType);
+  const items = type && decodeItems(value.toString('latin1'), type);
+  if (type === null || items === null) return null;
+  const rows = new Map<string, string>();
+  for (let i = 0; i < items.length; i++) rows.set(items[i]!, type === 'hash' ? items[++i]! : '');
+  return { type, rows: [...rows] };
 }
 
 /** Returns why `text` is not JSON, or null if it is. */

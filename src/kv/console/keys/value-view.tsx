@@ -1,12 +1,14 @@
-/** Shows a value as JSON, text or a hex dump. Whatever its content type, it only ever becomes text nodes. */
+/** Shows a value as a table, JSON, text or a hex dump. Whatever its content type, it only ever becomes text nodes. */
 import { useMemo, useState } from 'preact/hooks';
+import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { byteText } from '../lib/format.js';
 import { Button, Segments } from '../ui/controls.js';
 import { Scrollable } from '../ui/layout.js';
-import { Empty } from '../ui/states.js';
-import { formatJson, hexDump, jsonError, textOf } from './value-formats.js';
+import { Empty, Notice } from '../ui/states.js';
+import { CollectionTable } from './collection-table.js';
+import { collectionOf, formatJson, hexDump, jsonError, textOf } from './value-formats.js';
 
-type Format = 'JSON' | 'Text' | 'Hex';
+type Format = 'Table' | 'JSON' | 'Text' | 'Hex';
 
 const SHOWN_BYTES_MAX = 65_536;
 
@@ -35,25 +37,42 @@ function download(name: string, value: Buffer): void {
   URL.revokeObjectURL(url);
 }
 
-export function ValueView({ name, value }: { name: string; value: Buffer }) {
-  const [chosen, setChosen] = useState<Format>('JSON');
-  const formats = useMemo(() => formatsOf(value), [value]);
-  const format = formats.includes(chosen) ? chosen : formats[0]!;
-  const content = useMemo(() => render(value, format), [value, format]);
+export function ValueView({
+  name,
+  stored: { value, contentType },
+}: {
+  name: string;
+  stored: { value: Buffer; contentType: string };
+}) {
+  const [chosen, setChosen] = useState<Format | null>(null);
+  const collection = useMemo(() => collectionOf(value, contentType), [value, contentType]);
+  const formats = useMemo((): Format[] => (collection ? ['Table', 'Hex'] : formatsOf(value)), [value, collection]);
+  const format = chosen !== null && formats.includes(chosen) ? chosen : formats[0]!;
+  const content = useMemo(() => format !== 'Table' && render(value, format), [value, format]);
   if (value.length === 0) return <Empty icon="file" title="The value is empty" />;
+  const type = collectionTypeOf(contentType);
   return (
     <>
+      {type !== null && collection === null && (
+        <Notice tone="warning">This value has the content type of a {type}, but not its format.</Notice>
+      )}
       <div class="row spread">
         <Segments label="Format" options={formats} value={format} onChange={setChosen} />
         <Button onClick={() => download(name, value)}>Download</Button>
       </div>
-      <div class="value" data-format={format}>
-        <Scrollable>
-          <pre>{content}</pre>
-        </Scrollable>
-      </div>
-      {value.length > SHOWN_BYTES_MAX && (
-        <small>Showing the first {byteText(SHOWN_BYTES_MAX)}. Download the value to see all of it.</small>
+      {collection && format === 'Table' ? (
+        <CollectionTable collection={collection} />
+      ) : (
+        <>
+          <div class="value" data-format={format}>
+            <Scrollable>
+              <pre>{content}</pre>
+            </Scrollable>
+          </div>
+          {value.length > SHOWN_BYTES_MAX && (
+            <small>Showing the first {byteText(SHOWN_BYTES_MAX)}. Download the value to see all of it.</small>
+          )}
+        </>
       )}
     </>
   );
