@@ -21,7 +21,8 @@ RUN ln -s /app/dist/kv/cli/main.js /usr/local/bin/quorate \
 # The user `node`, by number so that Kubernetes can verify runAsNonRoot.
 USER 1000:1000
 VOLUME /var/lib/quorate
-EXPOSE 7001 7101
+# HTTP, peers and, with QUORATE_LISTEN_REDIS=0.0.0.0:7201, the Redis protocol.
+EXPOSE 7001 7101 7201
 HEALTHCHECK --interval=15s --timeout=15s --start-period=60s CMD ["quorate", "probe"]
 # The exec form receives SIGTERM directly and shuts down gracefully.
 ENTRYPOINT ["quorate"]

@@ -8,6 +8,7 @@ x-build: &build
 
 x-environment: &environment
   QUORATE_BOOTSTRAP_NODES: n1=n1:7101,n2=n2:7101,n3=n3:7101
+  QUORATE_LISTEN_REDIS: 0.0.0.0:7201
   QUORATE_MEMORY: 1GiB
   QUORATE_TLS_CERT_FILE: /etc/quorate/certs/{id}.crt
   QUORATE_TLS_KEY_FILE: /etc/quorate/certs/{id}.key
@@ -43,7 +44,7 @@ services:
       QUORATE_ID: n1
       QUORATE_ADVERTISE_HTTP: n1:7001
       QUORATE_ADVERTISE_PEER: n1:7101
-    ports: ["127.0.0.1:7001:7001"]
+    ports: ["127.0.0.1:7001:7001", "127.0.0.1:7201:7201"]
     volumes: ["certs:/etc/quorate/certs:ro", "n1:/var/lib/quorate"]
   n2:
     <<: *node
@@ -52,7 +53,7 @@ services:
       QUORATE_ID: n2
       QUORATE_ADVERTISE_HTTP: n2:7001
       QUORATE_ADVERTISE_PEER: n2:7101
-    ports: ["127.0.0.1:7002:7001"]
+    ports: ["127.0.0.1:7002:7001", "127.0.0.1:7202:7201"]
     volumes: ["certs:/etc/quorate/certs:ro", "n2:/var/lib/quorate"]
   n3:
     <<: *node
@@ -61,7 +62,7 @@ services:
       QUORATE_ID: n3
       QUORATE_ADVERTISE_HTTP: n3:7001
       QUORATE_ADVERTISE_PEER: n3:7101
-    ports: ["127.0.0.1:7003:7001"]
+    ports: ["127.0.0.1:7003:7001", "127.0.0.1:7203:7201"]
     volumes: ["certs:/etc/quorate/certs:ro", "n3:/var/lib/quorate"]
 
 volumes: { certs: {}, n1: {}, n2: {}, n3: {} }

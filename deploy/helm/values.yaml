@@ -50,6 +50,10 @@ persistence:
   # Default: the default storage class.
   storageClass: ""
 
+# Serves the Redis protocol on port 7201 of the pods and the Service, with the same TLS and tokens. See docs/redis.md.
+redis:
+  enabled: true
+
 service:
   type: ClusterIP
   annotations: {}

@@ -33,6 +33,11 @@ labels:
 {{ .Values.insecure | ternary "http" "https" }}
 {{- end }}
 
+{{/* Empty if off. `helm upgrade --reuse-values` from an older chart has no `redis` section. */}}
+{{- define "quorate.hasRedis" -}}
+{{ if (.Values.redis).enabled }}true{{ end }}
+{{- end }}
+
 {{/* The Secret that has ca.crt. */}}
 {{- define "quorate.caSecret" -}}
 {{ coalesce .Values.tls.nodeSecret .Values.tls.caSecret (print (include "quorate.name" .) "-ca") }}

@@ -1,6 +1,11 @@
 {{- define "quorate.settings" }}
 data_dir: /var/lib/quorate
-listen: { http: "0.0.0.0:7001", peer: "0.0.0.0:7101" }
+listen:
+  http: 0.0.0.0:7001
+  peer: 0.0.0.0:7101
+  {{- if include "quorate.hasRedis" . }}
+  redis: 0.0.0.0:7201
+  {{- end }}
 {{- if .Values.insecure }}
 insecure: true
 {{- else }}

@@ -9,6 +9,9 @@ spec:
     {{- include "quorate.selector" . | nindent 4 }}
   ports:
     - { name: api, port: 7001, appProtocol: {{ include "quorate.scheme" . }} }
+    {{- if include "quorate.hasRedis" . }}
+    - { name: redis, port: 7201, appProtocol: tcp }
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -23,4 +26,7 @@ spec:
     {{- include "quorate.selector" . | nindent 4 }}
   ports:
     - { name: api, port: 7001, appProtocol: {{ include "quorate.scheme" . }} }
+    {{- if include "quorate.hasRedis" . }}
+    - { name: redis, port: 7201, appProtocol: tcp }
+    {{- end }}
     - { name: peer, port: 7101 }

@@ -80,6 +80,9 @@ spec:
           ports:
             - { name: api, containerPort: 7001 }
             - { name: peer, containerPort: 7101 }
+            {{- if include "quorate.hasRedis" . }}
+            - { name: redis, containerPort: 7201 }
+            {{- end }}
           # Holds back rollouts and evictions until the pod's replicas are complete and know their leaders. It never
           # gives up, because a restart would neither restore a majority nor speed up a rebuild.
           startupProbe:

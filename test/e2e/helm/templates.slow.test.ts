@@ -34,6 +34,13 @@ test.each([
   expect(() => render(values)).toThrow(message);
 });
 
+test('serves the Redis protocol unless it is turned off', () => {
+  const mentions = (values: object) => render(values).filter((each) => JSON.stringify(each).includes('7201'));
+  expect(mentions({}).map(({ kind }) => kind)).toEqual(['ConfigMap', 'Service', 'Service', 'StatefulSet']);
+  expect(mentions({ redis: { enabled: false } })).toEqual([]);
+  expect(mentions({ redis: null })).toEqual([]);
+});
+
 test('restarts pods for a changed setting, but not for scaling', () => {
   const pod = podOf({});
   expect(podOf({ replicaCount: 5, firstOrdinal: 1 })).toEqual(pod);
