@@ -30,6 +30,7 @@ const ADAPTERS = [
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|free-buffer|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
+  /^src\/kv\/tools\/import\/(redis-connection|source-clock)\.ts$/,
   /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
   /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|cli)\//,
   /^src\/kv\/server\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
@@ -38,7 +39,7 @@ const ADAPTERS = [
   /^src\/kv\/node\/(data-dir|disk-probe|disk-reserve|fence-files|identity|listeners|start-node|system-ports)\.ts$/,
 ];
 const IO_MODULE =
-  /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios)$|@opentelemetry\/(sdk|exporter))/;
+  /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios|ioredis)$|@opentelemetry\/(sdk|exporter))/;
 const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
 /** Helpers without dependencies, which any module may import directly. */

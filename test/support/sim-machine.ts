@@ -101,6 +101,7 @@ export class SimMachine {
         maxWatchers: 1_000,
         throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
         inflightBytes: 2 ** 26,
+        valueBytes: 2 ** 20,
         ...setup,
       },
       {

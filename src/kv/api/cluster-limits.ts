@@ -16,6 +16,7 @@ export const KEY_BYTES_MAX = 1_024;
 export const KEY_CHARS_MAX = Math.ceil(KEY_BYTES_MAX / 3) * 4;
 export const IDEMPOTENCY_KEY = /^[\x21-\x7e]{1,128}$/;
 export const CONTENT_TYPE = /^[\x20-\x7e]{0,256}$/;
+export const VALUE_BYTES_DEFAULT = 1_048_576;
 /** The highest `limits.value_bytes`. */
 export const VALUE_BYTES_MAX = 16 * 1_048_576;
 export const BATCH_OPS_MAX = 1_000;

@@ -6,7 +6,13 @@
 import * as z from 'zod';
 import { isLoopback, parseAddress } from '../../raft/transport/address.js';
 import { bytesOfSize } from '../api/byte-size.js';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX, NODE_ID } from '../api/cluster-limits.js';
+import {
+  CLUSTER_REPLICAS_MAX,
+  CLUSTER_SHARDS_MAX,
+  CLUSTER_TEXT_MAX,
+  NODE_ID,
+  VALUE_BYTES_DEFAULT,
+} from '../api/cluster-limits.js';
 
 const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
@@ -105,7 +111,7 @@ export const configSchema = z.strictObject({
     .prefault({}),
   limits: z
     .strictObject({
-      value_bytes: size('1B', '16MiB').default(1_048_576),
+      value_bytes: size('1B', '16MiB').default(VALUE_BYTES_DEFAULT),
       inflight_bytes: size('64KiB', '64GiB').optional(),
       watchers: integer(0, 1_000_000).default(4_096),
     })

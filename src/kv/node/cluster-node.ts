@@ -249,6 +249,7 @@ export class ClusterNode {
       losses,
       levels: context.levels,
       secretBytes: ports.secretBytes,
+      valueBytes: setup.valueBytes,
       kv: this.#keys.kv,
       capacity,
       diskSpace: diskGuard,

@@ -85,6 +85,8 @@ export interface NodeSetup {
   readonly maxOperations: number;
   /** Limit on the total value size of writes in flight. */
   readonly inflightBytes: number;
+  /** Limit on one value, which the listeners enforce. */
+  readonly valueBytes: number;
   /** Limit on open watches. */
   readonly maxWatchers: number;
   readonly watch: RetentionSettings;

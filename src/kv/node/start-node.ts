@@ -312,6 +312,7 @@ function setupOf(
     budget,
     maxOperations: MAX_OPERATIONS,
     inflightBytes: config.limits.inflightBytes ?? budget.inflightBytes,
+    valueBytes: config.limits.valueBytes,
     maxWatchers: config.limits.watchers,
     watch: config.watch,
     throttle: config.throttle,

@@ -56,6 +56,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
 
   await call(admin.routing, {});
   await call(admin.time, {});
+  await call(admin.limits, {});
   await call(admin.whoami, {});
   await call(admin.putRole, { name: 'app', grants: [{ prefix: 'app/', access: 'read' }] });
   const token = await call(admin.createToken, { name: 'web', roles: ['app'], ttl: '1h' });

@@ -105,6 +105,7 @@ it('declares no more than intended for callers without the admin role', () => {
   expect([...open('authenticated'), ...open('keys')]).toEqual([
     '/v1/routing',
     '/v1/time',
+    '/v1/limits',
     '/v1/whoami',
     '/openapi.json',
   ]);

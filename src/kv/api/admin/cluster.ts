@@ -166,6 +166,13 @@ export const clusterRoutes = {
     permission: 'authenticated',
     response: component('Time', { time: timestamp }),
   },
+  limits: {
+    method: 'GET',
+    path: '/v1/limits',
+    summary: 'Get the size of the largest key and value that this node accepts',
+    permission: 'authenticated',
+    response: component('SizeLimits', { key_bytes: z.int(), value_bytes: z.int() }),
+  },
   locate: {
     method: 'GET',
     path: '/v1/cluster/locate',

@@ -58,6 +58,11 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
     );
 }
 
+const TIMEOUT_MS_MAX = 300_000;
+
+export const timeoutMsOf = ({ timeout }: Pick<GlobalOptions, 'timeout'>): number =>
+  Math.min(TIMEOUT_MS_MAX, parseDuration('--timeout', timeout));
+
 /** Hides options from subcommands. Otherwise `reshard cancel --dry-run` would be accepted and really cancel. */
 export function localOptions<O extends Readonly<Record<string, Options>>>(options: O): O {
   const own = Object.entries(options).map(([name, option]) => [name, { ...option, global: false }]);

@@ -2,10 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { QuorateClient } from '../../client/index.js';
 import { connectionOptions } from '../args/connection.js';
-import type { GlobalOptions } from '../args/options.js';
-import { parseDuration } from '../args/values.js';
-
-const TIMEOUT_MS_MAX = 300_000;
+import { type GlobalOptions, timeoutMsOf } from '../args/options.js';
 
 /** Creates the file if necessary. Saves the token after a failure too, since a failed condition also reveals state. */
 async function inSession<T>(
@@ -31,7 +28,7 @@ export async function withClient<T>(
   { env = process.env, followRestore = false } = {},
 ): Promise<T> {
   const connection = connectionOptions(globals, env);
-  const timeoutMs = Math.min(TIMEOUT_MS_MAX, parseDuration('--timeout', globals.timeout));
+  const timeoutMs = timeoutMsOf(globals);
   const { QuorateClient } = await import('../../client/index.js');
   const clusterId = globals['cluster-id'] ?? (env['QUORATE_CLUSTER_ID'] || undefined);
   const identity = { clusterId, followRestore: followRestore && clusterId === undefined };

@@ -40,6 +40,7 @@ export interface AdminContext {
   readonly clock: Clock;
   readonly clusterClock: ClusterClock;
   readonly secretBytes: (length: number) => Buffer;
+  readonly valueBytes: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;

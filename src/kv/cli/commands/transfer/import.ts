@@ -1,14 +1,20 @@
-/** `quorate import`: stores the keys of an export, or of etcd. */
+/** `quorate import`: stores the keys of an export, of etcd or of a running Redis. */
 import { open } from 'node:fs/promises';
 import type { Argv } from 'yargs';
+import { VALUE_BYTES_DEFAULT } from '../../../api/cluster-limits.js';
 import type { QuorateClient } from '../../../client/index.js';
 import { BulkWriter } from '../../../tools/import/bulk-writer.js';
 import type { InputItem } from '../../../tools/import/import-formats.js';
+import type { RedisSource } from '../../../tools/import/redis-connection.js';
+import type { Destination } from '../../../tools/import/redis-reader.js';
+import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
 import { booleanOption, type GlobalOptions } from '../../args/options.js';
+import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.js';
 import { reworded, UsageError } from '../../common/errors.js';
 import { print, warn } from '../../common/output.js';
 import { plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
+import { skippedReport } from '../../render/skipped.js';
 import { withClient } from '../with-client.js';
 
 async function openInput(file = '-'): Promise<AsyncIterable<Buffer>> {
@@ -48,23 +54,65 @@ async function count(items: AsyncIterable<InputItem>): Promise<number> {
   return total;
 }
 
+const summaryOf = (keys: number, dryRun: boolean): string =>
+  `${dryRun ? 'would import' : 'imported'} ${plural(keys, 'key')}`;
+
+/** A dry run needs no cluster. */
+const ASSUMED_DESTINATION: Destination = { valueBytes: VALUE_BYTES_DEFAULT, nowMs: async () => Date.now() };
+
+async function destinationOf(client: QuorateClient): Promise<Destination> {
+  const { value_bytes: valueBytes } = await client.request('GET /v1/limits', {});
+  return { valueBytes, nowMs: async () => Date.parse((await client.request('GET /v1/time', {})).time) };
+}
+
+async function importRedis(globals: GlobalOptions, source: RedisSource, dryRun: boolean): Promise<void> {
+  const { RedisConnection } = await import('../../../tools/import/redis-connection.js');
+  const { RedisReader } = await import('../../../tools/import/redis-reader.js');
+  const connection = await RedisConnection.open(source);
+  const copy = async (destination: Destination, consume: typeof count): Promise<void> => {
+    const skipped = new SkippedKeys();
+    const keys = await consume(new RedisReader(connection, destination, skipped).read(source.database, warn));
+    const { fields, lines } = skippedReport(skipped.groups, destination.valueBytes);
+    await print(globals.output, { keys, dry_run: dryRun, ...fields }, () =>
+      [summaryOf(keys, dryRun), ...lines].join('\n'),
+    );
+  };
+  try {
+    if (dryRun) await copy(ASSUMED_DESTINATION, count);
+    else
+      await withClient(globals, async (client) => copy(await destinationOf(client), (items) => store(client, items)));
+  } finally {
+    connection.close();
+  }
+}
+
 export const importCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'import [file]',
-    'Store keys from an export or from etcd',
+    'Store keys from an export, from etcd or from Redis',
     (command) =>
       command
         .positional('file', { type: 'string', describe: 'Input file (default: stdin)' })
         .option('format', { choices: ['jsonl', 'etcd'], default: 'jsonl', requiresArg: true, describe: 'Input format' })
+        .options(REDIS_SOURCE_OPTIONS)
         .option('dry-run', booleanOption('Only check the input'))
-        .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd'),
+        .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd')
+        .example('$0 import --from redis://127.0.0.1:6379', 'Copy strings, hashes and sets from Redis'),
     async (args) => {
       const { dryRun, format } = args;
+      // The error for a missing file would quote the password.
+      if (/^rediss?:\/\//i.test(args.file ?? ''))
+        throw new UsageError('to import from Redis, put --from before the URL');
+      const source = redisSource(args, process.env);
+      if (source !== null) {
+        if (args.file !== undefined || format !== 'jsonl')
+          throw new UsageError('--from: cannot be combined with a file or --format');
+        return importRedis(args, source, dryRun);
+      }
       const { readEtcd, readJsonLines } = await import('../../../tools/import/import-formats.js');
       const input = await openInput(args.file);
       const items = format === 'etcd' ? readEtcd(input, warn) : readJsonLines(input, warn);
       const keys = await (dryRun ? count(items) : withClient(args, (client) => store(client, items)));
-      const summary = `${dryRun ? 'would import' : 'imported'} ${plural(keys, 'key')}`;
-      await print(args.output, { keys, dry_run: dryRun }, () => summary);
+      await print(args.output, { keys, dry_run: dryRun }, () => summaryOf(keys, dryRun));
     },
   );

@@ -8,6 +8,7 @@ import {
   shardName,
   slotOfKey,
 } from '../../../../shardctrl/index.js';
+import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
 import { encodedKey } from '../../../api/key-json.js';
 import { fail, ok, type Result } from '../../../api/result.js';
@@ -43,6 +44,10 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
       const { clusterClock } = context;
       if (!clusterClock.hasTime) return fail('unavailable', 'this node has not synchronized its clock');
       return ok({ time: clusterClock.dateOf(clusterClock.nowMs()) });
+    },
+
+    async limits() {
+      return ok({ key_bytes: KEY_BYTES_MAX, value_bytes: context.valueBytes });
     },
 
     async locate({ key }) {

@@ -1,0 +1,40 @@
+/** Reports the keys that an import from Redis has left out. */
+import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { REDIS_DATABASES } from '../../api/redis-keys.js';
+import type { SkippedGroup } from '../../tools/import/skipped-keys.js';
+import { keyFields, plural, printable, shorten } from './format.js';
+
+const EXAMPLES_SHOWN = 10;
+const EXAMPLE_WIDTH = 100;
+
+function detailOf({ reason, type, database }: SkippedGroup, valueBytes: number): string {
+  return {
+    unsupported_type: `the type ${type} is not supported`,
+    value_too_large: `the value is too large: limits.value_bytes is ${valueBytes}`,
+    key_too_long: `the key is too long: the limit is ${KEY_BYTES_MAX} bytes with its prefix`,
+    field_expiry: 'the hash has fields with their own expiry',
+    kept_changing: 'the type changed during every attempt to read it',
+    database_out_of_range: `database ${database} is above ${REDIS_DATABASES - 1}`,
+  }[reason];
+}
+
+/** Returns the fields for JSON output, and the lines of text. */
+export function skippedReport(groups: readonly SkippedGroup[], valueBytes: number) {
+  const fields = {
+    skipped: groups.reduce((sum, { keys }) => sum + keys, 0),
+    skipped_by_reason: groups.map(({ examples, ...group }) => ({
+      ...group,
+      detail: detailOf({ ...group, examples }, valueBytes),
+      examples: examples.map(keyFields),
+    })),
+  };
+  const lines = groups.flatMap((group) => {
+    const shown = group.examples.slice(0, EXAMPLES_SHOWN);
+    return [
+      `skipped ${plural(group.keys, 'key')}: ${detailOf(group, valueBytes)}`,
+      ...shown.map((key) => `  ${shorten(printable(key), EXAMPLE_WIDTH)}`),
+      ...(shown.length > 0 && group.keys > shown.length ? [`  and ${group.keys - shown.length} more`] : []),
+    ];
+  });
+  return { fields, lines };
+}

@@ -1,0 +1,35 @@
+/** Counts the keys that an import from Redis leaves out, by reason, and keeps the first few of each. */
+import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+
+type KeyReason = 'unsupported_type' | 'value_too_large' | 'key_too_long' | 'field_expiry' | 'kept_changing';
+
+export interface SkippedGroup {
+  readonly reason: KeyReason | 'database_out_of_range';
+  /** With `unsupported_type`, as TYPE names it. */
+  readonly type?: string | undefined;
+  /** With `database_out_of_range`. */
+  readonly database?: number;
+  keys: number;
+  /** The names that they would have had, cut to the longest valid key. */
+  readonly examples: Buffer[];
+}
+
+const EXAMPLES_MAX = 100;
+
+export class SkippedKeys {
+  readonly groups: SkippedGroup[] = [];
+
+  add(reason: KeyReason, name: Buffer, type?: string): null {
+    let group = this.groups.find((each) => each.reason === reason && each.type === type);
+    if (group === undefined) {
+      group = { reason, type, keys: 0, examples: [] };
+      this.groups.push(group);
+    }
+    if (group.keys++ < EXAMPLES_MAX) group.examples.push(Buffer.from(name.subarray(0, KEY_BYTES_MAX)));
+    return null;
+  }
+
+  addDatabase(database: number, keys: number): void {
+    this.groups.push({ reason: 'database_out_of_range', database, keys, examples: [] });
+  }
+}
