@@ -201,6 +201,28 @@ test('copies one database over TLS, as the user that the documentation describes
   expect((await importFrom(withLogin('re%40der:p%25%2Fss'), ['--dry-run'])).out).toBe('would import 2 keys\n');
 });
 
+test('copies from another Quorate cluster', async () => {
+  const other = await startCluster({ nodes: 2 });
+  onTestFinished(() => other.close());
+  const client = await RespClient.connect(other.redisUrls[0]!);
+  await run(
+    client,
+    `SET large ${'x'.repeat(VALUE_BYTES + 1)}`,
+    'SELECT 9',
+    `HSET h ${BINARY} v`,
+    'SADD s m',
+    'SET k v EX 1000',
+  );
+  const { exit, out } = await importFrom(other.redisUrls[1]!);
+  expect([exit, out]).toEqual([0, expect.stringMatching(/^imported 3 keys\nskipped 1 key: the value is too large/)]);
+  const [, ...copied] = await run(destination, 'SELECT 9', 'HGETALL h', 'SMEMBERS s', 'PEXPIRETIME k');
+  expect(copied).toEqual([
+    [BINARY, 'v'],
+    ['m'],
+    expect.closeTo((await client.call('PEXPIRETIME', 'k')) as number, -2.5),
+  ]);
+});
+
 test('reads from a server without the optional commands', async () => {
   const removed = ['HELLO', 'INFO', 'TIME', 'MEMORY', 'HPTTL', 'EVAL'].flatMap((name) => [
     '--rename-command',
@@ -278,11 +300,11 @@ test.each([
   ['closes', (socket: Socket) => socket.destroy()],
   ['falls silent', () => undefined],
 ])('fails if the connection %s', async (_, interrupt) => {
-  await run(source, 'SET a 0', 'SELECT 1', 'SET last 1');
+  await run(source, 'SET a 0', 'SELECT 1', 'SET fatal-key 1');
   const proxy = createServer((client) => {
     const server = connect(valkey.port, '127.0.0.1');
     client.on('error', () => undefined).on('close', () => server.destroy());
-    client.pipe(server).on('data', (chunk) => (chunk.includes('last') ? interrupt(client) : client.write(chunk)));
+    client.pipe(server).on('data', (chunk) => (chunk.includes('fatal-key') ? interrupt(client) : client.write(chunk)));
   }).listen(0, '127.0.0.1');
   onTestFinished(() => void proxy.close());
   await once(proxy, 'listening');
