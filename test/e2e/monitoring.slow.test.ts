@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
+import { RespClient } from '../support/resp-client.js';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
 import {
@@ -23,7 +24,7 @@ let cluster: LocalCluster;
 let client: QuorateClient;
 
 beforeAll(async () => {
-  cluster = await LocalCluster.start({ secure: true });
+  cluster = await LocalCluster.start({ secure: true, redis: true });
   client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
 });
 
@@ -89,6 +90,9 @@ describe.skipIf(!HAS_PROMETHEUS)('Prometheus', () => {
   it('has data for every dashboard query, and for every selector of the alert rules', async () => {
     await quorate('move', '--slots=0-99', '--to=s2', '--watch');
     await quorate('backup', 'create', join(cluster.dir, 'backup'));
+    const redis = await RespClient.connect(cluster.node('n1').redis!, cluster.access);
+    await redis.call('HSET', 'h', 'f', 'v');
+    redis.close();
     const dashboard = readRepositoryFile('deploy/monitoring/dashboard.json')
       .replaceAll('$job', 'quorate')
       .replaceAll('$namespace', '.*')
