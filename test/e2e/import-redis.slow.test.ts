@@ -325,6 +325,8 @@ test('never prints a password', async () => {
     importFrom('redis://:hunter2@127.0.0.1:1'),
     importFrom(withLogin(':hunter2/')),
     runCli(['import', withLogin(':hunter2')]),
+    runCli(['import', 'from', withLogin(':hunter2')]),
+    importFrom(cluster.endpoints[0]!.replace('http://', 'redis://:hunter2@')),
   ]);
   expect(results.map(({ exit, err }) => `${exit} ${err}`)).toEqual(
     [
@@ -333,6 +335,8 @@ test('never prints a password', async () => {
       /^1 .*cannot connect.*ECONNREFUSED/,
       /^2 .*--from: must be/,
       /^2 .*put --from/,
+      /^2 .*Unknown argument/,
+      /^1 .*does not speak the Redis protocol/,
     ].map((pattern) => expect.stringMatching(pattern)),
   );
   expect(results.map(({ out, err }) => out + err).join()).not.toContain('hunter2');

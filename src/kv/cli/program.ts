@@ -139,7 +139,8 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
     .fail((message, error) => {
       // Handler errors arrive here too. Only errors from yargs itself are usage errors.
       if (error !== undefined && error.name !== 'YError') throw error;
-      throw new UsageError(withoutMarks(message ?? error?.message ?? 'invalid usage'));
+      // A stray argument is quoted, and may be a URL with a password.
+      throw new UsageError(withoutMarks(message ?? error?.message ?? 'invalid usage').replace(/:\/\/\S*@/g, '://…@'));
     });
 }
 

@@ -101,7 +101,8 @@ export class RedisConnection {
 
   #fail(what: string, error: Error): never {
     const { message, code } = (this.#failure ?? error) as NodeJS.ErrnoException;
-    throw new Error(`${what} the source at ${this.#address}: ${message.replace(/\.$/, '') || code}`);
+    const reason = message.startsWith('Unknown RESP type') ? 'it does not speak the Redis protocol' : message;
+    throw new Error(`${what} the source at ${this.#address}: ${reason.replace(/\.$/, '') || code}`);
   }
 }
 
