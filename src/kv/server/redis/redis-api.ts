@@ -58,7 +58,8 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     scriptCache: new ScriptCache(),
     hub: new Hub(kv),
     monotonicMs,
-    commandCounts: new Map(),
+    // The metric is exported from the start, without a series for each command that is never used.
+    commandCounts: new Map([['get', 0]]),
     status: () => ({ connections: connections.size, uptimeMs: monotonicMs() - startMs }),
   };
   const protocol: ConnectionProtocol = {
