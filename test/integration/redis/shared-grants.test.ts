@@ -1,6 +1,7 @@
 /** Channels and the commands on a whole database stay within a token's grants. */
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { UNLIMITED } from '../../../src/kv/api/allowance.js';
+import { Workspace } from '../../../src/kv/server/redis/keyspace/workspace.js';
 import { OK, type Resp } from '../../support/resp-client.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { unwrap } from '../../support/sim-cluster.js';
@@ -63,6 +64,14 @@ it('treats a channel as the key of the same name', async () => {
   const block = await writer.run('multi', 'set app:1 v', 'select 1', 'publish app:1 f', 'exec', 'exists app:1');
   expect(block.slice(-2)).toEqual([NOPERM, 0]);
   expect(contents(app)).toEqual(['shared:1 a', 'shared:1 a', 'app:1 e']);
+});
+
+it('denies a pipeline of messages in one round', async () => {
+  const { app } = await start();
+  const publish = vi.spyOn(Workspace.prototype, 'publish');
+  onTestFinished(() => publish.mockRestore());
+  expect(await app.run(...Array(50).fill('publish secret m'))).toEqual(Array(50).fill(NOPERM));
+  expect(publish).toHaveBeenCalledTimes(50);
 });
 
 it('notifies only of readable keys', async () => {

@@ -244,14 +244,18 @@ export class Group {
       else steps[0]!.failure = run.error;
       return false;
     }
+    let isDenied = false;
     for (const [i, { accesses, published }] of run.results.entries()) {
+      // What a script does may depend on a denied step. Other steps are all checked, or each would take a round.
+      if (isDenied && accesses !== null) continue;
       const denial =
         (accesses && caller.check([...accesses].map(([name, access]) => ({ access, keys: toBuffer(name) })))) ??
         (published && caller.check(published.map(({ message }) => toWrite(toBuffer(subjectOf(message))))));
       if (!denial) continue;
       steps[i]!.failure = errorReply(denial.error);
-      return false;
+      isDenied = true;
     }
+    if (isDenied) return false;
     if (denied.size > 0) this.#onError({ code: 'permission_denied', detail: "the token's access has changed" });
     return denied.size === 0;
   }
