@@ -4,10 +4,9 @@
  * variables, from the real `ARGV` table: see `prepareSource`. It calls the host through the engine's `redis.pcall`,
  * with a letter that says what for: see `LuaSession`.
  */
-import { REDIS_VERSION } from '../commands/connection.js';
 
 /** The source is compiled for each batch of scripts, so it is kept short. */
-const compact = (source: TemplateStringsArray): string => source.raw[0]!.replace(/^ *(--.*\n)?/gm, '');
+export const compact = (source: TemplateStringsArray): string => source.raw[0]!.replace(/^ *(--.*\n)?/gm, '');
 
 export const RUNTIME = compact`
 local env, native, host = ARGV, redis, redis.pcall
@@ -16,7 +15,7 @@ local format, concat = string.format, table.concat
 
 local function fail(message) error({err = 'ERR ' .. message}) end
 local function readonly(fields)
-  return setmetatable({}, {__index = fields, __metatable = false, __newindex = function()
+  return setmetatable({}, {__index = fields, __metatable = 'readonly', __newindex = function()
     error('Attempt to modify a readonly table', 2)
   end})
 end
@@ -42,8 +41,12 @@ local function try(...)
       return {err = 'ERR Command arguments must be strings or integers'}
     end
   end
-  if request == 'c' then return host(request, ...) end
-  return host(request, unpack(args))
+  local reply
+  if request == 'c' then reply = host(request, ...) else reply = host(request, unpack(args)) end
+  if not env.isResp3 then return reply end
+  -- The engine turns a null into false in both protocols.
+  for i, element in ipairs(type(reply) == 'table' and reply or {}) do reply[i] = element or nil end
+  return reply or nil
 end
 local api = lazy({pcall = try, call = function(...)
   local reply = try(...)
@@ -105,13 +108,16 @@ local function onError(problem)
   if type(message) ~= 'string' and type(message) ~= 'number' then message = 'ERR unknown error' end
   for level = 3, 12 do
     local line = select(2, pcall(error, '', level)):match('^user_script:(%d+)')
-    if line then return message .. ' script: on @user_script:' .. line .. '.' end
+    if line then
+      line = 'user_script:' .. line
+      return tostring(message):gsub('^ERR runtime:%d+', 'ERR ' .. line) .. ' script: on @' .. line .. '.'
+    end
   end
   return message .. ' script: on @user_script:1.'
 end
 
 local function run(script, job)
-  env.KEYS, env.ARGV, room = job[3], job[4], job[6]
+  env.KEYS, env.ARGV, env.isResp3, room = job[3], job[4], false, job[6]
   native.setresp(2)
   math.randomseed(job[5])
   local ok, value = xpcall(script, onError)
@@ -121,121 +127,15 @@ local function run(script, job)
   return 'r', concat(out)
 end
 
-local compiled, outcome, text, peak = {}, 'n', '', 0
+local compiled, outcome, text = {}, 'n', ''
 while true do
   local job = host(outcome, text)
-  if not job then return peak end
+  if not job then return end
   local script, problem = compiled[job[1]]
   if not script then script, problem = loadstring(job[2], '@user_script') end
   compiled[job[1]] = script
   if not script then outcome, text = 's', problem
   elseif job[3] then outcome, text = run(script, job)
   else outcome, text = 'k', '' end
-  peak = math.max(peak, gcinfo(), rawget(env, 'collectgarbage') and 1e9 or 0)
 end
 `;
-
-const versionNumber = (version: string): number =>
-  version.split('.').reduce((sum, part) => sum * 256 + Number(part), 0);
-
-/** The version whose scripting this follows. */
-const VALKEY_VERSION = '9.1.0';
-
-const CONSTANTS = {
-  LOG_DEBUG: 0,
-  LOG_VERBOSE: 1,
-  LOG_NOTICE: 2,
-  LOG_WARNING: 3,
-  REPL_NONE: 0,
-  REPL_AOF: 1,
-  REPL_SLAVE: 2,
-  REPL_REPLICA: 2,
-  REPL_ALL: 3,
-  SERVER_NAME: 'quorate',
-  REDIS_VERSION,
-  REDIS_VERSION_NUM: versionNumber(REDIS_VERSION),
-  VALKEY_VERSION,
-  VALKEY_VERSION_NUM: versionNumber(VALKEY_VERSION),
-};
-
-const API = {
-  setresp: compact`return function(...)
-    if select('#', ...) ~= 1 then fail('server.setresp() requires one argument.') end
-    local version = tonumber((...))
-    if version ~= 2 and version ~= 3 then fail('RESP version must be 2 or 3.') end
-    redis.setresp(version)
-  end`,
-  sha1hex: compact`return function(...)
-    if select('#', ...) ~= 1 then fail('wrong number of arguments') end
-    local kind = type((...))
-    return host('h', (kind == 'string' or kind == 'number') and ... or '')
-  end`,
-  error_reply: compact`return function(...)
-    local text = ...
-    if select('#', ...) ~= 1 or type(text) ~= 'string' then return {err = 'ERR wrong number or type of arguments'} end
-    text = text:match('^%-?(%Z*)')
-    local class, message = text:match('^([^ ]*) (.*)')
-    return {err = (class or 'ERR') .. ' ' .. (message or text):gsub('^[\r\n]+', ''):gsub('[\r\n]+$', '')}
-  end`,
-  status_reply: compact`return function(...)
-    if select('#', ...) ~= 1 or type((...)) ~= 'string' then return {err = 'ERR wrong number or type of arguments'} end
-    return {ok = ...}
-  end`,
-  log: compact`return function(...)
-    if select('#', ...) < 2 then fail('server.log() requires two arguments or more.') end
-    local level = tonumber((...))
-    if not level then fail('First argument must be a number (log level).') end
-    if level <= -1 or level >= 4 then fail('Invalid log level.') end
-  end`,
-  set_repl: compact`return function(...)
-    if select('#', ...) ~= 1 then fail('server.set_repl() requires one argument.') end
-    local flags = tonumber((...)) or 0
-    if flags < 0 or flags > 3 then fail('Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.') end
-  end`,
-  acl_check_cmd: `return function() fail("server.acl_check_cmd() is not supported; a script's access is checked once it has run") end`,
-  replicate_commands: 'return function() return true end',
-  breakpoint: 'return function() return false end',
-  debug: 'return function() end',
-};
-
-const GLOBALS = {
-  _G: compact`return readonly(function(_, name)
-    local value = env[name]
-    if value == nil then value = rawget(_G, name) end
-    if value ~= nil then return value end
-    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
-  end)`,
-  pcall: compact`local function finish(ok, ...)
-    if ok then return ok, ... end
-    local problem = ...
-    if type(problem) == 'table' and type(problem.err) == 'string' then problem = problem.err end
-    if type(problem) == 'string' then
-      problem = problem:gsub('__RLUA_E__:global%-read:(.*)', "Script attempted to access nonexistent global variable '%1'")
-    end
-    return ok, problem
-  end
-  return function(...) return finish(pcall(...)) end`,
-  loadstring: compact`return function(source, name)
-    if type(source) ~= 'string' then return loadstring(source, name) end
-    return loadstring(host('p', source), name or source)
-  end`,
-  load: compact`return function(read, name)
-    local parts = {}
-    for part in read do
-      if part == '' then break end
-      parts[#parts + 1] = part
-    end
-    return env.loadstring(table.concat(parts), name or '=(load)')
-  end`,
-  // Its use is noted, since it can hide how much memory a script has touched, and changes the engine's settings.
-  collectgarbage: 'return collectgarbage',
-};
-
-/** Lua chunks that return the value of a global, or of a field of `redis`. */
-export const LIBRARY: ReadonlyMap<string, string> = new Map([
-  ...Object.entries(GLOBALS),
-  ...Object.entries(API).map(([name, source]) => [`redis.${name}`, source] as const),
-  ...Object.entries(CONSTANTS).map(([name, value]) => [`redis.${name}`, `return ${JSON.stringify(value)}`] as const),
-]);
-
-export const REPLACED_GLOBALS: readonly string[] = ['redis', 'server', 'KEYS', 'ARGV', ...Object.keys(GLOBALS)];

@@ -17,9 +17,9 @@ import {
   toBuffer,
 } from '../protocol/reply.js';
 import { type Run, runStepwise, type ScriptCall, type Step, stoppedRun } from '../steps/step.js';
-import { LIBRARY } from './lua-runtime.js';
+import { LIBRARY } from './lua-library.js';
 import { prepareSource } from './lua-source.js';
-import { decodeResult, formatNumber, parseNumber, toLua } from './lua-values.js';
+import { decodeResult, formatInteger, formatNumber, parseNumber, toLua } from './lua-values.js';
 
 export interface ScriptJob {
   readonly snapshot: Snapshot;
@@ -29,6 +29,19 @@ export interface ScriptJob {
 }
 
 const MISSING_GLOBAL = /__RLUA_E__:global-read:(.*)(?= script: on )/s;
+
+const PREPARED = { countMax: 128, bytesMax: 16_384 } as const;
+/** By SHA-1. */
+const prepared = new Map<string, Buffer>();
+
+function preparedOf(sha: string, source: Bytes): Buffer {
+  const known = prepared.get(sha);
+  if (known !== undefined) return known;
+  const buffer = toBuffer(prepareSource(source.startsWith('#!') ? source.slice(source.indexOf('\n')) : source));
+  if (prepared.size === PREPARED.countMax) prepared.clear();
+  if (buffer.length <= PREPARED.bytesMax) prepared.set(sha, buffer);
+  return buffer;
+}
 
 /** @throws CommandError unless a script may call the command */
 function commandInScript(args: Args, isReadOnly: boolean): Command {
@@ -84,6 +97,7 @@ export class LuaSession {
     if (kind === 'c') return toLua(this.#call(buffers, positions), this.protocol);
     if (kind === 'h') return toBuffer(createHash('sha1').update(buffers[0]!).digest('hex'));
     const text = buffers[0]!.toString('latin1');
+    if (kind === 'f') return toBuffer(formatInteger(text));
     if (kind === 'p') return toBuffer(prepareSource(text));
     if (kind === 'l') return LIBRARY.has(text) ? toBuffer(LIBRARY.get(text)!) : null;
     return this.#next(kind === 'n' ? null : this.#replyOf(kind!, text));
@@ -155,8 +169,7 @@ export class LuaSession {
     const { sha, source } = use.script;
     this.#current = call;
     this.#costBytes = this.#db.costBytes;
-    const body = source.startsWith('#!') ? source.slice(source.indexOf('\n')) : source;
-    const script = [toBuffer(sha), this.#compiled.has(sha) ? 0 : toBuffer(prepareSource(body))];
+    const script = [toBuffer(sha), this.#compiled.has(sha) ? 0 : preparedOf(sha, source)];
     if (use.keyCount === null) return script;
     const values = args.slice(3).map(toBuffer);
     const roomBytes = this.#db.costBytesMax - this.#costBytes;

@@ -1,8 +1,106 @@
-/** Adapts a script's source to the runtime. Line numbers stay the same. */
+/** Adapts a script's source to the runtime, by inserting text. Line numbers stay the same. */
 import type { Bytes } from '../protocol/reply.js';
-import { REPLACED_GLOBALS } from './lua-runtime.js';
+import { REPLACED_GLOBALS } from './lua-library.js';
 
+const TOKEN = new RegExp(
+  [
+    /(?:--)?\[(=*)\[.*?\]\1\]/,
+    /--[^\r\n]*/,
+    /"[^"\\]*(?:\\.[^"\\]*)*"/,
+    /'[^'\\]*(?:\\.[^'\\]*)*'/,
+    /\d[\w.]*|\w+|\.{2,3}|[=~<>]=|\S/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+  'gs',
+);
+const KEYWORD =
+  /^(and|break|do|else|elseif|end|false|for|function|if|in|local|nil|not|or|repeat|return|then|true|until|while)$/;
+/** After these, `name =` declares a variable or a field. */
+const BEFORE_DECLARATION = ['local', 'for', ',', ';', '{'];
+
+/** A name or a parenthesis with its suffixes so far, such as `a.b(c)[d]`. */
+interface Expression {
+  readonly start: number;
+  /** The token before it. */
+  readonly before: string;
+  /** Its names, as far as it has no other parts. */
+  path: string;
+}
+
+class Rewriter {
+  /** The replaced globals that the script needs. The real ARGV is always hidden. */
+  readonly needed = new Set(['ARGV']);
+  readonly insertions: [at: number, text: string][] = [];
+  readonly #seen = new Set<string>();
+  /** What each open bracket continues. */
+  readonly #open: (Expression | null)[] = [];
+  #expression: Expression | null = null;
+  #previous = '';
+  #previousAt = 0;
+
+  add(token: string, at: number): void {
+    if (/^[A-Za-z_]/.test(token) && !KEYWORD.test(token)) this.#addName(token, at);
+    else if (/^[([{]$/.test(token)) this.#addOpening(token, at);
+    else if (/^[)\]}]$/.test(token)) this.#addClosing(at);
+    else if (!/^([.:]$|["'[])/.test(token)) this.#endExpression(token);
+    if (this.#previous === '_G' && (token === '.' || token === '[')) this.needed.add('_G');
+    this.#previous = token;
+    this.#previousAt = at;
+  }
+
+  #addName(name: string, at: number): void {
+    const expression = this.#expression;
+    if (expression === null || (this.#previous !== '.' && this.#previous !== ':')) {
+      this.#expression = { start: at, before: this.#previous, path: name };
+      if (REPLACED_GLOBALS.has(name) && !['_G', 'tonumber'].includes(name)) this.needed.add(name);
+      if (REPLACED_GLOBALS.has(name) && ['local', ',', '('].includes(this.#previous)) this.#seen.add(name);
+      return;
+    }
+    expression.path = `${expression.path.slice(0, 16)}.${name}`;
+    // The methods of strings cannot be replaced.
+    if (name !== 'format' || this.#previous !== ':' || expression.before === 'function') return;
+    this.needed.add('__methods');
+    this.insertions.push([expression.start, ' __methods('], [this.#previousAt, ')']);
+  }
+
+  #addOpening(token: string, at: number): void {
+    if (token === '(') this.#expression ??= { start: at, before: this.#previous, path: '' };
+    this.#open.push(this.#expression);
+    this.#expression = null;
+  }
+
+  #addClosing(at: number): void {
+    const expression = this.#open.pop() ?? null;
+    this.#expression = expression?.before === 'function' ? null : expression;
+    if (expression === null) return;
+    // A tail call would drop the script's frame, and with it the line for an error.
+    if (expression.before === 'return' && /^(redis|server)\.\w+$/.test(expression.path))
+      this.insertions.push([expression.start, '('], [at + 1, ')']);
+    expression.path = '';
+  }
+
+  #endExpression(token: string): void {
+    const { path = '', before = '', start = 0 } = this.#expression ?? {};
+    // It is called often, and differs only if it gets a base.
+    if (token === ',' && this.#open.at(-1)?.path === 'tonumber') this.needed.add('tonumber');
+    // Assigning to a global is an error, also if a local variable stands in for it.
+    if (token === '=' && REPLACED_GLOBALS.has(path) && !this.#seen.has(path) && !BEFORE_DECLARATION.includes(before))
+      this.insertions.push([start, '_G.']);
+    this.#expression = null;
+  }
+}
+
+/** Declares the replaced globals as local variables, which it takes from the real ARGV. */
 export function prepareSource(source: Bytes): Bytes {
-  const names = REPLACED_GLOBALS.filter((name) => name === 'ARGV' || source.includes(name));
-  return `local ${names}=${names.map((name) => `ARGV.${name}`)};${source}`;
+  const rewriter = new Rewriter();
+  for (const { 0: token, index } of source.matchAll(TOKEN)) if (!token.startsWith('--')) rewriter.add(token, index);
+  const names = [...rewriter.needed];
+  let prepared = `local ${names}=${names.map((name) => `ARGV.${name}`)};`;
+  let copied = 0;
+  for (const [at, text] of rewriter.insertions.sort(([a], [b]) => a - b)) {
+    prepared += source.slice(copied, at) + text;
+    copied = at;
+  }
+  return prepared + source.slice(copied);
 }

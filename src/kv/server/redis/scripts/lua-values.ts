@@ -2,6 +2,11 @@
 import type { ReplyValue } from 'lua-redis-wasm';
 import { type Bytes, type Protocol, type Reply, toBuffer } from '../protocol/reply.js';
 
+const RADIXES: Record<string, { radix: number; prefix: string }> = {
+  o: { radix: 8, prefix: '0' },
+  x: { radix: 16, prefix: '0x' },
+};
+
 /** Parses what `%.17g` prints. */
 export const parseNumber = (text: string): number => Number(text.replace('inf', 'Infinity'));
 
@@ -22,6 +27,25 @@ export function formatNumber(value: number): Bytes {
 function toInteger(value: number): number | bigint {
   if (Math.abs(value) <= Number.MAX_SAFE_INTEGER) return Math.trunc(value) + 0;
   return Math.abs(value) < 2 ** 63 ? BigInt(value) : -(2n ** 63n);
+}
+
+/**
+ * Formats an integer like `printf` with a 64-bit `long`.
+ * @param request the flags, width, precision and conversion, then a space and the number
+ */
+export function formatInteger(request: string): Bytes {
+  const [, flags = '', width, precision, kind = '', number] = /^([-+ #0]*)(\d*)(\.\d*)?\d*(.) (.*)/.exec(request)!;
+  const [value, isSigned] = [parseNumber(number!), 'di'.includes(kind)];
+  const cast = !isSigned && value >= 2 ** 63 && value < 2 ** 64 ? BigInt(value) : BigInt(toInteger(value));
+  const magnitude = isSigned ? (cast < 0n ? -cast : cast) : BigInt.asUintN(64, cast);
+  const sign = cast < 0n ? '-' : flags.includes('+') ? '+' : flags.includes(' ') ? ' ' : '';
+  const { radix, prefix } = RADIXES[kind.toLowerCase()] ?? { radix: 10, prefix: '' };
+  const lead = isSigned ? sign : flags.includes('#') ? prefix : '';
+  const isZeroPadded = flags.includes('0') && !flags.includes('-') && precision === undefined;
+  const digitsMin = isZeroPadded ? Number(width) - lead.length : Number(precision?.slice(1) ?? 0);
+  const text = lead + magnitude.toString(radix).padStart(digitsMin, '0');
+  const padded = flags.includes('-') ? text.padEnd(Number(width)) : text.padStart(Number(width));
+  return kind === 'X' ? padded.toUpperCase() : padded;
 }
 
 const untilNul = (text: Bytes): Bytes => text.split('\0', 1)[0]!;
