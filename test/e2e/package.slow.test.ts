@@ -1,7 +1,9 @@
 /** Packs Quorate and uses it from a project that has only its runtime dependencies. */
+
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { RespClient } from '../support/resp-client.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { Project, ROOT } from './support/project.js';
 import { rawRequest } from './support/raw-http.js';
@@ -19,13 +21,16 @@ beforeAll(async () => {
 });
 afterAll(() => project.remove());
 
-test('runs nodes with their console, and the CLI', async () => {
-  const cluster = await LocalCluster.start({ nodes: 2, shards: 1, launch: () => ({ main: MAIN }) });
+test('runs nodes with their console and Lua engine, and the CLI', async () => {
+  const cluster = await LocalCluster.start({ nodes: 2, shards: 1, redis: true, launch: () => ({ main: MAIN }) });
   onTestFinished(() => cluster.close());
   const endpoints = `--endpoints=${cluster.endpoints}`;
   await quorate('put', 'k', 'v', endpoints);
   expect(await quorate('get', 'k', endpoints)).toBe('v');
   expect(`${(await rawRequest(cluster.endpoints[0]!, '/ui/')).body}`).toContain('<title>Quorate</title>');
+  const redis = await RespClient.connect(cluster.nodes[0]!.redis!);
+  onTestFinished(() => redis.close());
+  expect(await redis.call('EVAL', 'return cjson.encode({1})', 0)).toBe('[1]');
 });
 
 test('runs a secure embedded cluster, and has types for it', async () => {

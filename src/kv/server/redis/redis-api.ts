@@ -50,8 +50,12 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
   const monotonicMs = (): number => performance.now();
   const startMs = monotonicMs();
   const onThreadError = (err: Error): void => options.log.error({ err, protocol: 'redis' }, 'script thread failed');
-  const createThread = (): ScriptThread => new ScriptThread(SCRIPT_WORKER, onThreadError);
-  const scripts = new ScriptPool({ createThread, monotonicMs, random: Math.random });
+  const scripts = new ScriptPool({
+    createThread: (data) => new ScriptThread(SCRIPT_WORKER, data, onThreadError),
+    valueBytes,
+    monotonicMs,
+    random: Math.random,
+  });
   const services: ConnectionServices = {
     ...options,
     executor: new Executor({ kv, scripts, valueBytes, monotonicMs, uniqueId: randomBytes(12).toString('base64url') }),

@@ -47,7 +47,7 @@ export function stepOf(database: number, calls: readonly Call[], watched: Step['
     bytes: calls.reduce((sum, { bytes }) => sum + bytes, 0),
     isReadOnly: !hasScript && calls.every(({ command }) => command.access !== 'readwrite'),
     hasScript,
-    isSlow: scripts.some((use) => isScriptUse(use) && use.isSlow),
+    isSlow: scripts.some((use) => isScriptUse(use) && use.isExpectedSlow),
     failure: null,
   };
 }

@@ -2,31 +2,38 @@
  * Runs scripts in two threads: first in one that allows a few milliseconds, and if that is too little, in one with the
  * real limit. So a script that never ends delays short ones only briefly. See docs/design/redis.md.
  */
-import { type Snapshot, Workspace } from '../keyspace/workspace.js';
+import { type Snapshot, stepBytesMax, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
 import { isScriptUse, type Run, type ScriptRunner, type ScriptUse, type Step, stoppedRun } from '../steps/step.js';
 import type { ScriptJob } from './lua-session.js';
 import type { ScriptThread } from './script-thread.js';
-import type { BatchResult } from './script-worker.js';
+import type { BatchResult, ScriptWorkerData } from './script-worker.js';
 
 export const SCRIPT_MS_MAX = 1_000;
 /** A step that needs more processor time is slow. */
-const FAST_MS = 4;
+const FAST_MS = 10;
 /** In the fast thread, the steps of a batch begin for this long. */
 const WINDOW_MS = 5;
+/**
+ * The fast thread's timeout is elapsed time, and interrupting a short script wastes its engine. So it is extended by a
+ * multiple of the time that the thread has recently waited for a processor.
+ */
+const SLACK = { factor: 4, minMs: 3, maxMs: 400, halfLifeMs: 1_000 } as const;
 /** Together with the limit, it must be well below the timeout of a command. */
 export const WAIT_MS_MAX = 4_000;
+const MIB = 1_048_576;
+const FAST_ENGINES: ScriptWorkerData = { memoryBytes: 8 * MIB, enginesMax: 8 };
 const BATCH = { jobsMax: 64, bytesMax: 262_144 } as const;
 
 const stopError = (reason: string): ErrorReply => ({ error: `ERR script stopped: ${reason}; nothing was applied` });
-const STOP_ERRORS = {
+const stopErrors = (memoryBytes: number) => ({
   time: stopError(`the time limit is ${SCRIPT_MS_MAX} ms`),
-  memory: stopError('the memory limit is 64 MiB'),
+  memory: stopError(`the memory limit is ${Math.round(memoryBytes / MIB)} MiB`),
   stack: stopError('C stack overflow: calls or data are nested too deeply'),
   crash: stopError('its thread has failed'),
   busy: errorReply({ code: 'overloaded', detail: 'too many slow scripts are waiting on this node' }),
-};
-export type StopReason = keyof typeof STOP_ERRORS;
+});
+type StopReason = keyof ReturnType<typeof stopErrors>;
 
 interface Waiting {
   readonly job: ScriptJob;
@@ -39,7 +46,8 @@ interface Waiting {
 }
 
 export interface ScriptPoolOptions {
-  readonly createThread: () => Pick<ScriptThread, 'run' | 'end'>;
+  readonly createThread: (data: ScriptWorkerData) => Pick<ScriptThread, 'run' | 'end'>;
+  readonly valueBytes: number;
   readonly monotonicMs: () => number;
   readonly random: () => number;
 }
@@ -61,15 +69,20 @@ export class ScriptPool implements ScriptRunner {
   /** Counts the scripts that got an error for a limit. */
   readonly stops: Record<StopReason, number> = { time: 0, memory: 0, stack: 0, crash: 0, busy: 0 };
   readonly #options: ScriptPoolOptions;
+  readonly #errors: Record<StopReason, ErrorReply>;
   readonly #tiers: readonly Tier[];
   readonly #seeds = new WeakMap<Step, number>();
+  #slack = { ms: 0, atMs: 0 };
   #isClosed = false;
 
   constructor(options: ScriptPoolOptions) {
     this.#options = options;
+    // A value exists several times on its way through a script, and garbage takes as much again.
+    const memoryBytes = 12 * stepBytesMax(options.valueBytes);
+    this.#errors = stopErrors(memoryBytes);
     this.#tiers = [false, true].map((isSlow) => ({
       isSlow,
-      thread: options.createThread(),
+      thread: options.createThread(isSlow ? { memoryBytes, enginesMax: 0 } : FAST_ENGINES),
       queues: new Map(),
       isRunning: false,
       turns: 0,
@@ -164,31 +177,40 @@ export class ScriptPool implements ScriptRunner {
   /** Returns the jobs that must run again. */
   async #runBatch(tier: Tier, batch: Waiting[]): Promise<Waiting[]> {
     const { retries, uses } = batch[0]!;
+    const slackMs = this.#slackMs();
+    const fastTimeoutMs = Math.ceil((WINDOW_MS + FAST_MS) * 2 ** retries + slackMs);
     const result = await tier.thread.run({
       token: uses[0]?.token ?? '',
       jobs: batch.map(({ job }) => job),
-      windowMs: WINDOW_MS,
-      timeoutMs: tier.isSlow ? SCRIPT_MS_MAX : Math.min(SCRIPT_MS_MAX, (WINDOW_MS + FAST_MS + 1) * 2 ** retries),
+      windowMs: WINDOW_MS + slackMs / 2,
+      timeoutMs: tier.isSlow ? SCRIPT_MS_MAX : Math.min(SCRIPT_MS_MAX, fastTimeoutMs),
     });
     if (result === null) {
       for (const waiting of batch) this.#stop(tier, waiting, stoppedAt(waiting, 0), 'crash');
       return [];
     }
     for (const run of result.runs) this.#finish(batch.shift()!, run, !tier.isSlow || result.stepMs < FAST_MS, result);
+    if (!tier.isSlow && (result.stop === null || result.stepMs < FAST_MS)) {
+      const ms = Math.min(SLACK.maxMs, Math.max(this.#slackMs(), SLACK.factor * result.waitedMs));
+      this.#slack = { ms, atMs: this.#options.monotonicMs() };
+    }
     if (result.stop === null) return batch;
     const { cause, run } = result.stop;
     // On a busy machine, the time may have passed while the thread was not running.
     if (cause === 'time' && !tier.isSlow && result.stepMs < FAST_MS) batch[0]!.retries++;
     else this.#stop(tier, batch.shift()!, run, cause);
-    // That frees the engine's memory at once.
-    if (tier.isSlow && cause === 'memory') await tier.thread.end();
     return batch;
+  }
+
+  #slackMs(): number {
+    const { ms, atMs } = this.#slack;
+    return Math.max(SLACK.minMs, ms * 2 ** ((atMs - this.#options.monotonicMs()) / SLACK.halfLifeMs));
   }
 
   #finish(waiting: Waiting, run: Run, isFast: boolean, { invalid }: BatchResult): void {
     const steps = run.kind === 'completed' ? waiting.job.steps.slice(0, run.results.length) : [];
     for (const use of steps.flatMap(usesOf)) {
-      use.isSlow = !isFast;
+      use.wasSlow = !isFast;
       if (invalid.includes(use.script.sha)) use.script.isInvalid = true;
       else if (use.keyCount !== null && run.missing.length === 0) use.script[isFast ? 'wasFast' : 'wasSlow'] = true;
     }
@@ -201,7 +223,7 @@ export class ScriptPool implements ScriptRunner {
     // A key that was missing from the snapshot may be what it was waiting for.
     if (run.missing.length === 0) {
       const uses = usesOf(waiting.job.steps[run.index]!);
-      for (const use of uses) use.isSlow = true;
+      for (const use of uses) use.wasSlow = true;
       if (uses.length === 1) uses[0]!.script.wasSlow = true;
     }
     if (tier.isSlow && run.error === null) this.#fail(waiting, run, reason);
@@ -209,7 +231,7 @@ export class ScriptPool implements ScriptRunner {
   }
 
   #fail({ resolve }: Waiting, run: Run, reason: StopReason): void {
-    this.stops[reason]++;
-    resolve({ ...run, kind: 'stopped', index: 0, error: STOP_ERRORS[reason] });
+    if (run.missing.length === 0) this.stops[reason]++;
+    resolve({ ...run, kind: 'stopped', index: 0, error: this.#errors[reason] });
   }
 }

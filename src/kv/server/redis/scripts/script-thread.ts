@@ -1,6 +1,6 @@
 /** A worker thread for scripts, which starts on first use and ends when it is idle or does not respond. */
 import { Worker } from 'node:worker_threads';
-import type { Batch, BatchResult } from './script-worker.js';
+import type { Batch, BatchResult, ScriptWorkerData } from './script-worker.js';
 
 const IDLE_MS = 30_000;
 /** The worker interrupts a script itself. This much later, the thread is terminated. It includes starting. */
@@ -10,14 +10,16 @@ const WORKER_LIMITS = { maxYoungGenerationSizeMb: 4, maxOldGenerationSizeMb: 256
 
 export class ScriptThread {
   readonly #url: URL;
+  readonly #data: ScriptWorkerData;
   readonly #onError: (error: Error) => void;
   readonly #ending = new Set<Promise<unknown>>();
   #worker: Worker | null = null;
   #timer: NodeJS.Timeout | undefined;
   #resolve: ((result: BatchResult | null) => void) | null = null;
 
-  constructor(url: URL, onError: (error: Error) => void) {
+  constructor(url: URL, data: ScriptWorkerData, onError: (error: Error) => void) {
     this.#url = url;
+    this.#data = data;
     this.#onError = onError;
   }
 
@@ -47,7 +49,12 @@ export class ScriptThread {
 
   #start(): Worker {
     // An embedding process may have flags that break a worker. The engine prints a line when it runs out of memory.
-    const worker = new Worker(this.#url, { execArgv: [], resourceLimits: WORKER_LIMITS, stderr: true });
+    const worker = new Worker(this.#url, {
+      workerData: this.#data,
+      execArgv: [],
+      resourceLimits: WORKER_LIMITS,
+      stderr: true,
+    });
     worker.stderr.resume();
     const fail = (error: Error): void => void (worker === this.#worker && this.#fail(error));
     worker.on('error', fail).on('messageerror', fail);

@@ -1,11 +1,20 @@
 /** The thread that runs scripts. Each message is a batch of jobs, and gets one answer. See docs/design/redis.md. */
 import { readFileSync } from 'node:fs';
-import { createContext, Script } from 'node:vm';
-import { parentPort } from 'node:worker_threads';
-import { type LuaEngine, load, type ReplyValue } from 'lua-redis-wasm';
+import { setImmediate } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { createContext, runInNewContext, Script } from 'node:vm';
+import { parentPort, workerData } from 'node:worker_threads';
+import { type LuaEngine, LuaWasmModule, load, type ReplyValue } from 'lua-redis-wasm';
 import type { Run } from '../steps/step.js';
 import { RUNTIME } from './lua-runtime.js';
 import { LuaSession, type ScriptJob } from './lua-session.js';
+
+export interface ScriptWorkerData {
+  /** The memory of an engine, from 8 MiB to below 1 GiB. */
+  readonly memoryBytes: number;
+  /** How many tokens keep their engine between batches. */
+  readonly enginesMax: number;
+}
 
 export interface Batch {
   /** All jobs have this token. */
@@ -26,11 +35,13 @@ export interface BatchResult {
   readonly stop: { readonly cause: 'time' | 'memory' | 'stack'; readonly run: Run } | null;
   /** The processor time of the last step, or less. */
   readonly stepMs: number;
+  /** For how long the thread was waiting for a processor. */
+  readonly waitedMs: number;
 }
 
-const ENGINES_MAX = 8;
-/** An engine's memory never shrinks, so one that has used more than this is dropped. */
-const KEPT_ENGINE_KIB = 4_096;
+const PAGE_BYTES = 65_536;
+/** The memory section of the engine's WebAssembly module: one memory with at least and at most 1,024 pages. */
+const MEMORY_SECTION = Buffer.from([5, 6, 1, 1, 0x80, 8, 0x80, 8]);
 /** The engine's own limit, which `pcall` can evade. It is set beyond what fits in any time limit. */
 const INSTRUCTIONS_MAX = 2 ** 31 - 1;
 const RUNTIME_BYTES = Buffer.from(RUNTIME);
@@ -38,6 +49,20 @@ const RUNTIME_BYTES = Buffer.from(RUNTIME);
 /** As an argument, the runtime is not hashed, and gets a name that tells its lines from a script's. */
 const runRuntime = (engine: LuaEngine): ReplyValue =>
   engine.evalWithArgs('return loadstring(KEYS[1], "=runtime")()', [RUNTIME_BYTES]);
+
+/** The library does not enforce `maxMemoryBytes`, so the module itself is given the limit. */
+function moduleWith(memoryBytes: number): Buffer {
+  const bytes = readFileSync(new URL(LuaWasmModule.defaultWasmPath()));
+  const at = bytes.indexOf(MEMORY_SECTION);
+  if (at < 0) throw new Error('invariant: the Lua engine declares a memory of 64 MiB');
+  const pages = Math.ceil(memoryBytes / PAGE_BYTES);
+  const leb128 = [0x80 | (pages & 0x7f), pages >> 7];
+  bytes.set([...leb128, ...leb128], at + 4);
+  return bytes;
+}
+
+const { memoryBytes, enginesMax }: ScriptWorkerData = workerData;
+const wasmBytes = moduleWith(memoryBytes);
 
 /**
  * By token, the least recently used first. Tokens do not share an engine, because a script can change its settings, and
@@ -50,6 +75,8 @@ let hostError: unknown;
 
 const context = createContext({ work: null });
 const callWork = new Script('work()');
+setFlagsFromString('--expose-gc');
+const collectGarbage: () => void = runInNewContext('gc');
 
 function serve(args: Buffer[]): ReplyValue {
   try {
@@ -61,7 +88,7 @@ function serve(args: Buffer[]): ReplyValue {
 }
 
 async function createEngine(): Promise<LuaEngine> {
-  const module = await load({ profile: 'valkey-9.0', limits: { maxFuel: INSTRUCTIONS_MAX } });
+  const module = await load({ wasmBytes, profile: 'valkey-9.0', limits: { maxFuel: INSTRUCTIONS_MAX } });
   const onSetResp = (protocol: 2 | 3): void => {
     session.protocol = protocol;
   };
@@ -95,21 +122,32 @@ async function runBatch({ token, jobs, windowMs, timeoutMs }: Batch): Promise<Ba
   hostError = undefined;
   let stop: BatchResult['stop'] = null;
   try {
-    context.work = () => runRuntime(engine);
-    const peakKib: ReplyValue = callWork.runInContext(context, { timeout: timeoutMs });
-    if (typeof peakKib !== 'number') throw new Error(String((peakKib as { err?: Buffer } | null)?.err));
+    // With a closure, the session's callback would keep a dropped engine alive.
+    context.work = runRuntime.bind(null, engine);
+    const failure: { err: Buffer } | null = callWork.runInContext(context, { timeout: timeoutMs });
+    if (failure !== null) throw new Error(String(failure.err));
     if (hostError !== undefined) throw hostError;
-    if (peakKib <= KEPT_ENGINE_KIB) engines.set(token, engine);
-    if (engines.size > ENGINES_MAX) engines.delete(engines.keys().next().value!);
+    engines.set(token, engine);
+    if (engines.size > enginesMax) engines.delete(engines.keys().next().value!);
   } catch (error) {
     const run = session.stopped();
     stop = run && { cause: causeOf(error), run };
   }
   context.work = null;
-  return { runs: session.runs, invalid: session.invalid, stop, stepMs: threadMs() - startThreadMs - stepStartMs };
+  const usedMs = threadMs() - startThreadMs;
+  const waitedMs = performance.now() - startMs - usedMs;
+  return { runs: session.runs, invalid: session.invalid, stop, stepMs: usedMs - stepStartMs, waitedMs };
 }
 
-// Code is compiled on first use, which would count as the time of the first script.
+// Code is compiled on first use, which would count as the time of the first script. V8 shares it with later engines for
+// as long as this one exists.
 session = new LuaSession([], () => true);
-runRuntime(await createEngine());
-parentPort!.on('message', async (batch: Batch) => parentPort!.postMessage(await runBatch(batch)));
+context.firstEngine = await createEngine();
+runRuntime(context.firstEngine);
+
+parentPort!.on('message', async (batch: Batch) => {
+  const result = await runBatch(batch);
+  // A dropped engine would otherwise keep its memory beside the next one. It is reachable until this task has ended.
+  if (!engines.has(batch.token)) await setImmediate().then(() => collectGarbage());
+  parentPort!.postMessage(result);
+});

@@ -79,12 +79,18 @@ export class SessionScripts {
     const isReadOnly = flags?.includes('no-writes') ?? name.endsWith('_ro');
     if (name.endsWith('_ro') && !isReadOnly)
       throw new CommandError('ERR Can not execute a script with write flag using *_ro command.');
-    const isRepeated = this.#last?.script === script;
-    // A script that has been fast may be slow for some arguments, which must not affect other connections. Without the
-    // test of the last script, a connection could delay short scripts by sending a new endless one each time.
-    const followsSlow = this.#last?.isSlow ?? false;
-    const isSlow = script.wasFast ? followsSlow && isRepeated : followsSlow || script.wasSlow;
-    return { script, token, keyCount, isReadOnly, isSlow, bytes: isBySha && !isRepeated ? source.length : 0 };
+    const bytes = isBySha && this.#last?.script !== script ? source.length : 0;
+    return { script, token, keyCount, isReadOnly, bytes, isExpectedSlow: this.#expectsSlow(script), wasSlow: null };
+  }
+
+  #expectsSlow(script: Script): boolean {
+    const followsSlow = this.#last === null ? false : this.#last.wasSlow;
+    // In a pipeline, a wrong guess would apply to all the scripts that follow.
+    if (followsSlow === null) return false;
+    // It may be slow for some arguments, which must not affect other connections.
+    if (script.wasFast) return followsSlow && this.#last!.script === script;
+    // A connection could otherwise take time from short scripts with a new endless one each time.
+    return followsSlow || script.wasSlow;
   }
 
   #find(sha: Bytes): Script | undefined {

@@ -7,7 +7,7 @@ import { findCommand } from '../commands/table.js';
 import { errorReply, type Reply, replyOf, toBuffer } from '../protocol/reply.js';
 import { failedResult, Group, type GroupServices, type Job, type Requester, TIMEOUT_MS } from './group.js';
 import { HotKeys } from './hot-keys.js';
-import type { Step, StepResult } from './step.js';
+import { mayBeSlow, type Step, type StepResult } from './step.js';
 import { bytesFound, Store } from './store.js';
 
 export interface ExecutorOptions extends Pick<GroupServices, 'scripts' | 'valueBytes' | 'monotonicMs'> {
@@ -49,11 +49,14 @@ export class Executor {
     else group.waiting.push(job);
   }
 
-  /** Starts the job and returns true, if it is a direct call or a slow script. */
-  #runsAlone(job: Job): boolean {
-    const slow = job.steps.findIndex(({ isSlow }) => isSlow);
+  /**
+   * Starts the job and returns true, if it is a direct call or a slow script.
+   * @param followsSlow if one script in a line was slow, others may be, and each would hold up the rest of the line
+   */
+  #runsAlone(job: Job, followsSlow = false): boolean {
+    const slow = job.steps.findIndex((step) => step.isSlow || (followsSlow && mayBeSlow(step)));
     if (slow >= 0) job.steps = job.steps.slice(0, Math.max(1, slow));
-    if (slow === 0) void new Group(this.#services, [{ ...job, wasAlone: true }]).run();
+    if (slow === 0) this.#start([{ ...job, wasAlone: true }], []);
     if (slow === 0 || job.steps.length > 1 || job.wasAlone) return slow === 0;
     job.wasAlone = true;
     return this.#runsDirectly(job);
@@ -93,14 +96,13 @@ export class Executor {
     return names.map((name) => `${requester.caller.idempotencyScope}${shards} ${name}`);
   }
 
-  #start(jobs: Job[]): void {
-    const lines = jobs.flatMap((job) => this.#linesOf(job));
+  #start(jobs: Job[], lines = jobs.flatMap((job) => this.#linesOf(job))): void {
     const group = new Group(this.#services, jobs);
     for (const line of lines) this.#running.set(line, group);
     void group.run().then(() => {
       for (const line of lines) if (this.#running.get(line) === group) this.#running.delete(line);
       // They do not wait in another line, because a job with several busy keys might never leave those.
-      const next = group.waiting.filter((job) => !this.#runsAlone(job));
+      const next = group.waiting.filter((job) => !this.#runsAlone(job, group.hadSlowStep));
       if (next.length > 0) this.#start(next);
     });
   }

@@ -13,7 +13,15 @@ import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';
 import { type Bytes, type ErrorReply, errorReply, toBuffer } from '../protocol/reply.js';
 import type { HotKeys } from './hot-keys.js';
 import { countReceivers, probesOf } from './receivers.js';
-import { type CompletedRun, type Run, runSteps, type ScriptRunner, type Step, type StepResult } from './step.js';
+import {
+  type CompletedRun,
+  mayBeSlow,
+  type Run,
+  runSteps,
+  type ScriptRunner,
+  type Step,
+  type StepResult,
+} from './step.js';
 import { bytesFound, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
 
 /** As over HTTP. It outlasts an election or a cutover. */
@@ -73,6 +81,7 @@ export class Group {
   readonly waiting: Job[];
   /** The names in the steps of all jobs that have joined. */
   readonly names = new Set<Bytes>();
+  hadSlowStep = false;
   readonly #services: GroupServices;
   readonly #requester: Requester;
   readonly #memory: Hold;
@@ -173,7 +182,7 @@ export class Group {
   async #reserve(): Promise<void> {
     if (this.#steps.every(({ isReadOnly }) => isReadOnly)) return;
     // A slow script may never end. It holds up other writes only once it has ended and lost a race.
-    if (this.#steps[0]!.isSlow && this.#conflicts === 0) return;
+    if (this.#conflicts === 0 && this.#steps.every((step) => step.isSlow || mayBeSlow(step))) return;
     const { store, hotKeys } = this.#services;
     const idempotency = store.nextIdempotency();
     const reservation = await store.kv.reserve(
@@ -239,7 +248,7 @@ export class Group {
       return false;
     }
     if (run.kind === 'stopped') {
-      if (run.error === null) steps[run.index]!.isSlow = true;
+      if (run.error === null) steps[run.index]!.isSlow = this.hadSlowStep = true;
       if (run.error === null || run.index > 0) this.#keep(run.index);
       else steps[0]!.failure = run.error;
       return false;

@@ -31,8 +31,9 @@ export interface ScriptUse {
   readonly isReadOnly: boolean;
   /** The memory that it holds besides the command's arguments. */
   readonly bytes: number;
-  /** As expected, and later as found. */
-  isSlow: boolean;
+  readonly isExpectedSlow: boolean;
+  /** Null until it has run. */
+  wasSlow: boolean | null;
 }
 
 export const isScriptUse = (use: ScriptUse | ErrorReply | undefined): use is ScriptUse =>
@@ -57,6 +58,9 @@ export interface Step {
   /** Once set, it is the step's reply, and the step does not run. */
   failure: ErrorReply | null;
 }
+
+/** True if it has a script that has never been fast. */
+export const mayBeSlow = ({ scripts }: Step): boolean => scripts.some((use) => isScriptUse(use) && !use.script.wasFast);
 
 export interface StepResult {
   readonly reply: Reply;

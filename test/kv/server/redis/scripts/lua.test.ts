@@ -1,0 +1,71 @@
+import { readFileSync } from 'node:fs';
+import { afterAll, describe, expect, it } from 'vitest';
+import { encodeReply } from '../../../../../src/kv/server/redis/protocol/reply.js';
+import { parseReply } from '../../../../support/resp-client.js';
+import { realThreads, ScriptNode } from './script-node.js';
+
+const node = new ScriptNode(await realThreads());
+afterAll(() => node.pool.close());
+
+const evaluate = (source: string, token?: string) => node.connect(token)('EVAL', source, '1', 'k', 'a', '\0\xff');
+const error = (text: string) => ({ error: expect.stringContaining(text) });
+
+/** Scripts with the replies of Valkey 9.1 in RESP3, on an empty database and with the arguments of `evaluate`. */
+const RECORDED: [string, unknown][] = readFileSync(new URL('./valkey-replies.jsonl', import.meta.url), 'utf8')
+  .trimEnd()
+  .split('\n')
+  .map((line) =>
+    JSON.parse(line, (_, value) => (/^-?\d+n$/.test(value) && value.slice ? BigInt(value.slice(0, -1)) : value)),
+  );
+
+it.each(RECORDED)('replies like Valkey to %j', async (source, expected) => {
+  expect(parseReply(encodeReply(await evaluate(source), 3))![0]).toEqual(expected);
+});
+
+it('names the limit for commands that a script cannot call', async () => {
+  expect(await evaluate("return redis.call('zadd', 'k', 1, 'a')")).toEqual(error('Quorate has no sorted sets'));
+  expect(await evaluate("return redis.call('keys', '*')")).toEqual(error('works on a whole database'));
+});
+
+it('rejects writes and messages in EVAL_RO', async () => {
+  for (const command of ['set', 'publish'])
+    expect(await node.connect()('EVAL_RO', `redis.call('${command}', 'k', 1)`, '0')).toEqual(error('read-only'));
+});
+
+it('keeps the settings of one token from another', async () => {
+  expect(await evaluate('cjson.encode_number_precision(2) return cjson.encode(1.2345)', 'b')).toBe('1.2');
+  expect(await evaluate('return cjson.encode(1.2345)', 'c')).toBe('1.2345');
+});
+
+it('gives each run other random numbers, but the same in each of its rounds', async () => {
+  const source = "local key = math.random(1e9) redis.call('get', key) return key";
+  const [first, second] = [await evaluate(source), await evaluate(source)];
+  expect([first, second]).toEqual([expect.any(Number), expect.any(Number)]);
+  expect(first).not.toBe(second);
+});
+
+it('cuts a cyclic result off', async () => {
+  expect(encodeReply(await evaluate('local t = {} t[1] = t return t'), 2)).toMatch(/^(\*1\r\n)+-ERR reached lua stack/);
+});
+
+describe('limits', { tags: ['slow'] }, () => {
+  it('does not add up the replies to the calls of a script', async () => {
+    const source = "redis.call('set', 'k', ('x'):rep(2e5)) for i = 1, 100 do redis.call('get', 'k') end return 1";
+    expect(await evaluate(source)).toBe(1);
+  });
+
+  it.each([
+    ['while true do pcall(function() while true do end end) end', 'the time limit is 1000 ms'],
+    ["return ('a'):rep(40):find(('a*'):rep(40) .. 'b')", 'the time limit'],
+    ["local s = 'x' while true do pcall(function() s = s .. s end) end", 'the memory limit'],
+    ["local function f() return (('a'):gsub('.', f)) end return f()", 'script stopped'],
+    ["return ('a'):rep(1e5):find(('a?'):rep(1e5))", 'C stack overflow'],
+    ["local t = {('x'):rep(1e5)} t[2] = t t[3] = t return t", 'too much work'],
+    ["local s = ('x'):rep(1e6) for i = 1, 20 do redis.pcall('publish', 'c', s) end", 'too much work'],
+    ["for i = 1, 1001 do pcall(redis.call, 'set', i, 1) end return 1", 'too many keys'],
+    ["local i = 0 while true do i = i + 1 redis.pcall('set', i, 1) end", 'too many keys'],
+  ])('stops %j, and goes on serving', async (source, text) => {
+    expect(await evaluate(source)).toEqual(error(text));
+    expect(await evaluate('return 1')).toBe(1);
+  });
+});
