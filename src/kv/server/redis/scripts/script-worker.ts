@@ -6,6 +6,7 @@ import { createContext, runInNewContext, Script } from 'node:vm';
 import { parentPort, workerData } from 'node:worker_threads';
 import { type LuaEngine, LuaWasmModule, load, type ReplyValue } from 'lua-redis-wasm';
 import type { Run } from '../steps/step.js';
+import { resizeModule } from './lua-module.js';
 import { RUNTIME } from './lua-runtime.js';
 import { LuaSession, type ScriptJob } from './lua-session.js';
 
@@ -39,9 +40,8 @@ export interface BatchResult {
   readonly waitedMs: number;
 }
 
-const PAGE_BYTES = 65_536;
-/** The memory section of the engine's WebAssembly module: one memory with at least and at most 1,024 pages. */
-const MEMORY_SECTION = Buffer.from([5, 6, 1, 1, 0x80, 8, 0x80, 8]);
+/** V8 would leave the memory of several dropped engines uncollected. */
+const DROPPED_BYTES_MAX = 16_777_216;
 /** The engine's own limit, which `pcall` can evade. It is set beyond what fits in any time limit. */
 const INSTRUCTIONS_MAX = 2 ** 31 - 1;
 const RUNTIME_BYTES = Buffer.from(RUNTIME);
@@ -50,25 +50,15 @@ const RUNTIME_BYTES = Buffer.from(RUNTIME);
 const runRuntime = (engine: LuaEngine): ReplyValue =>
   engine.evalWithArgs('return loadstring(KEYS[1], "=runtime")()', [RUNTIME_BYTES]);
 
-/** The library does not enforce `maxMemoryBytes`, so the module itself is given the limit. */
-function moduleWith(memoryBytes: number): Buffer {
-  const bytes = readFileSync(new URL(LuaWasmModule.defaultWasmPath()));
-  const at = bytes.indexOf(MEMORY_SECTION);
-  if (at < 0) throw new Error('invariant: the Lua engine declares a memory of 64 MiB');
-  const pages = Math.ceil(memoryBytes / PAGE_BYTES);
-  const leb128 = [0x80 | (pages & 0x7f), pages >> 7];
-  bytes.set([...leb128, ...leb128], at + 4);
-  return bytes;
-}
-
 const { memoryBytes, enginesMax }: ScriptWorkerData = workerData;
-const wasmBytes = moduleWith(memoryBytes);
+const wasmBytes = resizeModule(readFileSync(new URL(LuaWasmModule.defaultWasmPath())), memoryBytes);
 
 /**
  * By token, the least recently used first. Tokens do not share an engine, because a script can change its settings, and
- * can corrupt its memory by overflowing the C stack.
+ * might exploit a bug in its C code.
  */
 const engines = new Map<string, LuaEngine>();
+let droppedBytes = 0;
 let session: LuaSession;
 /** The engine turns what the host throws into a Lua error, which would hide a bug. */
 let hostError: unknown;
@@ -147,7 +137,12 @@ runRuntime(context.firstEngine);
 
 parentPort!.on('message', async (batch: Batch) => {
   const result = await runBatch(batch);
-  // A dropped engine would otherwise keep its memory beside the next one. It is reachable until this task has ended.
-  if (!engines.has(batch.token)) await setImmediate().then(() => collectGarbage());
+  if (!engines.has(batch.token)) droppedBytes += memoryBytes;
+  if (droppedBytes > DROPPED_BYTES_MAX) {
+    // The engine is reachable until this task has ended.
+    await setImmediate();
+    collectGarbage();
+    droppedBytes = 0;
+  }
   parentPort!.postMessage(result);
 });

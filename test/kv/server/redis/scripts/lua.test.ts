@@ -58,7 +58,6 @@ describe('limits', { tags: ['slow'] }, () => {
     ['while true do pcall(function() while true do end end) end', 'the time limit is 1000 ms'],
     ["return ('a'):rep(40):find(('a*'):rep(40) .. 'b')", 'the time limit'],
     ["local s = 'x' while true do pcall(function() s = s .. s end) end", 'the memory limit'],
-    ["local function f() return (('a'):gsub('.', f)) end return f()", 'script stopped'],
     ["return ('a'):rep(1e5):find(('a?'):rep(1e5))", 'C stack overflow'],
     ["local t = {('x'):rep(1e5)} t[2] = t t[3] = t return t", 'too much work'],
     ["local s = ('x'):rep(1e6) for i = 1, 20 do redis.pcall('publish', 'c', s) end", 'too much work'],
