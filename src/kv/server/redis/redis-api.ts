@@ -93,6 +93,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     },
     setCertificate: (next) => tls?.setSecureContext(next),
     async close(graceMs) {
+      scripts.stop();
       const timer = setTimeout(() => {
         for (const socket of sockets) socket.destroy();
       }, graceMs);

@@ -4,7 +4,15 @@
  */
 import { type Snapshot, stepBytesMax, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
-import { isScriptUse, type Run, type ScriptRunner, type ScriptUse, type Step, stoppedRun } from '../steps/step.js';
+import {
+  isScriptUse,
+  type Run,
+  type ScriptRunner,
+  type ScriptUse,
+  type Step,
+  type StoppedRun,
+  stoppedRun,
+} from '../steps/step.js';
 import type { ScriptJob } from './lua-session.js';
 import type { ScriptThread } from './script-thread.js';
 import type { BatchResult, ScriptWorkerData } from './script-worker.js';
@@ -40,6 +48,7 @@ interface Waiting {
   readonly uses: readonly ScriptUse[];
   readonly bytes: number;
   readonly sinceMs: number;
+  readonly isCancelled: () => boolean;
   readonly resolve: (run: Run) => void;
   /** How often it was interrupted without having had its time. */
   retries: number;
@@ -52,18 +61,26 @@ export interface ScriptPoolOptions {
   readonly random: () => number;
 }
 
+interface Queue {
+  jobs: Waiting[];
+  /** The last batch had scripts that have been fast. */
+  tookKnown: boolean;
+  otherTurns: number;
+}
+
 interface Tier {
   readonly isSlow: boolean;
   readonly thread: Pick<ScriptThread, 'run' | 'end'>;
   /** By client, in the order of their turns. A connection has at most one job. */
-  readonly queues: Map<string, Waiting[]>;
+  readonly queues: Map<string, Queue>;
   isRunning: boolean;
-  turns: number;
 }
 
 const usesOf = ({ scripts, failure }: Step): ScriptUse[] => (failure === null ? scripts.filter(isScriptUse) : []);
 
-const stoppedAt = ({ job }: Waiting, index: number): Run => stoppedRun(new Workspace(job.snapshot), index);
+const isKnownFast = ({ uses }: Waiting): boolean => uses.every(({ script }) => script.wasFast);
+
+const stoppedAt = ({ job }: Waiting, index: number): StoppedRun => stoppedRun(new Workspace(job.snapshot), index);
 
 export class ScriptPool implements ScriptRunner {
   /** Counts the scripts that got an error for a limit. */
@@ -73,6 +90,7 @@ export class ScriptPool implements ScriptRunner {
   readonly #tiers: readonly Tier[];
   readonly #seeds = new WeakMap<Step, number>();
   #slack = { ms: 0, atMs: 0 };
+  #isStopping = false;
   #isClosed = false;
 
   constructor(options: ScriptPoolOptions) {
@@ -85,18 +103,18 @@ export class ScriptPool implements ScriptRunner {
       thread: options.createThread(isSlow ? { memoryBytes, enginesMax: 0 } : FAST_ENGINES),
       queues: new Map(),
       isRunning: false,
-      turns: 0,
     }));
   }
 
-  run(snapshot: Snapshot, steps: readonly Step[], client: string): Promise<Run> {
+  run(snapshot: Snapshot, steps: readonly Step[], client: string, isCancelled = () => false): Promise<Run> {
     const tier = this.#tiers[Number(steps[0]!.isSlow)]!;
     const job = { snapshot, steps, seeds: steps.map((step) => this.#seedOf(step)) };
     let bytes = steps.reduce((sum, step) => sum + step.bytes, 0);
     for (const stored of snapshot.keys.values()) bytes += stored?.value.length ?? 0;
     return new Promise((resolve) => {
-      const queue = tier.queues.get(client) ?? [];
-      queue.push({
+      const queue = tier.queues.get(client) ?? { jobs: [], tookKnown: false, otherTurns: 0 };
+      queue.jobs.push({
+        isCancelled,
         job,
         uses: steps.flatMap(usesOf),
         bytes,
@@ -107,6 +125,11 @@ export class ScriptPool implements ScriptRunner {
       tier.queues.set(client, queue);
       if (!tier.isRunning) void this.#drain(tier);
     });
+  }
+
+  /** Starts no more slow scripts, which would delay the node's shutdown. */
+  stop(): void {
+    this.#isStopping = true;
   }
 
   /** Fails the scripts that have not finished, and resolves once the threads have ended. */
@@ -125,17 +148,23 @@ export class ScriptPool implements ScriptRunner {
     tier.isRunning = true;
     // A client that is added again comes last in this iteration, after those that have arrived meanwhile.
     for (const [client, queue] of tier.queues) {
-      for (const [, jobs] of tier.queues) jobs.splice(0, jobs.length, ...jobs.filter((job) => !this.#ends(tier, job)));
-      if (queue.length > 0) queue.unshift(...(await this.#runBatch(tier, this.#takeBatch(tier, queue))));
+      for (const other of tier.queues.values()) other.jobs = other.jobs.filter((job) => !this.#ends(tier, job));
+      const left = queue.jobs.length === 0 ? [] : await this.#runBatch(tier, this.#takeBatch(tier, queue));
+      queue.jobs.unshift(...left);
       tier.queues.delete(client);
-      if (queue.length > 0) tier.queues.set(client, queue);
+      if (queue.jobs.length > 0) tier.queues.set(client, queue);
     }
     tier.isRunning = false;
   }
 
   /** Answers a job and returns true, if it should not wait any longer. */
   #ends(tier: Tier, waiting: Waiting): boolean {
-    if (this.#isClosed || this.#options.monotonicMs() - waiting.sinceMs > WAIT_MS_MAX) {
+    const isUnwanted = this.#isClosed || (tier.isSlow && this.#isStopping) || waiting.isCancelled();
+    if (isUnwanted) {
+      waiting.resolve({ ...stoppedAt(waiting, 0), error: this.#errors.busy });
+      return true;
+    }
+    if (this.#options.monotonicMs() - waiting.sinceMs > WAIT_MS_MAX) {
       this.#fail(waiting, stoppedAt(waiting, 0), 'busy');
       return true;
     }
@@ -148,39 +177,32 @@ export class ScriptPool implements ScriptRunner {
   }
 
   /**
-   * Scripts that have been fast go first, and together. Any other may use up its time, so at most one follows them. It is
-   * the oldest and the newest in turn, so that a new script does not wait for a whole burst of endless ones.
+   * Scripts that have been fast take turns with the others, and share no batch with them. Of those, the oldest and the
+   * newest go first in turn, so that a new script does not wait for a whole burst of endless ones.
    */
-  #takeBatch(tier: Tier, queue: Waiting[]): Waiting[] {
-    const batch: Waiting[] = [];
-    const others: Waiting[] = [];
+  #takeBatch(tier: Tier, queue: Queue): Waiting[] {
+    const known = tier.isSlow ? [] : queue.jobs.filter(isKnownFast);
+    const others = tier.isSlow ? [...queue.jobs] : queue.jobs.filter((waiting) => !isKnownFast(waiting));
+    queue.tookKnown = known.length > 0 && (others.length === 0 || !queue.tookKnown);
+    if (!queue.tookKnown && queue.otherTurns++ % 2 === 1) others.reverse();
+    const candidates = (queue.tookKnown ? known : others).slice(0, tier.isSlow ? 1 : BATCH.jobsMax);
     let bytes = 0;
-    const fits = (waiting: Waiting): boolean =>
-      batch.length === 0 ||
-      (batch.length < BATCH.jobsMax &&
-        bytes + waiting.bytes <= BATCH.bytesMax &&
-        waiting.uses[0]?.token === batch[0]!.uses[0]?.token);
-    const take = (waiting: Waiting): void => {
-      batch.push(waiting);
+    const batch = candidates.filter((waiting, i) => {
       bytes += waiting.bytes;
-      queue.splice(queue.indexOf(waiting), 1);
-    };
-    for (const waiting of [...queue]) {
-      if (tier.isSlow || !waiting.uses.every(({ script }) => script.wasFast)) others.push(waiting);
-      else if (fits(waiting)) take(waiting);
-    }
-    const other = others.at(tier.turns++ % 2 === 0 ? 0 : -1);
-    if (other !== undefined && fits(other)) take(other);
+      return i === 0 || (bytes <= BATCH.bytesMax && waiting.uses[0]!.token === candidates[0]!.uses[0]!.token);
+    });
+    queue.jobs = queue.jobs.filter((waiting) => !batch.includes(waiting));
     return batch;
   }
 
   /** Returns the jobs that must run again. */
   async #runBatch(tier: Tier, batch: Waiting[]): Promise<Waiting[]> {
     const { retries, uses } = batch[0]!;
-    const slackMs = this.#slackMs();
+    // An endless script uses up the slack too, so one that has never been fast gets less.
+    const slackMs = this.#slackMs() / (isKnownFast(batch[0]!) ? 1 : SLACK.factor);
     const fastTimeoutMs = Math.ceil((WINDOW_MS + FAST_MS) * 2 ** retries + slackMs);
     const result = await tier.thread.run({
-      token: uses[0]?.token ?? '',
+      token: uses[0]!.token,
       jobs: batch.map(({ job }) => job),
       windowMs: WINDOW_MS + slackMs / 2,
       timeoutMs: tier.isSlow ? SCRIPT_MS_MAX : Math.min(SCRIPT_MS_MAX, fastTimeoutMs),

@@ -232,7 +232,12 @@ export class Group {
     const steps = this.#steps;
     const { allowance } = this.#requester;
     if (steps.some(({ hasScript, failure }) => hasScript && failure === null))
-      return this.#services.scripts.run({ ...snapshot, receivers: this.#receivers }, steps, allowance.client);
+      return this.#services.scripts.run(
+        { ...snapshot, receivers: this.#receivers },
+        steps,
+        allowance.client,
+        this.#context().isCancelled,
+      );
     if (readBytes + this.#bytes <= UNCOUNTED_BYTES) return runSteps(snapshot, steps);
     return runInTurn(this.#requester, () => runSteps(snapshot, steps));
   }

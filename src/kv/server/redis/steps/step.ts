@@ -100,7 +100,7 @@ export type Run = CompletedRun | StoppedRun;
 /** Runs steps of which at least one has a script. A step with `isSlow` is passed alone. Never rejects. */
 export interface ScriptRunner {
   /** @param client steps of different clients take turns */
-  run(snapshot: Snapshot, steps: readonly Step[], client: string): Promise<Run>;
+  run(snapshot: Snapshot, steps: readonly Step[], client: string, isCancelled?: () => boolean): Promise<Run>;
 }
 
 /** A script that must be run before a step can go on. */

@@ -99,6 +99,15 @@ it('does not send a whole pipeline to the slow thread after one slow script', as
   expect((await replies)[1]).toBeLessThan(SCRIPT_MS_MAX);
 });
 
+it('starts no waiting slow script once the node is stopping', async () => {
+  const replies = Promise.all([1, 2, 3].map(() => node.connect()('EVAL', 'endless', '0', 'Infinity')));
+  await vi.advanceTimersByTimeAsync(100);
+  node.pool.stop();
+  await vi.runAllTimersAsync();
+  await replies;
+  expect(node.pool.stops.time).toBe(1);
+});
+
 it('keeps a short script in the fast thread on a busy machine', async () => {
   share = 0.02;
   expect((await timed(node.connect(), 'script', 1)).reply).toBeLessThan(SCRIPT_MS_MAX);
