@@ -331,7 +331,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'return ok(outcome);',
     replace: 'return ok(1);',
     caughtBy: 'the fencing token of',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'lost-lock-writes',
@@ -349,7 +349,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'this.waiters.shift()',
     replace: 'this.waiters.pop()',
     caughtBy: 'granted out of order',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'lock-granted-while-held',
@@ -395,7 +395,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace:
       'let outcome; for (const op of success) if (outcome?.kind !== "failed") outcome = await calls.transact({ success: [op] });',
     caughtBy: 'vanished in part',
-    seed: 5,
+    seed: 10,
   },
   {
     name: 'ended-lease-renewed',
@@ -413,7 +413,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'if (!(await leases.expire(',
     replace: 'if (overdue.ttlMs === 1_000 || !(await leases.expire(',
     caughtBy: 'outlived their lease',
-    seed: 3,
+    seed: 1,
   },
 
   // Expiry
@@ -854,7 +854,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'listing.isAtomic ? await this.#confirm(coverage, page.next, listing) : []',
     replace: '[]',
     caughtBy: 'in a list, the balances',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'list-not-serializable',
@@ -873,7 +873,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'if (isAlone) return reads;',
     replace: 'return reads;',
     caughtBy: 'in a transaction, the balances',
-    seed: 6,
+    seed: 3,
   },
   {
     name: 'confirmation-ignores-locks',
