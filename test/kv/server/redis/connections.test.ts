@@ -128,6 +128,14 @@ it('serves many large uploads in turn', async () => {
   await until(() => pool.bytes === 0);
 });
 
+it('slows down more pipelines than fit in memory, without failing a command', async () => {
+  const { connect } = await start({ inflightBytes: 4 * MIB });
+  const clients = await Promise.all(Array.from({ length: 20 }, () => connect()));
+  const commands = Array.from({ length: 100 }, () => ['ping', 'x'.repeat(5_000)]);
+  const replies = await Promise.all(clients.map((client) => client.pipeline(commands)));
+  expect(replies.flat().filter((reply) => typeof reply !== 'string')).toEqual([]);
+});
+
 it("applies a role's rate limit to the commands on keys", async () => {
   const client = await (await start()).connect('limited');
   const replies = await client.pipeline([

@@ -319,18 +319,23 @@ export class Connection implements Peer {
       if (parser.isDrained && socket.isPaused()) socket.resume();
       return true;
     }
+    socket.pause();
+    const receivedBytes = parser.receivedBytes + session.bytes;
+    if (session.hasPending) {
+      // What has arrived in full is in memory anyway, and running it is the fastest way to free that.
+      hold.set(receivedBytes + unparsedBytes);
+      return true;
+    }
     const onResult = (isGranted: boolean): void => {
       if (isGranted) return this.#work();
       if (socket.destroyed) return;
-      // What has arrived in full is in memory anyway, and running it is the fastest way to free that.
       if (parser.discard()) session.accept(errorReply(OVER_BUDGET), performance.now());
       session.abortBlock();
       hold.set(bytes());
       this.#advance();
     };
-    socket.pause();
     // A waiter's memory is not counted, so only one that has little may wait.
-    if (hold.bytes > 0) onResult(false);
+    if (receivedBytes > PAUSED_BYTES) onResult(false);
     else hold.whenReserved(bytes, TIMEOUT_MS / 2, onResult);
     return false;
   }

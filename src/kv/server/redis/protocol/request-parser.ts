@@ -58,6 +58,11 @@ export class RequestParser {
     return this.#missingBytes > 0 ? this.#requestBytes : this.#requestBytes + this.#partial.length;
   }
 
+  /** The part of `pendingBytes` that has arrived. */
+  get receivedBytes(): number {
+    return Math.max(0, this.pendingBytes - this.#missingBytes);
+  }
+
   push(input: Buffer): void {
     if (!this.isDrained) throw new Error('invariant: input is pushed before the previous input is parsed');
     this.#input = input;
