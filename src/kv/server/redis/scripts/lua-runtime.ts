@@ -31,18 +31,18 @@ end
 
 -- The engine would round a number to 14 digits. The host formats those whose positions follow the letter.
 local function try(...)
-  local args, request = {...}, 'c'
+  local args, request = {...}, {'c'}
   for i = 1, select('#', ...) do
     local arg = args[i]
     local kind = type(arg)
     if kind == 'number' then
-      args[i], request = format('%.17g', arg), request .. ' ' .. i
+      args[i], request[#request + 1] = format('%.17g', arg), i
     elseif kind ~= 'string' then
       return {err = 'ERR Command arguments must be strings or integers'}
     end
   end
   local reply
-  if request == 'c' then reply = host(request, ...) else reply = host(request, unpack(args)) end
+  if #request == 1 then reply = host('c', ...) else reply = host(concat(request, ' '), unpack(args)) end
   if not env.isResp3 then return reply end
   -- The engine turns a null into false in both protocols.
   for i, element in ipairs(type(reply) == 'table' and reply or {}) do reply[i] = element or nil end

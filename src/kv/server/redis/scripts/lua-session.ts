@@ -20,6 +20,7 @@ import { type Run, runStepwise, type ScriptCall, type Step, stoppedRun } from '.
 import { LIBRARY } from './lua-library.js';
 import { prepareSource } from './lua-source.js';
 import { decodeResult, formatInteger, formatNumber, parseNumber, toLua } from './lua-values.js';
+import { NO_SCRIPT } from './session-scripts.js';
 
 export interface ScriptJob {
   readonly snapshot: Snapshot;
@@ -131,6 +132,8 @@ export class LuaSession {
     this.#db.costBytes = this.#costBytes;
     if (outcome === 's') {
       this.invalid.push(sha);
+      // It was sent earlier in the same pipeline, and Valkey would not have stored it.
+      if (keyword(this.#current.args[0]!).startsWith('evalsha')) return { error: NO_SCRIPT };
       return { error: `ERR Error compiling script (new function): ${text}` };
     }
     this.#compiled.add(sha);

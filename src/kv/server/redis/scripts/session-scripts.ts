@@ -5,7 +5,7 @@ import { type Bytes, CommandError, type ErrorReply, replyOf } from '../protocol/
 import type { Script, ScriptUse } from '../steps/step.js';
 import type { ScriptCache } from './script-cache.js';
 
-const NO_SCRIPT = 'NOSCRIPT No matching script.';
+export const NO_SCRIPT = 'NOSCRIPT No matching script.';
 const SHA_LENGTH = 40;
 const SHEBANG_BYTES_MAX = 1_024;
 const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];

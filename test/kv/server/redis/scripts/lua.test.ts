@@ -27,6 +27,11 @@ it('names the limit for commands that a script cannot call', async () => {
   expect(await evaluate("return redis.call('keys', '*')")).toEqual(error('works on a whole database'));
 });
 
+it('passes thousands of numbers to a command', async () => {
+  const source = "local t = {} for i = 1, 7999 do t[i] = i end return redis.call('sadd', 'numbers', unpack(t))";
+  expect(await evaluate(source)).toBe(7999);
+});
+
 it('rejects writes and messages in EVAL_RO', async () => {
   for (const command of ['set', 'publish'])
     expect(await node.connect()('EVAL_RO', `redis.call('${command}', 'k', 1)`, '0')).toEqual(error('read-only'));
