@@ -1,0 +1,63 @@
+/** Decides whether a reply of Quorate matches Valkey's. They must be identical, except where this module says otherwise. */
+import { isDeepStrictEqual } from 'node:util';
+import { EXPIRES_AT_MAX } from '../../../src/kv/api/cluster-limits.js';
+import type { Resp } from '../../support/resp-client.js';
+import { ABSOLUTE_FROM_MS, type Args, TTL_STEP_MS } from './random-commands.js';
+
+export type Matcher = (ours: Resp, valkeys: Resp) => boolean;
+
+const isInteger = (reply: Resp): reply is number | bigint => typeof reply === 'number' || typeof reply === 'bigint';
+
+/** Replaces the elements of an array, set or map. */
+function withElements(reply: Resp, change: (elements: Resp[]) => Resp[]): Resp {
+  if (Array.isArray(reply)) return change(reply);
+  if (typeof reply !== 'object' || reply === null) return reply;
+  const [type, content] = Object.entries(reply)[0]!;
+  return Array.isArray(content) ? { [type]: change(content) } : reply;
+}
+
+const sorted = (reply: Resp): Resp => withElements(reply, (elements) => [...elements].sort());
+const after =
+  (normalize: (reply: Resp) => Resp): Matcher =>
+  (ours, valkeys) =>
+    isDeepStrictEqual(normalize(ours), normalize(valkeys));
+
+/** The servers run a command at different times, so only an expiry that was given as a Unix time is exactly equal. */
+const sameExpiry =
+  (unitMs: number, isRelative: boolean): Matcher =>
+  (ours, valkeys) => {
+    if (!isInteger(ours) || !isInteger(valkeys) || valkeys < 0) return isDeepStrictEqual(ours, valkeys);
+    const atMs = (reply: number | bigint): number =>
+      Math.min(EXPIRES_AT_MAX, Number(reply) * unitMs + (isRelative ? Date.now() : 0));
+    const isExact = !isRelative && atMs(valkeys) >= ABSOLUTE_FROM_MS;
+    return Math.abs(atMs(ours) - atMs(valkeys)) <= (isExact ? 0 : TTL_STEP_MS / 10);
+  };
+
+const sameShape = after((reply) => JSON.stringify(reply).replace(/\d+/g, '0'));
+const samePage = after((reply) => withElements(reply, (parts) => parts.map(sorted)));
+
+const MATCHERS: Readonly<Record<string, Matcher>> = {
+  ttl: sameExpiry(1_000, true),
+  pttl: sameExpiry(1, true),
+  expiretime: sameExpiry(1_000, false),
+  pexpiretime: sameExpiry(1, false),
+  time: sameShape,
+  'client|id': sameShape,
+  // The order of these is unspecified.
+  smembers: after(sorted),
+  sscan: samePage,
+  scan: samePage,
+  keys: after(sorted),
+  'config|get': after(sorted),
+};
+
+export const matcherOf = ([name = '', subcommand = '']: Args): Matcher =>
+  MATCHERS[name.toLowerCase()] ?? MATCHERS[`${name}|${subcommand}`.toLowerCase()] ?? isDeepStrictEqual;
+
+/** Matches the reply to EXEC. */
+export const allOf =
+  (matchers: readonly Matcher[]): Matcher =>
+  (ours, valkeys) =>
+    Array.isArray(ours) && Array.isArray(valkeys) && ours.length === valkeys.length
+      ? ours.every((reply, i) => matchers[i]!(reply, valkeys[i]!))
+      : isDeepStrictEqual(ours, valkeys);
