@@ -12,7 +12,7 @@ import { encodeCommand, type Resp, RespClient } from '../../support/resp-client.
 import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../../support/valkey.js';
 import { LocalCluster } from '../support/local-cluster.js';
 import { ALL_KEYS, type Args, PATTERNS, RandomCommands } from './random-commands.js';
-import { allOf, type Matcher, matcherOf } from './same-reply.js';
+import { allOf, type Matcher, matcherOf, scriptMatcherOf } from './same-reply.js';
 
 const SEQUENCES = Number(process.env['QUORATE_E2E_SEQUENCES'] ?? 32);
 const FIRST_SEED = Number(process.env['QUORATE_E2E_SEED'] ?? 0);
@@ -163,7 +163,8 @@ class Sequence {
     const random = this.#random;
     const call = (args: Args): string => `redis.${random.pick(['call', 'pcall'])}(${args.map(luaString)})`;
     const inner = this.#several(1, 2, () => [this.#command(({ run }) => run !== undefined)]);
-    const { args, matches } = inner.pop()!;
+    const { args } = inner.pop()!;
+    const matches = scriptMatcherOf(args);
     const lines = [random.pick(['', 'redis.setresp(3)']), ...inner.map((first) => call(first.args))];
     if (random.chance(0.5)) return { args: ['eval', [...lines, `return ${call(args)}`].join('\n'), '0'], matches };
     // The first argument of most commands is a key.

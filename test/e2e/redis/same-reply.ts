@@ -54,6 +54,14 @@ const MATCHERS: Readonly<Record<string, Matcher>> = {
 export const matcherOf = ([name = '', subcommand = '']: Args): Matcher =>
   MATCHERS[name.toLowerCase()] ?? MATCHERS[`${name}|${subcommand}`.toLowerCase()] ?? isDeepStrictEqual;
 
+const samePairs = after((reply) =>
+  withElements(reply, (items) => items.flatMap((item, i) => (i % 2 === 0 ? [[item, items[i + 1]!]] : [])).sort()),
+);
+
+/** In a script, a map becomes a Lua table, which has no order. */
+export const scriptMatcherOf = (args: Args): Matcher =>
+  args[0]!.toLowerCase() === 'hgetall' ? samePairs : matcherOf(args);
+
 /** Matches the reply to EXEC. */
 export const allOf =
   (matchers: readonly Matcher[]): Matcher =>

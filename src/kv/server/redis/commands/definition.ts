@@ -23,7 +23,7 @@ export type KeyPositions =
   | { readonly first: number; readonly last: number; readonly step: number }
   | { readonly countAt: number };
 
-export const ONE_KEY: KeyPositions = { first: 1, last: 1, step: 1 };
+const ONE_KEY: KeyPositions = { first: 1, last: 1, step: 1 };
 export const ALL_KEYS: KeyPositions = { first: 1, last: -1, step: 1 };
 
 /** A command as operations of the store, which need no snapshot and never conflict. */

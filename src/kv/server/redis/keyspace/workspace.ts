@@ -55,7 +55,7 @@ export interface Deadline {
 const MESSAGE_BYTES = 512;
 
 export const STRING_CONTENT_TYPE = 'application/octet-stream';
-export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
+const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
 export const TOO_MANY_KEYS: ErrorReply = {
   error: `ERR too many keys: the limit for one atomic step is ${TXN_KEYS_MAX}; nothing was applied`,
 };

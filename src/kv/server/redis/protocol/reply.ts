@@ -8,7 +8,7 @@ import type { ApiError } from '../../../api/index.js';
 export type Bytes = string;
 
 export const toBuffer = (bytes: Bytes): Buffer => Buffer.from(bytes, 'latin1');
-export const textToBytes = (text: string): Bytes => Buffer.from(text).toString('latin1');
+const textToBytes = (text: string): Bytes => Buffer.from(text).toString('latin1');
 
 export interface ErrorReply {
   /** Begins with its class, such as `ERR` or `WRONGTYPE`. */

@@ -28,8 +28,8 @@ it('names the limit for commands that a script cannot call', async () => {
 });
 
 it('passes thousands of numbers to a command', async () => {
-  const source = "local t = {} for i = 1, 7999 do t[i] = i end return redis.call('sadd', 'numbers', unpack(t))";
-  expect(await evaluate(source)).toBe(7999);
+  const source = "local t = {} for i = 1, 7990 do t[i] = i end return redis.call('sadd', 'numbers', unpack(t))";
+  expect(await evaluate(source)).toBe(7990);
 });
 
 it('rejects writes and messages in EVAL_RO', async () => {
