@@ -882,7 +882,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: "hasLocks(machine, matches) ? 'locked' : null",
     replace: 'null',
     caughtBy: 'the balances',
-    seed: 1,
+    seed: 4,
   },
   {
     name: 'confirmation-ignores-writes',
@@ -891,6 +891,6 @@ export const MUTANTS: readonly Mutant[] = [
     find: "machine.recent.find('written', index, matches, slots)",
     replace: "machine.recent.find('written', index, () => false, slots)",
     caughtBy: 'the balances',
-    seed: 2,
+    seed: 7,
   },
 ];
