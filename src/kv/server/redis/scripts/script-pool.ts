@@ -4,6 +4,7 @@
  */
 import { type Snapshot, stepBytesMax, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
+import { TIMEOUT_MS } from '../steps/group.js';
 import {
   isScriptUse,
   type Run,
@@ -164,7 +165,8 @@ export class ScriptPool implements ScriptRunner {
       waiting.resolve({ ...stoppedAt(waiting, 0), error: this.#errors.busy });
       return true;
     }
-    if (this.#options.monotonicMs() - waiting.sinceMs > WAIT_MS_MAX) {
+    // Jobs in the fast thread wait long only while it starts, or on an overloaded machine.
+    if (this.#options.monotonicMs() - waiting.sinceMs > (tier.isSlow ? WAIT_MS_MAX : TIMEOUT_MS)) {
       this.#fail(waiting, stoppedAt(waiting, 0), 'busy');
       return true;
     }

@@ -2,9 +2,12 @@
 import { Worker } from 'node:worker_threads';
 import type { Batch, BatchResult, ScriptWorkerData } from './script-worker.js';
 
-const IDLE_MS = 30_000;
-/** The worker interrupts a script itself. This much later, the thread is terminated. It includes starting. */
+/** Starting takes far longer than a script, which an application that takes a lock now and then would notice. */
+const IDLE_MS = 600_000;
+/** The worker interrupts a script itself. This much later, the thread is terminated. */
 const GRACE_MS = 3_000;
+/** The same for the first batch. Compiling the engine takes seconds on a busy machine, and would only begin again. */
+const START_GRACE_MS = 30_000;
 /** A last resort: the limits of a step keep the heap far smaller. The engines' memory is not part of it. */
 const WORKER_LIMITS = { maxYoungGenerationSizeMb: 4, maxOldGenerationSizeMb: 256 };
 
@@ -28,9 +31,10 @@ export class ScriptThread {
     return new Promise((resolve) => {
       this.#resolve = resolve;
       try {
+        const graceMs = this.#worker === null ? START_GRACE_MS : GRACE_MS;
         this.#worker ??= this.#start();
         this.#worker.postMessage(batch);
-        this.#endAfter(batch.timeoutMs + GRACE_MS);
+        this.#endAfter(batch.timeoutMs + graceMs);
       } catch (error) {
         this.#fail(error as Error);
       }
