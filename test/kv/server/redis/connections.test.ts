@@ -47,7 +47,7 @@ async function start({ inflightBytes = 64 * MIB, tracer = undefined as Tracer | 
   onTestFinished(() => api.close(0));
   const url = `redis://127.0.0.1:${(api.server.address() as AddressInfo).port}`;
   const connect = (token = 'app') => RespClient.connect(url, { token });
-  return { kv, api, gate, pool: gate.clients.pools.data, connect, recorded, logged, revocations };
+  return { kv, api, url, gate, pool: gate.clients.pools.data, connect, recorded, logged, revocations };
 }
 
 it('answers the commands before a malformed frame, then closes only that connection', async () => {
@@ -69,6 +69,26 @@ it.each(['POST / HTTP/1.1\r\n', 'PUT /x HTTP/1.1\r\nHost: localhost\r\n'])(
     expect(kv.requests).toEqual([]);
   },
 );
+
+it('runs a command once if it follows others that were answered without waiting', async () => {
+  const { kv, connect } = await start();
+  for (const count of [1, 63, 64, 1_000, 1_001, 2_500]) {
+    const client = await connect();
+    client.write(`${'multi\r\ndiscard\r\n'.repeat(count)}set k v\r\nclient id\r\nget k\r\n`);
+    const replies = await Promise.all(Array.from({ length: 2 * count + 3 }, () => client.next()));
+    expect(replies.slice(-3)).toEqual([OK, expect.any(Number), 'v']);
+    expect(kv.requests.splice(0).map(({ request }) => request.kind)).toEqual(['put', 'get']);
+  }
+});
+
+it('survives floods of commands without a token', async () => {
+  const { url, connect, logged } = await start({ inflightBytes: 4 * MIB });
+  const clients = await Promise.all(Array.from({ length: 30 }, () => RespClient.connect(url)));
+  const flood = Array.from({ length: 1_500 }, () => ['ping']);
+  const replies = await Promise.all(clients.map((client) => client.pipeline(flood)));
+  expect(new Set(replies.flat().map((reply) => JSON.stringify(reply))).size).toBe(1);
+  expect([logged, await (await connect()).call('ping')]).toEqual([[], PONG]);
+});
 
 it('rejects an oversized value, and keeps the connection', async () => {
   const { connect } = await start();

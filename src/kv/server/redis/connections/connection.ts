@@ -247,6 +247,8 @@ export class Connection implements Peer {
       this.#socket.pause().unshift(chunk);
       return;
     }
+    // Receiving and decrypting take time too, even for input that is discarded.
+    if (chunk.length > SLICE_BYTES / 8) this.#client.turns.spend(chunk.length / BYTES_PER_MS);
     this.#parser.push(chunk);
     this.#wake();
   }
@@ -268,10 +270,12 @@ export class Connection implements Peer {
     const startMs = performance.now();
     const count = this.#parse(startMs);
     if (socket.destroyed) return;
-    const mayRun = this.#holdInput();
-    if (mayRun && session.hasPending) this.#advance();
+    const isWaiting = !this.#holdInput();
+    // Read this first. Commands can be answered at once, but the connection stays busy until `#advance` has ended.
+    const hasCommands = session.hasPending;
+    if (!isWaiting && hasCommands) this.#advance();
     turns.spend(performance.now() - startMs + count * COMMAND_MS);
-    if (!mayRun || session.hasPending) return;
+    if (isWaiting || hasCommands) return;
     this.#isBusy = false;
     if (this.#isEnding || (socket.readableEnded && this.#parser.isDrained)) this.#close();
     else if (!this.#parser.isDrained) this.#wake();

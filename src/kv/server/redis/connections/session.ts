@@ -100,6 +100,7 @@ export class ClientSession implements Session {
   /** How many steps to submit at once. It shrinks when the executor takes only a part, as it does for large values. */
   #window = PIPELINE_MAX;
   #arrivedMs = 0;
+  #isAdvancing = false;
 
   constructor(node: SessionServices, peer: Peer) {
     this.id = peer.id;
@@ -189,6 +190,8 @@ export class ClientSession implements Session {
 
   /** Answers at least the first pending request. Must not be called again before it has settled. */
   async advance(requester: Requester): Promise<void> {
+    if (this.#isAdvancing) throw new Error('invariant: the commands of a connection are submitted twice');
+    this.#isAdvancing = true;
     const steps = this.#nextSteps();
     let results = steps.length === 0 ? [] : await this.node.executor.run(steps, requester);
     if (results.some(({ published }) => published !== undefined)) {
@@ -212,6 +215,7 @@ export class ClientSession implements Session {
       answered++;
     }
     this.#pending.splice(0, answered);
+    this.#isAdvancing = false;
     this.subscriber.confirm();
     this.#peer.holdPushes(false);
   }
