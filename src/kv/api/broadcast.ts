@@ -18,6 +18,8 @@ export interface Message {
   readonly database: number;
   readonly channel: string;
   readonly payload: string;
+  /** Only subscribers in these databases may receive it. Default: all. */
+  readonly reach?: number[] | undefined;
   /** Its receivers are only counted. */
   readonly isProbe?: boolean | undefined;
 }

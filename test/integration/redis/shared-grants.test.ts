@@ -66,6 +66,17 @@ it('treats a channel as the key of the same name', async () => {
   expect(contents(app)).toEqual(['shared:1 a', 'shared:1 a', 'app:1 e']);
 });
 
+it('keeps the messages of a token for one database out of the others', async () => {
+  const { root, connect, issue } = await start();
+  const tenant = await connect((await issue('tenant', [{ prefix: 'redis/1/', access: 'readwrite' }])).token, 'n2');
+  const observer = await connect(ROOT_TOKEN, 'n3');
+  await root.call('subscribe orders');
+  await observer.run('select 1', 'subscribe orders');
+  expect(await tenant.run('select 1', 'publish orders own')).toEqual([OK, 1]);
+  expect(await (await connect(ROOT_TOKEN)).run('select 2', 'publish orders any')).toEqual([OK, 2]);
+  expect([contents(root), contents(observer)]).toEqual([['orders any'], ['orders own', 'orders any']]);
+});
+
 it('denies a pipeline of messages in one round', async () => {
   const { app } = await start();
   const publish = vi.spyOn(Workspace.prototype, 'publish');

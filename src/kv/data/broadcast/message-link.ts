@@ -26,7 +26,13 @@ export const publishMethod = defineMethod(
     process: z.number(),
     sequence: z.number(),
     messages: z.array(
-      z.object({ database: z.number(), channel: z.string(), payload: binary, isProbe: z.boolean().optional() }),
+      z.object({
+        database: z.number(),
+        channel: z.string(),
+        payload: binary,
+        reach: z.array(z.number()).optional(),
+        isProbe: z.boolean().optional(),
+      }),
     ),
   }),
   z.array(z.number()),

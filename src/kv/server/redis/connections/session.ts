@@ -197,7 +197,7 @@ export class ClientSession implements Session {
     if (results.some(({ published }) => published !== undefined)) {
       // As in Valkey, a connection gets its own message after the reply to the command that has published it.
       this.#peer.holdPushes(true);
-      results = await publish(this.node.kv.messages, results, requester.allowance.client);
+      results = await publish(this.node.kv.messages, results, requester);
     }
     this.#window = results.length < steps.length ? results.length : Math.min(PIPELINE_MAX, 2 * this.#window);
     let [answered, next] = [0, 0];

@@ -1,12 +1,16 @@
 /** Relates channels to keys, so that a token's grants apply to them. See docs/design/redis.md. */
+import { type Principal, toWrite } from '../../../api/access.js';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { Message } from '../../../api/index.js';
+import { rangeOf } from '../../../api/key-range.js';
 import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../../api/redis-keys.js';
-import { type Bytes, CommandError } from '../protocol/reply.js';
+import { type Bytes, CommandError, toBuffer } from '../protocol/reply.js';
 
 /** Leaves room for the notifications of the longest key. */
 const CHANNEL_BYTES_MAX = KEY_BYTES_MAX + 16;
 const NOTIFICATION = /^__key(space|event)@(?:(0|[1-9]\d?)__:)?/;
+const DATABASES = Array.from({ length: REDIS_DATABASES }, (_, database) => database);
+const ALL_DATABASES = rangeOf({ kind: 'prefix', bytes: toBuffer(REDIS_PREFIX) });
 
 /** @throws CommandError if it is too long */
 export function checkChannel(channel: Bytes): void {
@@ -28,6 +32,16 @@ export function subjectOf({ database, channel, payload }: Message): Bytes {
   if (!(named < REDIS_DATABASES)) return REDIS_PREFIX;
   const key = match[1] === 'space' ? channel.slice(match[0].length) : payload.slice(0, KEY_BYTES_MAX);
   return databasePrefix(named) + key;
+}
+
+/**
+ * Limits a message to the databases in which its publisher may write the channel. Channels ignore databases, so a token
+ * for one database could otherwise send commands to the applications in another.
+ */
+export function confine(message: Message, publisher: Principal | null): Message {
+  if (publisher?.allows(toWrite(ALL_DATABASES)) || isNotificationChannel(message.channel)) return message;
+  const mayWrite = (database: number) => publisher?.allows(toWrite(toBuffer(subjectOf({ ...message, database }))));
+  return { ...message, reach: DATABASES.filter(mayWrite) };
 }
 
 /** Returns the two notifications of an event, or none if the name is not that of a Redis key. */

@@ -15,7 +15,7 @@ export const wantsNotifications = (kind: TopicKind, name: Bytes): boolean =>
 
 export interface Listener {
   /** Whether it may get the message that is being delivered. */
-  mayReceive(subject: Buffer): boolean;
+  mayReceive(message: Message, subject: Buffer): boolean;
   /** Returns false if it has not taken the message. */
   receive(topic: Topic, message: Message): boolean;
 }
@@ -104,7 +104,7 @@ export class Audience {
       let isMatch: boolean | undefined;
       for (const listener of topic.listeners) {
         // Grants come first, so that a token's patterns cost nothing on the channels of others.
-        if (feed?.has(listener) === false || !listener.mayReceive(subject)) continue;
+        if (feed?.has(listener) === false || !listener.mayReceive(message, subject)) continue;
         isMatch ??= topic.glob?.matches(message.channel) ?? true;
         if (!isMatch) break;
         if (message.isProbe || listener.receive(topic, message)) receivers++;

@@ -115,7 +115,8 @@ export class Subscriber implements Subscriptions, Member {
     this.#outlet.end();
   }
 
-  mayReceive(subject: Buffer): boolean {
+  mayReceive({ reach }: Message, subject: Buffer): boolean {
+    if (reach?.includes(this.#session.database) === false) return false;
     const { caller } = this.#membership!;
     const requirement = toRead(subject);
     if (!caller.principal!.allows(requirement)) return false;

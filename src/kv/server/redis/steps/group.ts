@@ -165,6 +165,7 @@ export class Group {
         this.#services.store.kv.messages,
         probes,
         this.#requester.allowance.client,
+        this.#requester.caller.principal,
       );
       // The scripts have assumed that there are none.
       if ([...this.#receivers.values()].some((count) => count > 0)) {

@@ -1,6 +1,8 @@
 /** A script needs the result of PUBLISH while it runs, but its messages are sent only after the commit. */
+import type { Principal } from '../../../api/access.js';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { Message, MessageBus } from '../../../api/index.js';
+import { confine } from '../keyspace/channels.js';
 import { audienceOf, type Snapshot } from '../keyspace/workspace.js';
 import type { Bytes } from '../protocol/reply.js';
 import type { CompletedRun } from './step.js';
@@ -23,7 +25,11 @@ export async function countReceivers(
   bus: MessageBus,
   probes: ReadonlyMap<Bytes, Message>,
   client: string,
+  publisher: Principal | null,
 ): Promise<Map<Bytes, number>> {
-  const counts = await bus.publish([...probes.values()], client);
+  const counts = await bus.publish(
+    [...probes.values()].map((probe) => confine(probe, publisher)),
+    client,
+  );
   return new Map([...probes.keys()].map((name, i) => [name, counts.ok ? counts.value[i]! : 0]));
 }
