@@ -1,7 +1,7 @@
 /** The commands of Valkey that Quorate does not have, each with the limit that its error names. */
 
 const LIMITS: Readonly<Record<string, string>> = {
-  'Quorate has no lists, so job queues do not work':
+  'Quorate has no lists, which job queues and some other libraries need':
     'blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem lset ltrim ' +
     'rpop rpoplpush rpush rpushx sort sort_ro',
   'Quorate has no sorted sets':
