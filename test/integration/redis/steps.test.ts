@@ -116,6 +116,12 @@ describe('an atomic step', () => {
     expect(await client.call('exists mark')).toBe(0);
   });
 
+  it('bounds the replies of the commands that describe the server', async () => {
+    const { client } = await start();
+    const replies = (await client.run('multi', 'incr n', ...times(300, () => 'command'), 'exec')).at(-1) as Resp[];
+    expect([replies[0], replies.length, replies.at(-1)]).toEqual([1, 301, error(/^ERR replies too large/)]);
+  });
+
   it('keeps a sum across shards while it is moved in blocks', async () => {
     const { cluster, redis, client, keyOn } = await start();
     const [a, b] = [keyOn(1), keyOn(2)];
@@ -251,6 +257,21 @@ describe('a failover', () => {
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 
+  it('lets no delayed deletion of FLUSHDB remove a later write, and flushes a key that changes meanwhile', async () => {
+    const { cluster, redis, client } = await start();
+    const other = redis.connect('n2');
+    await client.call('mset quiet 1 busy 1');
+    const { kv } = cluster.node('n1');
+    const batch = kv.batch.bind(kv);
+    const spy = vi.spyOn(kv, 'batch').mockImplementationOnce(async (...args) => {
+      await other.send('incr busy');
+      return batch(...args);
+    });
+    expect(await client.run('flushdb', 'exists quiet busy', 'mset quiet 2 busy 2')).toEqual([OK, 0, OK]);
+    for (const args of [...spy.mock.calls]) await cluster.settle(batch(...args));
+    expect(await client.call('mget quiet busy')).toEqual(['2', '2']);
+  });
+
   it('reports an unknown outcome as an error that no library retries', async () => {
     const { cluster, redis, keyOn } = await start();
     const client = redis.connect(cluster.leaderOf(1)!);
@@ -296,6 +317,13 @@ describe('a token', () => {
       'v',
     ]);
     expect(await client.run('reset', 'get app:k')).toEqual([{ '+': 'RESET' }, error(/^NOAUTH/)]);
+  });
+
+  it('is required before a script is cached', async () => {
+    const redis = new SimRedis((await secureCluster()).cluster);
+    const add = vi.spyOn(redis.listener('n1').scriptCache, 'add');
+    expect(await redis.connect('n1').call(['script', 'load', 'return 1'])).toEqual(error(/^NOAUTH/));
+    expect(add).not.toHaveBeenCalled();
   });
 
   it('loses a grant on its open connection, even in the middle of a block', async () => {

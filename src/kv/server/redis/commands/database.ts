@@ -124,15 +124,35 @@ async function countKeys(session: Session, _args: Args, context: ServeContext): 
   return count;
 }
 
-/** Repeats the deletions that fail, as long as others succeed. Returns the error otherwise. */
-async function deleteAll(session: Session, names: readonly Buffer[], context: ServeContext): Promise<ApiError | null> {
-  const condition = { kind: 'none' } as const;
-  let left = names.map((key): KvRequest => ({ kind: 'delete', key, condition, idempotency: null }));
+type Listed = Pick<ListedItem, 'key' | 'revision'>;
+
+/**
+ * Repeats the deletions that fail, as long as others succeed. Returns the error otherwise.
+ *
+ * A delayed attempt could arrive after the reply, and delete a newer value. So a deletion names the revision that was
+ * listed, which is cheaper than an idempotency key. It gets one only if the key has changed since.
+ */
+async function deleteAll(session: Session, keys: readonly Listed[], context: ServeContext): Promise<ApiError | null> {
+  let left = keys.map(
+    ({ key, revision }): KvRequest => ({
+      kind: 'delete',
+      key,
+      condition: { kind: 'revision', revision },
+      idempotency: null,
+    }),
+  );
   while (left.length > 0) {
     const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true });
     const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
     if (errors.length === left.length) return errors[0]!;
-    left = left.filter((_, i) => outcomes[i]!.kind === 'failed');
+    left = left.flatMap((request, i): KvRequest[] => {
+      const outcome = outcomes[i]!;
+      if (outcome.kind === 'failed') return [request];
+      if (outcome.kind !== 'precondition_failed' || outcome.revision === null) return [];
+      return [
+        { kind: 'delete', key: request.key, condition: { kind: 'none' }, idempotency: context.nextIdempotency() },
+      ];
+    });
   }
   return null;
 }
@@ -142,13 +162,13 @@ async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext
   const allowance = context.allowance ?? UNLIMITED;
   const [memory, work] = [allowance.hold('redis keys'), allowance.work('redis flush')];
   while (walk.position !== null) {
-    const names = (await walk.next(PAGE_KEYS, context)).map(({ key }) => key);
-    if (!memory.trySet(names.reduce((sum, { length }) => sum + length + 4 * ELEMENT_BYTES, 0)))
+    const listed = (await walk.next(PAGE_KEYS, context)).map(({ key, revision }) => ({ key, revision }));
+    if (!memory.trySet(listed.reduce((sum, { key }) => sum + key.length + 4 * ELEMENT_BYTES, 0)))
       throw new CommandError(errorReply(OVER_BUDGET));
-    while (names.length > 0 && !context.isCancelled?.()) {
-      const batch = names.splice(0, BATCH_OPS_MAX);
+    while (listed.length > 0 && !context.isCancelled?.()) {
+      const batch = listed.splice(0, BATCH_OPS_MAX);
       const hasRoom = await work.reserve(workOf(batch.length, 0), context.timeoutMs / 2);
-      session.check(batch.map(toWrite));
+      session.check(batch.map(({ key }) => toWrite(key)));
       allowance.countOperations(batch.length);
       const error = hasRoom ? await deleteAll(session, batch, context) : OVER_BUDGET;
       work.set(0);

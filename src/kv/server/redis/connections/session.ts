@@ -17,6 +17,7 @@ import {
   OK,
   type Protocol,
   type Reply,
+  replyBytes,
   replyOf,
 } from '../protocol/reply.js';
 import type { Request } from '../protocol/request-parser.js';
@@ -36,6 +37,11 @@ const IDENTITY_MS = 500;
 const QUEUED: Reply = { status: 'QUEUED' };
 /** In RESP2 a client could not tell other replies from messages. */
 const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/;
+/** A block can hold 100,000 commands such as COMMAND, whose replies the limits of a step do not cover. */
+const SERVED_BYTES_MAX = 1_048_576;
+const REPLIES_TOO_LARGE: Reply = {
+  error: `ERR replies too large: the limit for commands without keys in one transaction is ${SERVED_BYTES_MAX} bytes`,
+};
 const NO_AUTH = 'NOAUTH Authentication required.';
 
 /** Leaves room for the keys and the overhead of the arguments, beside the values of a step. */
@@ -139,6 +145,9 @@ export class ClientSession implements Session {
     try {
       if (!Array.isArray(request)) throw new CommandError(request);
       command = findCommand(request);
+      // This comes first, because `callOf` puts a script in the cache.
+      if (!command.allowsAnonymous && !this.isAuthenticated)
+        throw new CommandError({ error: NO_AUTH, code: 'unauthenticated' });
       this.#accept(callOf(command, request, this.#block?.database ?? this.database, this.scripts));
     } catch (error) {
       const reply = replyOf(error);
@@ -157,7 +166,6 @@ export class ClientSession implements Session {
   #accept(call: Call): void {
     const { command, args, bytes } = call;
     if (!command.allowsAnonymous) {
-      if (!this.isAuthenticated) throw new CommandError({ error: NO_AUTH, code: 'unauthenticated' });
       this.check(requirementsOf(call));
       this.#peer.admit(call);
     }
@@ -236,15 +244,24 @@ export class ClientSession implements Session {
   /** Returns the reply to a command, or to a block, that may change the session. */
   async #serve(calls: readonly Call[], result: StepResult | undefined, requester: Requester): Promise<Reply> {
     const { allowance, span, isCancelled, inTurn } = requester;
-    const context = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance, span, isCancelled, inTurn };
+    const base = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance, span, isCancelled };
+    const context = { ...base, inTurn, nextIdempotency: () => this.node.executor.store.nextIdempotency() };
     const serve = async ({ command, args }: Call): Promise<Reply> => command.serve!(this, args, context);
     if (result === undefined) return serve(calls[0]!).catch(replyOf);
     this.database = result.database;
     if (!Array.isArray(result.reply)) return result.reply;
     const replies: Reply[] = [];
     let next = 0;
-    for (const call of calls)
-      replies.push(call.command.serve ? await serve(call).catch(replyOf) : result.reply[next++]);
+    let servedBytes = 0;
+    for (const call of calls) {
+      if (call.command.serve === undefined) {
+        replies.push(result.reply[next++]);
+        continue;
+      }
+      const reply = servedBytes > SERVED_BYTES_MAX ? REPLIES_TOO_LARGE : await serve(call).catch(replyOf);
+      servedBytes += replyBytes(reply);
+      replies.push(reply);
+    }
     return replies;
   }
 
