@@ -1,4 +1,4 @@
-/** Converts keys and prefixes to ranges. */
+/** Converts keys and prefixes to ranges, and describes the cheapest way to list one. */
 import type { KeyRange } from './keys.js';
 import type { WatchFilter } from './watch.js';
 
@@ -20,3 +20,12 @@ export const rangeOf = ({ kind, bytes }: WatchFilter): KeyRange => ({
 /** Returns the bound at which a page stops just short of `key`: the next page's start, or its end in a reverse list. */
 export const boundBefore = (key: Buffer, reverse: boolean): Buffer =>
   reverse ? Buffer.concat([key, Buffer.of(0)]) : Buffer.from(key);
+
+/** With a range and a limit, the request for a page of keys that need not be a snapshot. */
+export const LIST_KEYS = {
+  kind: 'list',
+  keysOnly: true,
+  atomic: false,
+  consistency: 'linearizable',
+  maxStalenessMs: null,
+} as const;

@@ -2,14 +2,8 @@
 import type { Clock } from '../../../raft/index.js';
 import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
 import type { DeleteRangeOutcome, KeyRange, KvRequest, KvService, RequestContext } from '../../api/index.js';
+import { LIST_KEYS } from '../../api/key-range.js';
 
-const LIST_KEYS = {
-  kind: 'list',
-  keysOnly: true,
-  atomic: false,
-  consistency: 'linearizable',
-  maxStalenessMs: null,
-} as const;
 const CANCELLED = { kind: 'failed', error: { code: 'unavailable', detail: 'the request was cancelled' } } as const;
 
 export async function deleteRange(

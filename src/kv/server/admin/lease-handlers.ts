@@ -3,7 +3,7 @@ import type { leaseAdminRoutes } from '../../api/admin/leases.js';
 import { formatDuration } from '../../api/duration.js';
 import { leaseKey } from '../../api/format/lease-codec.js';
 import type { Handlers, ListOutcome } from '../../api/index.js';
-import { prefixSuccessor } from '../../api/key-range.js';
+import { LIST_KEYS, prefixSuccessor } from '../../api/key-range.js';
 import { LEASE_ID_DIGITS, leaseIdOf, leaseTtlMs } from '../../api/leases.js';
 import { subjectOf } from '../../api/reserved-keys.js';
 import { fail, ok } from '../../api/result.js';
@@ -11,17 +11,13 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import { background } from '../../data/lease/store-calls.js';
 import type { AdminContext } from './admin-context.js';
 
-const PAGE = { kind: 'list', limit: 1_000, keysOnly: true, atomic: false } as const;
-const LINEARIZABLE = { consistency: 'linearizable', maxStalenessMs: null } as const;
+const PAGE = { ...LIST_KEYS, limit: 1_000 };
 
 const nameOf = (key: Buffer): string => subjectOf(key).toString();
 
 export function leaseHandlers({ kv, clock }: AdminContext): Handlers<typeof leaseAdminRoutes> {
   const list = (from: string, prefix: string, timeoutMs: number): Promise<ListOutcome> =>
-    kv.list(
-      { ...PAGE, ...LINEARIZABLE, start: leaseKey(from), end: prefixSuccessor(leaseKey(prefix)) },
-      background(timeoutMs),
-    );
+    kv.list({ ...PAGE, start: leaseKey(from), end: prefixSuccessor(leaseKey(prefix)) }, background(timeoutMs));
   return {
     async leases({ from = '' }, timeoutMs) {
       const page = await list(from, '', timeoutMs);

@@ -1,16 +1,9 @@
 /** Reads the names with some prefixes in order, a page at a time. */
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { KeyRange, KvService, ListedItem, RequestContext } from '../../../api/index.js';
+import { LIST_KEYS } from '../../../api/key-range.js';
 import { type Bytes, CommandError, errorReply, toBuffer } from '../protocol/reply.js';
 import { prefixRange } from './grants.js';
-
-const LIST_KEYS = {
-  kind: 'list',
-  keysOnly: true,
-  atomic: false,
-  consistency: 'linearizable',
-  maxStalenessMs: null,
-} as const;
 
 export class KeyWalk {
   readonly #kv: KvService;
