@@ -119,7 +119,7 @@ export class WriteHolds {
     this.#end([...this.#holds.keys()]);
   }
 
-  /** True if no write has to be passed to `delay`. */
+  /** True if no write has to be given to `pass`. */
   get isIdle(): boolean {
     return this.#holds.size === 0;
   }

@@ -11,6 +11,9 @@ export const syntaxError = (): CommandError => new CommandError('ERR syntax erro
 export const arityError = (name: string): CommandError =>
   new CommandError(`ERR wrong number of arguments for '${name}' command`);
 
+export const databaseWideError = (name: string): CommandError =>
+  new CommandError(`ERR '${name}' works on a whole database, which cannot be part of an atomic step`);
+
 /** Returns a keyword in lower case. It is cut short first, because an argument can have megabytes. */
 export const keyword = (arg: Bytes): string => arg.slice(0, 64).toLowerCase();
 

@@ -1,7 +1,7 @@
 /** Collects commands into a step: a single one, or those between MULTI and EXEC. */
 import type { Requirement } from '../../../api/access.js';
 import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
-import { databaseNumber } from '../commands/arguments.js';
+import { databaseNumber, databaseWideError } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
 import { nameOf, TOO_MANY_KEYS } from '../keyspace/workspace.js';
 import { type Bytes, CommandError, ELEMENT_BYTES, replyOf, toBuffer } from '../protocol/reply.js';
@@ -72,8 +72,7 @@ export class Block {
     const { command, args } = call;
     if (command.inBlock === 'rejected')
       throw new CommandError(`ERR Command '${command.name}' not allowed inside a transaction`);
-    if (command.isDatabaseWide)
-      throw new CommandError(`ERR '${command.name}' works on a whole database, which cannot be part of an atomic step`);
+    if (command.isDatabaseWide) throw databaseWideError(command.name);
     if (this.isAborted) return;
     for (const name of call.names) this.#names.add(name);
     if (this.#names.size > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);

@@ -2,15 +2,15 @@
 import { type Principal, toWrite } from '../../../api/access.js';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { Message } from '../../../api/index.js';
-import { rangeOf } from '../../../api/key-range.js';
 import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../../api/redis-keys.js';
 import { type Bytes, CommandError, toBuffer } from '../protocol/reply.js';
+import { prefixRange } from './grants.js';
 
 /** Leaves room for the notifications of the longest key. */
 const CHANNEL_BYTES_MAX = KEY_BYTES_MAX + 16;
 const NOTIFICATION = /^__key(space|event)@(?:(0|[1-9]\d?)__:)?/;
 const DATABASES = Array.from({ length: REDIS_DATABASES }, (_, database) => database);
-const ALL_DATABASES = rangeOf({ kind: 'prefix', bytes: toBuffer(REDIS_PREFIX) });
+const ALL_DATABASES = prefixRange(REDIS_PREFIX);
 
 /** @throws CommandError if it is too long */
 export function checkChannel(channel: Bytes): void {

@@ -110,7 +110,7 @@ export class Workspace {
    * results of such a run are void.
    */
   readonly missing = new Set<Bytes>();
-  /** What has been published. Whoever runs the commands takes it from here. */
+  /** The messages of the current command. `runStep` moves them to the step's result. */
   readonly messages: Message[] = [];
   /** Set once a limit on all commands together is exceeded. A script cannot catch that. */
   failure: ErrorReply | null = null;

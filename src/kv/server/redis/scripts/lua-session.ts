@@ -1,7 +1,7 @@
 /** Runs groups of steps during one run of the Lua runtime, and serves the calls that the runtime makes. */
 import { createHash } from 'node:crypto';
 import type { ReplyValue } from 'lua-redis-wasm';
-import { keyword } from '../commands/arguments.js';
+import { databaseWideError, keyword } from '../commands/arguments.js';
 import type { Args, Command } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { UNSUPPORTED } from '../commands/unsupported.js';
@@ -58,8 +58,7 @@ function commandInScript(args: Args, isReadOnly: boolean): Command {
     const limit = UNSUPPORTED.get(keyword(args[0]!));
     throw new CommandError(`ERR Unknown command called from script${limit ? `: not supported; ${limit}` : ''}`);
   }
-  if (command.isDatabaseWide)
-    throw new CommandError(`ERR '${command.name}' works on a whole database, which cannot be part of an atomic step`);
+  if (command.isDatabaseWide) throw databaseWideError(command.name);
   if (command.run === undefined) throw new CommandError('ERR This Valkey command is not allowed from script');
   if (isReadOnly && (command.access === 'readwrite' || command.name === 'publish'))
     throw new CommandError('ERR Write commands are not allowed from read-only scripts.');

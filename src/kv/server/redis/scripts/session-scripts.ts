@@ -69,13 +69,12 @@ export class SessionScripts {
     const isBySha = name.startsWith('evalsha');
     if (isBySha && args[1]!.length !== SHA_LENGTH) throw new CommandError(NO_SCRIPT);
     const keyCount = name === 'script|load' ? null : keyCountOf(args);
-    const source = isBySha ? this.#find(args[1]!)?.source : args[keyCount === null ? 2 : 1];
+    const cached = isBySha ? this.#find(args[1]!) : undefined;
+    const source = isBySha ? cached?.source : args[keyCount === null ? 2 : 1];
     if (source === undefined) throw new CommandError(NO_SCRIPT);
     const flags = flagsOf(source);
     const token = this.#token();
-    const script = isBySha
-      ? this.#find(args[1]!)!
-      : this.#cache.add(token, source, keyCount === null ? 'loaded' : 'evaluated');
+    const script = cached ?? this.#cache.add(token, source, keyCount === null ? 'loaded' : 'evaluated');
     const isReadOnly = flags?.includes('no-writes') ?? name.endsWith('_ro');
     if (name.endsWith('_ro') && !isReadOnly)
       throw new CommandError('ERR Can not execute a script with write flag using *_ro command.');
