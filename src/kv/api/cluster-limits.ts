@@ -24,6 +24,8 @@ export const BATCH_OPS_MAX = 1_000;
 export const JSON_BODY_BYTES_MAX = 4 * 1_048_576;
 /** Maximum number of fields and array elements in a JSON body. The largest batch has 11,000. */
 export const JSON_VALUES_MAX = 16_384;
+/** How long a node tries a request that names no timeout. It outlasts an election or a cutover. */
+export const REQUEST_TIMEOUT_MS = 8_000;
 /** A replica that lags by more than this serves neither stale nor session reads. */
 export const STALENESS_MS_MAX = 10_000;
 /** 100 years, which keeps expiry times far below 2^53. */

@@ -2,12 +2,12 @@
  * Parses query strings. Unknown and repeated parameters are rejected: ignoring a misspelled `tll=5s` would store a key
  * that never expires.
  */
+import { REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
 import { DURATION_RULE, parseDuration } from '../../../api/duration.js';
 import { fail } from '../../../api/result.js';
 import { decodePercent } from './percent.js';
 import type { Rejection } from './response.js';
 
-const TIMEOUT_MS_DEFAULT = 8_000;
 const TIMEOUT_MS_MAX = 60_000;
 
 export type Parsed<T> = { readonly ok: true; readonly value: T } | Rejection;
@@ -75,7 +75,7 @@ export function durationParameter(query: Query, name: string, maxMs: number, max
 
 export function timeoutParameter(query: Query): Parsed<number> {
   const timeout = durationParameter(query, 'timeout', TIMEOUT_MS_MAX, '60s');
-  return timeout.ok ? { ok: true, value: timeout.value ?? TIMEOUT_MS_DEFAULT } : timeout;
+  return timeout.ok ? { ok: true, value: timeout.value ?? REQUEST_TIMEOUT_MS } : timeout;
 }
 
 /** Parses a decimal integer without sign or leading zeros. Returns NaN for anything else. */

@@ -7,7 +7,7 @@
 import type { Socket } from 'node:net';
 import type { Caller } from '../../../api/access.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { TXN_NARROW_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { REQUEST_TIMEOUT_MS, TXN_NARROW_KEYS_MAX } from '../../../api/cluster-limits.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { ApiError } from '../../../api/index.js';
 import type { ApiMetrics, RequestLog } from '../../../api/request-observers.js';
@@ -35,7 +35,6 @@ import {
   RequestParser,
 } from '../protocol/request-parser.js';
 import type { Budget } from '../pubsub/feed.js';
-import { TIMEOUT_MS } from '../steps/group.js';
 import type { Call } from './block.js';
 import { ClientSession, type Peer, requestBytesMax, type SessionServices } from './session.js';
 
@@ -340,7 +339,7 @@ export class Connection implements Peer {
     };
     // A waiter's memory is not counted, so only one that has little may wait.
     if (receivedBytes > PAUSED_BYTES) onResult(false);
-    else hold.whenReserved(bytes, TIMEOUT_MS / 2, onResult);
+    else hold.whenReserved(bytes, REQUEST_TIMEOUT_MS / 2, onResult);
     return false;
   }
 

@@ -2,6 +2,7 @@
  * A connection's state and its pipeline of commands, without the socket. Commands take effect in order. Consecutive
  * steps are submitted together, so that a pipeline needs few commits.
  */
+
 import type { AuthService, Caller, Requirement } from '../../../api/access.js';
 import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
 import type { RequestContext } from '../../../api/index.js';
@@ -27,8 +28,9 @@ import { type Outlet, Subscriber } from '../pubsub/subscriber.js';
 import type { ScriptCache } from '../scripts/script-cache.js';
 import { SessionScripts } from '../scripts/session-scripts.js';
 import type { Executor } from '../steps/executor.js';
-import { GROUP_BYTES_MAX, type Requester, TIMEOUT_MS } from '../steps/group.js';
+import { GROUP_BYTES_MAX, type Requester } from '../steps/group.js';
 import type { Step, StepResult } from '../steps/step.js';
+import { contextOf } from '../steps/store.js';
 import { Block, type Call, callOf, requirementsOf, stepOf } from './block.js';
 
 const PIPELINE_MAX = 1_000;
@@ -243,9 +245,8 @@ export class ClientSession implements Session {
 
   /** Returns the reply to a command, or to a block, that may change the session. */
   async #serve(calls: readonly Call[], result: StepResult | undefined, requester: Requester): Promise<Reply> {
-    const { allowance, span, isCancelled, inTurn } = requester;
-    const base = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance, span, isCancelled };
-    const context = { ...base, inTurn, nextIdempotency: () => this.node.executor.store.nextIdempotency() };
+    const nextIdempotency = () => this.node.executor.store.nextIdempotency();
+    const context = { ...contextOf(requester), inTurn: requester.inTurn, nextIdempotency };
     const serve = async ({ command, args }: Call): Promise<Reply> => command.serve!(this, args, context);
     if (result === undefined) return serve(calls[0]!).catch(replyOf);
     this.database = result.database;

@@ -5,7 +5,7 @@ import type { ApiError, KvService, Message, WatchEvent, WatchStream } from '../.
 import { runInTurn } from '../commands/definition.js';
 import { notificationsOf } from '../keyspace/channels.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
-import { TIMEOUT_MS } from '../steps/group.js';
+import { contextOf } from '../steps/store.js';
 
 /** A part of a client's share of the node that outlasts a command. */
 export interface Budget {
@@ -58,7 +58,7 @@ export class Feed {
     const isCancelled = (): boolean => this.#isClosed;
     const result = await kv.watch(
       { filter: { kind: 'prefix', bytes: toBuffer(prefix) }, cursor: null, initial: false, encode },
-      { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance: budget.allowance, isCancelled },
+      contextOf({ allowance: budget.allowance, isCancelled }),
     );
     if (!result.ok) return result.error;
     this.#stream = result.value;

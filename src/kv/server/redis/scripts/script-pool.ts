@@ -2,9 +2,10 @@
  * Runs scripts in two threads: first in one that allows a few milliseconds, and if that is too little, in one with the
  * real limit. So a script that never ends delays short ones only briefly. See docs/design/redis.md.
  */
+
+import { REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
 import { type Snapshot, stepBytesMax, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
-import { TIMEOUT_MS } from '../steps/group.js';
 import {
   isScriptUse,
   type Run,
@@ -166,7 +167,7 @@ export class ScriptPool implements ScriptRunner {
       return true;
     }
     // Jobs in the fast thread wait long only while it starts, or on an overloaded machine.
-    if (this.#options.monotonicMs() - waiting.sinceMs > (tier.isSlow ? WAIT_MS_MAX : TIMEOUT_MS)) {
+    if (this.#options.monotonicMs() - waiting.sinceMs > (tier.isSlow ? WAIT_MS_MAX : REQUEST_TIMEOUT_MS)) {
       this.#fail(waiting, stoppedAt(waiting, 0), 'busy');
       return true;
     }

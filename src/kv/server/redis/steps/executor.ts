@@ -5,10 +5,10 @@ import type { Result } from '../../../api/result.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { errorReply, type Reply, replyOf, toBuffer } from '../protocol/reply.js';
-import { failedResult, Group, type GroupServices, type Job, type Requester, TIMEOUT_MS } from './group.js';
+import { failedResult, Group, type GroupServices, type Job, type Requester } from './group.js';
 import { HotKeys } from './hot-keys.js';
 import { mayBeSlow, type Step, type StepResult } from './step.js';
-import { bytesFound, Store } from './store.js';
+import { bytesFound, contextOf, Store } from './store.js';
 
 export interface ExecutorOptions extends Pick<GroupServices, 'scripts' | 'valueBytes' | 'monotonicMs'> {
   readonly kv: KvService;
@@ -66,7 +66,6 @@ export class Executor {
     const step = job.steps[0]!;
     if (step.watched !== null || step.failure !== null) return false;
     const { store, valueBytes } = this.#services;
-    const { allowance, span, isCancelled } = job.requester;
     const args = step.calls[0]!;
     let call: DirectCall | null | undefined;
     try {
@@ -76,8 +75,7 @@ export class Executor {
       return true;
     }
     if (!call) return false;
-    const context = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: '', allowance, span, isCancelled };
-    store.run(call.request, step.names, step.bytes, context).then((result) => {
+    store.run(call.request, step, contextOf(job.requester)).then((result) => {
       const reply = directReply(call, result, job.requester);
       if (reply === undefined) this.#submit(job);
       else job.resolve([{ reply, database: step.database, accesses: null }]);

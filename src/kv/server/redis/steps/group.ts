@@ -4,7 +4,7 @@
  */
 import { type Caller, toRead, toWrite } from '../../../api/access.js';
 import { type Allowance, type Hold, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { REQUEST_TIMEOUT_MS, TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
 import type { ApiError, Idempotency, RequestContext, Reservation } from '../../../api/index.js';
 import type { Span } from '../../../api/tracing.js';
 import { runInTurn } from '../commands/definition.js';
@@ -22,10 +22,8 @@ import {
   type Step,
   type StepResult,
 } from './step.js';
-import { bytesFound, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
+import { bytesFound, contextOf, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
 
-/** As over HTTP. It outlasts an election or a cutover. */
-export const TIMEOUT_MS = 8_000;
 /** A commit that ran out of time would have an unknown outcome, so a late one may exceed the timeout. */
 const COMMIT_MS_MIN = 3_000;
 /** Steps are run together up to this size of their arguments. */
@@ -106,7 +104,7 @@ export class Group {
     this.waiting = jobs;
     this.#requester = jobs[0]!.requester;
     this.#memory = this.#requester.allowance.hold('redis');
-    this.#deadlineMs = services.monotonicMs() + TIMEOUT_MS;
+    this.#deadlineMs = services.monotonicMs() + REQUEST_TIMEOUT_MS;
     this.#admit(TXN_KEYS_MAX);
     // Other steps reveal what they read by running on an empty snapshot, which for a script is too costly.
     if (this.#steps.some(({ hasScript }) => hasScript)) this.#reads = [...this.names];
@@ -139,10 +137,9 @@ export class Group {
   }
 
   #context(minMs = 1): RequestContext {
-    const { allowance, span } = this.#requester;
     const timeoutMs = Math.max(minMs, Math.ceil(this.#deadlineMs - this.#services.monotonicMs()));
     const isCancelled = (): boolean => this.#jobs.every(({ requester }) => requester.isCancelled());
-    return { timeoutMs, noForward: false, requestId: '', allowance, span, isCancelled };
+    return contextOf({ ...this.#requester, isCancelled }, timeoutMs);
   }
 
   async #runRound(): Promise<void> {
@@ -150,7 +147,7 @@ export class Group {
     if (this.#steps.every(({ failure }) => failure !== null))
       return this.#finish(this.#steps.map((step) => failedResult(step, step.failure!)));
     if (monotonicMs() >= this.#deadlineMs || this.#context().isCancelled!()) {
-      const detail = `the command could not be completed within ${TIMEOUT_MS} ms; its keys kept changing`;
+      const detail = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms; its keys kept changing`;
       return this.#onError({ code: 'unavailable', detail });
     }
     if (this.#reserved === null && hotKeys.includesAny(this.#reads)) await this.#reserve();
@@ -308,7 +305,7 @@ export class Group {
     for (const step of affected.length > 0 ? affected : steps) step.failure = failure;
     this.#reads = [];
     this.#neededBytes = 0;
-    this.#deadlineMs = monotonicMs() + TIMEOUT_MS;
+    this.#deadlineMs = monotonicMs() + REQUEST_TIMEOUT_MS;
   }
 
   /** Continues with the first `count` steps only. */

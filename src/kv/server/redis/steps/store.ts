@@ -1,6 +1,7 @@
 /** The requests to the key-value service by which steps are read and committed. */
+
 import { type Hold, OVER_BUDGET, type Size, UNCOUNTED_BYTES, UNLIMITED, workOf } from '../../../api/allowance.js';
-import { TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { REQUEST_TIMEOUT_MS, TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type {
   Compare,
@@ -16,11 +17,17 @@ import type {
 import { type Failure, ok, type Result } from '../../../api/result.js';
 import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
+import type { Step } from './step.js';
 
 const UNCONDITIONAL: Condition = { kind: 'none' };
 /** A generated key is never used for another request, so there is nothing to tell apart. */
 const FINGERPRINT = new Uint8Array(FINGERPRINT_BYTES);
 const NO_ROOM: Failure = { ok: false, error: OVER_BUDGET };
+
+export const contextOf = (
+  { allowance, span, isCancelled }: Pick<RequestContext, 'allowance' | 'span' | 'isCancelled'>,
+  timeoutMs = REQUEST_TIMEOUT_MS,
+): RequestContext => ({ timeoutMs, noForward: false, requestId: '', allowance, span, isCancelled });
 
 const getOf = (name: Bytes): KvRequest => ({
   kind: 'get',
@@ -93,17 +100,13 @@ export class Store {
     return ok(result.value.map((outcome) => (outcome.kind === 'found' ? outcome.revision : 0)));
   }
 
-  /**
-   * Runs requests atomically. A value that is not a number gives no outcome, instead of an error.
-   * @param bytes the size of their values
-   */
+  /** Runs one request for each name of the step, atomically. A value that is not a number gives no outcome. */
   run(
     build: (key: Buffer, idempotency: Idempotency | null) => KvRequest,
-    names: readonly Bytes[],
-    bytes: number,
+    { names, bytes, isReadOnly }: Step,
     context: RequestContext,
   ): Promise<Result<readonly KvOutcome[]>> {
-    const idempotency = this.nextIdempotency();
+    const idempotency = isReadOnly ? null : this.nextIdempotency();
     return this.#inTurn(names, bytes, context, () => {
       if (names.length === 1) return this.#execute(build(toBuffer(names[0]!), idempotency), context);
       const requests = names.map((name) => build(toBuffer(name), null));
