@@ -10,11 +10,14 @@ export interface Valkey {
   /** `redis://127.0.0.1:PORT` */
   readonly url: string;
   readonly port: number;
+  readonly pid: number;
   close(): Promise<void>;
 }
 
 /** valkey-cli comes in the same package. Use both as `skip(!hasValkey(), NEEDS_VALKEY)`. */
-export const hasValkey = (): boolean => spawnSync('valkey-server', ['--version']).status === 0;
+export const hasValkey = (): boolean => valkeyVersion() !== undefined;
+export const valkeyVersion = (): string | undefined =>
+  / v=(\S+)/.exec(spawnSync('valkey-server', ['--version'], { encoding: 'utf8' }).stdout ?? '')?.[1];
 export const NEEDS_VALKEY = 'needs valkey-server on the PATH';
 
 /**
@@ -37,5 +40,5 @@ export async function startValkey(flags: readonly string[] = []): Promise<Valkey
     await close();
     throw error;
   }
-  return { url, port, close };
+  return { url, port, pid: server.pid!, close };
 }

@@ -1,19 +1,22 @@
 /**
- * `npm run bench`: compares Quorate with etcd 3.7 and writes the results to docs/benchmarks.md, which describes the
- * method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
+ * `npm run bench`: compares Quorate with etcd 3.7 and Valkey, and writes the results to docs/benchmarks.md, which
+ * describes the method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
  */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { readFlags, someOf, valued, whole } from '../../command-line.js';
+import { valkeyVersion } from '../../support/valkey.js';
 import { CHECKOUT } from '../support/client-load.js';
+import { buildIn } from '../support/cluster.js';
 import { figure, MACHINE } from '../support/output.js';
 import { chart } from './chart.js';
 import { checkEtcd } from './etcd.js';
 import { PARTS, ROUNDS } from './parts.js';
 import { type Row, replaceGenerated, tableRow, tables } from './report.js';
-import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher } from './systems.js';
+import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher, valkeyLauncher } from './systems.js';
 
 const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
+const NEED_GO: typeof PART_NAMES = ['batches', 'redis', 'nodes', 'ycsb'];
 const DEFAULT_SHARDS = 2;
 const CHART = 'images/benchmarks.svg';
 const RESULTS = join(CHECKOUT, '.tmp/bench.json');
@@ -22,10 +25,11 @@ const flags = readFlags(
   {
     script: 'bench',
     about: 'Measure three local nodes. A run of all parts with --etcd updates docs/benchmarks.md.',
-    examples: { '--etcd .tmp/etcd': 'the whole comparison, in about 15 minutes', '--parts basic': 'PUT and GET alone' },
+    examples: { '--etcd .tmp/etcd': 'the whole comparison, in about 20 minutes', '--parts basic': 'PUT and GET alone' },
   },
   {
     etcd: valued('the etcd 3.7 program to compare with', checkEtcd),
+    baseline: valued('a built checkout to compare the cost of batches with', String),
     parts: someOf('what to measure', PART_NAMES),
     seconds: { ...whole('duration of a round'), default: '5' },
     keys: { ...whole('keys in the large part; YCSB has a tenth, the others a hundredth', 100), default: '1000000' },
@@ -33,9 +37,11 @@ const flags = readFlags(
   },
 );
 const { etcd } = flags;
+const valkey = valkeyVersion();
+const others = [etcd && `etcd ${etcd.version}`, valkey && `Valkey ${valkey}`].filter(Boolean).join(' and ');
 const keys = { large: flags.keys, ycsb: Math.round(flags.keys / 10), small: Math.round(flags.keys / 100) };
 const conditions = [
-  `Measured ${etcd ? `beside etcd ${etcd.version} ` : ''}on ${MACHINE},`,
+  `Measured ${others && `beside ${others} `}on ${MACHINE},`,
   `in ${ROUNDS} rounds of ${flags.seconds} s, with ${figure(keys.small)} keys (YCSB: ${figure(keys.ycsb)}).`,
 ].join('\n');
 
@@ -46,9 +52,14 @@ function earlierResults(): Record<string, Row[]> {
   return earlier.results;
 }
 
-function publish(title: string, rows: readonly Row[]): void {
+function publish(title: string, allRows: readonly Row[]): void {
+  // The page does not say what the baseline was.
+  const rows = allRows.filter(({ section }) => section !== 'baseline');
   const page = join(CHECKOUT, 'docs/benchmarks.md');
-  writeFileSync(join(dirname(page), CHART), chart(title, `Three nodes each, 100-byte values, ${MACHINE}`, rows));
+  writeFileSync(
+    join(dirname(page), CHART),
+    chart(title, `Three nodes each unless stated, 100-byte values, ${MACHINE}`, rows),
+  );
   writeFileSync(
     page,
     replaceGenerated(readFileSync(page, 'utf8'), `![${title}](${CHART})\n\n${conditions}\n\n${tables(rows)}`),
@@ -62,16 +73,23 @@ console.log('Building the load generator');
 const hasGo = buildGenerator();
 if (etcd && !hasGo) throw new Error('could not build the load generator; the comparison needs Go 1.26 or newer');
 if (!hasGo)
-  console.log('That needs Go 1.26 or newer. Using the Node.js generator instead, and skipping YCSB and Redis.');
-if (!etcd) console.log('Measuring Quorate alone. Pass --etcd for the comparison.');
+  console.log(
+    'That needs Go 1.26 or newer. Using the Node.js generator instead, and skipping the parts that it lacks.',
+  );
+if (!etcd) console.log('Pass --etcd for the comparison with etcd.');
+if (!valkey) console.log('Put valkey-server on the PATH for the comparison with Valkey.');
 
-for (const part of flags.parts.filter((name) => hasGo || (name !== 'ycsb' && name !== 'redis'))) {
+for (const part of flags.parts.filter((name) => hasGo || !NEED_GO.includes(name))) {
   console.log(`\nPart: ${part}`);
   const rows: Row[] = [];
   await PARTS[part]({
-    contenders: [quorateLauncher('Quorate', DEFAULT_SHARDS, hasGo), ...(etcd ? [etcdLauncher(etcd)] : [])],
+    contenders: [quorateLauncher('Quorate', { shards: DEFAULT_SHARDS }, hasGo), ...(etcd ? [etcdLauncher(etcd)] : [])],
     redis: redisLauncher(DEFAULT_SHARDS),
-    withShards: (count) => quorateLauncher(`${count}-shard cluster`, count, hasGo),
+    valkey: valkey === undefined ? undefined : valkeyLauncher,
+    baseline: flags.baseline
+      ? quorateLauncher('baseline', { shards: DEFAULT_SHARDS, ...buildIn(flags.baseline) }, hasGo)
+      : undefined,
+    withShards: (shards, nodes = 3) => quorateLauncher(`${shards}-shard cluster`, { shards, nodes }, hasGo),
     keys,
     durationMs: flags.seconds * 1000,
     report: (row) => {

@@ -1,9 +1,9 @@
 /** The measurements of the comparison. Each part runs on new clusters, so the parts are independent. */
 import { CALLERS } from '../support/client-load.js';
 import { alternate, medianBy } from '../support/compare.js';
-import type { LoadResult } from '../support/http-load.js';
+import { type LoadResult, WARMUP_MS } from '../support/http-load.js';
 import { figure, printLoad } from '../support/output.js';
-import { memoryOf, whenIdle } from '../support/process-usage.js';
+import { cpuTimeMs, memoryOf, whenIdle } from '../support/process-usage.js';
 import type { Row } from './report.js';
 import { type Job, type Launcher, type System, withSystems } from './systems.js';
 
@@ -15,13 +15,21 @@ const OPERATIONS = [
 ] as const;
 const YCSB = { a: '50% updates', b: '5% updates', c: 'reads only', e: 'short scans', f: 'read-modify-write' };
 const SHARD_COUNTS = [16, 64];
+const NODE_COUNTS = [3, 9];
+/** Enough for every node of the largest cluster to combine writes in its messages. */
+const SCALING_CLIENTS = 576;
+/** `keys` is fixed in the load generator. */
+const BATCH = { keys: 100, clients: 8 };
 
 export interface Setup {
   /** Quorate, then etcd if there is one. */
   readonly contenders: readonly Launcher[];
   /** Quorate through the Redis protocol. */
   readonly redis: Launcher;
-  readonly withShards: (count: number) => Launcher;
+  readonly valkey: Launcher | undefined;
+  /** Another build of Quorate. */
+  readonly baseline: Launcher | undefined;
+  readonly withShards: (count: number, nodes?: number) => Launcher;
   readonly keys: { readonly small: number; readonly ycsb: number; readonly large: number };
   /** The length of a round. */
   readonly durationMs: number;
@@ -32,6 +40,9 @@ interface Sample extends LoadResult {
   /** The mean over the nodes at the end of the round. */
   readonly residentMib: number;
   readonly ownMib: number;
+  /** CPU time per key, on the node that used most and on all nodes. */
+  readonly busiestUs: number;
+  readonly cpuUs: number;
 }
 
 /** One system's rounds, and its errors including those of the warm-up. */
@@ -41,14 +52,19 @@ interface Series {
 }
 
 async function sample(system: System, job: Job, label: string): Promise<Sample> {
+  const beforeMs = system.pids.map(cpuTimeMs);
   const result = await system.run(job);
+  const keys =
+    (job.workload.endsWith('batch') ? BATCH.keys : 1) * result.perSecond * ((WARMUP_MS + job.durationMs) / 1000);
+  const cpu = system.pids.map((pid, i) => (1000 * (cpuTimeMs(pid) - beforeMs[i]!)) / keys);
+  const [busiestUs, cpuUs] = [Math.max(...cpu), cpu.reduce((sum, each) => sum + each)];
   printLoad(label, result);
   const memory = system.pids.map(memoryOf);
   const meanMib = (field: 'residentBytes' | 'ownBytes') =>
     memory.reduce((sum, node) => sum + node[field], 0) / memory.length / 2 ** 20;
   // Compaction that is still running would slow down the next system.
   await whenIdle(system.pids, Math.min(IDLE_WAIT_MS, job.durationMs));
-  return { ...result, residentMib: meanMib('residentBytes'), ownMib: meanMib('ownBytes') };
+  return { ...result, busiestUs, cpuUs, residentMib: meanMib('residentBytes'), ownMib: meanMib('ownBytes') };
 }
 
 const warmed = new WeakSet<System>();
@@ -73,7 +89,7 @@ async function measure(systems: readonly System[], job: Job, stretch = 1): Promi
   }));
 }
 
-const UNITS = { perSecond: '/s', p99Ms: ' ms', residentMib: ' MiB', ownMib: ' MiB' };
+const UNITS = { perSecond: '/s', p99Ms: ' ms', residentMib: ' MiB', ownMib: ' MiB', busiestUs: ' µs', cpuUs: ' µs' };
 
 function rowOf(name: string, series: readonly Series[], field: keyof typeof UNITS = 'perSecond'): Row {
   const [subject, reference] = series.map(({ samples, errors }) => ({
@@ -101,6 +117,8 @@ export const PARTS = {
           rowOf(`${name}, p99 at ${figure(rate)}/s`, await measure(systems, { workload, durationMs, rate }), 'p99Ms'),
         );
       }
+      const minimal = await measure(systems, { workload: 'get', durationMs, minimal: true });
+      report(rowOf('GET without optional headers', minimal));
     }),
 
   large: ({ contenders, keys, durationMs, report }) =>
@@ -120,14 +138,50 @@ export const PARTS = {
       }
     }),
 
-  redis: ({ redis, contenders, keys, durationMs, report }) =>
-    withSystems([redis, ...contenders.slice(1)], keys.small, async (systems) => {
-      report(rowOf('Redis protocol, GET', await measure(systems, { workload: 'get', durationMs })));
-      const sets = await measure(systems, { workload: 'put', durationMs });
-      report(rowOf('Redis protocol, SET', sets));
-      const [script] = await measure(systems.slice(0, 1), { workload: 'rate-limit', durationMs });
-      report({ ...rowOf('Rate-limit script on one key', [script!, sets[0]!]), section: 'scripts' });
+  batches: ({ contenders, baseline, keys, durationMs, report }) =>
+    withSystems([contenders[0]!, ...(baseline ? [baseline] : [])], keys.small, async ([current, other]) => {
+      const keyed: System = { ...current!, run: (job) => current!.run({ ...job, workload: 'keyed-batch' }) };
+      const job = { workload: 'batch', durationMs, clients: BATCH.clients } as const;
+      const [withKeys, plain, earlier] = await measure([keyed, current!, ...(other ? [other] : [])], job);
+      const name = `Per key in a batch of ${BATCH.keys}, on all nodes`;
+      report({ ...rowOf(name, [withKeys!, plain!], 'cpuUs'), section: 'keyed' });
+      if (earlier) report({ ...rowOf(name, [plain!, earlier], 'cpuUs'), section: 'baseline' });
     }),
+
+  redis: ({ redis, valkey, contenders: [, etcd], keys, durationMs, report }) =>
+    withSystems([redis, ...(etcd ? [etcd] : []), ...(valkey ? [valkey] : [])], keys.small, async (systems) => {
+      const compare = async (workload: 'get' | 'put', name: string): Promise<Series> => {
+        const [ours, ...others] = await measure(systems, { workload, durationMs });
+        report(rowOf(`Redis protocol, ${name}`, [ours!, ...(etcd ? [others[0]!] : [])]));
+        if (valkey) report({ ...rowOf(name, [ours!, others.at(-1)!]), section: 'valkey' });
+        return ours!;
+      };
+      await compare('get', 'GET');
+      const sets = await compare('put', 'SET');
+      const [script] = await measure(systems.slice(0, 1), { workload: 'rate-limit', durationMs });
+      report({ ...rowOf('Rate-limit script on one key', [script!, sets]), section: 'scripts' });
+    }),
+
+  /** Nodes on one host share its cores, so throughput says little. On separate hosts, the busiest node is the limit. */
+  nodes: ({ withShards, contenders, keys, durationMs, report }) =>
+    withSystems(
+      [...NODE_COUNTS.map((count) => withShards(count, count)), ...contenders.slice(1)],
+      keys.small,
+      async (systems) => {
+        const job = { workload: 'put', durationMs, clients: SCALING_CLIENTS } as const;
+        // With more nodes, each takes longer to get enough requests for its JIT compiler.
+        await sample(systems[NODE_COUNTS.length - 1]!, { ...job, durationMs: 8 * durationMs }, 'put, warm-up');
+        const series = await measure(systems, job);
+        for (const [i, count] of NODE_COUNTS.entries()) {
+          const row = rowOf(
+            `${count} nodes with ${count} shards`,
+            [series[i]!, ...series.slice(NODE_COUNTS.length)],
+            'busiestUs',
+          );
+          report({ ...row, section: 'nodes' });
+        }
+      },
+    ),
 
   ycsb: ({ contenders, keys, durationMs, report }) =>
     withSystems(contenders, keys.ycsb, async (systems) => {
@@ -142,10 +196,14 @@ export const PARTS = {
     }),
 
   shards: ({ withShards, keys, durationMs, report }) =>
-    withSystems([1, ...SHARD_COUNTS].map(withShards), keys.small, async (systems) => {
-      const [one, ...many] = await measure(systems, { workload: 'put', durationMs });
-      for (const [i, count] of SHARD_COUNTS.entries()) {
-        report({ ...rowOf(`PUT with ${count} shards`, [many[i]!, one!]), section: 'shards' });
-      }
-    }),
+    withSystems(
+      [1, ...SHARD_COUNTS].map((count) => withShards(count)),
+      keys.small,
+      async (systems) => {
+        const [one, ...many] = await measure(systems, { workload: 'put', durationMs });
+        for (const [i, count] of SHARD_COUNTS.entries()) {
+          report({ ...rowOf(`PUT with ${count} shards`, [many[i]!, one!]), section: 'shards' });
+        }
+      },
+    ),
 } satisfies Record<string, (setup: Setup) => Promise<void>>;

@@ -5,6 +5,10 @@ import { figure, times } from '../support/output.js';
 const SECTIONS = {
   throughput: { title: 'Throughput', against: 'etcd', better: 'higher' },
   cost: { title: 'Latency and memory', against: 'etcd', better: 'lower' },
+  nodes: { title: 'CPU per PUT on the busiest node', against: 'etcd', better: 'lower' },
+  valkey: { title: 'Redis protocol', against: 'Valkey', better: 'higher' },
+  keyed: { title: 'CPU with idempotency keys', against: 'without', better: 'lower' },
+  baseline: { title: 'CPU against another build', against: 'baseline', better: 'lower' },
   shards: { title: 'Many shards', against: 'one shard', better: 'higher' },
   scripts: { title: 'Scripts', against: 'SET', better: 'higher' },
 } as const;

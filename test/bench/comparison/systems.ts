@@ -1,25 +1,31 @@
-/** Puts Quorate and etcd behind one interface, driven by the Go load generator in `test/bench/kvload`. */
+/** Puts Quorate, etcd and Valkey behind one interface, driven by the Go load generator in `test/bench/kvload`. */
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
+import type { LocalClusterOptions } from '../../e2e/support/local-cluster.js';
 import { CALLERS, CHECKOUT, runClientLoad } from '../support/client-load.js';
 import { withCluster } from '../support/cluster.js';
 import { type LoadResult, runLoad } from '../support/http-load.js';
 import { pidOf } from '../support/process-usage.js';
 import { CLIENTS, fill, randomKey, randomValue, uniformLoad } from '../support/workload.js';
 import { type Etcd, withEtcd } from './etcd.js';
+import { AWAITED_REPLICAS, withValkey } from './valkey.js';
 
 const GENERATOR = join(CHECKOUT, '.tmp/kvload');
 const FILL_CLIENTS = 24;
 
 export interface Job {
-  readonly workload: 'put' | 'get' | 'rate-limit' | `ycsb-${string}`;
+  readonly workload: 'put' | 'get' | 'batch' | 'keyed-batch' | 'rate-limit' | `ycsb-${string}`;
   readonly durationMs: number;
   /** Scheduled operations per second. */
   readonly rate?: number;
   /** Makes concurrent calls on one instance of the system's client library. */
   readonly library?: boolean;
+  /** Default: `CLIENTS`, or `CALLERS` for a library. */
+  readonly clients?: number;
+  /** Opts out of Quorate's optional response headers. */
+  readonly minimal?: boolean;
 }
 
 /** A running cluster that holds the keys. */
@@ -38,18 +44,25 @@ export const buildGenerator = (): boolean =>
   0;
 
 /** Writes the keys, and returns a function that runs jobs on them. */
-async function goGenerator(system: string, endpoints: readonly string[], keys: number): Promise<System['run']> {
+async function goGenerator(
+  system: string,
+  endpoints: readonly string[],
+  keys: number,
+  wait = 0,
+): Promise<System['run']> {
   const generate = async (flags: object): Promise<string> => {
-    const args = Object.entries({ system, endpoints, keys, ...flags }).map(([name, value]) => `-${name}=${value}`);
+    const args = Object.entries({ system, endpoints, keys, wait, ...flags }).map(
+      ([name, value]) => `-${name}=${value}`,
+    );
     const { stdout, stderr } = await promisify(execFile)(GENERATOR, args);
     process.stderr.write(stderr);
     return stdout;
   };
   await generate({ workload: 'fill', clients: FILL_CLIENTS });
-  return async ({ workload, durationMs, rate = 0, library: shared = false }) =>
-    JSON.parse(
-      await generate({ workload, rate, shared, duration: `${durationMs}ms`, clients: shared ? CALLERS : CLIENTS }),
-    );
+  return async (job) => {
+    const { workload, rate = 0, library: shared = false, minimal = false, clients = shared ? CALLERS : CLIENTS } = job;
+    return JSON.parse(await generate({ workload, rate, shared, minimal, clients, duration: `${job.durationMs}ms` }));
+  };
 }
 
 /** The substitute where Go is not installed. It has no YCSB workloads. */
@@ -67,9 +80,9 @@ export const etcdLauncher =
     );
 
 export const quorateLauncher =
-  (name: string, shards: number, hasGo: boolean): Launcher =>
+  (name: string, options: LocalClusterOptions, hasGo: boolean): Launcher =>
   (keys, work) =>
-    withCluster({ shards }, async ({ endpoints, nodes }) => {
+    withCluster(options, async ({ endpoints, nodes }) => {
       const generate = await (hasGo ? goGenerator('quorate', endpoints, keys) : nodeGenerator(endpoints, keys));
       const get = (client: QuorateClient) => client.get(randomKey(keys));
       const put = (client: QuorateClient) => client.put(randomKey(keys), randomValue());
@@ -90,6 +103,12 @@ export const redisLauncher =
       );
       return work({ name: 'Quorate, Redis protocol', pids: nodes.map(pidOf), run });
     });
+
+/** Needs Go, and `valkey-server` on the PATH. */
+export const valkeyLauncher: Launcher = (keys, work) =>
+  withValkey(async (url, pids) =>
+    work({ name: 'Valkey', pids, run: await goGenerator('redis', [url], keys, AWAITED_REPLICAS) }),
+  );
 
 /** Runs `work` while all the systems are up. */
 export function withSystems<T>(

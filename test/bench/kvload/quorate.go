@@ -5,7 +5,9 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -17,6 +19,7 @@ type quorate struct {
 	address string
 	conn    net.Conn
 	reader  *bufio.Reader
+	minimal bool
 	// The body of the last response.
 	body bytes.Buffer
 }
@@ -38,11 +41,14 @@ func (q *quorate) request(method, path, body string) (err error) {
 
 func (q *quorate) exchange(method, path, body string) error {
 	q.conn.SetDeadline(time.Now().Add(requestTimeout))
-	length := ""
-	if body != "" {
-		length = fmt.Sprintf("Content-Length: %d\r\n", len(body))
+	headers := ""
+	if q.minimal {
+		headers = "X-Quorate-Omit: browser,routing,session\r\n"
 	}
-	_, err := fmt.Fprintf(q.conn, "%s %s HTTP/1.1\r\nHost: %s\r\n%s\r\n%s", method, path, q.address, length, body)
+	if body != "" {
+		headers += fmt.Sprintf("Content-Length: %d\r\n", len(body))
+	}
+	_, err := fmt.Fprintf(q.conn, "%s %s HTTP/1.1\r\nHost: %s\r\n%s\r\n%s", method, path, q.address, headers, body)
 	if err != nil {
 		return err
 	}
@@ -85,10 +91,39 @@ func (q *quorate) scan(start, end string, limit int) (found int, err error) {
 }
 
 func (q *quorate) putAll(values map[string]string) error {
-	var ops []map[string]string
+	var ops []putOp
 	for key, value := range values {
-		ops = append(ops, map[string]string{"op": "put", "key": key, "value": value})
+		ops = append(ops, putOp{Op: "put", Key: key, Value: value})
 	}
+	return q.batch(ops)
+}
+
+type putOp struct {
+	Op             string `json:"op"`
+	Key            string `json:"key"`
+	Value          string `json:"value"`
+	IdempotencyKey string `json:"idempotency_key,omitempty"`
+}
+
+// putBatch writes consecutive keys in one request, with or without an idempotency key each.
+func putBatch(isKeyed bool) operation {
+	return func(s store, index, keys int) error {
+		q, isQuorate := s.(*quorate)
+		if !isQuorate {
+			return errors.New("batches need Quorate's HTTP API")
+		}
+		ops := make([]putOp, batchKeys)
+		for i := range ops {
+			ops[i] = putOp{Op: "put", Key: keyAt((index + i) % keys), Value: randomValue()}
+			if isKeyed {
+				ops[i].IdempotencyKey = rand.Text()
+			}
+		}
+		return q.batch(ops)
+	}
+}
+
+func (q *quorate) batch(ops []putOp) error {
 	body, _ := json.Marshal(map[string]any{"ops": ops}) // Strings always encode.
 	var reply struct{ Results []struct{ Status int } }
 	err := q.requestJSON("POST", "/v1/batch", string(body), &reply)

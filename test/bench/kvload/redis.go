@@ -1,4 +1,4 @@
-// Drives a server of the Redis protocol, with one connection per client and no pipelining or retries.
+// Drives a server of the Redis protocol, with one connection per client and no retries. Only a WAIT is pipelined.
 
 package main
 
@@ -21,22 +21,30 @@ type redis struct {
 	conn    net.Conn
 	reader  *bufio.Reader
 	request []byte
+	// If positive, each SET is followed by a WAIT for this many replicas.
+	replicas int
 }
 
-// call fails for an error reply or a null. The call after a failure uses a new connection.
-func (r *redis) call(args ...string) (err error) {
+func (r *redis) call(args ...string) error { return r.pipeline(args) }
+
+// pipeline fails for an error reply or a null. The call after a failure uses a new connection.
+func (r *redis) pipeline(commands ...[]string) (err error) {
 	if r.conn == nil {
 		if r.conn, err = net.Dial("tcp", r.address); err != nil {
 			return err
 		}
 		r.reader = bufio.NewReader(r.conn)
 	}
-	r.request = fmt.Appendf(r.request[:0], "*%d\r\n", len(args))
-	for _, arg := range args {
-		r.request = fmt.Appendf(r.request, "$%d\r\n%s\r\n", len(arg), arg)
+	r.request = r.request[:0]
+	for _, args := range commands {
+		r.request = fmt.Appendf(r.request, "*%d\r\n", len(args))
+		for _, arg := range args {
+			r.request = fmt.Appendf(r.request, "$%d\r\n%s\r\n", len(arg), arg)
+		}
 	}
 	r.conn.SetDeadline(time.Now().Add(requestTimeout))
-	if _, err = r.conn.Write(r.request); err == nil {
+	_, err = r.conn.Write(r.request)
+	for i := 0; i < len(commands) && err == nil; i++ {
 		err = r.readReply()
 	}
 	if err != nil {
@@ -68,7 +76,12 @@ func (r *redis) readReply() error {
 
 func (r *redis) get(key string) error { return r.call("GET", key) }
 
-func (r *redis) put(key, value string) error { return r.call("SET", key, value) }
+func (r *redis) put(key, value string) error {
+	if r.replicas == 0 {
+		return r.call("SET", key, value)
+	}
+	return r.pipeline([]string{"SET", key, value}, []string{"WAIT", strconv.Itoa(r.replicas), "0"})
+}
 
 func (r *redis) scan(string, string, int) (int, error) {
 	return 0, errors.New("the Redis protocol has no ranges")

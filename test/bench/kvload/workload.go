@@ -15,6 +15,7 @@ import (
 const (
 	valueBytes = 100
 	maxScan    = 100
+	batchKeys  = 100
 	// etcd's default limit for a transaction.
 	fillBatch = 128
 )
@@ -29,14 +30,16 @@ type workload struct {
 }
 
 var workloads = map[string]workload{
-	"put":        {uniform, 0, nil, update},
-	"get":        {uniform, 1, read, nil},
-	"rate-limit": {uniform, 0, nil, limitRate},
-	"ycsb-a":     {zipfian, 0.5, read, update},
-	"ycsb-b":     {zipfian, 0.95, read, update},
-	"ycsb-c":     {zipfian, 1, read, nil},
-	"ycsb-e":     {zipfian, 0.95, scan, insert},
-	"ycsb-f":     {zipfian, 0.5, read, readModifyWrite},
+	"put":         {uniform, 0, nil, update},
+	"get":         {uniform, 1, read, nil},
+	"batch":       {uniform, 0, nil, putBatch(false)},
+	"keyed-batch": {uniform, 0, nil, putBatch(true)},
+	"rate-limit":  {uniform, 0, nil, limitRate},
+	"ycsb-a":      {zipfian, 0.5, read, update},
+	"ycsb-b":      {zipfian, 0.95, read, update},
+	"ycsb-c":      {zipfian, 1, read, nil},
+	"ycsb-e":      {zipfian, 0.95, scan, insert},
+	"ycsb-f":      {zipfian, 0.5, read, readModifyWrite},
 }
 
 // over returns a function that performs one random operation. It is safe for concurrent use.

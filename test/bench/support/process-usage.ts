@@ -24,7 +24,7 @@ export function pidOf(node: LocalNode): number {
 }
 
 /** Returns user and system CPU time of all threads since the process started. */
-function cpuTimeMs(pid: number): number {
+export function cpuTimeMs(pid: number): number {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
   // The command name is in parentheses and may contain any character.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
