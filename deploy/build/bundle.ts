@@ -41,6 +41,7 @@ const { outputFiles, metafile } = await build({
   // runtime dependencies.
   external: ['@node-rs/crc32', 'classic-level', 'level', 'msgpackr', 'yargs'],
   plugins: [sharedClient],
+  inject: ['deploy/build/node-globals.ts'],
   // Bundled CommonJS libraries call `require` for built-in modules.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
   sourcemap: true,
