@@ -2,7 +2,7 @@
  * Measures the HTTP handler's CPU time per request, in a separate process with a stub service. The "bare" cases are a
  * `node:http` baseline that returns a constant.
  *
- *   node --import tsx test/bench/micro/http-handler.ts [seconds per case] [GET|PUT|…]
+ *   node --import tsx test/bench/micro/http-handler.ts [seconds per case] [pattern of case names]
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -79,15 +79,18 @@ interface Case {
   readonly depth: number;
 }
 
-function get(path: string): string {
-  return `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1:7001\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n`;
+function get(path: string, headers = ''): string {
+  return `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1:7001\r\nUser-Agent: bench\r\nAccept: */*\r\n${headers}\r\n`;
 }
 
 const PUT = `PUT /v1/kv/users/42 HTTP/1.1\r\nHost: 127.0.0.1:7001\r\nUser-Agent: bench\r\nContent-Length: 64\r\n\r\n${'v'.repeat(64)}`;
 
+const OMIT = 'X-Quorate-Omit: browser,routing,session\r\n';
+
 const CASES: readonly Case[] = [
   { name: 'bare GET', server: 'bare', request: get('/v1/kv/users/42'), connections: 64, depth: 1 },
   { name: 'GET', server: 'api', request: get('/v1/kv/users/42'), connections: 64, depth: 1 },
+  { name: 'GET, headers omitted', server: 'api', request: get('/v1/kv/users/42', OMIT), connections: 64, depth: 1 },
   { name: 'bare PUT', server: 'bare', request: PUT, connections: 64, depth: 1 },
   { name: 'PUT', server: 'api', request: PUT, connections: 64, depth: 1 },
   { name: 'bare GET, 16 pipelined', server: 'bare', request: get('/v1/kv/users/42'), connections: 16, depth: 16 },
@@ -143,7 +146,7 @@ async function measure(one: Case, seconds: number): Promise<void> {
     const [{ cpu: used }] = (await once(child, 'message')) as [{ cpu: NodeJS.CpuUsage }];
     return used.user + used.system;
   };
-  await load(port, one, 1_000);
+  await load(port, one, 2_000);
   const beforeUs = await cpu();
   const beganMs = performance.now();
   const answered = await load(port, one, seconds * 1_000);
@@ -160,5 +163,6 @@ if (process.argv[2] === 'serve') {
   await serve(process.argv[3] ?? 'api');
 } else {
   const seconds = Number(process.argv[2] ?? 4);
-  for (const one of CASES.filter(({ name }) => name.includes(process.argv[3] ?? ''))) await measure(one, seconds);
+  for (const one of CASES.filter(({ name }) => new RegExp(process.argv[3] ?? '').test(name)))
+    await measure(one, seconds);
 }

@@ -29,6 +29,7 @@ const ALLOWED_HEADERS = [
   'tracestate',
   'X-Quorate-Cluster',
   'X-Quorate-No-Forward',
+  'X-Quorate-Omit',
   'X-Quorate-Session',
   'X-Request-Id',
 ].join(', ');
