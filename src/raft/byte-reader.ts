@@ -103,3 +103,10 @@ export function wholeNumber(value: number, field: string, error = decodeError): 
 /** Wraps the bytes without copying. */
 export const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+
+/** Compares `a[from..to)` with `b` in byte order. For short keys, this is faster than the native `Buffer.compare`. */
+export function compareBytes(a: Uint8Array, b: Uint8Array, from = 0, to: number = a.length): number {
+  const length = Math.min(to - from, b.length);
+  for (let i = 0; i < length; i++) if (a[from + i] !== b[i]) return a[from + i]! - b[i]!;
+  return to - from - b.length;
+}

@@ -212,7 +212,7 @@ export interface EngineRow {
   readonly value: Buffer;
 }
 
-/** The keys in `[gte, lt)`, in byte order. Limits never skip rows; with them, only an empty result marks the end. */
+/** The keys in `[gte, lt)`, in byte order. A result that reaches neither limit has all rows of the range. */
 export interface EngineRange {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
@@ -242,8 +242,6 @@ export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
 export interface StateEngine {
   /** True while the disk is too full for the engine. Writes then stay in memory or wait, and flushes reject. */
   readonly full?: boolean;
-  /** The writes completed since the engine was opened. Snapshots taken at the same count have the same rows. */
-  readonly writeCount: number;
   /** Sees every write whose promise has resolved. Blocks on the disk. */
   get(key: Uint8Array): Buffer | undefined;
   /** Sees every write that resolved before the call. Each row may also reflect later ones. */
@@ -354,6 +352,14 @@ export interface ViewableRows extends StateRows {
    * entry's outcome may depend on them. Call it between rounds. Rejects if the state is closed.
    */
   writeNow(): Promise<void>;
+  /**
+   * Returns a snapshot of the rows in `range` as they are now, without waiting for the engine to have them. Read it only
+   * within that range and in its direction, and close it. Call it between entries.
+   * @param fillsCache whether `cachedRange` should have what is read
+   */
+  snapshotRange(range: EngineRange, fillsCache: boolean): EngineSnapshot;
+  /** Reads the current rows from memory. Returns null unless all of them are cached. They must not be modified. */
+  cachedRange?(range: EngineRange): EngineRow[] | null;
 }
 
 /** A new group whose first state is derived from a checkpoint of another group's engine. */

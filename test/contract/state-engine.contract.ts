@@ -280,14 +280,6 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         }
       });
 
-      it('change together with the write count', async () => {
-        const before = engine.writeCount;
-        const writing = engine.write([put('a', '1')]);
-        expect(engine.writeCount).toBe(before);
-        await writing;
-        expect(engine.writeCount).toBe(before + 1);
-      });
-
       it('can be closed twice, and not read afterwards', async () => {
         const snapshot = engine.snapshot();
         await snapshot.close();

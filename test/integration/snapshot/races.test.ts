@@ -92,13 +92,16 @@ describe('a transaction that has committed but is not written everywhere', () =>
     const tag = `{${keyOn(cluster, 2, 'tag')}}`;
     for (const { transactions } of cluster.nodes) vi.spyOn(transactions.recovery, 'isDue').mockReturnValue(false);
     dropFinishes();
-    vi.spyOn(cluster.replica('n1', 2), 'settled').mockImplementationOnce(async () => {
+    const machine = cluster.replica('n1', 2).machine as KvStateMachine;
+    // The page waits for its turn after the replica has been marked.
+    vi.spyOn(machine, 'listPage').mockImplementationOnce(async (page) => {
       await send(cluster, transfer(a, `${tag}first`));
       await cluster.send('n2', put(`${tag}second`, '1'));
       await reachEngines(cluster);
       cluster.scheduler.after(100, () => {
         for (const { transactions } of cluster.nodes) vi.mocked(transactions.recovery.isDue).mockRestore();
       });
+      return machine.listPage(page);
     });
     expect(keysOf(await cluster.settle(list(cluster, `prefix=${tag}`)))).toEqual([`${tag}first`, `${tag}second`]);
   });

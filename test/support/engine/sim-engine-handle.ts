@@ -51,7 +51,6 @@ const ownOps = (ops: readonly EngineOp[]): OwnOp[] =>
   ops.map(({ key, value }) => ({ key: Buffer.from(key), value: value === null ? null : Buffer.from(value) }));
 
 export class SimEngine implements StateEngine {
-  writeCount = 0;
   readonly #name: string;
   readonly #disk: SimEngineDisk;
   readonly #later: (operation: SimEngineOperation, run: () => void) => void;
@@ -233,7 +232,6 @@ export class SimEngine implements StateEngine {
         write.reject(this.#failure);
       } else {
         this.#disk.apply(write.ops);
-        this.writeCount++;
         write.resolve();
       }
       if (this.#inFlight.length === 0) this.#drained?.();

@@ -1,7 +1,11 @@
 /** A little-endian writer on a growing buffer. */
 export class ByteWriter {
-  #buffer = Buffer.allocUnsafe(256);
+  #buffer: Buffer;
   #length = 0;
+
+  constructor(expectedBytes = 256) {
+    this.#buffer = Buffer.allocUnsafe(expectedBytes);
+  }
 
   get length(): number {
     return this.#length;
@@ -46,6 +50,14 @@ export class ByteWriter {
   raw(bytes: Uint8Array): this {
     const at = this.#reserve(bytes.length);
     this.#buffer.set(bytes, at);
+    return this;
+  }
+
+  /** Writes a short ASCII string, for which a loop is faster than a native call. */
+  ascii(text: string): this {
+    const at = this.#reserve(text.length);
+    const buffer = this.#buffer;
+    for (let i = 0; i < text.length; i++) buffer[at + i] = text.charCodeAt(i);
     return this;
   }
 

@@ -99,14 +99,14 @@ export function headFault(key: Uint8Array, row: Buffer): string | null {
   return null;
 }
 
+/** Describes the corruption in the value of a record whose header is intact, or returns null. */
+export const valueFault = (row: Buffer): string | null =>
+  row.readUInt32LE(VALUE_CRC_AT) === crc32cOf(row, valueStart(row), row.length)
+    ? null
+    : 'checksum of the value does not match';
+
 /** Like `headFault`, but also verifies the value. */
-export function recordFault(key: Uint8Array, row: Buffer): string | null {
-  const fault = headFault(key, row);
-  if (fault !== null) return fault;
-  const at = valueStart(row);
-  if (row.readUInt32LE(VALUE_CRC_AT) !== crc32cOf(row, at, row.length)) return 'checksum of the value does not match';
-  return null;
-}
+export const recordFault = (key: Uint8Array, row: Buffer): string | null => headFault(key, row) ?? valueFault(row);
 
 export const slotOf = (row: Buffer): number => row.readUInt16LE(2);
 export const revisionOf = (row: Buffer): number => row.readDoubleLE(REVISION_AT);

@@ -2,6 +2,7 @@
  * Merges the pages of several shards into one list page. Each slot's keys come from exactly one shard that served the
  * slot when it was read, so a key appears exactly once even while its slot migrates.
  */
+import { compareBytes } from '../../../raft/byte-reader.js';
 import {
   ALL_SLOTS,
   containsSlot,
@@ -83,8 +84,8 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
 
   /** Removes items from a part. Returns true if there were any. */
   removeItems(part: CoveredPart<Item, Source>, test: (item: Item) => boolean): boolean {
+    if (!part.items.some(test)) return false;
     const removed = part.items.filter(test);
-    if (removed.length === 0) return false;
     part.items = part.items.filter((item) => !test(item));
     this.#bytes -= bytesOf(removed);
     return true;
@@ -100,7 +101,7 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
 
   /** True if the key belongs to a page that ends at `next`. */
   isBefore(key: Buffer, next: Buffer | null): boolean {
-    return next === null || (this.#reverse ? key.compare(next) >= 0 : key.compare(next) < 0);
+    return next === null || (this.#reverse ? compareBytes(key, next) >= 0 : compareBytes(key, next) < 0);
   }
 
   /**
@@ -110,8 +111,10 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
   merge(limit: number, maxBytes: number): MergedPage<Item> {
     let bound: Buffer | null = null;
     for (const { next } of this.#parts) if (next !== null && this.isBefore(next, bound)) bound = next;
-    const all = this.#parts.flatMap(({ items }) => items.filter(({ key }) => this.isBefore(key, bound)));
-    all.sort((a, b) => (this.#reverse ? b.key.compare(a.key) : a.key.compare(b.key)));
+    const all: Item[] = [];
+    for (const { items } of this.#parts) for (const item of items) if (this.isBefore(item.key, bound)) all.push(item);
+    const direction = this.#reverse ? -1 : 1;
+    if (this.#parts.length > 1) all.sort((a, b) => direction * compareBytes(a.key, b.key));
     const items: Item[] = [];
     let bytes = 0;
     for (const item of all) {

@@ -4,7 +4,14 @@
  */
 
 import type { GroupId } from '../../../raft/index.js';
-import { ALL_SLOTS, countSlots, intersectSlots, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
+import {
+  ALL_SLOTS,
+  countSlots,
+  intersectSlots,
+  SLOT_COUNT,
+  type SlotRanges,
+  slotOfKey,
+} from '../../../shardctrl/index.js';
 import { type Hold, OVER_BUDGET, UNLIMITED } from '../../api/allowance.js';
 import type { ApiError, KeyRange, ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
 import { prefixSuccessor } from '../../api/key-range.js';
@@ -16,7 +23,7 @@ import { conflictError, readShard, unavailableError } from '../snapshot/replica-
 import type { Conflict } from '../snapshot/snapshot-methods.js';
 import { type Sample, SnapshotRead } from '../snapshot/snapshot-read.js';
 import type { SnapshotService } from '../snapshot/snapshot-service.js';
-import { ListCoverage } from './list-coverage.js';
+import { ListCoverage, type MergedPage } from './list-coverage.js';
 import { lockedError, sessionIndexOf, stalenessBound } from './operation.js';
 import { listMethod, PageReader, type PageResponse, rangeUpTo, selectionOf } from './page-reader.js';
 
@@ -44,7 +51,11 @@ const RETRY: RetryPolicy = {
 const RESERVED_BYTES = { min: 128 * 1024, max: (OVERFETCH.bytes + 1) * PAGE_BYTES } as const;
 
 type TimedItem = ListItem & { readonly expiresInMs: number | null };
-type Source = Pick<Sample, 'shard' | 'node' | 'index'> & Pick<PageResponse, 'isSettled' | 'lock'>;
+type Source = Pick<Sample, 'shard' | 'node' | 'index'> &
+  Pick<PageResponse, 'isSettled' | 'lock'> & {
+    /** The page ends at an estimate of the shard's share. */
+    readonly isCutShort: boolean;
+  };
 type Coverage = ListCoverage<TimedItem, Source>;
 
 /** The state of one list across its rounds. A round makes one attempt on every shard that owns missing slots. */
@@ -57,6 +68,8 @@ interface Listing {
   readonly isAtomic: boolean;
   /** The slots that can have keys of the range. */
   readonly slots: SlotRanges;
+  /** Each shard is read only for the keys that it probably has in the page. False once that has been too few. */
+  isEstimating: boolean;
   /** The first shard whose page made no progress, because a transaction holds the first key of the range. */
   lockedOn?: GroupId;
   /** Where a key that stayed locked ends the page. Further rounds stop there, instead of waiting for it again. */
@@ -89,6 +102,13 @@ function slotsOfRange({ start, end }: KeyRange): SlotRanges {
   return end.compare(prefixSuccessor(tagged)!) <= 0 ? [[slotOfKey(tagged), slotOfKey(tagged)]] : ALL_SLOTS;
 }
 
+/** Returns how many of `keys` consecutive keys the slots have at most, in all but one of several hundred cases. */
+function likelyShare(keys: number, slots: SlotRanges): number {
+  const share = countSlots(slots) / SLOT_COUNT;
+  // The mean and three standard deviations of the binomial distribution. The rest allows for its skew.
+  return Math.ceil(keys * share + 3 * Math.sqrt(keys * share * (1 - share))) + 3;
+}
+
 export class ListService {
   readonly #snapshots: SnapshotService;
 
@@ -111,6 +131,7 @@ export class ListService {
       snapshot: new SnapshotRead(this.#snapshots, deadline, retry),
       isAtomic: request.consistency === 'linearizable' && request.atomic !== false,
       slots: slotsOfRange(request),
+      isEstimating: true,
       stopAt: null,
       failedShards: [],
       hasConflict: false,
@@ -157,6 +178,7 @@ export class ListService {
       const { coverage } = listing;
       if (coverage?.complete) {
         const page = coverage.merge(request.limit, PAGE_BYTES);
+        if (this.#dropUnderestimates(coverage, page, listing)) continue;
         const shards = coverage.parts.map(({ source }) => source.shard);
         const conflicts = listing.isAtomic ? await this.#confirm(coverage, page.next, listing) : [];
         listing.hasDroppedExpired = coverage.complete;
@@ -178,6 +200,16 @@ export class ListService {
       hasTime = await snapshot.awaitShards();
     }
     return { kind: 'failed', error: this.#timeoutError(listing) };
+  }
+
+  /** Returns true if the page is short because a shard had more than its expected share. Those are then read again. */
+  #dropUnderestimates(coverage: Coverage, { items, next }: MergedPage, listing: Listing): boolean {
+    if (!listing.isEstimating || next === null || items.length === listing.request.limit) return false;
+    const cut = coverage.parts.filter(({ source }) => source.isCutShort);
+    if (!cut.some((part) => part.next?.equals(next))) return false;
+    for (const part of cut) coverage.remove(part);
+    listing.isEstimating = false;
+    return true;
   }
 
   /** Confirms the range of a page that ends at `next`, and removes from `coverage` whatever is not confirmed. */
@@ -260,13 +292,15 @@ export class ListService {
     const hinted = options.maps.hintedOwners(missing);
     const owners = map.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, missing).length > 0);
     await Promise.all(
-      owners.map(async ({ id: shard }) => {
+      owners.map(async ({ id: shard, slots }) => {
+        const isEstimated = listing.isEstimating && shardCount > 1;
+        const maxItems = isEstimated ? Math.min(range.limit, likelyShare(limit, slots)) : range.limit;
         const sessionIndex = sessionIndexOf(request, context, shard) ?? undefined;
         const page = await readShard(
           options,
           listing,
           listMethod,
-          { shard, client, request: range, maxStalenessMs, sessionIndex, atomic },
+          { shard, client, request: { ...range, limit: maxItems }, maxStalenessMs, sessionIndex, atomic },
           (replica) => maxStalenessMs !== null || hasReached(replica, sessionIndex ?? null),
         );
         if (page?.isBusy) listing.wasCrowdedOut = true;
@@ -277,8 +311,14 @@ export class ListService {
         const waitsForLock =
           listing.isAtomic && page.lock === 'contended' && listing.deadline.remainingMs > context.timeoutMs / 2;
         const lock = waitsForLock ? 'contended' : page.lock && 'stuck';
+        const isCutShort = maxItems < range.limit && page.items.length === maxItems && next !== null;
         if (!waitsForLock && origin !== null && next?.equals(origin)) listing.lockedOn ??= shard;
-        else this.#addPage({ ...page, next: next ?? stopAt }, { shard, node, index, isSettled, lock }, listing);
+        else
+          this.#addPage(
+            { ...page, next: next ?? stopAt },
+            { shard, node, index, isSettled, lock, isCutShort },
+            listing,
+          );
       }),
     );
   }
@@ -286,10 +326,11 @@ export class ListService {
   /** Call as soon as the page arrives. While the list waits for slower shards, its keys may be renewed. */
   #withTimeLeft(items: readonly ListItem[]): TimedItem[] {
     const nowMs = this.#snapshots.options.clusterClock.nowMs();
-    return items.map((item) => ({
-      ...item,
-      expiresInMs: item.expiresMs === 0 ? null : Math.max(1, item.expiresMs - nowMs),
-    }));
+    // A spread would take several times as long.
+    return items.map(({ key, value, contentType, revision, version, expiresMs, lease }) => {
+      const expiresInMs = expiresMs === 0 ? null : Math.max(1, expiresMs - nowMs);
+      return { key, value, contentType, revision, version, expiresMs, lease, expiresInMs };
+    });
   }
 
   /** Under overload any step can be the one that runs out of time, so the last step does not tell the cause. */

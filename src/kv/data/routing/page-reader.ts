@@ -147,15 +147,14 @@ export class PageReader {
         this.#reads.run(list.client, list.timeoutMs / 2, async (waited) => {
           hadTurn = true;
           const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
-          if (tooOld) return null;
+          // The state of a failed or replaced machine can be that of an incomplete round.
+          if (tooOld || replica.failure !== null || replica.machine !== machine) return null;
           // The page ends before a key that stays locked.
           return host.disk.track('state', machine.listPage({ ...request, ...rangeUpTo(request, locked) }));
         });
       if (replica.machine !== machine) return null;
       const index = atomic === undefined ? 0 : this.#snapshots.mark(replica, list.timeoutMs);
       const lockedAtMark = atomic === 'current' ? [...machine.txns.locks.keys()] : [];
-      await replica.settled();
-      if (replica.failure !== null) return null;
       const read = await readPage();
       if (read === null) return hadTurn ? null : BUSY;
       const next = read.next ?? locked;

@@ -17,10 +17,11 @@ import {
   type StateEngine,
   type ThrottledJob,
 } from '../../../raft/index.js';
+import { rangeWith } from '../../../raft/sorted-rows.js';
 import type { TableFile } from './compression-ratio.js';
 import { LevelEngine } from './level-engine.js';
 import type { LevelReader } from './level-reader.js';
-import { MemoryRows, rangeWith } from './memory-rows.js';
+import { MemoryRows } from './memory-rows.js';
 import { SerialQueue } from './serial-queue.js';
 
 const POLL_MS = 200;
@@ -55,7 +56,6 @@ export class FullDiskEngine implements StateEngine {
   /** Settles once the writes that were passed to LevelDB have succeeded or are queued for the buffer. */
   #directWrites: Promise<unknown> = Promise.resolve();
   #queuedWrites = 0;
-  #writeCount = 0;
   /** Calls in flight and open snapshots, which need the present `#base`. */
   #users = 0;
   /** Set while the database is being reopened. Calls wait for it. */
@@ -79,10 +79,6 @@ export class FullDiskEngine implements StateEngine {
 
   get bufferedBytes(): number {
     return this.#buffer?.bytes ?? 0;
-  }
-
-  get writeCount(): number {
-    return this.#writeCount + (this.#base instanceof LevelEngine ? this.#base.writeCount : 0);
   }
 
   /** The database, unless the disk is full. */
@@ -177,7 +173,6 @@ export class FullDiskEngine implements StateEngine {
       } else if (this.#buffer.bytes === 0 || this.#files.mayBuffer()) {
         // The first write never waits, so that its caller can notice `full` and give up.
         this.#buffer.write(ops);
-        this.#writeCount++;
         return;
       } else if (this.#closing !== null) throw this.#closedError();
       else await sleep(POLL_MS);
@@ -309,7 +304,6 @@ export class FullDiskEngine implements StateEngine {
     const base = this.#base;
     if (!(base instanceof LevelEngine)) return;
     this.#base = null;
-    this.#writeCount += base.writeCount;
     await base.close();
     this.#base = await this.#files.read();
   }

@@ -135,10 +135,6 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     return new LevelEngine(name, directory, db, shared);
   }
 
-  get writeCount(): number {
-    return this.#writesDone;
-  }
-
   get(key: Uint8Array): Buffer | undefined {
     try {
       return this.#db.getSync(key);

@@ -22,7 +22,7 @@ import { isReserved, type Reserved } from '../../api/reserved-keys.js';
 import { BackupView } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
 import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
-import { listPage, type PinnedRecords, pinRecords } from './commands/list.js';
+import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.js';
 import { EntryLoader } from './entry-loader.js';
 import { recordKey } from './format/key-layout.js';
 import type { LockKey } from './format/txn-keys.js';
@@ -56,10 +56,11 @@ const MISSING: LookupResult = { kind: 'missing' };
 export class KvStateMachine implements StateMachine {
   readonly constantRows = SLOT_INDEX_ROWS;
   #state: StoreState | null = null;
+  #rows!: ViewableRows;
   #sweeper!: RowSweeper;
   #entries!: EntryLoader;
   /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
-  #served: SlotRanges = NO_SLOTS;
+  #served = servedSlotsOf(NO_SLOTS);
   readonly #servedStates = new Uint8Array(SLOT_COUNT);
   /** By checkpoint token. Local to this process. */
   readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
@@ -79,6 +80,7 @@ export class KvStateMachine implements StateMachine {
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     checkStoredLevel(engine, this.#supportedLevel);
     this.#state = await StoreState.open(engine, rows, this.#journal);
+    this.#rows = rows;
     this.#sweeper = new RowSweeper(this.#state, rows);
     this.#entries = new EntryLoader(this.#state, this.#sweeper, this.#supportedLevel);
     this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
@@ -243,10 +245,14 @@ export class KvStateMachine implements StateMachine {
   }
 
   servedSlots(): SlotRanges {
+    return this.#servedNow().ranges;
+  }
+
+  #servedNow(): ServedSlots {
     const { control } = this.#opened.slots;
     if (Buffer.compare(this.#servedStates, control.state) !== 0) {
       this.#servedStates.set(control.state);
-      this.#served = control.served();
+      this.#served = servedSlotsOf(control.served());
     }
     return this.#served;
   }
@@ -337,7 +343,7 @@ export class KvStateMachine implements StateMachine {
   // index to settle.
 
   listPage(request: ListRequest): Promise<ListPage> {
-    return listPage(this.#opened, request);
+    return listPage(this.#opened, this.#rows, this.#servedNow(), request);
   }
 
   pinRecords(): Promise<PinnedRecords> {

@@ -8,10 +8,12 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import type { ConfState, Index, Term } from '../../core/index.js';
-import type { EngineOp, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
+import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
+import { snapshotWith } from '../../sorted-rows.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
+import { nameOf, RangeCache } from './range-cache.js';
 import type { RowCache } from './row-cache.js';
-import { nameOf, RowReader } from './row-reader.js';
+import { RowReader } from './row-reader.js';
 import type { TermHistory } from './term-history.js';
 
 /** Key of the row that holds `AppliedMeta`. The prefix 0x00 is reserved for the runtime. */
@@ -92,6 +94,7 @@ export const isRuntimeRow = (key: Buffer): boolean => key[0] === META_KEY[0];
 export class AppliedState implements ViewableRows {
   readonly engine: StateEngine;
   readonly loader: RowReader;
+  readonly #ranges: RangeCache;
   #open = newBatch();
   /** Unwritten batches that end with a view request, oldest first. Usually empty. */
   readonly #sealed: Batch[] = [];
@@ -128,6 +131,7 @@ export class AppliedState implements ViewableRows {
       cache,
       (name) => this.#buffered(name),
     );
+    this.#ranges = new RangeCache(cache.blocks);
     this.#pace = pace;
     this.engine = engine;
     this.#written = initial;
@@ -179,6 +183,7 @@ export class AppliedState implements ViewableRows {
       throw new Error('invariant: a state machine wrote a row outside of its range');
     const name = nameOf(key);
     this.loader.written(key, name, value);
+    this.#ranges.written(key, name, value);
     const open = this.#open;
     const op = open.byName.get(name);
     if (op !== undefined) {
@@ -190,6 +195,40 @@ export class AppliedState implements ViewableRows {
     open.ops.push(fresh);
     open.byName.set(name, fresh);
     open.bytes += key.length + (value?.length ?? 0);
+  }
+
+  cachedRange(range: EngineRange): EngineRow[] | null {
+    return this.#ranges.read(range);
+  }
+
+  snapshotRange(range: EngineRange, fillsCache: boolean): EngineSnapshot {
+    // The engine's snapshot may or may not have the batch in flight, whose rows take precedence either way.
+    const snapshot = snapshotWith(this.#unwritten(range), this.engine.snapshot(range.reverse));
+    if (!fillsCache) return snapshot;
+    const fill = this.#ranges.beginFill(range);
+    return {
+      async range(part) {
+        const rows = await snapshot.range(part);
+        fill.add(part, rows);
+        return rows;
+      },
+      close() {
+        fill.end();
+        return snapshot.close();
+      },
+    };
+  }
+
+  /** Returns the latest change to each row of the range that the engine has not completed. */
+  #unwritten({ gte, lt }: EngineRange): EngineOp[] {
+    const [from, to] = [nameOf(gte), nameOf(lt)];
+    const latest = new Map<string, EngineOp>();
+    for (const batch of [this.#inFlight, ...this.#sealed, this.#open]) {
+      batch?.byName.forEach((op, name) => {
+        if (name >= from && name < to) latest.set(name, op);
+      });
+    }
+    return [...latest.values()];
   }
 
   view(taken: ViewCallback): void {

@@ -7,6 +7,8 @@
  *
  *   row := scope:i32 key_length:i32 value_length:i32 key value padding
  */
+import { BlockPool } from './range-cache.js';
+
 const HEADER_BYTES = 12;
 /** The `value_length` of a row that is known not to exist. */
 const ABSENT = -1;
@@ -23,6 +25,10 @@ const ROW_SHARE_MAX = 1 / 8;
 const OLDEST_SHARE = 1 / 4;
 
 export class RowCache {
+  /** As much memory again, for ranges of rows. */
+  readonly blocks: BlockPool;
+  /** While set, nothing is appended and so nothing is evicted. Receives the keys of the rows that would have been. */
+  deferred: Uint8Array[] | null = null;
   readonly #ring: Buffer;
   readonly #words: Int32Array;
   readonly #hashes: Int32Array;
@@ -35,6 +41,7 @@ export class RowCache {
   constructor(maxBytes: number) {
     const bytes = Math.min(maxBytes, CACHE_BYTES_MAX);
     const slots = WAYS * Math.max(1, Math.floor(bytes / CACHE_BYTES_PER_SLOT / WAYS));
+    this.blocks = new BlockPool(maxBytes);
     this.#hashes = new Int32Array(slots);
     this.#positions = new Float64Array(slots);
     this.#words = new Int32Array(Math.max(1, Math.floor((bytes - slots * SLOT_BYTES) / 4)));

@@ -9,6 +9,7 @@ import { asBuffer } from '../../byte-reader.js';
 import type { EngineOp, RowHold, RowLoader, StateEngine } from '../../ports.js';
 import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
 import { type LoadListener, LoadQueue } from './load-queue.js';
+import { nameOf } from './range-cache.js';
 import type { RowCache } from './row-cache.js';
 
 const PREFETCHED_ROWS_MAX = 8_192;
@@ -205,6 +206,3 @@ export class RowReader implements RowLoader {
 /** Wraps I/O errors so that they are not mistaken for corruption. */
 const asReadError = (error: unknown): Error =>
   isCorruption(error) ? error : new EngineReadError(asError(error).message, { cause: error });
-
-/** Returns a row's key as a string, for use in maps. */
-export const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');

@@ -17,6 +17,7 @@ const NOT_ROWS: ViewableRows = {
   delete: () => {},
   view: () => {},
   writeNow: async () => {},
+  snapshotRange: () => ({ range: async () => [], close: async () => {} }),
 };
 
 async function filled(): Promise<Machine> {

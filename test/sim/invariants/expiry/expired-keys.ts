@@ -1,17 +1,12 @@
 /** Checks that expired keys are not listed, and are found by the expiry scan. Reads the engine's rows directly. */
 
 import {
-  keyAfter,
   keyExpiryKey,
-  META_KEY,
   subjectOfExpiry,
   Table,
   tableStart,
 } from '../../../../src/kv/storage/store/format/key-layout.js';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { decodeRow } from '../../../../src/kv/storage/store/state/memory-table.js';
-import { decodeMeta } from '../../../../src/kv/storage/store/state/store-state.js';
-import { PREPARED_ROW } from '../../../../src/kv/storage/store/state/txn-table.js';
+import { KvStateMachine, lockName } from '../../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import { spyOn, withSpies } from '../../common/spy.js';
@@ -22,14 +17,6 @@ type Rows = Pick<SimEngine, 'first'>;
 export function overdueKey(rows: Rows, byMs: number): string | null {
   const row = rows.first(tableStart(Table.KeyExpiry), keyExpiryKey(byMs));
   return row === undefined ? null : subjectOfExpiry(row.key).toString();
-}
-
-/** These keys do not expire. */
-function lockedKeys(rows: Rows | undefined, from = tableStart(Table.TxnPrepared)): Buffer[] {
-  const row = rows?.first(from, tableStart(Table.TxnPrepared + 1));
-  if (row === undefined) return [];
-  const { keys } = decodeRow(PREPARED_ROW, row.key, row.value);
-  return [...keys.map(({ key }) => key), ...lockedKeys(rows, keyAfter(row.key))];
 }
 
 export class ExpiredKeys {
@@ -93,16 +80,15 @@ export class ExpiredKeys {
       this.#failed(`expiry: ${key} has expired, but its shard skips the scan`);
   }
 
-  /** A page reflects the rows and the stored clock at the time of the request. */
+  /** A page reflects the rows, the locks and the clock at the time of the request. */
   async #listing(machine: KvStateMachine, page: ReturnType<KvStateMachine['listPage']>): Promise<void> {
-    const meta = this.#rowsOf(machine)?.first(META_KEY, tableStart(Table.Meta + 1));
-    const locked = lockedKeys(this.#rowsOf(machine));
+    const { clockMs } = machine;
+    const locked = new Set(machine.txns.locks.keys());
     // The caller handles errors.
     const found = await page.catch(() => null);
-    if (found === null || meta === undefined) return;
-    const { clockMs } = decodeMeta(meta.value);
+    if (found === null) return;
     const gone = found.items.find(
-      ({ key, expiresMs }) => expiresMs !== 0 && expiresMs <= clockMs && !locked.some((held) => held.equals(key)),
+      ({ key, expiresMs }) => expiresMs !== 0 && expiresMs <= clockMs && !locked.has(lockName(key)),
     );
     if (gone !== undefined)
       this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, but expired at ${gone.expiresMs}`);

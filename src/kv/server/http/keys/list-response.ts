@@ -1,12 +1,23 @@
 /** Renders a list page as JSON. A page ends early at 4 MiB, so only a missing `cursor` marks the end of the list. */
-import type { ListOutcome } from '../../../api/index.js';
+
+import { ByteWriter } from '../../../api/format/byte-writer.js';
+import type { ListedItem, ListOutcome } from '../../../api/index.js';
 import { boundBefore } from '../../../api/key-range.js';
 import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
-import { keyMembers, recordMembers } from './key-text.js';
+import { expiryMember, keyMembers, recordMembers } from './key-text.js';
 import { encodeCursor } from './list-cursor.js';
 import type { ListHead } from './list-request.js';
 
 const PAGE_BYTES_MAX = 4 * 1_048_576;
+/** The usual size of an item, apart from its key and value. */
+const ITEM_BYTES = 160;
+/** Longer text is handled faster by native code. */
+const PLAIN_BYTES_MAX = 1_024;
+const PLAIN = new Uint8Array(256).map((_, byte) =>
+  Number(byte >= 0x20 && byte < 0x7f && byte !== 0x22 && byte !== 0x5c),
+);
+const AFTER_KEY = Buffer.from('","key_encoding":"utf8","');
+const AFTER_VALUE = Buffer.from('","encoding":"utf8","');
 
 export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: number): HttpResponse {
   if (outcome.kind === 'failed') return problemResponse(outcome.error, epoch);
@@ -16,15 +27,47 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
   if (head.countOnly) return jsonResponse(200, `{"count":${outcome.items.length}${cursorAt(outcome.next)}}`, epoch);
   let next = outcome.next;
   let bytes = 0;
-  const items: string[] = [];
+  const expectedBytes = outcome.items.reduce((sum, { key, value }) => sum + ITEM_BYTES + key.length + value.length, 0);
+  const out = new ByteWriter(ITEM_BYTES + Math.min(expectedBytes, PAGE_BYTES_MAX)).ascii('{"items":[');
   for (const item of outcome.items) {
     bytes += item.key.length + (keysOnly ? 0 : item.value.length);
     // Always include the first item, so that paging makes progress.
-    if (bytes > PAGE_BYTES_MAX && items.length > 0) {
+    if (bytes > PAGE_BYTES_MAX && item !== outcome.items[0]) {
       next = boundBefore(item.key, reverse);
       break;
     }
-    items.push(`{${keyMembers(item.key)},${recordMembers(item, !keysOnly)}}`);
+    if (item !== outcome.items[0]) out.ascii(',');
+    writeItem(out, item, !keysOnly);
   }
-  return jsonResponse(200, `{"items":[${items.join(',')}]${cursorAt(next)}}`, epoch);
+  return jsonResponse(200, out.ascii(`]${cursorAt(next)}}`).done(), epoch);
+}
+
+/** True for short ASCII text that needs no escaping in JSON. */
+function isPlain(bytes: Buffer): boolean {
+  if (bytes.length > PLAIN_BYTES_MAX) return false;
+  for (let i = 0; i < bytes.length; i++) if (PLAIN[bytes[i]!] === 0) return false;
+  return true;
+}
+
+/** Plain keys and values are copied as they are. Making strings of them would cost more than the rest of the list. */
+function writeItem(out: ByteWriter, item: ListedItem, withValue: boolean): void {
+  const { key, value, contentType } = item;
+  if (!isPlain(key) || (withValue && !isPlain(value)) || item.lease !== undefined) {
+    out.raw(Buffer.from(`{${keyMembers(key)},${recordMembers(item, withValue)}}`));
+    return;
+  }
+  out.ascii('{"key":"').raw(key).raw(AFTER_KEY);
+  if (withValue) out.ascii('value":"').raw(value).raw(AFTER_VALUE);
+  out.ascii('revision":"').ascii(String(item.revision)).ascii('","version":').ascii(String(item.version));
+  out.raw(typeMemberOf(contentType)).ascii(expiryMember(item)).ascii('}');
+}
+
+/** The keys of a page mostly have the same content type. */
+let lastType: string | undefined;
+let typeMember = Buffer.alloc(0);
+
+function typeMemberOf(contentType: string): Buffer {
+  if (contentType !== lastType) typeMember = Buffer.from(`,"content_type":${JSON.stringify(contentType)}`);
+  lastType = contentType;
+  return typeMember;
 }

@@ -1,21 +1,30 @@
 /**
- * Reads one shard's page of a list. Records, slot states and the clock come from one engine snapshot, so the page
+ * Reads one shard's page of a list. Records, slot states, locks and the clock are those of one instant, so the page
  * covers exactly the slots it reports even if they migrate during the read.
  */
 
-import { appliedIndexOf, type EngineSnapshot, type StateEngine } from '../../../../raft/index.js';
+import { compareBytes } from '../../../../raft/byte-reader.js';
+import {
+  appliedIndexOf,
+  type EngineRange,
+  type EngineRow,
+  type EngineSnapshot,
+  type ViewableRows,
+} from '../../../../raft/index.js';
+import { isLastPage } from '../../../../raft/sorted-rows.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { decodeCheckedRecord, decodeRecord, headFault, slotOf } from '../../../api/format/record-codec.js';
+import { decodeRecord, headFault, slotOf, valueFault } from '../../../api/format/record-codec.js';
 import { boundBefore } from '../../../api/key-range.js';
 import type { ListItem } from '../../../api/keys.js';
 import { RESERVED_START } from '../../../api/reserved-keys.js';
-import { keyAfter, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
+import { keyAfter, keyOfRecord, recordKey, Table } from '../format/key-layout.js';
+import { lockName } from '../format/txn-keys.js';
 import type { ListPage, ListRequest } from '../format/types.js';
 import { isDue } from '../state/record-table.js';
 import { servedInBlock } from '../state/slot-control.js';
-import { decodeMeta, type StoreState } from '../state/store-state.js';
-import { TxnTable } from '../state/txn-table.js';
+import { tableRows } from '../state/slot-table.js';
+import type { StoreState } from '../state/store-state.js';
 
 const ROWS_PER_READ = 256;
 const BYTES_PER_READ = 1024 * 1024;
@@ -27,35 +36,63 @@ const SKIPPED_BYTES_MAX = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
 const NO_VALUE = Buffer.alloc(0);
 
-interface View {
-  readonly served: SlotRanges;
-  /** 1 for each slot in `served`. */
-  readonly serves: Uint8Array;
-  readonly clockMs: number;
+/** An immutable set of slots. */
+export interface ServedSlots {
+  readonly ranges: SlotRanges;
+  /** 1 for each slot in `ranges`. */
+  readonly has: Uint8Array;
 }
 
-/** Reading a view costs more than a short page, so pages share one until the next write. */
-const lastViews = new WeakMap<StateEngine, View & { readonly writeCount: number }>();
+export function servedSlotsOf(ranges: SlotRanges): ServedSlots {
+  const has = new Uint8Array(SLOT_COUNT);
+  for (const [first, last] of ranges) has.fill(1, first, last + 1);
+  return { ranges, has };
+}
+
+interface View {
+  readonly served: ServedSlots;
+  readonly clockMs: number;
+  /** The names of the locked keys, which do not expire. */
+  readonly locked: ReadonlySet<string>;
+}
+
+const NO_LOCKS: View['locked'] = new Set();
 
 /**
- * Reads a page. It ends early, with `next` set, after `maxBytes` of keys and values or too much skipped data. Rejects
- * with `CorruptStateError`.
+ * Reads a page of the state as it is now. It ends early, with `next` set, after `maxBytes` of keys and values or too
+ * much skipped data. Rejects with `CorruptStateError`.
  */
-export async function listPage({ engine }: StoreState, request: ListRequest): Promise<ListPage> {
-  const { writeCount } = engine;
-  const snapshot = engine.snapshot(request.reverse);
-  // A reversible snapshot may be one write ahead of the count.
-  const shared = request.reverse ? undefined : lastViews;
+export async function listPage(
+  { clockMs, txns }: StoreState,
+  rows: ViewableRows,
+  served: ServedSlots,
+  request: ListRequest,
+): Promise<ListPage> {
+  const locked = txns.locks.size === 0 ? NO_LOCKS : new Set(txns.locks.keys());
+  const reads = collect({ served, clockMs, locked }, request);
+  let step = reads.next();
+  while (!step.done) {
+    const cached = rows.cachedRange?.(step.value) ?? null;
+    if (cached === null) break;
+    step = reads.next(cached);
+  }
+  if (step.done) return step.value;
+  // Nothing has been awaited, so the snapshot is of the same instant as the cached rows.
+  const snapshot = rows.snapshotRange(step.value, true);
   try {
-    let view = shared?.get(engine);
-    if (view?.writeCount !== writeCount) {
-      view = { ...(await readView(snapshot)), writeCount };
-      shared?.set(engine, view);
-    }
-    return { ...(await collect(snapshot, view, request)), served: view.served };
+    return await readFrom(snapshot, reads, step);
   } finally {
     await snapshot.close();
   }
+}
+
+/** Yields the ranges to read, and receives their rows. */
+type PageReads = Generator<EngineRange, ListPage, readonly EngineRow[]>;
+
+async function readFrom(snapshot: EngineSnapshot, reads: PageReads, first = reads.next()): Promise<ListPage> {
+  let step = first;
+  while (!step.done) step = reads.next(await snapshot.range(step.value));
+  return step.value;
 }
 
 /** The records of the served slots as of one log index. Includes due keys, whose expiry is a later change. */
@@ -71,11 +108,14 @@ export async function pinRecords(state: StoreState): Promise<PinnedRecords> {
   const snapshot = state.engine.snapshot();
   try {
     const index = await appliedIndexOf(snapshot);
-    const view = { ...(await readView(snapshot)), clockMs: 0 };
+    const view = { served: await readServed(snapshot), clockMs: 0, locked: NO_LOCKS };
     return {
       index,
-      served: view.served,
-      page: (request) => collect(snapshot, view, request),
+      served: view.served.ranges,
+      page: async (request) => {
+        const { served: _, ...page } = await readFrom(snapshot, collect(view, request));
+        return page;
+      },
       close: () => snapshot.close(),
     };
   } catch (error) {
@@ -84,24 +124,16 @@ export async function pinRecords(state: StoreState): Promise<PinnedRecords> {
   }
 }
 
-async function readView(snapshot: EngineSnapshot): Promise<View> {
+async function readServed(snapshot: EngineSnapshot): Promise<ServedSlots> {
   const runs: SlotRange[] = [];
-  const serves = new Uint8Array(SLOT_COUNT);
-  const [meta] = await snapshot.range({ gte: META_KEY, lt: tableStart(Table.Meta + 1) });
-  for (const { key, value } of await snapshot.range({
-    gte: tableStart(Table.Control),
-    lt: tableStart(Table.Control + 1),
-  })) {
-    const fault = servedInBlock(key[1]!, value, (first, last) => {
-      runs.push([first, last]);
-      serves.fill(1, first, last + 1);
-    });
+  for (const { key, value } of await tableRows(snapshot, Table.Control)) {
+    const fault = servedInBlock(key[1]!, value, (first, last) => void runs.push([first, last]));
     if (fault !== null) throw new CorruptStateError(fault);
   }
-  return { served: normalizeSlots(runs), serves, clockMs: meta === undefined ? 0 : decodeMeta(meta.value).clockMs };
+  return servedSlotsOf(normalizeSlots(runs));
 }
 
-async function collect(snapshot: EngineSnapshot, view: View, request: ListRequest): Promise<Omit<ListPage, 'served'>> {
+function* collect(view: View, request: ListRequest): PageReads {
   const items: ListItem[] = [];
   const { reverse = false } = request;
   let gte = recordKey(request.start);
@@ -110,22 +142,21 @@ async function collect(snapshot: EngineSnapshot, view: View, request: ListReques
   // After a read in which every row was skipped, expect more of the same and read in large batches.
   let allSkipped = false;
   let skippedBytes = 0;
-  // A locked key does not expire. The locks are loaded only for a page that has a due key.
-  let txns: TxnTable | undefined;
-  const pageUpTo = (next: Buffer | null) => ({ items, next, skippedBytes: skippedBytes || undefined });
-  while (Buffer.compare(gte, lt) < 0) {
+  const pageUpTo = (next: Buffer | null) => ({
+    items,
+    next,
+    skippedBytes: skippedBytes || undefined,
+    served: view.served.ranges,
+  });
+  while (compareBytes(gte, lt) < 0) {
     if (skippedBytes >= SKIPPED_BYTES_MAX) return pageUpTo(keyOfRecord(reverse ? lt : gte));
     const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
-    const rows = await snapshot.range({ gte, lt, limit, maxBytes: BYTES_PER_READ, reverse });
+    const range = { gte, lt, limit, maxBytes: BYTES_PER_READ, reverse };
+    const rows = yield range;
     allSkipped = true;
     for (const row of rows) {
       const key = keyOfRecord(row.key);
-      let visible = isServed(view, key, row.value);
-      if (visible && isDue(view.clockMs, row.value)) {
-        txns ??= await new TxnTable().open(snapshot);
-        visible = txns.isLocked(key);
-      }
-      if (!visible) {
+      if (!isVisible(view, key, row.value)) {
         skippedBytes += SKIPPED_ROW_BYTES + row.value.length;
         continue;
       }
@@ -136,21 +167,23 @@ async function collect(snapshot: EngineSnapshot, view: View, request: ListReques
       bytes += key.length + item.value.length;
       if (request.keysOnly) skippedBytes += row.value.length;
     }
-    if (rows.length === 0) break;
+    if (isLastPage(rows, range)) break;
     if (reverse) lt = rows[rows.length - 1]!.key;
     else gte = keyAfter(rows[rows.length - 1]!.key);
   }
   return pageUpTo(null);
 }
 
-function isServed(view: View, key: Buffer, row: Buffer): boolean {
+function isVisible({ served, clockMs, locked }: View, key: Buffer, row: Buffer): boolean {
   const fault = headFault(key, row);
   if (fault !== null) throw new CorruptStateError(fault);
-  return view.serves[slotOf(row)] === 1;
+  return served.has[slotOf(row)] === 1 && (!isDue(clockMs, row) || locked.has(lockName(key)));
 }
 
+/** The head of the row must have been verified. */
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {
-  const record = keysOnly ? decodeRecord(row) : decodeCheckedRecord(key, row);
-  const { value, contentType, revision, version, expiresMs, lease } = record;
+  const fault = keysOnly ? null : valueFault(row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  const { value, contentType, revision, version, expiresMs, lease } = decodeRecord(row);
   return { key, value: keysOnly ? NO_VALUE : value, contentType, revision, version, expiresMs, lease };
 }

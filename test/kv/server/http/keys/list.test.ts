@@ -47,6 +47,22 @@ describe('items', () => {
     });
   });
 
+  it('keep every ASCII character, whether or not JSON must escape it', async () => {
+    const kv = new FakeKv();
+    const texts = Array.from({ length: 128 }, (_, code) => `a${String.fromCharCode(code)}z`);
+    for (const text of texts) await put(kv, text, texts[127 - text.charCodeAt(1)]!, '?ttl=5s');
+    const common = {
+      key_encoding: 'utf8',
+      encoding: 'utf8',
+      version: 1,
+      content_type: 'text/plain',
+      expires_in: 5_000,
+    };
+    expect((await call(kv, 'limit=128')).body.items).toEqual(
+      texts.map((key, i) => ({ ...common, key, value: texts[127 - i], revision: String(i + 1) })),
+    );
+  });
+
   it.each(['keys_only=true', 'keys_only=1', 'keys_only'])('without values: ?%s', async (query) => {
     const kv = new FakeKv();
     await put(kv, 'a', 'v');

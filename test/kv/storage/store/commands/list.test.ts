@@ -134,14 +134,14 @@ describe('list page', () => {
     expect(names(await list({ maxBytes: 11 }))).toEqual(['a', 'b', 'c']);
   });
 
-  it('reads only records if nothing was written since the last page', async () => {
+  it('reads a short range with one call to the engine', async () => {
     await shard.run(put('a', 'value'));
     await list();
     const snapshot = shard.engine.snapshot();
     const range = vi.spyOn(snapshot, 'range');
     vi.spyOn(shard.engine, 'snapshot').mockReturnValueOnce(snapshot);
     expect(names(await list())).toEqual(['a']);
-    expect(range.mock.calls.map(([{ gte }]) => gte[0])).toEqual([Table.Record, Table.Record]);
+    expect(range.mock.calls.map(([{ gte }]) => gte[0])).toEqual([Table.Record]);
   });
 
   it('is empty and covers no slots on a new shard', async () => {
@@ -150,7 +150,6 @@ describe('list page', () => {
   });
 
   it.each([
-    ['the slot states', Table.Control, -1, false],
     ['a record header during a keys-only list', Table.Record, 20, true],
     ['a value', Table.Record, -1, false],
   ])('detects corruption in %s and closes its snapshot', async (_, table, at, keysOnly) => {

@@ -11,6 +11,7 @@ import {
 import { TotalsTable } from '../../../../../src/kv/storage/store/state/totals-table.js';
 import {
   type EngineOp,
+  type EngineRange,
   type EngineRow,
   type EngineSnapshot,
   EntryKind,
@@ -19,6 +20,7 @@ import {
   term,
   type ViewableRows,
 } from '../../../../../src/raft/index.js';
+import { snapshotWith } from '../../../../../src/raft/sorted-rows.js';
 import { SLOT_COUNT } from '../../../../../src/shardctrl/index.js';
 import { SimEngines } from '../../../../support/engine/sim-engine.js';
 
@@ -52,6 +54,10 @@ class RoundRows implements ViewableRows {
 
   view(taken: (snapshot: EngineSnapshot | null) => void): void {
     this.#views.push(taken);
+  }
+
+  snapshotRange({ reverse }: EngineRange): EngineSnapshot {
+    return snapshotWith([...this.#open.values()], this.#engine.snapshot(reverse));
   }
 
   async writeNow(): Promise<void> {

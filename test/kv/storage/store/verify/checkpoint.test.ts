@@ -93,6 +93,7 @@ describe('a mark', () => {
     const none = () => undefined;
     await shard.machine.open(shard.engine, {
       writeNow: async () => {},
+      snapshotRange: () => shard.engine.snapshot(),
       get: none,
       peek: none,
       put: none,

@@ -1,0 +1,253 @@
+/**
+ * Caches ranges of rows that have been scanned. Reading one from the engine costs an iterator, a thread switch and two
+ * native buffers per row, which is several times as much as everything else that a short scan does.
+ *
+ * A block holds all rows of a key interval in one buffer. It is never modified, because readers get views into it. A
+ * write to its interval replaces the buffer, or drops the block if it is written more often than read.
+ *
+ *   row := key_length:u16 key value
+ */
+import { asBuffer, compareBytes } from '../../byte-reader.js';
+import type { EngineRange, EngineRow } from '../../ports.js';
+import { isLastPage } from '../../sorted-rows.js';
+
+/** Bounds what a write copies. A range with a larger row is not cached. */
+const BLOCK_BYTES = 8 * 1024;
+const BLOCK_OVERHEAD_BYTES = 512;
+const WRITES_PER_READ_MAX = 8;
+/** A full cache takes one read in this many, so that a pass over all keys neither empties it nor pays for it. */
+const ADMIT_EVERY = 8;
+/** A read that overlaps more writes is not cached. */
+const CONCURRENT_WRITES_MAX = 1_024;
+
+/** Keys are Latin-1 strings here, which compare in byte order. */
+interface Block {
+  readonly from: string;
+  readonly to: string;
+  readonly owner: RangeCache;
+  data: Buffer;
+  /** The offset of each row, and then the end of the last. */
+  offsets: number[];
+  writesSinceRead: number;
+  wasRead: boolean;
+}
+
+/** Returns a row's key as a string, for use in maps. */
+export const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');
+
+const sizeOf = ({ from, to, data, offsets }: Block): number =>
+  BLOCK_OVERHEAD_BYTES + from.length + to.length + data.length + 8 * offsets.length;
+
+/** The memory that the range caches of a node share. Evicts in order of age, with a second chance (CLOCK). */
+export class BlockPool {
+  readonly #maxBytes: number;
+  readonly #blocks = new Set<Block>();
+  #bytes = 0;
+  #offered = 0;
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  admits(): boolean {
+    return this.#maxBytes > 0 && (this.#bytes < 0.9 * this.#maxBytes || ++this.#offered % ADMIT_EVERY === 0);
+  }
+
+  add(block: Block): void {
+    this.#blocks.add(block);
+    this.#bytes += sizeOf(block);
+  }
+
+  delete(block: Block): void {
+    this.#blocks.delete(block);
+    this.#bytes -= sizeOf(block);
+  }
+
+  evict(): void {
+    if (this.#bytes <= this.#maxBytes) return;
+    for (const block of this.#blocks) {
+      if (block.wasRead) {
+        block.wasRead = false;
+        this.#blocks.delete(block);
+        this.#blocks.add(block);
+      } else block.owner.drop(block);
+      if (this.#bytes <= this.#maxBytes) return;
+    }
+  }
+}
+
+/** The cached ranges of one engine, including the changes that have not reached it. */
+export class RangeCache {
+  readonly #pool: BlockPool;
+  /** Disjoint and in order. */
+  readonly #blocks: Block[] = [];
+  /** The reads in flight, with the keys that were written in their ranges meanwhile. */
+  #fills: { readonly from: string; readonly to: string; readonly written: string[] }[] = [];
+
+  constructor(pool: BlockPool) {
+    this.#pool = pool;
+  }
+
+  /** Returns null unless the cache has everything that the range and its limits ask for. */
+  read({ gte, lt, limit = Infinity, maxBytes = Infinity, reverse = false }: EngineRange): EngineRow[] | null {
+    const [from, to] = [nameOf(gte), nameOf(lt)];
+    const rows: EngineRow[] = [];
+    let bytes = 0;
+    let at = reverse ? this.#firstWhere((block) => block.to >= to) : this.#firstWhere((block) => block.to > from);
+    for (let reached = reverse ? to : from; reverse ? reached > from : reached < to; at += reverse ? -1 : 1) {
+      const block = this.#blocks[at];
+      if (block === undefined || (reverse ? block.from >= reached || block.to < reached : block.from > reached))
+        return null;
+      block.wasRead = true;
+      block.writesSinceRead = 0;
+      const first = block.from < from ? firstRowFrom(block, gte) : 0;
+      const end = block.to > to ? firstRowFrom(block, lt) : block.offsets.length - 1;
+      for (let i = first; i < end; i++) {
+        if (rows.length >= limit || bytes >= maxBytes) return rows;
+        const row = rowAt(block, reverse ? end - 1 - (i - first) : i);
+        rows.push(row);
+        bytes += row.key.length + row.value.length;
+      }
+      if (rows.length >= limit || bytes >= maxBytes) return rows;
+      reached = reverse ? block.from : block.to;
+    }
+    return rows;
+  }
+
+  /**
+   * Call at the instant of a snapshot. `add` takes each part of `range` that was read from it, with its rows. `end`
+   * must follow.
+   */
+  beginFill(range: EngineRange): { add(part: EngineRange, rows: readonly EngineRow[]): void; end(): void } {
+    const fill = { from: nameOf(range.gte), to: nameOf(range.lt), written: [] as string[] };
+    this.#fills.push(fill);
+    return {
+      add: (part, rows) => {
+        if (!this.#fills.includes(fill) || fill.written.length >= CONCURRENT_WRITES_MAX) return;
+        if (!this.#pool.admits()) return;
+        if (rows.some(({ key, value }) => key.length + value.length > BLOCK_BYTES)) return;
+        const last = isLastPage(rows, part) ? null : nameOf(rows.at(-1)!.key);
+        const from = last !== null && part.reverse ? last : nameOf(part.gte);
+        const to = last !== null && !part.reverse ? `${last}\0` : nameOf(part.lt);
+        if (from >= to || fill.written.some((name) => name >= from && name < to)) return;
+        this.#insert(from, to, part.reverse ? rows.toReversed() : rows);
+      },
+      end: () => {
+        this.#fills = this.#fills.filter((other) => other !== fill);
+      },
+    };
+  }
+
+  /** Replaces the blocks within `[from, to)`, and keeps those that reach beyond it. */
+  #insert(start: string, end: string, rows: readonly EngineRow[]): void {
+    let [from, to] = [start, end];
+    let at = this.#firstWhere((block) => block.to > from);
+    if (at < this.#blocks.length && this.#blocks[at]!.from < from) from = this.#blocks[at++]!.to;
+    while (at < this.#blocks.length && this.#blocks[at]!.to <= to) this.drop(this.#blocks[at]!);
+    if (at < this.#blocks.length && this.#blocks[at]!.from < to) to = this.#blocks[at]!.from;
+    if (from >= to) return;
+    const [gte, lt] = [Buffer.from(from, 'latin1'), Buffer.from(to, 'latin1')];
+    const wanted = rows.filter(({ key }) => compareBytes(key, gte) >= 0 && compareBytes(key, lt) < 0);
+    for (let first = 0; from < to; ) {
+      let next = first;
+      for (let bytes = 0; next < wanted.length && bytes < BLOCK_BYTES; next++)
+        bytes += wanted[next]!.key.length + wanted[next]!.value.length;
+      const upTo = next < wanted.length ? nameOf(wanted[next]!.key) : to;
+      const block = {
+        from,
+        to: upTo,
+        owner: this,
+        ...pack(wanted.slice(first, next)),
+        writesSinceRead: 0,
+        wasRead: false,
+      };
+      this.#blocks.splice(at++, 0, block);
+      this.#pool.add(block);
+      [first, from] = [next, upTo];
+    }
+    this.#pool.evict();
+  }
+
+  /** Must be called for every write. `name` is the result of `nameOf`. */
+  written(key: Uint8Array, name: string, value: Uint8Array | null): void {
+    for (const { from, to, written } of this.#fills) {
+      if (name >= from && name < to && written.length < CONCURRENT_WRITES_MAX) written.push(name);
+    }
+    const blocks = this.#blocks;
+    if (blocks.length === 0 || name >= blocks[blocks.length - 1]!.to) return;
+    const block = blocks[this.#firstWhere(({ to }) => to > name)]!;
+    if (name < block.from) return;
+    const isTooLarge = block.data.length + (value?.length ?? 0) > 2 * BLOCK_BYTES;
+    if (isTooLarge || ++block.writesSinceRead > WRITES_PER_READ_MAX) return this.drop(block);
+    this.#pool.delete(block);
+    Object.assign(block, withRow(block, key, value));
+    this.#pool.add(block);
+    this.#pool.evict();
+  }
+
+  drop(block: Block): void {
+    const at = this.#firstWhere(({ to }) => to > block.from);
+    if (this.#blocks[at] !== block) throw new Error('invariant: a cached block is not in its place');
+    this.#blocks.splice(at, 1);
+    this.#pool.delete(block);
+  }
+
+  #firstWhere(test: (block: Block) => boolean): number {
+    let [low, high] = [0, this.#blocks.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (test(this.#blocks[middle]!)) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  }
+}
+
+type Packed = Pick<Block, 'data' | 'offsets'>;
+
+function writeRow(data: Buffer, at: number, key: Uint8Array, value: Uint8Array): number {
+  data.set(key, data.writeUInt16LE(key.length, at));
+  data.set(value, at + 2 + key.length);
+  return at + 2 + key.length + value.length;
+}
+
+/** The buffer is not pooled, because a small block would then retain a whole slab. */
+function pack(rows: readonly EngineRow[]): Packed {
+  const data = Buffer.allocUnsafeSlow(rows.reduce((sum, { key, value }) => sum + 2 + key.length + value.length, 0));
+  const offsets = [0];
+  for (const { key, value } of rows) offsets.push(writeRow(data, offsets[offsets.length - 1]!, key, value));
+  return { data, offsets };
+}
+
+/** Returns a copy in which the row is stored, or deleted if `value` is null. */
+function withRow(block: Packed, key: Uint8Array, value: Uint8Array | null): Packed {
+  const { data: old, offsets } = block;
+  const row = firstRowFrom(block, key);
+  const next = row + 1 < offsets.length && compareBytes(rowAt(block, row).key, key) === 0 ? row + 1 : row;
+  const [start, end] = [offsets[row]!, offsets[next]!];
+  const growth = (value === null ? 0 : 2 + key.length + value.length) - (end - start);
+  const data = Buffer.allocUnsafeSlow(old.length + growth);
+  old.copy(data, 0, 0, start);
+  if (value !== null) writeRow(data, start, key, value);
+  old.copy(data, end + growth, end);
+  const before = offsets.slice(0, value === null ? row : row + 1);
+  return { data, offsets: before.concat(offsets.slice(next).map((offset) => offset + growth)) };
+}
+
+function rowAt({ data, offsets }: Packed, row: number): EngineRow {
+  const at = offsets[row]!;
+  const valueAt = at + 2 + data.readUInt16LE(at);
+  return { key: data.subarray(at + 2, valueAt), value: data.subarray(valueAt, offsets[row + 1]) };
+}
+
+/** Returns the number of the first row whose key is at least `key`. */
+function firstRowFrom({ data, offsets }: Packed, key: Uint8Array): number {
+  let [low, high] = [0, offsets.length - 1];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    const at = offsets[middle]!;
+    if (compareBytes(data, key, at + 2, at + 2 + data.readUInt16LE(at)) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

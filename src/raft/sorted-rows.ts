@@ -1,0 +1,78 @@
+/** Reads ranges from rows in memory, alone or on top of an engine. */
+import { asBuffer } from './byte-reader.js';
+import type { EngineOp, EngineRange, EngineRow, EngineSnapshot } from './ports.js';
+
+export interface Row {
+  readonly key: Buffer;
+  /** Null if the row is deleted. */
+  readonly value: Buffer | null;
+}
+
+/** True if `rows`, as read for `range`, are within its limits, so that the range has no further rows. */
+export const isLastPage = (
+  rows: readonly EngineRow[],
+  { limit = Infinity, maxBytes = Infinity }: EngineRange,
+): boolean =>
+  rows.length === 0 ||
+  (rows.length < limit && rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0) < maxBytes);
+
+/** The position of the first of the sorted rows whose key is at least `key`. */
+export function firstAtLeast(rows: readonly Row[], key: Uint8Array): number {
+  let [low, high] = [0, rows.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (rows[middle]!.key.compare(key) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** Returns the rows that are not deleted, up to the limits of the range. */
+export function takeRange(rows: Iterable<Row>, { limit = Infinity, maxBytes = Infinity }: EngineRange): EngineRow[] {
+  const taken: EngineRow[] = [];
+  if (limit <= 0) return taken;
+  let bytes = 0;
+  for (const { key, value } of rows) {
+    if (value === null) continue;
+    bytes += key.length + value.length;
+    if (taken.push({ key, value }) >= limit || bytes >= maxBytes) break;
+  }
+  return taken;
+}
+
+/** Reads a range of `base` as if the sorted `changes` had been written to it. */
+export async function rangeWith(
+  changes: readonly Row[],
+  base: (range: EngineRange) => Promise<EngineRow[]>,
+  range: EngineRange,
+): Promise<EngineRow[]> {
+  const rows: EngineRow[] = [];
+  let { gte, lt, limit = Infinity, maxBytes = Infinity } = range;
+  while (limit > 0) {
+    const page = await base({ ...range, gte, lt });
+    // The page may have stopped at a limit, so later changes must wait for the rows that precede them.
+    const last = isLastPage(page, range) ? undefined : page.at(-1)!.key;
+    const [from, to] = range.reverse ? [last ?? gte, lt] : [gte, last ? Buffer.concat([last, Buffer.of(0)]) : lt];
+    const changed = changes.slice(firstAtLeast(changes, from), firstAtLeast(changes, to));
+    const kept = page.filter(({ key }) => changed[firstAtLeast(changed, key)]?.key.equals(key) !== true);
+    const merged = [...changed, ...kept].sort((a, b) => a.key.compare(b.key));
+    for (const row of takeRange(range.reverse ? merged.reverse() : merged, { gte, lt, limit, maxBytes })) {
+      rows.push(row);
+      limit--;
+      maxBytes -= row.key.length + row.value.length;
+    }
+    if (last === undefined || (maxBytes <= 0 && rows.length > 0)) break;
+    if (range.reverse) lt = from;
+    else gte = to;
+  }
+  return rows;
+}
+
+/** Returns `snapshot` as if `ops` had been written to it. They must have distinct keys. */
+export function snapshotWith(ops: readonly EngineOp[], snapshot: EngineSnapshot): EngineSnapshot {
+  if (ops.length === 0) return snapshot;
+  const changes = ops
+    .map(({ key, value }) => ({ key: asBuffer(key), value: value && asBuffer(value) }))
+    .sort((a, b) => a.key.compare(b.key));
+  return { range: (range) => rangeWith(changes, (part) => snapshot.range(part), range), close: () => snapshot.close() };
+}
