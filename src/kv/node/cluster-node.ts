@@ -306,6 +306,10 @@ export class ClusterNode {
     return this.#keys.broadcaster;
   }
 
+  get idempotencyChecks(): KeyServices['idempotencyChecks'] {
+    return this.#keys.idempotencyChecks;
+  }
+
   get cacheReads(): KeyServices['cacheReads'] {
     return this.#keys.cacheReads;
   }

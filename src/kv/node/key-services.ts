@@ -30,6 +30,7 @@ export class KeyServices {
   readonly meter: LoadMeter;
   readonly router: Router;
   readonly cacheReads: LocalExecutor['cacheReads'];
+  readonly idempotencyChecks: NodeContext['idempotencyChecks'];
   readonly transactions: Transactions;
   readonly coordination: Coordination;
   readonly snapshots: SnapshotService;
@@ -52,6 +53,7 @@ export class KeyServices {
       coordinate: (home, txn, waiter) => this.transactions.coordinator.execute(home, txn, waiter),
     });
     this.cacheReads = executor.cacheReads;
+    this.idempotencyChecks = context.idempotencyChecks;
     this.transactions = new Transactions(context, executor);
     serveForwarded({ host, rpc, maps, executor });
     this.router = new Router({

@@ -33,14 +33,14 @@ import { NodeHealth } from '../cluster/peers/node-health.js';
 import { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import { LockQueues } from '../cluster/replica/lock-queue.js';
 import { ShardClient } from '../cluster/replica/shard-client.js';
-import { kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
+import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
 import { WriteHolds } from '../cluster/replica/write-holds.js';
 import { Rpc } from '../cluster/rpc/rpc.js';
 import { RateController } from '../cluster/throttle/rate-controller.js';
 import { Throttle } from '../cluster/throttle/throttle.js';
 import { WorkPriorities } from '../cluster/throttle/work-priorities.js';
 import { ClusterCapacity } from '../config/resources/cluster-capacity.js';
-import { decodeCommand, KvStateMachine } from '../storage/store/index.js';
+import { decodeCommand, IdempotencyChecks, KvStateMachine } from '../storage/store/index.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 
 const FAST_WORK_TIMEOUT_MS = 2_000;
@@ -56,6 +56,7 @@ export interface NodeContext {
   readonly failed: (error: unknown) => void;
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
+  readonly idempotencyChecks: IdempotencyChecks;
   readonly maps: ShardMapCache;
   readonly levels: NodeLevels;
   readonly clusterClock: ClusterClock;
@@ -116,6 +117,10 @@ export async function openNodeContext(
   });
   const priorityOf = priorities.priorityOf.bind(priorities);
   const throttle = new Throttle({ clock, controller: rateController, isCuttingOver, priorityOf });
+  const idempotencyChecks = new IdempotencyChecks();
+  let openHost: ReplicaHost | undefined;
+  const freeFilterBytes = (): number =>
+    (setup.filterBytes ?? Number.POSITIVE_INFINITY) - (openHost === undefined ? 0 : filterBytesOf(openHost));
   const host: ReplicaHost = await ReplicaHost.open({
     clock,
     random,
@@ -127,12 +132,13 @@ export async function openNodeContext(
     newMachine: (group) =>
       group === CONTROLLER_GROUP
         ? new ControllerStateMachine(levels.supported)
-        : new KvStateMachine(setup.journal, levels.supported),
+        : new KvStateMachine({ journal: setup.journal, freeFilterBytes, idempotencyChecks }, levels.supported),
     beforeResume,
     changed: onReplicaChange,
     fatal,
     event,
   });
+  openHost = host;
   const problem = checkCanStart(setup, log, host);
   if (problem !== null) {
     await host.close();
@@ -203,6 +209,7 @@ export async function openNodeContext(
     failed,
     rpc,
     host,
+    idempotencyChecks,
     maps,
     levels,
     clusterClock,

@@ -91,6 +91,8 @@ export interface NodeSetup {
   readonly maxWatchers: number;
   readonly watch: RetentionSettings;
   readonly throttle: ThrottleSettings;
+  /** Limit on the idempotency filters of all replicas. Default: no limit. */
+  readonly filterBytes?: number;
   /** Overrides the default of `KvStateMachine`. */
   readonly journal?: JournalSize;
 }

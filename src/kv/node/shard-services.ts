@@ -1,7 +1,7 @@
 /** Wires the shard-level services: migration, membership changes, verification, backups and background maintenance. */
 
 import type { GroupId } from '../../raft/index.js';
-import { expiryTask } from '../cluster/replica/expiry-task.js';
+import { expiryTask, filterTask } from '../cluster/replica/expiry-task.js';
 import { initialSlotsTask } from '../cluster/replica/initial-slots-task.js';
 import { levelTask } from '../cluster/replica/level-task.js';
 import { serveMembers } from '../cluster/replica/members-service.js';
@@ -56,6 +56,7 @@ export class ShardServices {
       initialSlotsTask(maps, controller),
       forgetTask(context.throttle),
       expiryTask,
+      filterTask(context.throttle),
       watches.retention.trimTask,
       orphans.adoptionTask,
       ...keyTasks,

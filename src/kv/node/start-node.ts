@@ -162,7 +162,7 @@ async function openNode(
   lifecycle.onStop(() => disk.close());
   const raft = raftSettingsOf(config, memory, budget);
   const node = await ClusterNode.start(
-    { ...setupOf(config, identity, raft, budget), fences, auth },
+    { ...setupOf(config, identity, raft, budget), fences, auth, filterBytes: memory.filterBytes },
     {
       clock,
       random: systemRandom,

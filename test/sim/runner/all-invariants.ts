@@ -55,6 +55,7 @@ import { ReleaseAfterInstall } from '../invariants/migration/release-after-insta
 import { SplitInheritance } from '../invariants/migration/split-inheritance.js';
 import { ThawAfterFence } from '../invariants/migration/thaw-after-fence.js';
 import { NoBlockingReads } from '../invariants/no-blocking-reads.js';
+import { NoFalseNegatives } from '../invariants/no-false-negatives.js';
 import { CompleteReads } from '../invariants/reads/complete-reads.js';
 import { ConfirmedReads } from '../invariants/reads/confirmed-reads.js';
 import { HeartbeatStaleness } from '../invariants/reads/heartbeat-staleness.js';
@@ -223,17 +224,14 @@ export class Invariants {
   during(play: () => Promise<void>): Promise<void> {
     const { failed } = this.#options;
     const rules = CORE_RULES.map((Rule) => new Rule(failed));
+    const rowsOf = (machine: unknown) =>
+      this.watcher.replicas.find(({ replica }) => replica.machine === machine)?.replica.engine as SimEngine | undefined;
     const listeners = [
       new ProposedOnce(failed),
       new LocalChangeCursor(failed),
       new NoCopyWhileFrozen(failed),
-      new ExpiredKeys(
-        (machine) =>
-          this.watcher.replicas.find(({ replica }) => replica.machine === machine)?.replica.engine as
-            | SimEngine
-            | undefined,
-        failed,
-      ),
+      new ExpiredKeys(rowsOf, failed),
+      new NoFalseNegatives(rowsOf, failed),
       new SettingsKept(failed),
       new ForwardedOutcome(failed),
       new ReplyRoute(failed),

@@ -38,13 +38,17 @@ const STORED_KEY = /^(?:[0-9a-f]{16} )?[\x21-\x7e]{1,128}$/;
 /** True for 1 to 128 visible ASCII characters, after an optional scope. */
 export const isIdempotencyKey = (key: string): boolean => STORED_KEY.test(key);
 
-/** Returns the id of an idempotency record: its row key without the table byte. */
-export function idempotencyId(slot: number, key: Uint8Array, token: string): Buffer {
-  const id = Buffer.allocUnsafe(4 + key.length + token.length);
-  id.writeUInt16BE(slot, 0);
-  id.writeUInt16BE(key.length, 2);
-  id.set(key, 4);
-  id.write(token, 4 + key.length, 'latin1');
+/**
+ * Returns the id of an idempotency record: its row key without the table byte.
+ * @param at the number of bytes to leave unset before the id
+ */
+export function idempotencyId(slot: number, key: Uint8Array, token: string, at = 0): Buffer {
+  const id = Buffer.allocUnsafe(at + 4 + key.length + token.length);
+  id.writeUInt16BE(slot, at);
+  id.writeUInt16BE(key.length, at + 2);
+  id.set(key, at + 4);
+  // For so short a string, a loop is faster than the native call behind `write`.
+  for (let i = 0, to = at + 4 + key.length; i < token.length; i++) id[to + i] = token.charCodeAt(i);
   return id;
 }
 

@@ -1,5 +1,6 @@
-/** Deletes expired keys and idempotency records. Batches grow with the write rate, so that no backlog builds up. */
+/** Background work on expiring keys and idempotency records. */
 import type { ExpireCommand } from '../../storage/store/index.js';
+import type { Throttle } from '../throttle/throttle.js';
 import type { MaintenanceTask } from './shard-maintenance.js';
 
 /** Small, because other requests wait while a command is applied. */
@@ -8,17 +9,26 @@ const MAX_RECORDS_PER_BATCH = 16 * RECORDS_PER_COMMAND;
 /** A write can create an expiring key and an idempotency record. */
 const RECORDS_PER_WRITE = 2;
 
+/** Rebuilds a replica's idempotency filter. Until the first rebuild has ended, each keyed write costs a lookup. */
+export const filterTask = (throttle: Throttle): MaintenanceTask => ({
+  runsOnFollowers: true,
+  isDue: ({ machine }) => machine.needsFilterRebuild,
+  run: ({ machine }) => machine.rebuildFilter(throttle.start('filter')),
+});
+
+/** Deletes what has expired. Batches grow with the write rate, so that no backlog builds up. */
 export const expiryTask: MaintenanceTask = {
   isDue: (shard) => shard.machine.mayBeDue(shard.nowMs()),
   async run(shard) {
     const { replica, machine } = shard;
-    let lastApplied = replica.applied;
+    let [lastApplied, lastRevision] = [replica.applied, machine.revision];
     while (shard.isCurrent()) {
       const nowMs = shard.nowMs();
       if (!machine.mayBeDue(nowMs)) return;
       await replica.settled();
-      const writes = replica.applied - lastApplied;
-      lastApplied = replica.applied;
+      // An entry can hold many writes, and a write whose condition fails takes no revision.
+      const writes = Math.max(replica.applied - lastApplied, machine.revision - lastRevision);
+      [lastApplied, lastRevision] = [replica.applied, machine.revision];
       const limit = Math.min(MAX_RECORDS_PER_BATCH, Math.max(RECORDS_PER_COMMAND, RECORDS_PER_WRITE * writes));
       const batch = await machine.nextExpireCommand(nowMs, limit);
       if (batch === null) return;

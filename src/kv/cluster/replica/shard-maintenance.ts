@@ -26,6 +26,8 @@ export interface LedShard {
 
 /** Different tasks run concurrently, but each has at most one run per shard at a time. */
 export interface MaintenanceTask {
+  /** The task is local work that every replica does for itself. It proposes nothing. */
+  readonly runsOnFollowers?: true;
   /** Called for every led shard on every tick, so it must be cheap. */
   isDue(shard: LedShard): boolean;
   run(shard: LedShard): Promise<void>;
@@ -59,7 +61,7 @@ export class ShardMaintenance {
     const { clock, host } = this.#options;
     for (const group of host.groups()) {
       const replica = host.get(group);
-      if (group !== CONTROLLER_GROUP && replica?.isReadyLeader) this.#runDueTasks(this.#ledShard(group, replica));
+      if (group !== CONTROLLER_GROUP && replica?.failure === null) this.#runDueTasks(this.#ledShard(group, replica));
     }
     this.#timer = clock.after(TICK_MS, () => this.#tick());
   }
@@ -67,6 +69,7 @@ export class ShardMaintenance {
   #runDueTasks(shard: LedShard): void {
     const { host, failed } = this.#options;
     for (const { task, running } of this.#tasks) {
+      if (!task.runsOnFollowers && !shard.replica.isReadyLeader) continue;
       if (!task.isDue(shard) || running.has(shard.id)) continue;
       running.add(shard.id);
       readState(host, shard.replica, () => task.run(shard))

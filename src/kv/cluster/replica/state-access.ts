@@ -12,6 +12,10 @@ export function shardReplicas(host: ReplicaHost): Replica[] {
   return replicas.filter(({ group, failure }) => group !== CONTROLLER_GROUP && failure === null);
 }
 
+/** Returns the memory of the idempotency filters of all local replicas. */
+export const filterBytesOf = (host: ReplicaHost): number =>
+  shardReplicas(host).reduce((sum, replica) => sum + kvMachineOf(replica).filterBytes, 0);
+
 /**
  * Runs asynchronous work on the replica's state. Resolves to null if the work failed because the state was replaced or
  * closed meanwhile, or because it is unreadable, which also stops the replica. Other errors propagate.

@@ -20,6 +20,8 @@ export const WORK_KINDS = {
   import: { weight: 1 / 4, share: 4 },
   backup: { weight: 1 / 16, share: 2 },
   verify: { weight: 1 / 16, share: 2 },
+  /** The rebuild of an idempotency filter. Keyed writes cost more until it has ended. */
+  filter: { weight: 1 / 16, share: 4 },
   cleanup: { weight: 1 / 8, share: 1 },
   /** Cleanup for which an import is waiting. Charged below its cost, so that the plan does not stall. */
   expedited_cleanup: { weight: 1 / 16, share: 4 },

@@ -25,6 +25,11 @@ export class MemoryPlan {
     return this.totalBytes() / 16;
   }
 
+  /** For the idempotency filters of all replicas. They take about 3 bytes for each keyed write of the last 15 minutes. */
+  get filterBytes(): number {
+    return this.totalBytes() / 16;
+  }
+
   /** Per replica. Small, because it lies between the row cache and the operating system's cache. */
   get blockCacheBytes(): number {
     return Math.min(BLOCK_CACHE_BYTES_MAX, Math.floor(this.totalBytes() / 2_048));

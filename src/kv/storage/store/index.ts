@@ -25,6 +25,7 @@ export {
 } from './command-codec.js';
 export type { DueRecord, ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
+export { IDEMPOTENCY_SWEEP_MS } from './commands/idempotency-scans.js';
 export type { PinnedRecords } from './commands/list.js';
 export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
@@ -39,6 +40,7 @@ export type { SlotCopy } from './recovery/slot-copies.js';
 export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
 export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';
 export type { HistoryLimits } from './state/history.js';
+export { IdempotencyChecks } from './state/store-state.js';
 export type { JournalSize } from './state/totals-table.js';
 export type { Prepared, TxnView } from './state/txn-table.js';
 export { commitRevision, conclude } from './txn/conclude.js';

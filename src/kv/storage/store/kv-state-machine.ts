@@ -4,7 +4,15 @@
  */
 
 import { asBuffer } from '../../../raft/byte-reader.js';
-import type { EngineRow, Entry, Fork, StateEngine, StateMachine, ViewableRows } from '../../../raft/index.js';
+import type {
+  EngineRow,
+  Entry,
+  Fork,
+  StateEngine,
+  StateMachine,
+  ThrottledJob,
+  ViewableRows,
+} from '../../../raft/index.js';
 import {
   FIRST_LEVEL,
   type MoveId,
@@ -22,6 +30,7 @@ import { isReserved, type Reserved } from '../../api/reserved-keys.js';
 import { BackupView } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
 import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
+import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.js';
 import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.js';
 import { EntryLoader } from './entry-loader.js';
 import { recordKey } from './format/key-layout.js';
@@ -41,8 +50,7 @@ import type { RecentChanges } from './state/recent-changes.js';
 import { isDue, SLOT_INDEX_ROWS } from './state/record-table.js';
 import { loadRow, queryRows } from './state/row-queries.js';
 import { slotsWhere } from './state/slot-sets.js';
-import { checkStoredLevel, StoreState } from './state/store-state.js';
-import type { JournalSize } from './state/totals-table.js';
+import { checkStoredLevel, type StoreOptions, StoreState } from './state/store-state.js';
 import type { TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
 import { type ReadPart, readPart, withRecords } from './txn/read-part.js';
@@ -57,6 +65,7 @@ export class KvStateMachine implements StateMachine {
   readonly constantRows = SLOT_INDEX_ROWS;
   #state: StoreState | null = null;
   #rows!: ViewableRows;
+  readonly #sweep = new IdempotencySweep();
   #sweeper!: RowSweeper;
   #entries!: EntryLoader;
   /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
@@ -64,22 +73,19 @@ export class KvStateMachine implements StateMachine {
   readonly #servedStates = new Uint8Array(SLOT_COUNT);
   /** By checkpoint token. Local to this process. */
   readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
-  readonly #journal: JournalSize | undefined;
+  readonly #options: StoreOptions;
   readonly #supportedLevel: number;
 
-  /**
-   * @param journal a longer totals journal rewrites the totals blocks less often but takes longer to read at open
-   * @param supportedLevel a state or an entry of a higher feature level is unsupported
-   */
-  constructor(journal?: JournalSize, supportedLevel = NEWEST_LEVEL) {
-    this.#journal = journal;
+  /** @param supportedLevel a state or an entry of a higher feature level is unsupported */
+  constructor(options: StoreOptions = {}, supportedLevel = NEWEST_LEVEL) {
+    this.#options = options;
     this.#supportedLevel = supportedLevel;
   }
 
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     checkStoredLevel(engine, this.#supportedLevel);
-    this.#state = await StoreState.open(engine, rows, this.#journal);
+    this.#state = await StoreState.open(engine, rows, this.#options);
     this.#rows = rows;
     this.#sweeper = new RowSweeper(this.#state, rows);
     this.#entries = new EntryLoader(this.#state, this.#sweeper, this.#supportedLevel);
@@ -339,12 +345,27 @@ export class KvStateMachine implements StateMachine {
     return { keys, bytes };
   }
 
-  // Background queries. Those that scan the engine see only rows written to it, so callers first wait for the applied
-  // index to settle.
-
   listPage(request: ListRequest): Promise<ListPage> {
     return listPage(this.#opened, this.#rows, this.#servedNow(), request);
   }
+
+  /** The memory of the idempotency filter. 0 before the state is open. */
+  get filterBytes(): number {
+    return this.#state?.idempotencyFilter.bytes ?? 0;
+  }
+
+  /** True after a start or a snapshot, and after slots have left. Does not read the engine. */
+  get needsFilterRebuild(): boolean {
+    const { idempotencyFilter, slots } = this.#opened;
+    return idempotencyFilter.needsRebuild(slots.idempotencyRecords);
+  }
+
+  rebuildFilter(job: ThrottledJob): Promise<void> {
+    return rebuildFilter(this.#opened, this.#rows, job);
+  }
+
+  // Background queries. Those that scan the engine see only rows written to it, so callers first wait for the applied
+  // index to settle.
 
   pinRecords(): Promise<PinnedRecords> {
     return pinRecords(this.#opened);
@@ -395,16 +416,16 @@ export class KvStateMachine implements StateMachine {
 
   /** False if `nextExpireCommand` would find nothing. Does not read the engine. */
   mayBeDue(nowMs: number): boolean {
-    return mayBeDue(this.#opened, nowMs);
+    return mayBeDue(this.#opened, this.#sweep, nowMs);
   }
 
   nextExpireCommand(nowMs: number, limit: number): Promise<ExpireCommand | null> {
-    return nextExpireCommand(this.#opened, nowMs, limit);
+    return nextExpireCommand(this.#opened, this.#sweep, nowMs, limit);
   }
 
   /** False if `dueRecords` would find nothing. Does not read the engine. */
   mayHaveDue(kind: Reserved, nowMs: number): boolean {
-    return this.#opened.due.keys[kind]!.mayBeDue(nowMs);
+    return this.#opened.due[kind]!.mayBeDue(nowMs);
   }
 
   dueRecords(kind: Reserved, nowMs: number, limit: number): Promise<DueRecord[]> {

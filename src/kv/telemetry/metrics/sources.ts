@@ -23,6 +23,7 @@ export interface MetricSources {
   readonly admin: AdminService;
   readonly auth: Authenticator;
   readonly cacheReads: Readonly<Record<string, number>>;
+  readonly idempotencyChecks: Readonly<Record<'filtered' | 'missing' | 'found', number>>;
   readonly health: NodeHealth;
   readonly clusterClock: ClusterClock;
   readonly host: ReplicaHost;

@@ -17,6 +17,7 @@ async function maintain(shard: Machine, whileSettling: () => Promise<void>): Pro
   const replica = {
     group: 1,
     isReadyLeader: true,
+    failure: null,
     machine: shard.machine,
     get applied() {
       return shard.index;

@@ -44,7 +44,7 @@ describe('checkRows', () => {
     expect(fault()).toBeNull();
   });
 
-  it.each([Table.Record, Table.SlotIndex, Table.KeyExpiry, Table.Idempotency, Table.IdempotencyExpiry])(
+  it.each([Table.Record, Table.SlotIndex, Table.KeyExpiry, Table.Idempotency])(
     'detects a missing row of table %i',
     (table) => {
       for (const lost of of(table)) {

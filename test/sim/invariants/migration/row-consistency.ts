@@ -1,12 +1,11 @@
 /**
- * Checks the rows of a quiescent shard. Every key and idempotency record is in an owned slot and has its index and
- * expiry rows, with no orphans. No migration rows remain, slot states match the guards table, and each slot's counters
+ * Checks the rows of a quiescent shard. Every key and idempotency record is in an owned slot, and keys have their
+ * index and expiry rows, with no orphans. No migration rows remain, slot states match the guards table, and each slot's counters
  * and digest match its records.
  */
 import { addHash, digestText } from '../../../../src/kv/api/format/digest.js';
 import {
   hashIdempotency,
-  idempotencyExpires,
   idempotencyFault,
   parseIdempotencyId,
 } from '../../../../src/kv/api/format/idempotency-codec.js';
@@ -167,7 +166,6 @@ class RowChecker {
   }
 
   #readIdempotency(): void {
-    const expiries = new Set<string>();
     for (const { key: row, value } of this.#of(Table.Idempotency)) {
       const place = idOfIdempotencyRow(row);
       const { slot: number, key, token } = parseIdempotencyId(place);
@@ -180,12 +178,7 @@ class RowChecker {
       slot.bytes += place.length + value.length;
       hashIdempotency(place, value);
       addHash(slot.digest, 0);
-      expiries.add(`${idempotencyExpires(value)} ${hex(place)}`);
     }
-    const found = this.#of(Table.IdempotencyExpiry).map(
-      ({ key }) => `${timeOfExpiry(key)} ${hex(subjectOfExpiry(key))}`,
-    );
-    this.#compare('expiry row of an idempotency record', expiries, found);
   }
 
   #compare(what: string, expected: ReadonlySet<string>, found: readonly string[]): void {

@@ -3,6 +3,7 @@
  * fingerprint is the same whether the write arrives alone or in a batch. It is stored, so its input must not change.
  */
 import { hash } from 'node:crypto';
+import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type { KvWrite } from '../../../api/index.js';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
 import type { Lifetime } from './expiry.js';
@@ -22,8 +23,7 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
     condition.kind === 'revision' ? condition.revision : '',
     kind === 'put' ? write.contentType : headerType,
   ]);
-  const input =
-    kind === 'put' ? Buffer.concat([Buffer.from(fields), write.value]) : fields + (kind === 'incr' ? write.by : '');
+  const input = kind === 'put' ? joined(fields, write.value) : fields + (kind === 'incr' ? write.by : '');
   return { ...write, idempotency: { key, fingerprint: digest(input) } };
 }
 
@@ -34,6 +34,18 @@ const expiryField = ({ ttlMs, expiresAtMs, keepsExpiry, lease }: Lifetime): numb
 /** @param body the validated body, whose fields are in the order of its schema */
 export const txnFingerprint = (body: object): Uint8Array => digest(JSON.stringify(['TXN', body]));
 
+function joined(text: string, bytes: Uint8Array): Buffer {
+  const at = Buffer.byteLength(text);
+  const all = Buffer.allocUnsafe(at + bytes.length);
+  all.write(text);
+  all.set(bytes, at);
+  return all;
+}
+
 /** The first 16 bytes of the SHA-256. A hash object or a binary result would each cost a native allocation. */
-const digest = (input: string | Buffer): Uint8Array =>
-  new Uint8Array(Buffer.from(hash('sha256', input).slice(0, 32), 'hex'));
+function digest(input: string | Buffer): Uint8Array {
+  const text = hash('sha256', input, 'binary');
+  const bytes = new Uint8Array(FINGERPRINT_BYTES);
+  for (let i = 0; i < FINGERPRINT_BYTES; i++) bytes[i] = text.charCodeAt(i);
+  return bytes;
+}

@@ -39,7 +39,7 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
    * Lists the keys of the rows that `apply` may read, so that it does not block on the disk. Also called when the entry
    * is appended, on an earlier state. Must not throw.
    */
-  reads?(state: StoreState, command: Command): Buffer[];
+  reads?(state: StoreState, command: Command): readonly Buffer[];
   /** Loads rows that depend on the exact state into `hold`. Called right before `apply`, until it returns null. */
   load?(state: StoreState, command: Command, hold: RowHold): Promise<void> | null;
   /** Applies the command at log position `index`. Must be deterministic, and may throw only `CorruptStateError`. */

@@ -7,21 +7,20 @@
  */
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { parseIdempotencyId } from '../../../api/format/idempotency-codec.js';
 import { readKey, readList, readToken, writeList, writeToken } from '../format/command-fields.js';
 import {
   decodeKeyExpiry,
-  idempotencyExpiryKey,
   keyAfter,
   keyExpiryKey,
   recordKey,
   subjectOfExpiry,
   timeOfExpiry,
+  tokenRowKey,
 } from '../format/key-layout.js';
-import type { DueHint } from '../state/due-hint.js';
 import type { StoreState } from '../state/store-state.js';
 import { defineCommand } from './definition.js';
-import { IdempotencyHandle, tokenRowKey } from './idempotency.js';
+import { IdempotencyHandle } from './idempotency.js';
+import type { IdempotencySweep } from './idempotency-scans.js';
 import { KeyHandle } from './key-handle.js';
 
 const SCAN_ROWS = 1_000;
@@ -66,29 +65,22 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
 });
 
 /** False if `nextExpireCommand` would find nothing. */
-export const mayBeDue = ({ due }: StoreState, nowMs: number): boolean =>
-  due.keys[0]!.mayBeDue(nowMs) || due.idempotency.mayBeDue(nowMs);
+export const mayBeDue = (state: StoreState, sweep: IdempotencySweep, nowMs: number): boolean =>
+  state.due[0]!.mayBeDue(nowMs) || sweep.isDue(state, nowMs);
 
 /**
  * Collects up to `limit` keys and idempotency records of served slots that are due at `nowMs`. Returns null if there
- * are none or an earlier call is still scanning. Rows that have not reached the engine yet are found by the next call.
+ * are none. Keys that have not reached the engine yet are found by the next call.
  */
 export async function nextExpireCommand(
   state: StoreState,
+  sweep: IdempotencySweep,
   nowMs: number,
   limit: number,
 ): Promise<ExpireCommand | null> {
   const keys = (await dueRecords(state, 0, nowMs, limit)).map(({ key, revision }) => ({ key, revision }));
-  const idempotency: { key: Buffer; idempotencyKey: string }[] = [];
-  const hasCapacity = (): boolean => keys.length + idempotency.length < limit;
-  if (hasCapacity()) {
-    await scanDue(state, state.due.idempotency, idempotencyExpiryKey, nowMs, (row) => {
-      const { slot, key, token } = parseIdempotencyId(subjectOfExpiry(row));
-      if (!state.slots.control.serves(slot)) return 'skipped';
-      idempotency.push({ key, idempotencyKey: token });
-      return hasCapacity() ? 'taken' : 'last';
-    });
-  }
+  const records = await sweep.next(state, nowMs, limit - keys.length);
+  const idempotency = records.map(({ key, token }) => ({ key, idempotencyKey: token }));
   return keys.length + idempotency.length === 0 ? null : { kind: 'expire', keys, idempotency };
 }
 
@@ -102,8 +94,7 @@ export interface DueRecord {
 /** Returns up to `limit` due and unlocked records of served slots. `kind` is that of reserved keys, or 0 for others. */
 export async function dueRecords(state: StoreState, kind: number, nowMs: number, limit: number): Promise<DueRecord[]> {
   const records: DueRecord[] = [];
-  const startOf = (timeMs: number): Buffer => keyExpiryKey(timeMs, undefined, kind);
-  await scanDue(state, state.due.keys[kind]!, startOf, nowMs, (row, value) => {
+  await scanDue(state, kind, nowMs, (row, value) => {
     const entry = decodeKeyExpiry(value);
     if (entry === null) throw new CorruptStateError('corrupt expiry index row');
     if (!state.slots.control.serves(entry.slot)) return 'skipped';
@@ -118,14 +109,15 @@ export async function dueRecords(state: StoreState, kind: number, nowMs: number,
 /** `skipped`: the row's slot is not served. `last`: the row was taken and the command is full. */
 type ScanAction = 'taken' | 'skipped' | 'last';
 
-/** Passes the due rows of one expiry index to `take`, earliest first. `startOf` maps a time to its first row key. */
+/** Passes the due rows of one kind in the expiry index to `take`, earliest first. */
 async function scanDue(
   state: StoreState,
-  hint: DueHint,
-  startOf: (timeMs: number) => Buffer,
+  kind: number,
   nowMs: number,
   take: (row: Buffer, value: Buffer) => ScanAction,
 ): Promise<void> {
+  const hint = state.due[kind]!;
+  const startOf = (timeMs: number): Buffer => keyExpiryKey(timeMs, undefined, kind);
   const fromMs = hint.begin(nowMs);
   if (fromMs === null) return;
   const recentMs = hint.takeRecent();

@@ -2,19 +2,24 @@
  * Makes a retried write take effect once. The result of a write with an idempotency key is recorded in the key's slot,
  * so it survives leader changes and migrates with the slot.
  */
-import { slotOfKey } from '../../../../shardctrl/index.js';
+import { asBuffer } from '../../../../raft/byte-reader.js';
 import {
   encodeIdempotency,
   idempotencyExpires,
-  idempotencyId,
   type RecordedResult,
   recordedResult,
   sameFingerprint,
 } from '../../../api/format/idempotency-codec.js';
 import type { WriteResult } from '../../../api/keys.js';
-import { idempotencyRowKey } from '../format/key-layout.js';
+import { tokenRowKey } from '../format/key-layout.js';
 import { idempotencySubject } from '../state/change-table.js';
-import { putIdempotency, readIdempotency, removeIdempotency } from '../state/record-table.js';
+import {
+  type IdempotencyPlace,
+  idempotencyPlace,
+  putIdempotency,
+  readIdempotency,
+  removeIdempotency,
+} from '../state/record-table.js';
 import { type StoreState, timeAfter } from '../state/store-state.js';
 
 /** How long a result is recorded, on the replicated clock. */
@@ -25,31 +30,31 @@ export interface Conflict {
   readonly kind: 'conflict';
 }
 
-/** Returns the key of the row that an `IdempotencyHandle` reads. */
-export const tokenRowKey = (key: Uint8Array, token: string): Buffer =>
-  idempotencyRowKey(idempotencyId(slotOfKey(key), key, token));
+/** Adds the row that an `IdempotencyHandle` would read, if any, to `rows`. */
+export function rowsOfToken(state: StoreState, key: Uint8Array, token: string, rows: Buffer[] = []): Buffer[] {
+  if (state.idempotencyFilter.mayContain(key, token)) rows.push(tokenRowKey(key, token));
+  return rows;
+}
 
 /** Access to the record of one idempotency key in a served slot. Valid for one change. */
 export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   readonly #state: StoreState;
-  readonly #slot: number;
-  readonly #key: Uint8Array;
-  readonly #token: string;
-  readonly #id: Buffer;
+  readonly #place: IdempotencyPlace;
   readonly #row: Buffer | undefined;
 
   constructor(state: StoreState, slot: number, key: Uint8Array, token: string) {
     this.#state = state;
-    this.#slot = slot;
-    this.#key = key;
-    this.#token = token;
-    this.#id = idempotencyId(slot, key, token);
-    this.#row = readIdempotency(state, this.#id);
+    this.#place = idempotencyPlace(slot, asBuffer(key), token);
+    this.#row = readIdempotency(state, this.#place);
   }
 
   /** Returns the result for a retry, or null if the request is new. An expired record counts as absent. */
   replay(fingerprint: Uint8Array, request: 'write' | 'txn'): Result | Conflict | null {
     const row = this.#row;
+    const { idempotencyChecks: checks, idempotencyFilter: filter } = this.#state;
+    if (row !== undefined) checks.found++;
+    else if (filter.mayContain(this.#place.key, this.#place.token)) checks.missing++;
+    else checks.filtered++;
     if (row === undefined || idempotencyExpires(row) <= this.#state.clockMs) return null;
     if (!sameFingerprint(row, fingerprint)) return { kind: 'conflict' };
     const result = recordedResult(row);
@@ -59,8 +64,8 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
 
   save(fingerprint: Uint8Array, result: Result): void {
     const expiresMs = timeAfter(IDEMPOTENCY_TTL_MS, this.#state.clockMs);
-    const row = encodeIdempotency(this.#id, this.#slot, fingerprint, expiresMs, result);
-    putIdempotency(this.#state, this.#slot, this.#id, this.#row, row);
+    const row = encodeIdempotency(this.#place.id, this.#place.slot, fingerprint, expiresMs, result);
+    putIdempotency(this.#state, this.#place, this.#row, row);
     this.#markDirty(expiresMs);
   }
 
@@ -68,14 +73,15 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   removeIfExpired(): boolean {
     const row = this.#row;
     if (row === undefined || idempotencyExpires(row) > this.#state.clockMs) return false;
-    removeIdempotency(this.#state, this.#slot, this.#id, row);
+    removeIdempotency(this.#state, this.#place, row);
     this.#markDirty(idempotencyExpires(row));
     return true;
   }
 
   #markDirty(expiresMs: number): void {
     const state = this.#state;
-    if (!state.exporting(this.#slot)) return;
-    state.dirtyKeys.record(state.rows, this.#slot, idempotencySubject(this.#key, this.#token), expiresMs);
+    const { slot, key, token } = this.#place;
+    if (!state.exporting(slot)) return;
+    state.dirtyKeys.record(state.rows, slot, idempotencySubject(key, token), expiresMs);
   }
 }

@@ -28,13 +28,20 @@ export class KeyHandle {
    * @param clockMs the time against which the key expires and from which a TTL counts
    * @param revision the revision of a transaction's write. Default: the shard's next
    */
-  constructor(state: StoreState, slot: number, key: Uint8Array, clockMs = state.clockMs, revision?: number) {
+  constructor(
+    state: StoreState,
+    slot: number,
+    key: Uint8Array,
+    clockMs = state.clockMs,
+    revision?: number,
+    rowKey = recordKey(key),
+  ) {
     this.#state = state;
     this.#slot = slot;
     this.#key = key;
     this.clockMs = clockMs;
     this.#fixedRevision = revision;
-    this.#rowKey = recordKey(key);
+    this.#rowKey = rowKey;
     this.#stored = readRecord(state, key, this.#rowKey);
     // A lease stays until its leader ends it, so that a late renewal can still save it.
     const hasExpired = this.#stored !== undefined && isDue(clockMs, this.#stored) && !isReserved(key);

@@ -10,7 +10,7 @@ import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
 import { decodeWrite, encodeWrite, type WriteCodec } from '../format/write-codec.js';
 import { type StoreState, timeAfter } from '../state/store-state.js';
 import type { CommandDefinition, Tagged } from './definition.js';
-import { type Conflict, IdempotencyHandle, tokenRowKey } from './idempotency.js';
+import { type Conflict, IdempotencyHandle, rowsOfToken } from './idempotency.js';
 import { KeyHandle } from './key-handle.js';
 
 /** What a write may do to its key. */
@@ -29,8 +29,22 @@ interface WriteSpec<Command extends Tagged>
 
 export interface WriteDefinition<Command extends Tagged>
   extends CommandDefinition<Command, WriteResult | Conflict | NotServing | Blocked> {
+  /** Like `apply`, for a caller that has the row key of the record. */
+  applyAt(state: StoreState, command: Command, rowKey: Buffer): WriteResult | Conflict | NotServing | Blocked;
   /** Checks the condition and performs the write, without the other shared steps. */
   applyTo(key: KeyAccess, command: Command): WriteResult;
+}
+
+/** Adds the rows that a write may read to `rows`. */
+export function rowsOfWrite(
+  state: StoreState,
+  command: WriteCommand,
+  rows: Buffer[] = [],
+  rowKey = recordKey(command.key),
+): Buffer[] {
+  const { key, idempotency } = command;
+  for (const each of keysOfOp(command)) rows.push(each === key ? rowKey : recordKey(each));
+  return idempotency === null ? rows : rowsOfToken(state, key, idempotency.key, rows);
 }
 
 /** Defines a client's write to one key. */
@@ -40,12 +54,26 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     return holds(command.condition, revision) ? spec.apply(key, command) : { kind: 'precondition_failed', revision };
   }
 
-  function execute(state: StoreState, slot: number, command: Command): WriteResult {
-    const key = new KeyHandle(state, slot, command.key);
+  function execute(state: StoreState, slot: number, command: Command, rowKey: Buffer): WriteResult {
+    const key = new KeyHandle(state, slot, command.key, state.clockMs, undefined, rowKey);
     const result = applyTo(key, command);
     key.removeIfExpired();
     return result;
   }
+
+  const applyAt: WriteDefinition<Command>['applyAt'] = (state, command, rowKey) => {
+    const { key, idempotency } = command;
+    const slot = slotOfKey(key);
+    if (!state.slots.control.serves(slot)) return state.notServing(slot);
+    if (state.txns.isLocked(key)) return LOCKED;
+    if (idempotency === null) return execute(state, slot, command, rowKey);
+    const record = new IdempotencyHandle(state, slot, key, idempotency.key);
+    const replayed = record.replay(idempotency.fingerprint, 'write');
+    if (replayed !== null) return replayed;
+    const result = execute(state, slot, command, rowKey);
+    if (result.kind !== 'not_a_number') record.save(idempotency.fingerprint, result);
+    return result;
+  };
 
   return {
     kind: spec.kind,
@@ -58,25 +86,9 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
     applyTo,
-    reads(_, command) {
-      const { key, idempotency } = command;
-      const rows = keysOfOp(command).map(recordKey);
-      if (idempotency !== null) rows.push(tokenRowKey(key, idempotency.key));
-      return rows;
-    },
-    apply(state, command) {
-      const { key, idempotency } = command;
-      const slot = slotOfKey(key);
-      if (!state.slots.control.serves(slot)) return state.notServing(slot);
-      if (state.txns.isLocked(key)) return LOCKED;
-      if (idempotency === null) return execute(state, slot, command);
-      const record = new IdempotencyHandle(state, slot, key, idempotency.key);
-      const replayed = record.replay(idempotency.fingerprint, 'write');
-      if (replayed !== null) return replayed;
-      const result = execute(state, slot, command);
-      if (result.kind !== 'not_a_number') record.save(idempotency.fingerprint, result);
-      return result;
-    },
+    reads: rowsOfWrite,
+    applyAt,
+    apply: (state, command) => applyAt(state, command, recordKey(command.key)),
   };
 }
 

@@ -15,7 +15,7 @@
  *   0x12 id                 idempotency record (idempotency-codec.ts)
  *   0x13 time_ms:u64 key    key expiry index; value slot:u16 revision:f64, little-endian. For a reserved key, the first
  *                           byte of the time is its kind, so that each kind can be scanned by itself.
- *   0x14 time_ms:u64 id     idempotency expiry index; value ignored
+ *   0x14                    retired
  *   0x15 subject            dirty key; value revision:f64 crc:u32 (change-table.ts)
  *   0x16 subject            tombstone; same value
  *   0x17 home:u32 index:u64 prepared part of a transaction (txn-table.ts)
@@ -27,6 +27,7 @@
  *   token   := the idempotency key in ASCII
  */
 import { slotOfKey } from '../../../../shardctrl/index.js';
+import { idempotencyId } from '../../../api/format/idempotency-codec.js';
 import { reservedKindOf } from '../../../api/reserved-keys.js';
 
 export const LAYOUT_VERSION = 2;
@@ -43,7 +44,6 @@ export const Table = {
   SlotIndex: 0x11,
   Idempotency: 0x12,
   KeyExpiry: 0x13,
-  IdempotencyExpiry: 0x14,
   DirtyKey: 0x15,
   Tombstone: 0x16,
   TxnPrepared: 0x17,
@@ -116,10 +116,10 @@ export const slotOfIndex = (row: Buffer): number => row.readUInt16BE(1);
 
 export const keyOfSlotIndex = (row: Buffer): Buffer => row.subarray(3);
 
-export function idempotencyRowKey(id: Uint8Array): Buffer {
-  const row = Buffer.allocUnsafe(1 + id.length);
+/** Returns the row key of the idempotency record for a key and an idempotency key. */
+export function tokenRowKey(key: Uint8Array, token: string, slot = slotOfKey(key)): Buffer {
+  const row = idempotencyId(slot, key, token, 1);
   row[0] = Table.Idempotency;
-  row.set(id, 1);
   return row;
 }
 
@@ -128,25 +128,17 @@ export const idempotencyStart = (slot: number): Buffer => Buffer.from([Table.Ide
 
 export const idOfIdempotencyRow = (row: Buffer): Buffer => row.subarray(1);
 
-function timeKey(table: number, timeMs: number, rest: Uint8Array): Buffer {
-  const row = Buffer.allocUnsafe(9 + rest.length);
-  row[0] = table;
-  writeCount(row, 1, timeMs);
-  row.set(rest, 9);
-  return row;
-}
-
 export function keyExpiryKey(timeMs: number, key: Uint8Array = NO_KEY, kind = reservedKindOf(key)): Buffer {
-  const row = timeKey(Table.KeyExpiry, timeMs, key);
+  const row = Buffer.allocUnsafe(9 + key.length);
+  row[0] = Table.KeyExpiry;
+  writeCount(row, 1, timeMs);
   row[1] = kind;
+  row.set(key, 9);
   return row;
 }
-
-export const idempotencyExpiryKey = (timeMs: number, id: Uint8Array = NO_KEY): Buffer =>
-  timeKey(Table.IdempotencyExpiry, timeMs, id);
 
 export const timeOfExpiry = (row: Buffer): number => row[2]! * 2 ** 48 + row.readUIntBE(3, 6);
-/** Returns the key or idempotency id in an expiry row key. */
+/** Returns the key in an expiry row key. */
 export const subjectOfExpiry = (row: Buffer): Buffer => row.subarray(9);
 
 export function encodeKeyExpiry(slot: number, revision: number): Buffer {
@@ -171,15 +163,11 @@ export function slotOfRow(row: Buffer): number | null {
       return slotOfKey(subjectOfExpiry(row));
     case Table.SlotIndex:
     case Table.Idempotency:
-      return slotAt(row, 1);
-    case Table.IdempotencyExpiry:
-      return slotAt(row, 9);
+      return row.length < 3 ? null : row.readUInt16BE(1);
     default:
       return null;
   }
 }
-
-const slotAt = (row: Buffer, at: number): number | null => (row.length < at + 2 ? null : row.readUInt16BE(at));
 
 /** Returns the smallest key greater than `key`. */
 export function keyAfter(key: Uint8Array): Buffer {

@@ -8,8 +8,7 @@ import {
   encodeRemoval,
   type PageRecord,
 } from '../../../api/format/page-codec.js';
-import { tokenRowKey } from '../commands/idempotency.js';
-import { recordKey } from '../format/key-layout.js';
+import { recordKey, tokenRowKey } from '../format/key-layout.js';
 import { SubjectKind, type TrackedChange } from '../state/change-table.js';
 import { queryRows } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';

@@ -16,17 +16,17 @@ import {
   type SlotResponse,
   SlotState,
 } from '../../../../shardctrl/index.js';
-import { idempotencyExpires, idempotencyId } from '../../../api/format/idempotency-codec.js';
+import { idempotencyExpires } from '../../../api/format/idempotency-codec.js';
 import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.js';
 import { revisionOf } from '../../../api/format/record-codec.js';
 import { defineCommand } from '../commands/definition.js';
-import { tokenRowKey } from '../commands/idempotency.js';
 import { malformed, readSlots, writeSlots } from '../format/command-fields.js';
-import { idempotencyRowKey, recordKey } from '../format/key-layout.js';
+import { recordKey, tokenRowKey } from '../format/key-layout.js';
 import { type RecordList, readRecords, writeRecords } from '../format/record-list.js';
 import type { Malformed } from '../format/types.js';
 import { idempotencySubject, keySubject } from '../state/change-table.js';
 import {
+  idempotencyPlace,
   peekRecord,
   putIdempotency,
   putRecord,
@@ -142,12 +142,13 @@ function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): 
 
 /** Idempotency records have no revision. An id is reused only after it has expired, so the later expiry is newer. */
 function mergeIdempotency(state: StoreState, item: Extract<PageItem, { kind: 'idempotency' }>): void {
-  const { slot, key, token, id, row } = item;
-  const old = state.importMarks.isNew(slot, idempotencyRowKey(id)) ? undefined : readIdempotency(state, id);
+  const { slot, key, token, row } = item;
+  const place = idempotencyPlace(slot, key, token);
+  const old = state.importMarks.isNew(slot, place.rowKey) ? undefined : readIdempotency(state, place);
   const expiresMs = idempotencyExpires(row);
   if (old !== undefined && idempotencyExpires(old) >= expiresMs) return;
   if (state.tombstones.revisionOf(slot, idempotencySubject(key, token)) >= expiresMs) return;
-  putIdempotency(state, slot, id, old, Buffer.from(row));
+  putIdempotency(state, place, old, Buffer.from(row));
 }
 
 function mergeRemoval(state: StoreState, item: Extract<PageItem, { kind: 'removed' }>): void {
@@ -159,8 +160,8 @@ function mergeRemoval(state: StoreState, item: Extract<PageItem, { kind: 'remove
     state.tombstones.record(state.rows, slot, keySubject(key), revision);
     return;
   }
-  const id = idempotencyId(slot, key, token);
-  const old = readIdempotency(state, id);
-  if (old !== undefined && idempotencyExpires(old) <= revision) removeIdempotency(state, slot, id, old);
+  const place = idempotencyPlace(slot, key, token);
+  const old = readIdempotency(state, place);
+  if (old !== undefined && idempotencyExpires(old) <= revision) removeIdempotency(state, place, old);
   state.tombstones.record(state.rows, slot, idempotencySubject(key, token), revision);
 }

@@ -77,8 +77,7 @@ function stepRun(state: StoreState, slot: number, end: number, step: SlotStep): 
   if (control.state[slot] !== SlotState.None && state.unowned.marked.hasAnySlot([[slot, end - 1]]))
     throw new Error(`invariant: slot ${slot} was claimed before its unowned rows were deleted`);
   if (wasServed && !control.serves(slot)) state.recent.addMovedSlots([[slot, end - 1]]);
-  if (!wasServed && control.serves(slot))
-    for (const hint of [...state.due.keys, state.due.idempotency]) hint.slotServed();
+  if (!wasServed && control.serves(slot)) for (const hint of state.due) hint.slotServed();
   if (obsoleteMove !== 0) state.receipts.drop(state.rows, obsoleteMove);
 }
 

@@ -27,7 +27,6 @@ const KEPT_TABLES: ReadonlySet<Table> = new Set([
   Table.SlotIndex,
   Table.Idempotency,
   Table.KeyExpiry,
-  Table.IdempotencyExpiry,
   Table.History,
   Table.Unowned,
 ]);

@@ -1,19 +1,24 @@
 /**
- * Reads, writes and removes records and idempotency records, keeping the slot index, expiry indexes and slot totals
- * consistent with them. A parameter `old` is the row currently stored.
+ * Reads, writes and removes records and idempotency records, keeping the slot index, expiry index, slot totals and
+ * idempotency filter consistent with them. A parameter `old` is the row currently stored.
  */
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../../../api/format/idempotency-codec.js';
+import {
+  hashIdempotency,
+  type IdempotencyId,
+  idempotencyExpires,
+  idempotencyFault,
+} from '../../../api/format/idempotency-codec.js';
 import { expiresOf, hashRecord, headFault, revisionOf } from '../../../api/format/record-codec.js';
 import { reservedKindOf } from '../../../api/reserved-keys.js';
 import {
   encodeKeyExpiry,
-  idempotencyExpiryKey,
-  idempotencyRowKey,
+  idOfIdempotencyRow,
   keyExpiryKey,
   slotIndexKey,
   Table,
   tableStart,
+  tokenRowKey,
 } from '../format/key-layout.js';
 import type { StoreState } from './store-state.js';
 
@@ -40,7 +45,9 @@ export const SLOT_INDEX_ROWS = {
 
 /** Reads a record and verifies its header. Throws `CorruptStateError`. */
 export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
-  return checked(key, state.rows.get(rowKey));
+  const row = checked(key, state.rows.get(rowKey));
+  state.bytesRead += row?.length ?? 0;
+  return row;
 }
 
 /** Like `readRecord`, but does not fill the row cache. For bulk operations. */
@@ -82,7 +89,7 @@ export function putRecord(
   rows.put(rowKey, row);
   if (expiresMs !== 0) {
     rows.put(keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
-    state.due.keys[reservedKindOf(key)]!.rowAdded(expiresMs);
+    state.due[reservedKindOf(key)]!.rowAdded(expiresMs);
   }
   hashRecord(key, row);
   slots.add(slot, key.length + row.length, true);
@@ -98,34 +105,39 @@ export function removeRecord(state: StoreState, slot: number, key: Uint8Array, r
   slots.subtract(slot, key.length + old.length, true);
 }
 
-/** Reads and verifies an idempotency record. Throws `CorruptStateError`. */
-export function readIdempotency(state: StoreState, id: Uint8Array): Buffer | undefined {
-  const row = state.rows.get(idempotencyRowKey(id));
+/** An idempotency record's id, with the key of its row. */
+export interface IdempotencyPlace extends IdempotencyId {
+  readonly rowKey: Buffer;
+  readonly id: Buffer;
+}
+
+export function idempotencyPlace(slot: number, key: Buffer, token: string): IdempotencyPlace {
+  const rowKey = tokenRowKey(key, token, slot);
+  return { slot, key, token, rowKey, id: idOfIdempotencyRow(rowKey) };
+}
+
+/** Reads and verifies an idempotency record, unless the filter rules it out. Throws `CorruptStateError`. */
+export function readIdempotency(state: StoreState, { key, token, rowKey, id }: IdempotencyPlace): Buffer | undefined {
+  // A record is rarely read twice, so it would only evict others from the cache.
+  const row = state.idempotencyFilter.mayContain(key, token) ? state.rows.peek(rowKey) : undefined;
   if (row === undefined) return undefined;
   const fault = idempotencyFault(id, row);
   if (fault !== null) throw new CorruptStateError(fault);
   return row;
 }
 
-export function putIdempotency(
-  state: StoreState,
-  slot: number,
-  id: Uint8Array,
-  old: Buffer | undefined,
-  row: Buffer,
-): void {
-  if (old !== undefined) removeIdempotency(state, slot, id, old);
-  const expiresMs = idempotencyExpires(row);
-  state.rows.put(idempotencyRowKey(id), row);
-  state.rows.put(idempotencyExpiryKey(expiresMs, id), INDEX_VALUE);
-  state.due.idempotency.rowAdded(expiresMs);
+export function putIdempotency(state: StoreState, place: IdempotencyPlace, old: Buffer | undefined, row: Buffer): void {
+  const { slot, key, token, rowKey, id } = place;
+  if (old !== undefined) removeIdempotency(state, place, old);
+  state.rows.put(rowKey, row);
+  state.idempotencyFilter.add(key, token, idempotencyExpires(row));
   hashIdempotency(id, row);
   state.slots.add(slot, id.length + row.length, false);
 }
 
-export function removeIdempotency(state: StoreState, slot: number, id: Uint8Array, old: Buffer): void {
-  state.rows.delete(idempotencyRowKey(id));
-  state.rows.delete(idempotencyExpiryKey(idempotencyExpires(old), id));
+export function removeIdempotency(state: StoreState, { slot, rowKey, id }: IdempotencyPlace, old: Buffer): void {
+  state.rows.delete(rowKey);
+  state.idempotencyFilter.remove(idempotencyExpires(old));
   hashIdempotency(id, old);
   state.slots.subtract(slot, id.length + old.length, false);
 }

@@ -1,5 +1,5 @@
-/** Runs synchronous queries on the applied state once their rows are in memory, so that they do not block on the disk. */
-import type { StateRows } from '../../../../raft/index.js';
+/** Loads the rows of synchronous commands and queries, so that they do not block on the disk. */
+import type { RowHold, StateRows } from '../../../../raft/index.js';
 
 /** Returns false if the row is in memory now. Otherwise loads it and keeps it there while `loaded` runs. */
 export function loadRow({ loader }: StateRows, key: Uint8Array, loaded: (error?: Error) => void): boolean {
@@ -25,4 +25,30 @@ export async function queryRows<T>({ loader }: StateRows, query: () => T): Promi
   } finally {
     hold.release();
   }
+}
+
+/** How many rows `loadInSteps` loads between two checks of their size. */
+export const ROWS_PER_LOAD = 64;
+
+const rowsInOrder = new WeakMap<object, readonly Buffer[]>();
+
+/**
+ * Implements `load` for a command that stops reading once its rows exceed `maxBytes`. A small request can name a
+ * thousand of the largest values, and the shard applies nothing while they load. So this loads no more than is needed.
+ * @param list returns the rows in the order in which the command reads them.
+ */
+export function loadInSteps(
+  command: object,
+  list: () => readonly Buffer[],
+  hold: RowHold,
+  maxBytes: number,
+): Promise<void> | null {
+  let held = hold.totals();
+  if (held.rows === 0) rowsInOrder.set(command, list());
+  const rows = rowsInOrder.get(command)!;
+  for (; held.rows < rows.length && held.bytes <= maxBytes; held = hold.totals()) {
+    const load = hold.add(rows.slice(held.rows, held.rows + ROWS_PER_LOAD));
+    if (load !== null) return load;
+  }
+  return null;
 }

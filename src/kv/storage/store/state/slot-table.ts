@@ -127,6 +127,11 @@ export class SlotTable {
     else this.#moveRefCounts.delete(move);
   }
 
+  /** The total over all slots. */
+  get idempotencyRecords(): number {
+    return this.#blockTotals.idempotency.reduce((sum, count) => sum + count, 0);
+  }
+
   countIn(state: SlotState): number {
     return this.#slotsInState[state]!;
   }

@@ -18,6 +18,7 @@ import { ChangeTable } from './change-table.js';
 import { DueHint } from './due-hint.js';
 import { Handoffs } from './handoffs.js';
 import { History } from './history.js';
+import { IdempotencyFilter } from './idempotency-filter.js';
 import { ImportHighWaterMarks } from './import-high-water-marks.js';
 import { Receipts } from './receipts.js';
 import { RecentChanges } from './recent-changes.js';
@@ -30,6 +31,21 @@ const LARGE_RECORD_BYTES = 32 * 1024;
 
 const FORMAT = 1;
 const META_BYTES = 23;
+
+export interface StoreOptions {
+  /** A longer totals journal rewrites the totals blocks less often but takes longer to read at open. */
+  readonly journal?: JournalSize | undefined;
+  /** See `IdempotencyFilter`. Default: no limit. */
+  readonly freeFilterBytes?: () => number;
+  readonly idempotencyChecks?: IdempotencyChecks;
+}
+
+/** Counts the idempotency keys of writes, by what it took to check them. May be shared by several replicas. */
+export class IdempotencyChecks {
+  filtered = 0;
+  missing = 0;
+  found = 0;
+}
 
 export class StoreState {
   readonly engine: StateEngine;
@@ -48,24 +64,29 @@ export class StoreState {
   readonly unowned: UnownedRows;
   /** Not replicated. */
   readonly recent: RecentChanges = new RecentChanges();
+  /** Not replicated. */
+  readonly idempotencyFilter: IdempotencyFilter;
+  readonly idempotencyChecks: IdempotencyChecks;
   /** The highest revision of a change to any key. */
   revision = 0;
   /** The highest timestamp applied, in Unix time. */
   clockMs = 0;
   /** The feature level that the shard has logged. Commands branch on this, never on the build. */
   level: number = FIRST_LEVEL;
-  /** `keys` has one hint for the users' keys and then one for each kind of reserved key. */
-  readonly due = {
-    keys: [0, ...Object.values(Reserved)].map(() => new DueHint()),
-    idempotency: new DueHint(),
-  } as const;
+  /** One hint for the users' keys, and then one for each kind of reserved key. */
+  readonly due: readonly DueHint[] = [0, ...Object.values(Reserved)].map(() => new DueHint());
+  /** A running total of the records that commands have read. Only the difference within one command is replicated. */
+  bytesRead = 0;
   /** Set by an entry that starts a split, until the runtime takes it. */
   fork: Fork | null = null;
   onMark: ((token: string, index: number) => void) | undefined;
   readonly #migrationHash = new Uint32Array(4);
   #writtenMeta: Buffer | null = null;
 
-  constructor(engine: StateEngine, rows: StateRows, journal?: JournalSize) {
+  constructor(engine: StateEngine, rows: StateRows, options: StoreOptions = {}) {
+    const { journal, freeFilterBytes, idempotencyChecks = new IdempotencyChecks() } = options;
+    this.idempotencyChecks = idempotencyChecks;
+    this.idempotencyFilter = new IdempotencyFilter(freeFilterBytes);
     this.engine = engine;
     this.slots = new SlotTable(journal);
     this.rows = rows;
@@ -87,8 +108,8 @@ export class StoreState {
   }
 
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
-  static async open(engine: StateEngine, rows: StateRows, journal?: JournalSize): Promise<StoreState> {
-    const state = new StoreState(engine, rows, journal);
+  static async open(engine: StateEngine, rows: StateRows, options?: StoreOptions): Promise<StoreState> {
+    const state = new StoreState(engine, rows, options);
     const meta = engine.get(META_KEY);
     if (meta === undefined) {
       const found = await engine.range({ gte: META_KEY, lt: tableStart(0xff), limit: 1 });
@@ -100,6 +121,7 @@ export class StoreState {
     await Promise.all([slots, dirtyKeys, tombstones, txns, receipts, handoffs].map((table) => table.open(engine)));
     state.history.open();
     state.unowned.open();
+    if (slots.idempotencyRecords > 0) state.idempotencyFilter.invalidate();
     return state;
   }
 

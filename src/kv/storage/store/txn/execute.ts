@@ -7,67 +7,48 @@ import { slotOfKey } from '../../../../shardctrl/index.js';
 import { TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX, TXN_STORED_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { Compare, TxnOp } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
-import { type Conflict, IdempotencyHandle, tokenRowKey } from '../commands/idempotency.js';
+import { type Conflict, IdempotencyHandle, rowsOfToken } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
 import { keysOf, keysOfOp, type LockKey, lockName } from '../format/txn-keys.js';
 import type { Committed, Decision, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
+import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
 import { invalid, resultBytes } from './conclude.js';
 
 /** The result of a part that was not evaluated. `Committed` is the replayed result of an earlier request. */
 export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
 
-/** How many rows of a wide part are loaded between two checks of their size. */
-const ROWS_PER_LOAD = 64;
 export const TOO_MUCH_STORED = invalid(
   'value_too_large',
   `the keys hold more than ${TXN_STORED_BYTES_MAX} bytes on one shard, the limit with over ${TXN_NARROW_KEYS_MAX} keys`,
 );
 
 /** Lists the rows that any step of the part may read. */
-export function rowsOfPart(part: TxnPart): Buffer[] {
+export function rowsOfPart(state: StoreState, part: TxnPart): Buffer[] {
   const rows = [...part.compare, ...part.success, ...part.failure].flatMap(keysOfOp).map(recordKey);
-  if (part.idempotency !== null && rows.length > 0) rows.push(tokenRowKey(keysOf(part)[0]!.key, part.idempotency.key));
-  return rows;
+  if (part.idempotency === null || rows.length === 0) return rows;
+  return rowsOfToken(state, keysOf(part)[0]!.key, part.idempotency.key, rows);
 }
-
-/** By part, because loading one takes several calls. */
-const rowsInOrder = new WeakMap<TxnPart, Buffer[]>();
 
 /** Returns the distinct rows of a part in the order in which `admit` reads them. */
-function admittedRows(part: TxnPart): Buffer[] {
-  let rows = rowsInOrder.get(part);
-  if (rows !== undefined) return rows;
+function admittedRows(state: StoreState, part: TxnPart): Buffer[] {
   const keys = keysOf(part);
-  rows = keys.map(({ key }) => recordKey(key));
-  if (part.idempotency !== null && rows.length > 0) rows.unshift(tokenRowKey(keys[0]!.key, part.idempotency.key));
-  rowsInOrder.set(part, rows);
-  return rows;
+  const rows =
+    part.idempotency !== null && keys.length > 0 ? rowsOfToken(state, keys[0]!.key, part.idempotency.key) : [];
+  return [...rows, ...keys.map(({ key }) => recordKey(key))];
 }
 
-/**
- * Loads the rows of a command that calls `admit`. A small request can name a thousand of the largest values, and the
- * shard applies nothing while they load. So a wide part is loaded in steps, and no further than `admit` will read.
- */
+/** Loads the rows of a command that calls `admit`, and for a wide part no more than that will read. */
 export const partLoading = {
-  reads: (_: StoreState, { part }: { readonly part: TxnPart }): Buffer[] =>
-    part.limitsStoredBytes ? admittedRows(part).slice(0, ROWS_PER_LOAD) : rowsOfPart(part),
-  load(_: StoreState, { part }: { readonly part: TxnPart }, hold: RowHold): Promise<void> | null {
-    if (!part.limitsStoredBytes) return hold.add(rowsOfPart(part));
-    const rows = admittedRows(part);
-    for (
-      let held = hold.totals();
-      held.rows < rows.length && held.bytes <= TXN_STORED_BYTES_MAX;
-      held = hold.totals()
-    ) {
-      const load = hold.add(rows.slice(held.rows, held.rows + ROWS_PER_LOAD));
-      if (load !== null) return load;
-    }
-    return null;
-  },
+  reads: (state: StoreState, { part }: { readonly part: TxnPart }): Buffer[] =>
+    part.limitsStoredBytes ? admittedRows(state, part).slice(0, ROWS_PER_LOAD) : rowsOfPart(state, part),
+  load: (state: StoreState, { part }: { readonly part: TxnPart }, hold: RowHold): Promise<void> | null =>
+    part.limitsStoredBytes
+      ? loadInSteps(part, () => admittedRows(state, part), hold, TXN_STORED_BYTES_MAX)
+      : hold.add(rowsOfPart(state, part)),
 };
 
 /** Returns null if the part may run, after removing those of its keys that have expired. */

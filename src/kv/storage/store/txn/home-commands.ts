@@ -78,9 +78,9 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
     if (result !== null) writer.raw(Buffer.from(JSON.stringify(result)));
   },
   read: (reader) => ({ id: readId(reader), decision: readDecision(reader), result: readResult(reader) }),
-  reads({ txns }, { id }) {
-    const prepared = txns.prepared(id);
-    return prepared === undefined ? [] : rowsOfPart(decodePart(prepared.part));
+  reads(state, { id }) {
+    const prepared = state.txns.prepared(id);
+    return prepared === undefined ? [] : rowsOfPart(state, decodePart(prepared.part));
   },
   apply(state, { id, decision, result }) {
     const { txns, rows } = state;

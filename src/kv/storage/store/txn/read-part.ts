@@ -21,7 +21,7 @@ export interface ReadPart {
 /** Returns the result of `query`, which runs once the records of the part are in memory. */
 export async function withRecords<T>(state: StoreState, part: TxnPart, query: () => T): Promise<T> {
   const { loader } = state.rows;
-  if (loader === undefined || rowsOfPart(part).every((row) => loader.isCached(row))) return query();
+  if (loader === undefined || rowsOfPart(state, part).every((row) => loader.isCached(row))) return query();
   const hold = loader.hold();
   try {
     let load = partLoading.load(state, { part }, hold);

@@ -1,11 +1,11 @@
 /**
- * Checks the slot index and expiry indexes against the records, in constant memory. Each expected row adds its hash to
+ * Checks the slot index and expiry index against the records, in constant memory. Each expected row adds its hash to
  * a per-slot sum and each row found subtracts it, so a non-zero sum reveals a difference.
  */
 import { SLOT_COUNT } from '../../../../shardctrl/index.js';
 import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
 
-type IndexKind = 'index' | 'expiry' | 'idempotencyExpiry';
+type IndexKind = 'index' | 'expiry';
 
 interface Balance {
   readonly seed: number;
@@ -18,9 +18,8 @@ const balance = (seed: number): Balance => ({ seed, counts: new Int32Array(SLOT_
 const LABELS: Readonly<Record<IndexKind, string>> = {
   index: 'of the slot index',
   expiry: 'of the key expiry index',
-  idempotencyExpiry: 'of the idempotency expiry index',
 };
-const KINDS = ['index', 'expiry', 'idempotencyExpiry'] as const;
+const KINDS = ['index', 'expiry'] as const;
 const IGNORED_VALUE = Buffer.alloc(0);
 
 const rows = (count: number): string => `${count} ${count === 1 ? 'row' : 'rows'}`;
@@ -30,7 +29,6 @@ export class IndexCheck {
   readonly #balances: Readonly<Record<IndexKind, Balance>> = {
     index: balance(0x1d3a7c11),
     expiry: balance(0x1d3a7c13),
-    idempotencyExpiry: balance(0x1d3a7c14),
   };
 
   /** Adds an index row that a record requires. */

@@ -1,10 +1,9 @@
 /** Scans all records and index rows of a checkpoint, verifies their checksums and recomputes each slot's totals. */
 import { SLOT_COUNT, slotOfKey } from '../../../../shardctrl/index.js';
-import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../../../api/format/idempotency-codec.js';
+import { hashIdempotency, idempotencyFault } from '../../../api/format/idempotency-codec.js';
 import { expiresOf, hashRecord, headFault, recordFault, revisionOf, slotOf } from '../../../api/format/record-codec.js';
 import {
   encodeKeyExpiry,
-  idempotencyExpiryKey,
   idOfIdempotencyRow,
   keyExpiryKey,
   keyOfRecord,
@@ -43,7 +42,6 @@ export class RecordScan {
       [Table.SlotIndex, (key) => this.#indexed(key)],
       [Table.Idempotency, (key, value) => this.#idempotency(idOfIdempotencyRow(key), value)],
       [Table.KeyExpiry, (key, value) => this.#keyExpiry(key, value)],
-      [Table.IdempotencyExpiry, (key) => this.#idempotencyExpiry(key)],
     ];
     for (const [table, visit] of tables) {
       const all = await eachRow(reader, tableStart(table), tableStart(table + 1), afterPage, (row) => {
@@ -99,19 +97,11 @@ export class RecordScan {
     }
     hashIdempotency(id, row);
     countRecord(this.totals, slot, bytes, false, true);
-    this.indexes.expected('idempotencyExpiry', slot, idempotencyExpiryKey(idempotencyExpires(row), id));
   }
 
   #keyExpiry(row: Buffer, value: Buffer): void {
     if (row.length <= TIME_BYTES) return this.#invalidKey('expiry', row);
     this.indexes.found('expiry', slotOfKey(subjectOfExpiry(row)), row, value);
-  }
-
-  #idempotencyExpiry(row: Buffer): void {
-    const id = subjectOfExpiry(row);
-    const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
-    if (slot >= SLOT_COUNT) return this.#invalidKey('expiry', row);
-    this.indexes.found('idempotencyExpiry', slot, row);
   }
 
   #invalidKey(what: 'index' | 'expiry', row: Buffer): void {

@@ -4,7 +4,7 @@ import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-stat
 import { keyExpiryKey, Table, timeOfExpiry } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import { type Condition, IDEMPOTENCY_TTL_MS, type KvResult } from '../../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, put, SWEPT_MS, token } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { freeze } from '../support/moves.js';
@@ -216,11 +216,8 @@ describe('expiry', () => {
 describe('expire command', () => {
   const idempotentPut = (key: string, ttlMs = 0) => put(key, 'v', { ttlMs, idempotency: token('t', 1) });
 
-  it.each([
-    ['a key', put('a', 'v', { ttlMs: IDEMPOTENCY_TTL_MS })],
-    ['an idempotency record', idempotentPut('a')],
-  ])('includes %s that becomes due after a restart', async (_, write) => {
-    await shard.run(write);
+  it('includes a key that becomes due after a restart', async () => {
+    await shard.run(put('a', 'v', { ttlMs: IDEMPOTENCY_TTL_MS }));
     await shard.reopen();
     expect([await due(), await due()]).toEqual([null, null]);
     shard.nowMs += IDEMPOTENCY_TTL_MS;
@@ -228,18 +225,16 @@ describe('expire command', () => {
     expect(await shard.run((await due())!)).toEqual({ kind: 'expired', keys: 1 });
   });
 
-  it('counts keys and idempotency records against one limit', async () => {
+  it.each([1, 2, 3, 4])('counts keys and idempotency records against one limit of %i', async (limit) => {
     for (const key of ['a', 'b']) await shard.run(idempotentPut(key, 1));
-    shard.nowMs += IDEMPOTENCY_TTL_MS;
-    for (const limit of [1, 2, 3, 4]) {
-      const { keys, idempotency } = (await due(limit))!;
-      expect(keys.length + idempotency.length).toBe(limit);
-    }
+    shard.nowMs += SWEPT_MS;
+    const { keys, idempotency } = (await due(limit))!;
+    expect(keys.length + idempotency.length).toBe(limit);
   });
 
   it('skips a slot that froze before it was applied', async () => {
     await shard.run(idempotentPut('{a}', 1));
-    shard.nowMs += IDEMPOTENCY_TTL_MS;
+    shard.nowMs += SWEPT_MS;
     const late = (await due())!;
     await shard.run({ kind: 'begin_export', move: 7, slots: A });
     const { digest } = await freeze(shard, 7, A);
@@ -259,7 +254,7 @@ describe('expire command', () => {
 
   it('keeps a reused idempotency key when applied twice', async () => {
     await shard.run(idempotentPut('a'));
-    shard.nowMs += IDEMPOTENCY_TTL_MS;
+    shard.nowMs += SWEPT_MS;
     const command = (await due())!;
     await shard.run(command);
     expect(await shard.run(command)).toEqual({ kind: 'expired', keys: 0 });

@@ -1,7 +1,7 @@
 /** Tests put and delete with conditions and idempotency keys. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Condition, KvResult } from '../../../../../src/kv/storage/store/index.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, put, SWEPT_MS, token } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 
 let shard: Machine;
@@ -168,10 +168,10 @@ describe('idempotency keys', () => {
   it('removes expired records with the expire command', async () => {
     await shard.run(put('a', '1', { idempotency: token('t', 1) }));
     const rows = await shard.countRows();
-    shard.nowMs += 600_000;
+    shard.nowMs += SWEPT_MS;
     const due = await shard.machine.nextExpireCommand(shard.nowMs, 10);
     expect(due).toEqual({ kind: 'expire', keys: [], idempotency: [{ key: Buffer.from('a'), idempotencyKey: 't' }] });
     expect(await shard.run(due!)).toEqual({ kind: 'expired', keys: 1 });
-    expect(await shard.countRows()).toBe(rows - 2);
+    expect(await shard.countRows()).toBe(rows - 1);
   });
 });

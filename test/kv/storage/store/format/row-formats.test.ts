@@ -29,8 +29,6 @@ import {
   controlKey,
   decodeKeyExpiry,
   encodeKeyExpiry,
-  idempotencyExpiryKey,
-  idempotencyRowKey,
   idempotencyStart,
   idOfIdempotencyRow,
   journalKey,
@@ -46,6 +44,7 @@ import {
   subjectOfExpiry,
   tableStart,
   timeOfExpiry,
+  tokenRowKey,
   totalsKey,
 } from '../../../../../src/kv/storage/store/format/key-layout.js';
 
@@ -69,11 +68,10 @@ describe('row keys', () => {
       slotIndex: hex(slotIndexKey(0x1234, AB)),
       firstOfSlot: hex(slotIndexKey(0x1234)),
       place: hex(place),
-      idempotency: hex(idempotencyRowKey(place)),
+      idempotency: hex(tokenRowKey(AB, 'tok', 0x1234)),
       firstIdempotencyOfSlot: hex(idempotencyStart(0x1234)),
       keyExpiry: hex(keyExpiryKey(BIG, AB)),
       firstExpiry: hex(keyExpiryKey(BIG)),
-      idempotencyExpiry: hex(idempotencyExpiryKey(BIG, place)),
       keyExpiryValue: hex(encodeKeyExpiry(0x1234, 3)),
       after: hex(keyAfter(AB)),
     }).toEqual({
@@ -91,7 +89,6 @@ describe('row keys', () => {
       firstIdempotencyOfSlot: '121234',
       keyExpiry: '1300010001000000056162',
       firstExpiry: '130001000100000005',
-      idempotencyExpiry: '140001000100000005123400026162746f6b',
       keyExpiryValue: '34120000000000000840',
       after: '616200',
     });
@@ -103,8 +100,7 @@ describe('row keys', () => {
     expect(hex(subjectOfExpiry(keyExpiryKey(BIG, AB)))).toBe('6162');
     expect(hex(keyOfRecord(recordKey(AB)))).toBe('6162');
     expect(hex(keyOfSlotIndex(slotIndexKey(5, AB)))).toBe('6162');
-    const place = idempotencyId(0x1234, AB, 'tok');
-    expect(parseIdempotencyId(idOfIdempotencyRow(idempotencyRowKey(place)))).toEqual({
+    expect(parseIdempotencyId(idOfIdempotencyRow(tokenRowKey(AB, 'tok', 0x1234)))).toEqual({
       slot: 0x1234,
       key: AB,
       token: 'tok',

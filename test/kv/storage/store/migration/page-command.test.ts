@@ -2,8 +2,8 @@
 import { describe, expect, it, vi } from 'vitest';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
 import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { IDEMPOTENCY_TTL_MS, type KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { del, put, token } from '../support/commands.js';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
+import { del, put, SWEPT_MS, token } from '../support/commands.js';
 import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { exportSince, freeze, importPages, install } from '../support/moves.js';
@@ -62,7 +62,7 @@ describe('records created and removed twice during a copy', () => {
         const write = put('{a}', 'v', { ttlMs: 1, idempotency: token('t', 1) });
         await from.run((await from.machine.nextExpireCommand(from.nowMs, 9)) ?? write);
         history.push({ pages: await exportSince(from, A, note), totals: from.machine.slotTotals(A) });
-        from.nowMs += IDEMPOTENCY_TTL_MS;
+        from.nowMs += SWEPT_MS;
       }
       const [to, restarting] = [await Machine.create(), await Machine.create()];
       const sent = [...order].map(Number);

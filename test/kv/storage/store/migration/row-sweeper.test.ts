@@ -10,7 +10,7 @@ import { A, B, BOTH, shardAfter, times } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { moveSlots } from '../support/moves.js';
 
-const ROWS_PER_PUT = 5;
+const ROWS_PER_PUT = 4;
 
 const puts = (tag: string, count: number): KvCommand[] =>
   times(count, (i) => put(`${tag}${i}`, 'v', { ttlMs: 1_000, idempotency: token('t', 1) }));

@@ -5,7 +5,7 @@ import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js'
 import type { KvResult } from '../../../../../src/kv/storage/store/index.js';
 import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
 import { type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, put, SWEPT_MS, token } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { exportAll, exportSince, freeze, importPages, install, keysIn, moveSlots } from '../support/moves.js';
 
@@ -123,7 +123,7 @@ describe('a move', () => {
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     const receipt = await freeze(from, 7, SLOTS);
     await importPages(to, 7, SLOTS, await exportAll(from, SLOTS));
-    const laterMs = from.nowMs + 700_000;
+    const laterMs = from.nowMs + SWEPT_MS;
     for (const shard of [from, to]) {
       shard.nowMs = laterMs;
       expect((await shard.machine.nextExpireCommand(laterMs, 100))?.keys ?? []).toEqual([]);
@@ -131,7 +131,7 @@ describe('a move', () => {
       expect(await shard.run(expire)).toEqual({ kind: 'expired', keys: 0 });
     }
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-    const due = await to.machine.nextExpireCommand(laterMs, 100);
+    const due = await to.machine.nextExpireCommand(laterMs + SWEPT_MS, 100);
     expect(due?.keys.length).toBe(7);
     expect(due?.idempotency.length).toBe(20);
     expect(await to.run(due!)).toEqual({ kind: 'expired', keys: 27 });
@@ -163,7 +163,7 @@ describe('a move', () => {
     // Also tracked for an incremental copy.
     const noted = (await from.dump()).filter((row) => row.startsWith('15'));
     expect(noted.length).toBe(3);
-    from.nowMs += 600_000;
+    from.nowMs += SWEPT_MS;
     const due = (await from.machine.nextExpireCommand(from.nowMs, 15))!;
     expect([due.keys.length, due.idempotency.length]).toEqual([7, 8]);
     await from.run(due);

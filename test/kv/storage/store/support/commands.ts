@@ -1,14 +1,19 @@
 /** Builds commands for tests. */
-import type {
-  Condition,
-  DeleteCommand,
-  Idempotency,
-  PutCommand,
-  TxnPart,
+import {
+  type Condition,
+  type DeleteCommand,
+  IDEMPOTENCY_SWEEP_MS,
+  IDEMPOTENCY_TTL_MS,
+  type Idempotency,
+  type PutCommand,
+  type TxnPart,
 } from '../../../../../src/kv/storage/store/index.js';
 import { ALL_SLOTS, type SlotRanges } from '../../../../../src/shardctrl/index.js';
 
 export const EVERYTHING: SlotRanges = ALL_SLOTS;
+
+/** By this time after its write, the sweep has come across an expired idempotency record. */
+export const SWEPT_MS = IDEMPOTENCY_TTL_MS + IDEMPOTENCY_SWEEP_MS;
 
 interface Options {
   readonly condition?: Condition;

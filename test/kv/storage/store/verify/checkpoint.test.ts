@@ -3,12 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { idempotencyId } from '../../../../../src/kv/api/format/idempotency-codec.js';
 import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import {
-  idempotencyRowKey,
-  recordKey,
-  slotIndexKey,
-  Table,
-} from '../../../../../src/kv/storage/store/format/key-layout.js';
+import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import type { Finding, RecordListing } from '../../../../../src/kv/storage/store/index.js';
 import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
 import { TotalsTable } from '../../../../../src/kv/storage/store/state/totals-table.js';
@@ -257,7 +252,7 @@ describe('a checkpoint of corrupt rows reports', () => {
     const [expiry] = await shard.engine.range({ gte: Buffer.of(Table.KeyExpiry), lt: Buffer.of(Table.KeyExpiry + 1) });
     await tamper(
       shard,
-      { key: idempotencyRowKey(place), value: null },
+      { key: Buffer.concat([Buffer.of(Table.Idempotency), place]), value: null },
       { key: slotIndexKey(slotOf('b'), Buffer.from('b')), value: null },
       { key: expiry!.key, value: null },
     );
@@ -265,7 +260,6 @@ describe('a checkpoint of corrupt rows reports', () => {
     expect(findings.map(findingsOf).sort()).toEqual(
       [
         `records ${slotOf('a')} -: 1 idempotency record missing (0 on disk, 1 expected)`,
-        `index ${slotOf('a')} -: 1 row of the idempotency expiry index too many`,
         `index ${slotOf('b')} -: 1 row of the slot index missing`,
         `index ${slotOf('e')} -: 1 row of the key expiry index missing`,
       ].sort(),

@@ -36,15 +36,12 @@ describe('a checkpoint reports', () => {
     expect((await listed(shard)).records[0]).toMatchObject({ key: KEY, token: '', state: 'rotten', revision });
   });
 
-  it.each([Table.SlotIndex, Table.Idempotency, Table.KeyExpiry, Table.IdempotencyExpiry])(
-    'a truncated row key in table %i',
-    async (table) => {
-      const shard = await holding();
-      await shard.engine.write([{ key: Buffer.of(table, 0), value: NOTHING }]);
-      const { findings } = await scanReport(shard);
-      expect(findings).toMatchObject([{ kind: 'rotten', slots: [], detail: expect.stringMatching(/\w/) }]);
-    },
-  );
+  it.each([Table.SlotIndex, Table.Idempotency, Table.KeyExpiry])('a truncated row key in table %i', async (table) => {
+    const shard = await holding();
+    await shard.engine.write([{ key: Buffer.of(table, 0), value: NOTHING }]);
+    const { findings } = await scanReport(shard);
+    expect(findings).toMatchObject([{ kind: 'rotten', slots: [], detail: expect.stringMatching(/\w/) }]);
+  });
 
   it('a record with the wrong slot', async () => {
     const shard = await holding();

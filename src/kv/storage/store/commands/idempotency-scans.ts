@@ -1,0 +1,111 @@
+/** The two background scans of a shard's idempotency records: one fills the filter, and one finds expired records. */
+import type { EngineRow, ThrottledJob, ViewableRows } from '../../../../raft/index.js';
+import { isLastPage } from '../../../../raft/sorted-rows.js';
+import { SLOT_COUNT } from '../../../../shardctrl/index.js';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import {
+  type IdempotencyId,
+  idempotencyExpires,
+  idempotencyFault,
+  parseIdempotencyId,
+} from '../../../api/format/idempotency-codec.js';
+import { idempotencyStart, idOfIdempotencyRow, keyAfter } from '../format/key-layout.js';
+import type { StoreState } from '../state/store-state.js';
+
+/** An expired record is deleted within this time. */
+export const IDEMPOTENCY_SWEEP_MS = 300_000;
+const SWEEP_ROWS = 512;
+const SWEEP_BYTES = 256 * 1024;
+
+/** Throws `CorruptStateError`. */
+function decodeRow({ key, value }: EngineRow): IdempotencyId & { readonly expiresMs: number } {
+  const id = idOfIdempotencyRow(key);
+  const fault = idempotencyFault(id, value);
+  if (fault !== null) throw new CorruptStateError(fault);
+  const { slot, key: userKey, token } = parseIdempotencyId(id);
+  return { slot, key: userKey, token, expiresMs: idempotencyExpires(value) };
+}
+
+/** Adds all stored records to the filter. Only one call may run at a time. Rejects with `CorruptStateError`. */
+export async function rebuildFilter(state: StoreState, rows: ViewableRows, job: ThrottledJob): Promise<void> {
+  const { idempotencyFilter: filter, slots } = state;
+  // Rows of other slots are unowned. They are deleted before their slot can return.
+  const hasRecords = Uint8Array.from(slots.idempotency, (count) => Number(count > 0));
+  const range = { gte: idempotencyStart(0), lt: idempotencyStart(hasRecords.lastIndexOf(1) + 1) };
+  const snapshot = rows.snapshotRange(range, false);
+  let missing = slots.idempotencyRecords;
+  filter.beginRebuild();
+  try {
+    for (let gte = idempotencyStart(Math.max(0, hasRecords.indexOf(1))); ; ) {
+      const part = { gte, lt: range.lt, limit: job.step.rows, maxBytes: job.step.bytes };
+      const page = await snapshot.range(part);
+      let bytes = 0;
+      for (const row of page) {
+        bytes += row.value.length;
+        if (hasRecords[row.key.readUInt16BE(1)] !== 1) continue;
+        const { key, token, expiresMs } = decodeRow(row);
+        filter.add(key, token, expiresMs);
+        missing--;
+      }
+      if (isLastPage(page, part)) break;
+      gte = keyAfter(page.at(-1)!.key);
+      await job.pace({ rows: page.length, bytes });
+    }
+  } finally {
+    await snapshot.close();
+  }
+  if (missing !== 0) throw new CorruptStateError('the idempotency records do not match the slot totals');
+  filter.endRebuild();
+}
+
+/** Counts the slots that a sweep without an end would have passed by this time. */
+const stepAt = (timeMs: number): number => Math.floor((timeMs / IDEMPOTENCY_SWEEP_MS) * SLOT_COUNT);
+
+/**
+ * Finds expired records without an index, which would cost every write a second row. It visits each slot once in
+ * `IDEMPOTENCY_SWEEP_MS`. The slot follows from the time, so the work is spread evenly and a new leader continues where
+ * the last one stopped. Local to this process.
+ */
+export class IdempotencySweep {
+  /** The result of `stepAt` for the next slot to visit. */
+  #step: number | null = null;
+  /** Where to continue within that slot. */
+  #from: Buffer | null = null;
+
+  /** Skips the slots that cannot have an expired record. Returns true if one is left to visit by `nowMs`. */
+  isDue({ idempotencyFilter, slots, clockMs }: StoreState, nowMs: number): boolean {
+    const { earliestMs } = idempotencyFilter;
+    if (earliestMs > nowMs) return false;
+    const last = stepAt(nowMs);
+    // If this replica did not lead recently, its predecessor has covered the time up to the last entry.
+    const isCurrent = this.#step !== null && this.#step > stepAt(clockMs) - SLOT_COUNT;
+    let step = Math.max(isCurrent ? this.#step! : stepAt(clockMs), stepAt(earliestMs), last + 1 - SLOT_COUNT);
+    const hasWork = (slot: number): boolean => slots.idempotency[slot]! > 0 && slots.control.serves(slot);
+    while (step <= last && !hasWork(step % SLOT_COUNT)) step++;
+    if (step !== this.#step) this.#from = null;
+    this.#step = step;
+    return step <= last;
+  }
+
+  /** Returns up to `limit` expired records. Those that the caller fails to delete are found on the next visit. */
+  async next(state: StoreState, nowMs: number, limit: number): Promise<IdempotencyId[]> {
+    const expired: IdempotencyId[] = [];
+    while (expired.length < limit && this.isDue(state, nowMs)) {
+      const step = this.#step!;
+      const slot = step % SLOT_COUNT;
+      const end = Math.min(SLOT_COUNT, slot + 1 + stepAt(nowMs) - step);
+      const range = { gte: this.#from ?? idempotencyStart(slot), lt: idempotencyStart(end) };
+      const page = await state.engine.range({ ...range, limit: SWEEP_ROWS, maxBytes: SWEEP_BYTES });
+      this.#step = step + end - slot;
+      this.#from = null;
+      for (const row of page) {
+        const record = decodeRow(row);
+        if (record.expiresMs <= nowMs && state.slots.control.serves(record.slot)) expired.push(record);
+        this.#step = step + record.slot - slot;
+        this.#from = keyAfter(row.key);
+        if (expired.length === limit) break;
+      }
+    }
+    return expired;
+  }
+}
