@@ -317,6 +317,12 @@ export interface RowHold {
 export interface RowLoader {
   /** True if the row is in the cache. Any other access may evict it. */
   isCached(key: Uint8Array): boolean;
+  /**
+   * Returns true if all rows are in the cache, and then keeps them readable until `unpin`. Cheaper than a hold, but only
+   * for synchronous work: nothing can be added to the cache meanwhile.
+   */
+  pin(keys: readonly Uint8Array[]): boolean;
+  unpin(): void;
   /** Starts loading a row into the cache. Best effort. */
   prefetch(key: Uint8Array): void;
   hold(): RowHold;
@@ -385,6 +391,8 @@ export interface StateMachine {
    * log. Must refuse whatever `apply` cannot decode, because such an entry would stop every replica.
    */
   screen?(data: Uint8Array): unknown;
+  /** The work of applying a command, as a number of ordinary ones. Default: 1. Must not throw. */
+  weigh?(data: Uint8Array): number;
   /** Announces an entry that will probably be applied soon, so that its rows can be loaded early. Must not throw. */
   prefetch?(entry: Entry): void;
   /**

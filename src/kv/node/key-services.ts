@@ -112,7 +112,7 @@ export class KeyServices {
       shardOf,
       openSession: (token) => openSession(maps, token),
       execute,
-      batch: (requests, context) => runBatch({ clock, rpc, router: { execute }, shardOf }, requests, context),
+      batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),
       transact: (request, context) =>
         isReadOnly(request) ? timed(readOnly.run(request, context)) : writes.transact(request, context),
       reserve: (request, context) => reserve(this.snapshots.options, request, context),

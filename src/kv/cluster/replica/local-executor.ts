@@ -5,11 +5,13 @@
  */
 
 import type { Clock, GroupId, ProposalRejection, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
+import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
 import type { Span } from '../../api/tracing.js';
 import {
   addsData,
   decodeCommand,
   hasExpiryTime,
+  isKeyWrite,
   isTxn,
   type KvResult,
   LOCKED,
@@ -25,6 +27,7 @@ import {
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
 import type { ProposalClock } from '../map/proposal-clock.js';
 import { withCommitSpan } from './commit-span.js';
+import { type AdmittedWrite, proposeJoined } from './joined-writes.js';
 import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
@@ -93,6 +96,8 @@ export class LocalExecutor {
   readonly cacheReads = { hit: 0, miss: 0 };
   readonly #options: LocalExecutorOptions;
   #loading = 0;
+  /** The writes that `together` has collected so far. Null outside of it. */
+  #collected: Map<Replica, AdmittedWrite[]> | null = null;
 
   constructor(options: LocalExecutorOptions) {
     this.#options = options;
@@ -156,12 +161,55 @@ export class LocalExecutor {
     if (addsData(command) && !diskGuard.mayAppend(replica.group)) return waiter.rejected('disk_full');
     const clock = proposalClockOf(replica.group);
     if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');
+    const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
     let entry = command;
     // The leader converts, because it has just checked its clock. The node that received the request may have none yet.
     if (hasExpiryTime(command)) entry = toClusterTime(command, clock.unixOffsetMs);
-    else if (buffer === 'shared') entry = Buffer.from(command);
-    setTimestamp(entry, clock.next(machine.clockMs));
-    replica.propose(entry, waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter));
+    if (this.#collected !== null && isKeyWrite(entry)) {
+      const writes = this.#collected.get(replica) ?? [];
+      if (writes.push({ command: entry, waiter: traced }) === 1) this.#collected.set(replica, writes);
+    } else {
+      this.#append(replica, entry === command && buffer === 'shared' ? Buffer.from(entry) : entry, traced);
+    }
+  }
+
+  #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void {
+    setTimestamp(entry, this.#timestampOf(replica));
+    replica.propose(entry, waiter);
+  }
+
+  #timestampOf(replica: Replica): number {
+    return this.#options.proposalClockOf(replica.group).next(kvMachineOf(replica).clockMs);
+  }
+
+  /**
+   * Calls `run`, and appends one log entry per shard for the writes that it passes to `write`. Each is still checked by
+   * itself. One that has to wait, such as for a lock, gets its own entry later.
+   */
+  together(run: () => void): void {
+    if (this.#collected !== null) return run();
+    const collected = new Map<Replica, AdmittedWrite[]>();
+    this.#collected = collected;
+    try {
+      run();
+    } finally {
+      this.#collected = null;
+      for (const [replica, writes] of collected) {
+        while (writes.length > 0) this.#appendAll(replica, writes.splice(0, BATCH_OPS_MAX));
+      }
+    }
+  }
+
+  #appendAll(replica: Replica, writes: readonly AdmittedWrite[]): void {
+    const appendAlone = (i: number): void => {
+      const { command, waiter } = writes[i]!;
+      const clock = this.#options.proposalClockOf(replica.group);
+      if (!replica.isLeader) waiter.rejected('not_leader');
+      else if (clock.mustDefer(command, kvMachineOf(replica).clockMs)) waiter.rejected('clock_unsynced');
+      else this.#append(replica, Buffer.from(command), waiter);
+    };
+    if (writes.length === 1) appendAlone(0);
+    else proposeJoined(this.#options.clock, replica, writes, this.#timestampOf(replica), appendAlone);
   }
 
   /** Counts a write as load. Call from `applied`, so that rejected attempts and their retries are not counted. */

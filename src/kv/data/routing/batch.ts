@@ -1,11 +1,12 @@
 /**
  * Runs a batch as independent router operations, so that each is retried under the same rules as a single request.
- * Operations on one key run one after another; all others start together and share messages and log writes.
+ * Operations on one key run one after another; all others start together and share messages and log entries.
  */
 import type { Clock } from '../../../raft/index.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../api/allowance.js';
 import { ERRORS } from '../../api/errors.js';
 import type { KvOutcome, KvRequest, KvService, RequestContext } from '../../api/index.js';
+import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { BATCH_READ_BYTES, Bundler } from './bundle.js';
 import type { SharedBatch } from './operation.js';
@@ -15,6 +16,7 @@ interface BatchOptions {
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly router: Pick<Router, 'execute'>;
   readonly rpc: Pick<Rpc, 'call'>;
+  readonly executor: Pick<LocalExecutor, 'together'>;
   readonly shardOf: KvService['shardOf'];
 }
 
@@ -54,13 +56,13 @@ function positionsByKey(requests: readonly KvRequest[]): number[][] {
 
 /** Resolves to one outcome per request, within the timeout of `context`. */
 export async function runBatch(
-  { clock, router, rpc, shardOf }: BatchOptions,
+  { clock, router, rpc, executor, shardOf }: BatchOptions,
   requests: readonly KvRequest[],
   context: RequestContext,
 ): Promise<KvOutcome[]> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
-  const batch: SharedBatch = { bundler: new Bundler(rpc, context.span), overflow: null };
+  const batch: SharedBatch = { bundler: new Bundler(rpc, executor, context.span), overflow: null };
   // By shard, so that batches that wait for an unavailable one hold up no others.
   const values = (context.allowance ?? UNLIMITED).hold(`batch values ${requests[0] && shardOf(requests[0].key)}`);
   // Without a reservation, many batches of large values would each get a part of theirs, and none would get all.
@@ -85,28 +87,33 @@ export async function runBatch(
     return outcome;
   }
 
-  const run = (request: KvRequest, within: RequestContext): Promise<KvOutcome> =>
-    new Promise((resolve) => router.execute(request, within, (outcome) => resolve(withinLimit(outcome)), batch));
-
-  async function runSuccessor(request: KvRequest): Promise<KvOutcome> {
+  /** Starts the operation at `positions[i]`, and the later ones on its key as their predecessors end. */
+  function runInOrder(positions: readonly number[], i: number, done: () => void): void {
+    const position = positions[i]!;
+    const finish = (outcome: KvOutcome): void => {
+      outcomes[position] = withinLimit(outcome);
+      if (i + 1 === positions.length || isUnsettled(outcomes[position])) done();
+      // Not from within the predecessor's completion, which runs while its replica applies entries.
+      else void Promise.resolve().then(() => runInOrder(positions, i + 1, done));
+    };
+    const request = requests[position]!;
+    if (i === 0) return router.execute(request, first, finish, batch);
     const timeoutMs = Math.ceil(deadlineMs - clock.monotonicMs());
-    if (timeoutMs <= 0) return TIMED_OUT;
-    if (context.isCancelled?.()) return CANCELLED;
+    if (timeoutMs <= 0) return finish(TIMED_OUT);
+    if (context.isCancelled?.()) return finish(CANCELLED);
     // A stale read could miss the effect of its predecessor.
     const isStale = request.kind === 'get' && request.consistency === 'stale';
-    return run(isStale ? { ...request, consistency: 'linearizable' } : request, { ...context, timeoutMs });
+    const successor = isStale ? ({ ...request, consistency: 'linearizable' } as const) : request;
+    router.execute(successor, { ...context, timeoutMs }, finish, batch);
   }
 
-  async function runInOrder(positions: readonly number[]): Promise<void> {
-    for (const position of positions) {
-      const request = requests[position]!;
-      const outcome = await (position === positions[0] ? run(request, first) : runSuccessor(request));
-      outcomes[position] = outcome;
-      if (isUnsettled(outcome)) return;
-    }
-  }
-
-  await Promise.all(positionsByKey(requests).map(runInOrder));
+  const chains = positionsByKey(requests);
+  await new Promise<void>((resolve) => {
+    let running = chains.length;
+    const done = (): void => void (--running === 0 && resolve());
+    for (const positions of chains) runInOrder(positions, 0, done);
+    if (chains.length === 0) resolve();
+  });
   if (readBytes > 0 || reservedBytes > 0) values.record(readBytes);
   return outcomes;
 }

@@ -1,11 +1,13 @@
 /**
  * Carries the forwarded operations of a batch in one call per shard: one for its writes and one for its reads, whose
- * replies may be large. The parts are ordinary requests and replies (see forward-codec.ts), each with its own outcome.
+ * replies may be large. The writes become one log entry, as do those for a shard that this node leads. The parts
+ * are ordinary requests and replies (see forward-codec.ts), each with its own outcome.
  *
  *   request, reply := (length:u32le part)+
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import type { Span } from '../../api/tracing.js';
+import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
 import { UNKNOWN_REPLY } from './forward-codec.js';
@@ -70,25 +72,44 @@ interface ForwardedCall {
 /** Collects the calls that one batch makes during the current event. They have the same deadline. */
 export class Bundler {
   readonly #rpc: Pick<Rpc, 'call'>;
+  readonly #executor: Pick<LocalExecutor, 'together'>;
+  readonly #localWrites: (() => void)[] = [];
   readonly #span: Span | undefined;
   readonly #bundles = new Map<string, ForwardedCall[]>();
 
-  constructor(rpc: Pick<Rpc, 'call'>, span?: Span) {
+  constructor(rpc: Pick<Rpc, 'call'>, executor: Pick<LocalExecutor, 'together'>, span?: Span) {
+    this.#executor = executor;
     this.#rpc = rpc;
     this.#span = span;
   }
 
   add(call: ForwardedCall): void {
     const { to, shard, method } = call;
-    if (this.#bundles.size === 0) void Promise.resolve().then(() => this.#flush());
+    this.#flushSoon();
     const name = `${to} ${shard} ${method}`;
     const bundle = this.#bundles.get(name);
     if (bundle === undefined) this.#bundles.set(name, [call]);
     else bundle.push(call);
   }
 
+  /** @param write passes one write to the executor */
+  addLocal(write: () => void): void {
+    this.#flushSoon();
+    this.#localWrites.push(write);
+  }
+
+  #flushSoon(): void {
+    if (this.#bundles.size + this.#localWrites.length === 0) void Promise.resolve().then(() => this.#flush());
+  }
+
   #flush(): void {
-    for (const calls of this.#bundles.values()) {
+    // A write can fail at once and add its retry, or the next operation on its key.
+    const [bundles, localWrites] = [[...this.#bundles.values()], this.#localWrites.splice(0)];
+    this.#bundles.clear();
+    this.#executor.together(() => {
+      for (const write of localWrites) write();
+    });
+    for (const calls of bundles) {
       const { to, method, timeoutMs } = calls[0]!;
       const bundleMethod = method === Method.Write ? Method.WriteBundle : Method.GetBundle;
       const complete = (result: CallResult): void => {
@@ -99,6 +120,5 @@ export class Bundler {
       };
       this.#rpc.call(to, bundleMethod, encodeParts(calls.map(({ body }) => body)), timeoutMs, complete, this.#span);
     }
-    this.#bundles.clear();
   }
 }

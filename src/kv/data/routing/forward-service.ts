@@ -33,10 +33,8 @@ export interface ForwardServiceOptions {
 export function serveForwarded(options: ForwardServiceOptions): void {
   options.rpc.handle(Method.Write, (_from, body, reply, span) => write(options, body, reply, span));
   options.rpc.handle(Method.Get, (_from, body, reply) => get(options, body, reply));
-  options.rpc.handle(
-    Method.WriteBundle,
-    bundleHandler((body, reply, span) => write(options, body, reply, span)),
-  );
+  const writeBundle = bundleHandler((body, reply, span) => write(options, body, reply, span));
+  options.rpc.handle(Method.WriteBundle, (...call) => options.executor.together(() => writeBundle(...call)));
   options.rpc.handle(
     Method.GetBundle,
     bundleHandler((body, reply, _span, isFull) => get(options, body, reply, isFull)),

@@ -1,6 +1,6 @@
 /** Decides which expired keys a list may omit although their deletion has not been applied. */
 import type { Replica } from '../../../raft/index.js';
-import { decodeCommand, type ListItem } from '../../storage/store/index.js';
+import { decodeCommand, type ListItem, lockName } from '../../storage/store/index.js';
 
 /**
  * Returns a test for the keys that expired by `overdueMs` and that no pending command can renew. A command takes effect
@@ -17,8 +17,10 @@ export function goneKeys(leader: Replica, overdueMs: number): (item: ListItem) =
     const { command, timestampMs } = decoded;
     // The shard's clock never goes back, so from here on all commands find these keys expired.
     if (timestampMs >= goneByMs) break;
-    if ('key' in command) written.add(Buffer.from(command.key).toString('latin1'));
-    else if (command.kind.startsWith('txn')) goneByMs = timestampMs;
+    for (const write of command.kind === 'batch' ? command.writes : [command]) {
+      if ('key' in write) written.add(lockName(write.key));
+    }
+    if (command.kind.startsWith('txn')) goneByMs = timestampMs;
   }
   return ({ key, expiresMs }) => expiresMs !== 0 && expiresMs <= goneByMs && !written.has(key.toString('latin1'));
 }

@@ -4,10 +4,12 @@ import { shardName } from '../../../shardctrl/index.js';
 import type { KvOutcome, TxnOutcome } from '../../api/index.js';
 import type { Committed, KvRecord, WriteResult } from '../../storage/store/index.js';
 
-export const writeOutcome = (result: WriteResult, shard: GroupId): KvOutcome => ({
-  shard: shardName(shard),
-  ...result,
-});
+export function writeOutcome(result: WriteResult, id: GroupId): KvOutcome {
+  const shard = shardName(id);
+  if (result.kind !== 'stored') return { shard, ...result };
+  // By far the most frequent result, and a spread takes many times as long.
+  return { shard, kind: 'stored', created: result.created, revision: result.revision, version: result.version };
+}
 
 export function foundOutcome(
   record: KvRecord,

@@ -114,13 +114,10 @@ export class Router {
     if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {
       // Only the first attempt owns the buffer: afterwards it may be in the log.
       const buffer = operation.attempt === 1 ? 'owned' : 'shared';
-      return executor.write(
-        replica,
-        operation.slot,
-        operation.command!,
-        buffer,
-        this.#startAttempt(operation, self, replica),
-      );
+      const { slot, command, batch } = operation;
+      const attempt = this.#startAttempt(operation, self, replica);
+      if (batch === undefined) return executor.write(replica, slot, command!, buffer, attempt);
+      return batch.bundler.addLocal(() => executor.write(replica, slot, command!, buffer, attempt));
     }
     if (operation.context.noForward) return this.#redirectOrWait(operation);
     const to = this.#search.target(shard, operation.attempt);

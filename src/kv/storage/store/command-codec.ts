@@ -69,6 +69,9 @@ const hasTrait = (command: Uint8Array, trait: number): boolean =>
 
 export const isTxn = (command: Uint8Array): boolean => traitsOf(command)?.kind === 'txn';
 
+/** True for a client's write to one key. */
+export const isKeyWrite = (command: Uint8Array): boolean => traitsOf(command)?.isWrite === true;
+
 /** True if the command can grow the shard. */
 export const addsData = (command: Uint8Array): boolean =>
   traitsOf(command)?.addsData === true || hasTrait(command, Trait.AddsData);
@@ -100,7 +103,7 @@ export function toClusterTime(data: Buffer, unixOffsetMs: number): Buffer {
 }
 
 export const hasIdempotencyKey = (command: Buffer): boolean =>
-  (traitsOf(command)?.isWrite === true && writeHasToken(command)) || hasTrait(command, Trait.HasToken);
+  (isKeyWrite(command) && writeHasToken(command)) || hasTrait(command, Trait.HasToken);
 
 /** Returns the key and idempotency key of an encoded write, or null for any other bytes. */
 export function writeTarget(data: Uint8Array): { readonly key: Buffer; readonly token: Idempotency | null } | null {

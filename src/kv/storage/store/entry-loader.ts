@@ -3,6 +3,7 @@
 import { asBuffer, DecodeError } from '../../../raft/byte-reader.js';
 import { type Entry, type RowHold, UnsupportedFormatError } from '../../../raft/index.js';
 import { decodeHeader } from './command-codec.js';
+import { countWrites } from './commands/batch.js';
 import { malformed } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';
 import type { RowSweeper } from './migration/row-sweeper.js';
@@ -13,6 +14,8 @@ import type { StoreState } from './state/store-state.js';
 const DECODED_MAX = 1_024;
 /** Bounds what rejected proposals retain until the next append. */
 const SCREENED_BYTES_MAX = 1024 * 1024;
+/** Bounds the writes of the batches that are decoded in advance. */
+const PREFETCHED_WRITES_MAX = 8 * DECODED_MAX;
 const NO_ROWS: readonly Buffer[] = [];
 
 interface Decoded {
@@ -32,6 +35,8 @@ export class EntryLoader {
   #screenedBytes = 0;
   /** By log index, modulo the length. */
   readonly #decoded = new Array<Decoded | undefined>(DECODED_MAX).fill(undefined);
+  /** The number of writes in the batches of `#decoded`. */
+  #decodedWrites = 0;
 
   constructor(state: StoreState, sweeper: RowSweeper, supportedLevel: number) {
     this.#supportedLevel = supportedLevel;
@@ -49,6 +54,8 @@ export class EntryLoader {
   }
 
   prefetch(entry: Entry): void {
+    // A batch loses little by this, because its rows are loaded together anyway.
+    if (this.#decodedWrites >= PREFETCHED_WRITES_MAX && countWrites(asBuffer(entry.data)) > 1) return;
     const decoded = this.#decode(entry);
     if ('command' in decoded) for (const key of this.#rowsOf(decoded)) this.#state.rows.loader?.prefetch(key);
   }
@@ -70,16 +77,22 @@ export class EntryLoader {
     return this.#hold.add(keys);
   }
 
-  /** Call once the entry is applied. */
+  /** Call once the entry is applied, or has failed. */
   release(): void {
+    this.#state.rows.loader?.unpin();
     this.#hold?.release();
   }
 
   /** Returns the entry's command and forgets it. Throws `UnsupportedFormatError`. */
   take(entry: Entry): Decoded {
     const decoded = this.#require(entry);
-    this.#decoded[entry.index % DECODED_MAX] = undefined;
+    this.#remember(entry.index, undefined);
     return decoded;
+  }
+
+  #remember(index: number, decoded: Decoded | undefined): void {
+    this.#decodedWrites += batchedWrites(decoded) - batchedWrites(this.#decoded[index % DECODED_MAX]);
+    this.#decoded[index % DECODED_MAX] = decoded;
   }
 
   #rowsOf({ definition, command }: Decoded): readonly Buffer[] {
@@ -99,10 +112,13 @@ export class EntryLoader {
     let screened = this.#screened.shift();
     while (screened !== undefined && screened.data !== data) screened = this.#screened.shift();
     const decoded = screened ?? decode(data, this.#supportedLevel);
-    if ('command' in decoded) this.#decoded[index % DECODED_MAX] = decoded;
+    if ('command' in decoded) this.#remember(index, decoded);
     return decoded;
   }
 }
+
+const batchedWrites = (decoded: Decoded | undefined): number =>
+  decoded?.command.kind === 'batch' ? decoded.command.writes.length : 0;
 
 function decode(data: Uint8Array, supportedLevel: number): Decoded | Malformed {
   const bytes = asBuffer(data);

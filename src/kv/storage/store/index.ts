@@ -17,12 +17,14 @@ export {
   hasExpiryTime,
   hasIdempotencyKey,
   hasTtl,
+  isKeyWrite,
   isTxn,
   levelOf,
   setTimestamp,
   toClusterTime,
   writeTarget,
 } from './command-codec.js';
+export { joinWrites } from './commands/batch.js';
 export type { DueRecord, ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export { IDEMPOTENCY_SWEEP_MS } from './commands/idempotency-scans.js';

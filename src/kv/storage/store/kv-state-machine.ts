@@ -29,6 +29,7 @@ import { decodeCheckedRecord } from '../../api/format/record-codec.js';
 import { isReserved, type Reserved } from '../../api/reserved-keys.js';
 import { BackupView } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
+import { countWrites } from './commands/batch.js';
 import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.js';
 import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.js';
@@ -101,6 +102,10 @@ export class KvStateMachine implements StateMachine {
     return this.#entries.screen(data);
   }
 
+  weigh(data: Uint8Array): number {
+    return countWrites(asBuffer(data));
+  }
+
   prefetch(entry: Entry): void {
     this.#entries.prefetch(entry);
   }
@@ -111,6 +116,14 @@ export class KvStateMachine implements StateMachine {
 
   /** Applies a committed entry. Throws `UnsupportedFormatError` or `CorruptStateError`. */
   apply(entry: Entry): KvResult {
+    try {
+      return this.#apply(entry);
+    } finally {
+      this.#entries.release();
+    }
+  }
+
+  #apply(entry: Entry): KvResult {
     const { definition, command } = this.#entries.take(entry);
     const state = this.#opened;
     if ((definition.level ?? FIRST_LEVEL) > state.level) {
@@ -119,9 +132,7 @@ export class KvStateMachine implements StateMachine {
     state.history.beginEntry(entry.index, state.clockMs);
     state.recent.beginEntry(entry.index);
     if (!definition.ignoresTimestamp) state.clockMs = Math.max(state.clockMs, timestampOf(asBuffer(entry.data)));
-    const result = definition.apply(state, command, entry.index);
-    this.#entries.release();
-    return result;
+    return definition.apply(state, command, entry.index);
   }
 
   /** Only the first `mark` with a token counts, so all replicas that expect it use the same index. */

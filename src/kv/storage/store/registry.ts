@@ -2,6 +2,7 @@
 
 import type { WriteCommand, WriteResult } from '../../api/keys.js';
 import { attach } from './commands/attach.js';
+import { batch } from './commands/batch.js';
 import type { CommandDefinition } from './commands/definition.js';
 import { deleteKey } from './commands/delete.js';
 import { expire } from './commands/expire.js';
@@ -69,6 +70,7 @@ const COMMANDS = [
   restoreCancel,
   fenceMoves,
   reassign,
+  batch,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

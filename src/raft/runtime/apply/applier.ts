@@ -11,6 +11,7 @@ import type { OpenState } from './open-state.js';
 import type { PendingProposals } from './pending-proposals.js';
 import { type TermHistory, withEntry } from './term-history.js';
 
+/** An entry may count as several (see `StateMachine.weigh`). */
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
 /** Heap that an entry takes until it is applied, besides its payload. */
@@ -112,7 +113,7 @@ export class Applier {
       rows.onDrained(this.#context.schedule);
       return false;
     }
-    const entries = this.#queue.take(ROUND_ENTRIES, ROUND_BYTES);
+    const entries = this.#queue.take(ROUND_ENTRIES, ROUND_BYTES, this.#weigh);
     this.#prefetch(entries);
     let from = 0;
     while (from < entries.length && !rows.saturated && !this.#isWaiting) from = this.#applyRound(entries, from);
@@ -120,6 +121,9 @@ export class Applier {
     if (!this.#queue.empty && !this.#isWaiting) this.#context.schedule();
     return true;
   }
+
+  readonly #weigh = ({ kind, data }: Entry): number =>
+    (kind === EntryKind.Command ? this.#state.machine.weigh?.(data) : undefined) ?? 1;
 
   /** The view ends the engine batch at this entry, and reports before the next batch is written. */
   #offerOnceWritten(fork: Fork): void {

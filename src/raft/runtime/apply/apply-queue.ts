@@ -30,13 +30,15 @@ export class ApplyQueue {
   }
 
   /** Removes entries until either limit is reached. Returns at least one unless the queue is empty. */
-  take(maxEntries: number, maxBytes: number): readonly Entry[] {
+  take(maxWeight: number, maxBytes: number, weigh: (entry: Entry) => number = () => 1): readonly Entry[] {
     const entries = this.#entries;
     const from = this.#head;
-    const end = Math.min(entries.length, from + maxEntries);
     let to = from;
     let bytes = 0;
-    while (to < end && bytes < maxBytes) bytes += entries[to++]!.data.length;
+    for (let weight = 0; to < entries.length && weight < maxWeight && bytes < maxBytes; to++) {
+      weight += weigh(entries[to]!);
+      bytes += entries[to]!.data.length;
+    }
     this.#bytes -= bytes;
     const whole = from === 0 && to === entries.length;
     const taken = whole ? entries : entries.slice(from, to);

@@ -68,14 +68,14 @@ export class RowCache {
     const from = at + HEADER_BYTES + key.length;
     if (value !== null) this.#ring.copy(value, 0, from, from + length);
     const isOld = this.#head - this.#positions[slot]! > (1 - OLDEST_SHARE) * this.#ring.length;
-    if (isOld) this.#append(slot, scope, key, value);
+    if (isOld && !this.#defer(key)) this.#append(slot, scope, key, value);
     return value;
   }
 
   /** Adds a row's current value. */
   fill(scope: number, key: Uint8Array, value: Uint8Array | null): void {
     const hash = hashOf(scope, key);
-    if (this.#find(scope, key, hash) >= 0) return;
+    if (this.#find(scope, key, hash) >= 0 || this.#defer(key)) return;
     const first = this.#bucketOf(hash);
     let oldest = first;
     for (let slot = first + 1; slot < first + WAYS; slot++) {
@@ -91,7 +91,12 @@ export class RowCache {
     if (slot < 0) return;
     const at = this.#offsetOf(slot);
     if ((value?.length ?? ABSENT) <= this.#words[(at >> 2) + 2]!) this.#setValue(at, key, value);
+    else if (this.#defer(key)) this.#positions[slot] = 0;
     else this.#append(slot, scope, key, value);
+  }
+
+  #defer(key: Uint8Array): boolean {
+    return this.deferred?.push(key) !== undefined;
   }
 
   /** Returns the row's index slot, or -1. */

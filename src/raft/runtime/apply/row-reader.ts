@@ -111,6 +111,22 @@ export class RowReader implements RowLoader {
     return this.#cache.has(this.#scope, key);
   }
 
+  pin(keys: readonly Uint8Array[]): boolean {
+    for (const key of keys) if (!this.isCached(key)) return false;
+    this.#cache.deferred = [];
+    return true;
+  }
+
+  unpin(): void {
+    const keys = this.#cache.deferred;
+    if (keys === null) return;
+    this.#cache.deferred = null;
+    for (const key of keys) {
+      const value = this.#cache.get(this.#scope, key) === undefined ? this.#inMemory(key, nameOf(key)) : undefined;
+      if (value !== undefined) this.#cache.fill(this.#scope, key, value);
+    }
+  }
+
   prefetch(key: Uint8Array): void {
     if (this.isCached(key) || this.#held.size >= PREFETCHED_ROWS_MAX) return;
     const row = this.#acquire(key);

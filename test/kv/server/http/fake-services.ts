@@ -92,7 +92,13 @@ export class FakeKv implements KvService {
 
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]> {
     return runBatch(
-      { clock, router: this, rpc: { call() {} }, shardOf: (key) => this.shardOf(key) },
+      {
+        clock,
+        router: this,
+        rpc: { call() {} },
+        executor: { together: (run) => run() },
+        shardOf: (key) => this.shardOf(key),
+      },
       requests,
       context,
     );

@@ -2,7 +2,7 @@
  * Checks that no TTL is shortened, whatever the wall clocks do. Cluster time may fall behind true time, which lengthens
  * TTLs. Once a write with a TTL has been timestamped with some lag, however, its shard's clock must not make up for it.
  */
-import { decodeCommand, hasTtl, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
+import { decodeCommand, encodeCommand, hasTtl, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { beforeCall, withSpies } from '../../common/spy.js';
 import { type ClusterState, groupName, type Invariant } from '../invariant.js';
@@ -29,7 +29,10 @@ export class TtlNotShortened implements Invariant {
       beforeCall(Replica.prototype, 'propose', function (data) {
         const decoded = this.group !== 0 && this.isLeader ? decodeCommand(data) : null;
         if (decoded === null || !('timestampMs' in decoded)) return;
-        self.proposed(this.group, decoded.timestampMs, hasTtl(Buffer.from(data)));
+        const { command, timestampMs } = decoded;
+        const parts =
+          command.kind === 'batch' ? command.writes.map((write) => encodeCommand(write, 0)) : [Buffer.from(data)];
+        self.proposed(this.group, timestampMs, parts.some(hasTtl));
       }),
     ]);
   }

@@ -15,7 +15,7 @@ import { type BeginExportCommand, SlotState, slotOfKey } from '../../../../src/s
 import { spyOn, withSpies } from '../../common/spy.js';
 import { groupName } from '../invariant.js';
 import { type SlotStatus, UNOWNED } from './guards-table.js';
-import { type Counters, MonotonicCounters } from './monotonic-counters.js';
+import { type Counters, MonotonicCounters, partsOf } from './monotonic-counters.js';
 import { commandOf, type MachineView, SlotModel } from './slot-model.js';
 
 interface Group {
@@ -156,16 +156,21 @@ export class CommandChecker {
     group.index = entry.index;
     this.checked++;
     if (isStep(entry)) group.results.set(entry.index, JSON.stringify(result));
-    const violation = group.model.read(command, result, before, machine);
-    if (violation !== null) this.#failed(`guards table: ${group.name} at index ${entry.index}: ${violation}`);
+    const parts = partsOf(command, result);
+    for (const [part, outcome] of parts) {
+      const violation = group.model.read(part, outcome, before, machine);
+      if (violation !== null) this.#failed(`guards table: ${group.name} at index ${entry.index}: ${violation}`);
+    }
     if (wasOwn && result.kind === 'ok') this.#exportBegan(command, machine, entry.index);
     const decrease = group.counters.applied(command, result, machine);
     if (decrease !== null) this.#failed(`counters: ${group.name} at index ${entry.index}: ${decrease}`);
-    for (const invariant of this.#invariants) {
-      const violated = invariant.applied(command, result, group.number);
-      if (violated !== null) this.#failed(`${violated} (${group.name} at index ${entry.index})`);
+    for (const [part, outcome] of parts) {
+      for (const invariant of this.#invariants) {
+        const violated = invariant.applied(part, outcome, group.number);
+        if (violated !== null) this.#failed(`${violated} (${group.name} at index ${entry.index})`);
+      }
+      this.#onApplied(group.number, part, outcome);
     }
-    this.#onApplied(group.number, command, result);
     return result;
   }
 

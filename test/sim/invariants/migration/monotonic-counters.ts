@@ -20,14 +20,24 @@ export class MonotonicCounters {
     const violation = (what: keyof Counters, least: number): string => `${what} is ${this.#last[what]} after ${least}`;
     if (clockMs < before.clockMs) return violation('clockMs', before.clockMs);
     if (revision < before.revision) return violation('revision', before.revision);
-    if (isNew(command, result) && !(result.revision > before.revision))
-      return `a write was given revision ${result.revision} after ${before.revision}`;
+    let latest = before.revision;
+    for (const [part, outcome] of partsOf(command, result)) {
+      if (!isNew(part, outcome)) continue;
+      if (!(outcome.revision > latest)) return `a write was given revision ${outcome.revision} after ${latest}`;
+      latest = outcome.revision;
+    }
     if (command.kind !== 'install' || result.kind !== 'installed') return null;
     if (clockMs < command.clockMs) return `${violation('clockMs', command.clockMs)}, which its source had reached`;
     if (revision < command.revision) return `${violation('revision', command.revision)}, which its source had reached`;
     return null;
   }
 }
+
+/** Returns the applied writes of a batch, or else the command itself, each with its result. */
+export const partsOf = (command: KvCommand, result: KvResult): (readonly [KvCommand, KvResult])[] =>
+  command.kind === 'batch' && result.kind === 'batched'
+    ? result.results.map((own, i) => [command.writes[i]!, own])
+    : [[command, result]];
 
 /** True for a write that certainly took effect now. With an idempotency key, the result may be an earlier one. */
 function isNew(

@@ -1,0 +1,120 @@
+/**
+ * The `batch` command: independent writes in one log entry, each with its own result and revision.
+ *
+ *   body := (length:u32 write)+    -- each write is a complete command, whose timestamp is ignored
+ */
+import { DecodeError } from '../../../../raft/byte-reader.js';
+import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import type { WriteCommand } from '../../../api/keys.js';
+import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.js';
+import { recordKey } from '../format/key-layout.js';
+import { loadInSteps } from '../state/row-queries.js';
+import type { StoreState } from '../state/store-state.js';
+import { WRITES } from './apply-write.js';
+import type { CommandDefinition } from './definition.js';
+import { rowsOfWrite, type WriteDefinition } from './write.js';
+
+const TAG = 52;
+/**
+ * A batch ends once the records that it has replaced reach this size. A small request can name a thousand of the
+ * largest values, and the node would do nothing else while it read and rewrote them.
+ */
+const STORED_BYTES_MAX = 8 * 1024 * 1024;
+
+export interface BatchCommand {
+  readonly kind: 'batch';
+  readonly writes: readonly WriteCommand[];
+}
+
+export interface Batched {
+  readonly kind: 'batched';
+  /** Shorter than the batch if it has ended early. The remaining writes had no effect. */
+  readonly results: readonly ReturnType<WriteDefinition<WriteCommand>['apply']>[];
+}
+
+const WRITES_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
+
+/** Returns the batch of up to `BATCH_OPS_MAX` encoded writes, with the timestamp unset. */
+export function joinWrites(writes: readonly Buffer[]): Buffer {
+  const bytes = Buffer.allocUnsafe(writes.reduce((sum, { length }) => sum + 4 + length, COMMAND_HEAD_BYTES));
+  bytes[0] = COMMAND_VERSION;
+  bytes[TAG_AT] = TAG;
+  let at = COMMAND_HEAD_BYTES;
+  for (const write of writes) {
+    bytes.set(write, bytes.writeUInt32LE(write.length, at));
+    at += 4 + write.length;
+  }
+  return bytes;
+}
+
+/** Returns the number of writes in an encoded batch without decoding them, or 1 for any other command. */
+export function countWrites(command: Buffer): number {
+  if (command[TAG_AT] !== TAG) return 1;
+  let count = 0;
+  for (let at = COMMAND_HEAD_BYTES; at + 4 <= command.length; at += 4 + command.readUInt32LE(at)) count++;
+  return count;
+}
+
+function encodePart(write: WriteCommand): Buffer {
+  const { encode, tag } = WRITES[write.kind];
+  const bytes = encode(write).fill(0, 0, COMMAND_HEAD_BYTES);
+  bytes[0] = COMMAND_VERSION;
+  bytes[TAG_AT] = tag;
+  return bytes;
+}
+
+function decode(bytes: Buffer): BatchCommand {
+  const writes: WriteCommand[] = [];
+  for (let at = COMMAND_HEAD_BYTES; at < bytes.length; ) {
+    const end = at + 4 > bytes.length ? Number.POSITIVE_INFINITY : at + 4 + bytes.readUInt32LE(at);
+    if (end > bytes.length) throw new DecodeError('is truncated in a write');
+    const part = bytes.subarray(at + 4, end);
+    const definition = part[0] === COMMAND_VERSION ? WRITES_BY_TAG.get(part[TAG_AT]!) : undefined;
+    if (definition === undefined) throw new DecodeError('has a part that is not a write');
+    if (writes.push(definition.decode(part)) > BATCH_OPS_MAX) throw new DecodeError('has too many writes');
+    at = end;
+  }
+  return { kind: 'batch', writes };
+}
+
+const recordKeys = new WeakMap<BatchCommand, readonly Buffer[]>();
+
+/** Returns the row key of each write's record. They are needed to prefetch, to load and to apply the batch. */
+function recordKeysOf(command: BatchCommand): readonly Buffer[] {
+  if (!recordKeys.has(command))
+    recordKeys.set(
+      command,
+      command.writes.map(({ key }) => recordKey(key)),
+    );
+  return recordKeys.get(command)!;
+}
+
+function rowsOf(state: StoreState, command: BatchCommand): Buffer[] {
+  const [rows, keys] = [[] as Buffer[], recordKeysOf(command)];
+  command.writes.forEach((write, i) => void rowsOfWrite(state, write, rows, keys[i]));
+  return rows;
+}
+
+export const batch: CommandDefinition<BatchCommand, Batched> = {
+  kind: 'batch',
+  tag: TAG,
+  results: ['batched'],
+  encode: ({ writes }) => joinWrites(writes.map(encodePart)),
+  decode,
+  reads: (state, command) => (state.idempotencyFilter.isComplete ? recordKeysOf(command) : rowsOf(state, command)),
+  load(state, command, hold) {
+    const rows = rowsOf(state, command);
+    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, hold, STORED_BYTES_MAX);
+  },
+  apply(state, command) {
+    const results: Batched['results'][number][] = [];
+    const endBytes = state.bytesRead + STORED_BYTES_MAX;
+    const keys = recordKeysOf(command);
+    for (const write of command.writes) {
+      const definition = WRITES[write.kind];
+      if (state.bytesRead > endBytes || definition.level! > state.level) break;
+      results.push(definition.applyAt(state, write, keys[results.length]!));
+    }
+    return { kind: 'batched', results };
+  },
+};

@@ -1,0 +1,90 @@
+/** Compares ranges read from the write buffer, the range cache and the engine with a model. */
+import { describe, expect, it } from 'vitest';
+import { type EngineRange, type EngineRow, index, term } from '../../../../src/raft/index.js';
+import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
+import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
+import { takeRange } from '../../../../src/raft/sorted-rows.js';
+import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { SimEngines } from '../../../support/engine/sim-engine.js';
+import { SimRandom } from '../../../support/random.js';
+
+const CONF = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const metaAt = (i: number): AppliedMeta => ({ index: index(i), term: term(1), conf: CONF });
+const key = (number: number): Buffer => Buffer.of(1, number >> 1, ...(number & 1 ? [0] : []));
+const textOf = (rows: readonly EngineRow[]) => rows.map((row) => `${row.key.toString('hex')}=${row.value}`);
+
+async function setUp(seed: number, cacheBytes: number) {
+  const [scheduler, random] = [new SimScheduler(), new SimRandom(seed)];
+  const clock = new SimClock(scheduler);
+  const opening = new SimEngines({ clock, delayMs: () => random.between(0, 5) }).open('g1-1');
+  await scheduler.runFor(100);
+  const fail = (error: Error): never => {
+    throw error;
+  };
+  const pace = (write: () => void): void => void clock.after(8, write);
+  return { scheduler, random, state: new AppliedState(await opening, metaAt(0), fail, new RowCache(cacheBytes), pace) };
+}
+
+describe('a range of the applied state', () => {
+  it.each([1, 2, 3, 4, 5, 6])('is that of the instant of the call (seed %i)', async (seed) => {
+    const { scheduler, random, state } = await setUp(seed, seed % 2 === 0 ? 20_000 : 1_000_000);
+    const model = new Map<number, Buffer>();
+    const reads: Promise<void>[] = [];
+    let hits = 0;
+    for (let step = 1; step <= 1_500; step++) {
+      for (let i = random.int(0, step < 100 ? 6 : 1); i > 0; i--) {
+        const number = random.int(0, 299);
+        const value = Buffer.from(String(step).padEnd(random.pick([0, 10, 10, 300, 300, 900, step % 50 ? 0 : 9_000])));
+        if (random.int(0, 3) === 0) model.delete(number) && state.delete(key(number));
+        else model.set(number, value) && state.put(key(number), value);
+      }
+      state.endRound(metaAt(step));
+      const first = random.int(0, 299);
+      const end = Math.min(300, first + random.pick([1, 5, 30, 300]));
+      const limits = random.pick([{}, {}, { limit: random.int(1, 20) }, { maxBytes: random.int(1, 3_000) }]);
+      const range: EngineRange = { gte: key(first), lt: key(end), reverse: random.int(0, 1) === 1, ...limits };
+      const inRange = [...model].filter(([number]) => number >= first && number < end).sort(([a], [b]) => a - b);
+      const rows = inRange.map(([number, value]) => ({ key: key(number), value }));
+      const expected = textOf(takeRange(range.reverse ? rows.reverse() : rows, range));
+      const cached = state.cachedRange(range);
+      if (cached !== null) {
+        hits++;
+        expect(textOf(cached)).toEqual(expected);
+      } else {
+        const snapshot = state.snapshotRange(range, true);
+        reads.push(
+          snapshot.range(range).then((found) => snapshot.close().then(() => expect(textOf(found)).toEqual(expected))),
+        );
+      }
+      await scheduler.runFor(random.int(0, 3));
+    }
+    await scheduler.runFor(1_000);
+    await Promise.all(reads);
+    expect([hits > 100, reads.length > 20]).toEqual([true, true]);
+  });
+
+  it('leaves the cache when it is written far more often than read', async () => {
+    const { scheduler, state } = await setUp(1, 1_000_000);
+    const range = { gte: key(0), lt: key(10) };
+    const snapshot = state.snapshotRange(range, true);
+    void snapshot.range(range).then(() => snapshot.close());
+    await scheduler.runFor(100);
+    state.put(key(2), Buffer.from('a'));
+    expect(state.cachedRange(range)).toHaveLength(1);
+    for (let i = 0; i < 20; i++) state.put(key(2), Buffer.from('b'));
+    expect(state.cachedRange(range)).toBeNull();
+  });
+});
+
+describe('pinned rows', () => {
+  it('stay in memory while other rows grow, and are cached afterwards', async () => {
+    const { state } = await setUp(1, 2_000);
+    const keys = Array.from({ length: 8 }, (_, i) => key(i));
+    for (const each of keys) state.get(each);
+    expect([state.loader.pin([...keys, key(99)]), state.loader.pin(keys)]).toEqual([false, true]);
+    for (const size of [150, 160, 170]) for (const each of keys.slice(1)) state.put(each, Buffer.alloc(size));
+    expect(state.loader.isCached(keys[0]!)).toBe(true);
+    state.loader.unpin();
+    expect([state.loader.isCached(keys[7]!), state.get(keys[7]!)?.length]).toEqual([true, 170]);
+  });
+});
