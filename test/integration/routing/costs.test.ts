@@ -152,6 +152,26 @@ describe('a list', () => {
     expect(listed).toEqual((query === '' ? keys : keys.toReversed()).slice(0, 200));
   });
 
+  it('lets other work run between many pages that are cached', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, raft: { rowCacheBytes: 1_000_000 } });
+    await batch(cluster, 'n1', numbered('k', 500).map(plainPut));
+    const query = 'limit=500&consistency=stale';
+    await cluster.settle(list(cluster, query));
+    const { listPage } = KvStateMachine.prototype;
+    const pagesByTurn = [0];
+    vi.spyOn(KvStateMachine.prototype, 'listPage').mockImplementation(function (this: KvStateMachine, request) {
+      if (pagesByTurn[0]!++ === 0) cluster.machine('n1').clock!.soon(() => pagesByTurn.unshift(0));
+      return listPage.call(this, request);
+    });
+    const { kv } = cluster.node('n1');
+    const request = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 500, keysOnly: false } as const;
+    const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
+    const read = () => kv.list({ ...request, consistency: 'stale', maxStalenessMs: null }, context);
+    await cluster.settle(Promise.all(Array.from({ length: 60 }, read)));
+    expect(pagesByTurn.reduce((sum, pages) => sum + pages)).toBe(60);
+    expect(Math.max(...pagesByTurn)).toBeLessThan(12);
+  });
+
   it('opens no engine snapshot for a range that it has read before', async () => {
     const cluster = await quietCluster(2);
     await batch(cluster, 'n1', numbered('k', 20).map(plainPut));

@@ -16,6 +16,10 @@ import { goneKeys } from './gone-keys.js';
 
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;
+/** After pages of about this size in total, the node's other work gets a turn. An item counts as `ITEM_BYTES` more. */
+const BYTES_PER_TURN = 2 * 1024 * 1024;
+const ITEM_BYTES = 1024;
+const PAGE_BYTES = 32 * ITEM_BYTES;
 
 /** Sent to peers with these property names. */
 export interface PageRequest {
@@ -117,10 +121,32 @@ export const selectionOf = ({ start, end }: KeyRange) => ({
 export class PageReader {
   readonly #snapshots: SnapshotService;
   readonly #reads: Semaphore;
+  #bytesSinceYield = 0;
+  #nextTurn: Promise<void> | null = null;
 
   constructor(snapshots: SnapshotService) {
     this.#snapshots = snapshots;
     this.#reads = new Semaphore(snapshots.options.clock, MAX_READS);
+  }
+
+  /** A cached page needs no I/O, so a queue of such lists would otherwise keep the event loop until it is empty. */
+  #mustYield({ items, skippedBytes = 0 }: ListPage): boolean {
+    this.#bytesSinceYield += items.reduce(
+      (sum, { value }) => sum + ITEM_BYTES + value.length,
+      PAGE_BYTES + skippedBytes,
+    );
+    return this.#bytesSinceYield >= BYTES_PER_TURN;
+  }
+
+  #yield(): Promise<void> {
+    this.#nextTurn ??= new Promise((resolve) =>
+      this.#snapshots.options.clock.soon(() => {
+        this.#bytesSinceYield = 0;
+        this.#nextTurn = null;
+        resolve();
+      }),
+    );
+    return this.#nextTurn;
   }
 
   async read(list: PageRequest): Promise<PageResponse | null> {
@@ -150,7 +176,9 @@ export class PageReader {
           // The state of a failed or replaced machine can be that of an incomplete round.
           if (tooOld || replica.failure !== null || replica.machine !== machine) return null;
           // The page ends before a key that stays locked.
-          return host.disk.track('state', machine.listPage({ ...request, ...rangeUpTo(request, locked) }));
+          const page = await host.disk.track('state', machine.listPage({ ...request, ...rangeUpTo(request, locked) }));
+          if (this.#mustYield(page)) await this.#yield();
+          return page;
         });
       if (replica.machine !== machine) return null;
       const index = atomic === undefined ? 0 : this.#snapshots.mark(replica, list.timeoutMs);

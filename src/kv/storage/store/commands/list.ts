@@ -34,6 +34,8 @@ const BYTES_PER_READ = 1024 * 1024;
  */
 const SKIPPED_BYTES_MAX = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
+/** The cache is read without a pause. Further rows come from the engine, which lets the node's other work run. */
+const CACHED_ROWS_MAX = 4 * ROWS_PER_READ;
 const NO_VALUE = Buffer.alloc(0);
 
 /** An immutable set of slots. */
@@ -71,9 +73,10 @@ export async function listPage(
   const locked = txns.locks.size === 0 ? NO_LOCKS : new Set(txns.locks.keys());
   const reads = collect({ served, clockMs, locked }, request);
   let step = reads.next();
-  while (!step.done) {
+  for (let count = 0; !step.done && count < CACHED_ROWS_MAX; ) {
     const cached = rows.cachedRange?.(step.value) ?? null;
     if (cached === null) break;
+    count += cached.length;
     step = reads.next(cached);
   }
   if (step.done) return step.value;
