@@ -107,17 +107,20 @@ describe('a batch', () => {
     expect(lastIndexes(cluster)).toEqual(before.map((index) => index + 1));
   });
 
-  it('completes the writes that its entry has left out because of large stored values', async () => {
+  it.each([
+    ['expects', 0, [7]],
+    ['does not expect', 100, [12]],
+  ])('completes writes over large stored values that the leader %s', async (_, smallKeys, joined) => {
     const cluster = await quietCluster(1);
-    const keys = numbered('k', 12);
+    const keys = numbered('{tag}', 12);
     for (const key of keys) await cluster.put('n1', key, 'x'.repeat(1024 * 1024));
-    const results = await batch(
-      cluster,
-      'n2',
-      keys.map((key) => ({ op: 'delete', key })),
-    );
-    expect(results.map(({ deleted }) => deleted)).toEqual(keys.map(() => true));
-    expect(cluster.shard(1).servedTotals().keys).toBe(0);
+    if (smallKeys > 0) await batch(cluster, 'n1', numbered('{tag}small', smallKeys).map(plainPut));
+    const screen = vi.spyOn(KvStateMachine.prototype, 'screen');
+    const deletes = keys.map((key): BatchOp => ({ op: 'delete', key }));
+    expect((await batch(cluster, 'n2', deletes)).map(({ deleted }) => deleted)).toEqual(keys.map(() => true));
+    expect(cluster.shard(1).servedTotals().keys).toBe(smallKeys);
+    const weights = screen.mock.calls.map(([data]) => cluster.shard(1).weigh(data));
+    expect(weights.filter((writes) => writes > 1)).toEqual(joined);
   });
 });
 

@@ -9,6 +9,7 @@ import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
 import type { Span } from '../../api/tracing.js';
 import {
   addsData,
+  BATCH_STORED_BYTES_MAX,
   decodeCommand,
   hasExpiryTime,
   isKeyWrite,
@@ -98,6 +99,8 @@ export class LocalExecutor {
   #loading = 0;
   /** The writes that `together` has collected so far. Null outside of it. */
   #collected: Map<Replica, AdmittedWrite[]> | null = null;
+  /** An estimate of the records that those writes will read. */
+  #collectedBytes = 0;
 
   constructor(options: LocalExecutorOptions) {
     this.#options = options;
@@ -126,6 +129,7 @@ export class LocalExecutor {
     }
     if (!this.#options.diskGuard.mayDelete()) return waiter.rejected('disk_full');
     if (isTxn(command)) return this.#transact(replica, command, waiter);
+    if (this.#collected !== null) this.#collectedBytes += machine.averageBytes(slot);
     const queue = this.#options.lockQueues.of(replica);
     const delayMs = queue.brake.delayOf(slot);
     if (delayMs > 0) {
@@ -165,7 +169,8 @@ export class LocalExecutor {
     let entry = command;
     // The leader converts, because it has just checked its clock. The node that received the request may have none yet.
     if (hasExpiryTime(command)) entry = toClusterTime(command, clock.unixOffsetMs);
-    if (this.#collected !== null && isKeyWrite(entry)) {
+    // The entry would end before further writes, after every replica had loaded their records in vain.
+    if (this.#collected !== null && this.#collectedBytes <= BATCH_STORED_BYTES_MAX && isKeyWrite(entry)) {
       const writes = this.#collected.get(replica) ?? [];
       if (writes.push({ command: entry, waiter: traced }) === 1) this.#collected.set(replica, writes);
     } else {
@@ -190,6 +195,7 @@ export class LocalExecutor {
     if (this.#collected !== null) return run();
     const collected = new Map<Replica, AdmittedWrite[]>();
     this.#collected = collected;
+    this.#collectedBytes = 0;
     try {
       run();
     } finally {

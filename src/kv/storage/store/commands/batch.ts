@@ -19,7 +19,7 @@ const TAG = 52;
  * A batch ends once the records that it has replaced reach this size. A small request can name a thousand of the
  * largest values, and the node would do nothing else while it read and rewrote them.
  */
-const STORED_BYTES_MAX = 8 * 1024 * 1024;
+export const BATCH_STORED_BYTES_MAX = 8 * 1024 * 1024;
 
 export interface BatchCommand {
   readonly kind: 'batch';
@@ -104,11 +104,11 @@ export const batch: CommandDefinition<BatchCommand, Batched> = {
   reads: (state, command) => (state.idempotencyFilter.isComplete ? recordKeysOf(command) : rowsOf(state, command)),
   load(state, command, hold) {
     const rows = rowsOf(state, command);
-    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, hold, STORED_BYTES_MAX);
+    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, hold, BATCH_STORED_BYTES_MAX);
   },
   apply(state, command) {
     const results: Batched['results'][number][] = [];
-    const endBytes = state.bytesRead + STORED_BYTES_MAX;
+    const endBytes = state.bytesRead + BATCH_STORED_BYTES_MAX;
     const keys = recordKeysOf(command);
     for (const write of command.writes) {
       const definition = WRITES[write.kind];
