@@ -183,6 +183,19 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(paged).toEqual(expected);
       });
 
+      it.each([false, true])('are as long as their limits allow, also in a snapshot (reverse: %s)', async (reverse) => {
+        await engine.write(Array.from({ length: 300 }, (_, i) => put(numbered(i), 'x'.repeat(4_000))));
+        const snapshot = engine.snapshot(reverse);
+        const lengths = async (source: Pick<typeof engine, 'range'>) => [
+          (await source.range({ ...ALL, reverse, limit: 256, maxBytes: 2_000_000 })).length,
+          (await source.range({ ...ALL, reverse, limit: 301, maxBytes: 2_000_000 })).length,
+        ];
+        const before = [await lengths(engine), await lengths(snapshot)];
+        await engine.write([put(numbered(0), 'later')]);
+        expect([...before, await lengths(snapshot)]).toEqual(Array(3).fill([256, 300]));
+        await snapshot.close();
+      });
+
       it('match a sorted map after random writes', async () => {
         const key = fc.uint8Array({ maxLength: 3, max: 5 }).map((b) => Buffer.from(b));
         const op = fc.record({ key, value: fc.option(key, { freq: 4 }) });

@@ -24,6 +24,9 @@ const RESUME_EVERY_MS = 500;
 export class PlanControl {
   readonly #options: PlanControlOptions;
   #recovering = false;
+  #speedRequests = 0;
+  /** An unanswered request may still be applied. */
+  #unansweredSpeeds = 0;
 
   constructor(options: PlanControlOptions) {
     this.#options = options;
@@ -61,10 +64,14 @@ export class PlanControl {
 
   async #request(admin: AdminService, id: string, action: PlanAction | 'speed'): Promise<void> {
     const fast = action === 'speed' && this.#options.random.chance(0.5);
+    if (action === 'speed') this.#speedRequests++;
+    const [requests, wasAlone] = [this.#speedRequests, action === 'speed' && this.#unansweredSpeeds++ === 0];
     const result = await (action === 'speed'
       ? admin.setPlanSpeed({ id, fast }, TIMEOUT_MS)
       : admin[`${action}Plan`]({ id }, TIMEOUT_MS));
-    if (result.ok && action === 'speed' && (result.value.fast ?? false) !== fast)
+    if (action === 'speed' && (result.ok || result.error.code !== 'outcome_unknown')) this.#unansweredSpeeds--;
+    // The response shows the plan after the whole apply round, which can include another change of the speed.
+    if (result.ok && wasAlone && requests === this.#speedRequests && (result.value.fast ?? false) !== fast)
       this.#options.failed(`plan ${id} ignored a change of its speed`);
     if (result.ok) this.#options.trace.add('nemesis', `plan ${id} is ${result.value.state}`);
     else if (!EXPECTED_ERRORS.has(result.error.code))

@@ -1,7 +1,8 @@
 /**
- * In some runs, lowers the byte limits of list pages and engine reads, which would otherwise take megabytes to reach. A
- * merged list must not skip past a shard's short page, and a short read must not be taken for the end of the range.
+ * In some runs, lowers the byte limits of list pages, or of the reads of backups and snapshot transfers, which would
+ * otherwise take megabytes to reach. A merged list must not skip past a shard's short page.
  */
+import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import type { EngineRange } from '../../../../src/raft/index.js';
 import { SimEngine } from '../../../support/engine/sim-engine-handle.js';
@@ -51,5 +52,10 @@ const shortReads = (): Spy =>
       },
   );
 
+/** Lists, which always set `reverse`, and the filter rebuild rely on a read being as long as its limits allow. */
+const mayShorten = ({ reverse, gte }: EngineRange): boolean => reverse === undefined && gte[0] !== Table.Idempotency;
+
 const shortened = (request: EngineRange): EngineRange =>
-  request.maxBytes === undefined ? request : { ...request, maxBytes: Math.min(request.maxBytes, READ_BYTES) };
+  request.maxBytes !== undefined && mayShorten(request)
+    ? { ...request, maxBytes: Math.min(request.maxBytes, READ_BYTES) }
+    : request;
