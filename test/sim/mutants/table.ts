@@ -30,7 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/election.ts',
     find: 'core.vote === NO_REPLICA &&',
     replace: '',
-    seed: 3,
+    seed: 1,
   },
   {
     name: 'vote-not-persisted',
@@ -38,7 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/raft-core.ts',
     find: 'return this.#saved;',
     replace: 'return { ...this.#saved, vote: 0 };',
-    seed: 4,
+    seed: 2,
   },
   {
     name: 'vote-for-stale-log',
@@ -54,7 +54,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/follower.ts',
     find: '!log.matches(append.index, append.logTerm)',
     replace: 'append.index > log.last',
-    seed: 4,
+    seed: 3,
   },
   {
     name: 'commit-earlier-term',
@@ -115,7 +115,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/log/segments/segmented-log.ts',
     find: 'recover(files, readEndMark(endMark))',
     replace: 'recover(files, null)',
-    seed: 2,
+    seed: 3,
   },
   {
     name: 'compact-before-flush',
@@ -322,7 +322,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace: 'sessionIndex !== null ? this.#whenUnlocked',
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
-    seed: 6,
+    seed: 1,
   },
   {
     name: 'waiter-gets-old-token',
@@ -404,7 +404,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: "outcome.kind === 'touched' ? ok(null) : notFound(lease)",
     replace: 'ok(null)',
     caughtBy: 'came back',
-    seed: 1,
+    seed: 3,
   },
   {
     name: 'lease-never-expires',
@@ -423,7 +423,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'isDue(state.clockMs, row) && !state.txns.isLocked(key) && !isReserved(key) ? MISSING :',
     replace: '',
-    seed: 3,
+    seed: 2,
   },
   {
     name: 'held-row-misses-write',
@@ -448,7 +448,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/state/idempotency-filter.ts',
     find: 'if (!this.#isComplete) return true;',
     replace: '',
-    seed: 1,
+    seed: 6,
   },
   {
     name: 'list-misses-buffered-writes',
@@ -472,7 +472,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/cluster/replica/joined-writes.ts',
     find: 'result.results[i]',
     replace: 'result.results.at(-1 - i)',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'shard-clock-goes-back',
@@ -671,7 +671,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/maintenance/backup/backup-source.ts',
     find: 'replica.lastIndex === index',
     replace: 'true',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'backup-ignores-decisions',
@@ -680,7 +680,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: '({ decisions }) => decisions',
     replace: '() => []',
     faults: ['txn_messages'],
-    seed: 2,
+    seed: 4,
   },
   {
     name: 'aborted-restore-kept',
@@ -786,7 +786,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: "kind === 'ok' ?",
     replace: 'true ?',
     faults: ['txn_messages'],
-    seed: 4,
+    seed: 1,
   },
   {
     name: 'repeated-prepare-commits',
@@ -795,7 +795,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'commit?.prepareIndex === prepared.index',
     replace: 'commit !== null',
     faults: ['txn_messages'],
-    seed: 11,
+    seed: 7,
   },
   {
     name: 'pending-record-kept',
@@ -814,7 +814,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace: 'list.sessionIndex !== undefined ? await awaitRangeUnlock',
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
-    seed: 4,
+    seed: 1,
   },
   {
     name: 'session-omits-participants',
@@ -875,7 +875,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'keys.some(({ slot }) => containsSlot(slots, slot))',
     replace: 'false',
     faults: ['slot_moves', 'txn_messages'],
-    seed: 4,
+    seed: 1,
   },
 
   // Snapshot reads
@@ -886,7 +886,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'listing.isAtomic ? await this.#confirm(coverage, page.next, listing) : []',
     replace: '[]',
     caughtBy: 'in a list, the balances',
-    seed: 2,
+    seed: 1,
   },
   {
     name: 'list-not-serializable',
@@ -896,7 +896,7 @@ export const MUTANTS: readonly Mutant[] = [
     // Spares the lists of the other workloads, whose checks would fail first.
     replace: "listing.isAtomic && !request.start.includes('multi-key') ? await this.#confirm",
     caughtBy: 'dependency cycle',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'read-only-not-confirmed',
@@ -905,7 +905,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'if (isAlone) return reads;',
     replace: 'return reads;',
     caughtBy: 'in a transaction, the balances',
-    seed: 3,
+    seed: 4,
   },
   {
     name: 'confirmation-ignores-locks',
@@ -914,7 +914,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: "hasLocks(machine, matches) ? 'locked' : null",
     replace: 'null',
     caughtBy: 'the balances',
-    seed: 4,
+    seed: 1,
   },
   {
     name: 'confirmation-ignores-writes',
@@ -923,6 +923,6 @@ export const MUTANTS: readonly Mutant[] = [
     find: "machine.recent.find('written', index, matches, slots)",
     replace: "machine.recent.find('written', index, () => false, slots)",
     caughtBy: 'the balances',
-    seed: 7,
+    seed: 1,
   },
 ];
