@@ -186,9 +186,10 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       it.each([false, true])('are as long as their limits allow, also in a snapshot (reverse: %s)', async (reverse) => {
         await engine.write(Array.from({ length: 300 }, (_, i) => put(numbered(i), 'x'.repeat(4_000))));
         const snapshot = engine.snapshot(reverse);
+        const range = { gte: Buffer.from(numbered(0)), lt: Buffer.from(numbered(300)) };
         const lengths = async (source: Pick<typeof engine, 'range'>) => [
-          (await source.range({ ...ALL, reverse, limit: 256, maxBytes: 2_000_000 })).length,
-          (await source.range({ ...ALL, reverse, limit: 301, maxBytes: 2_000_000 })).length,
+          (await source.range({ ...range, reverse, limit: 256, maxBytes: 2_000_000 })).length,
+          (await source.range({ ...range, reverse, limit: 301, maxBytes: 2_000_000 })).length,
         ];
         const before = [await lengths(engine), await lengths(snapshot)];
         await engine.write([put(numbered(0), 'later')]);
