@@ -89,6 +89,9 @@ function anyHas(filters: readonly BloomFilter[]): boolean {
   return false;
 }
 
+const bytesOf = (filters: readonly BloomFilter[]): number =>
+  filters.reduce((sum, { words }) => sum + words.byteLength, 0);
+
 interface Bucket {
   filters: BloomFilter[];
   /** Too high after the shard has given up slots, until the next rebuild. */
@@ -158,8 +161,10 @@ export class IdempotencyFilter {
     if (last !== undefined && last.room > 0) return last;
     // At a steady rate of writes, a bucket gets about as many records as the one before it.
     const expected = last === undefined ? 1.25 * this.#buckets.at(number - 1)!.records : GROWTH * records;
-    // Leave memory for the buckets that follow.
-    const bytes = Math.min((expected * BITS_PER_RECORD) / 8, this.#freeBytes() / 4);
+    // Buckets get equal shares. One that found no memory left would overflow its filter, which then matches every id.
+    const freeBytes = this.#freeBytes();
+    const shareBytes = (freeBytes + this.bytes) / BUCKETS - bytesOf(filters);
+    const bytes = Math.min((expected * BITS_PER_RECORD) / 8, shareBytes, freeBytes);
     if (last !== undefined && bytes < last.words.byteLength / 4) {
       last.room = Math.ceil(records / 4);
       return last;
@@ -176,7 +181,7 @@ export class IdempotencyFilter {
   }
 
   get bytes(): number {
-    return this.#filters.reduce((sum, { words }) => sum + words.byteLength, 0);
+    return bytesOf(this.#filters);
   }
 
   /** True if the filter does not reflect exactly the `stored` records. */

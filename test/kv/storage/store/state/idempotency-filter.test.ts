@@ -42,10 +42,13 @@ describe('IdempotencyFilter', () => {
     expect(falsePositives(filter)).toBeLessThan(0.01);
   });
 
-  it('accepts more false positives instead of exceeding its memory', () => {
-    const maxBytes = 40_000;
+  it('accepts somewhat more false positives instead of exceeding its memory', () => {
+    const maxBytes = 110_000;
     const filter: IdempotencyFilter = new IdempotencyFilter(() => maxBytes - filter.bytes);
-    run(filter, 4_000, 20, (stored) => expect(missed(filter, stored)).toEqual([]));
+    run(filter, 4_000, 25, (stored) => {
+      expect(missed(filter, stored)).toEqual([]);
+      expect(falsePositives(filter)).toBeLessThan(0.3);
+    });
     // A bucket always gets the smallest Bloom filter.
     expect(filter.bytes).toBeLessThan(maxBytes + 10 * 2_048);
   });
