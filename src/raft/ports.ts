@@ -318,8 +318,8 @@ export interface RowLoader {
   /** True if the row is in the cache. Any other access may evict it. */
   isCached(key: Uint8Array): boolean;
   /**
-   * Returns true if all rows are in the cache, and then keeps them readable until `unpin`. Cheaper than a hold, but only
-   * for synchronous work: nothing can be added to the cache meanwhile.
+   * Returns true if all rows are in the cache, and then keeps them readable until `unpin`. Cheaper than a hold, but
+   * only for synchronous work: nothing can be added to the cache meanwhile.
    */
   pin(keys: readonly Uint8Array[]): boolean;
   unpin(): void;
@@ -359,8 +359,8 @@ export interface ViewableRows extends StateRows {
    */
   writeNow(): Promise<void>;
   /**
-   * Returns a snapshot of the rows in `range` as they are now, without waiting for the engine to have them. Read it only
-   * within that range and in its direction, and close it. Call it between entries.
+   * Returns a snapshot of the rows in `range` as they are now, without waiting for the engine to have them. Read it
+   * only within that range and in its direction, and close it. Call it between entries.
    * @param fillsCache whether `cachedRange` should have what is read
    */
   snapshotRange(range: EngineRange, fillsCache: boolean): EngineSnapshot;

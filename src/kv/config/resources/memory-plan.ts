@@ -25,7 +25,7 @@ export class MemoryPlan {
     return this.totalBytes() / 16;
   }
 
-  /** For the idempotency filters of all replicas. They take about 3 bytes for each keyed write of the last 15 minutes. */
+  /** For the idempotency filters of all replicas: about 3 bytes for each keyed write of the last 15 minutes. */
   get filterBytes(): number {
     return this.totalBytes() / 16;
   }

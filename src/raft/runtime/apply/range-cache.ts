@@ -14,6 +14,8 @@ import { isLastPage } from '../../sorted-rows.js';
 /** Bounds what a write copies. A range with a larger row is not cached. */
 const BLOCK_BYTES = 8 * 1024;
 const BLOCK_OVERHEAD_BYTES = 512;
+/** The bounds of blocks are on the JavaScript heap, and an empty range has nothing else. */
+const POOL_BYTES_MAX = 256 * 1024 * 1024;
 const WRITES_PER_READ_MAX = 8;
 /** A full cache takes one read in this many, so that a pass over all keys neither empties it nor pays for it. */
 const ADMIT_EVERY = 8;
@@ -46,7 +48,7 @@ export class BlockPool {
   #offered = 0;
 
   constructor(maxBytes: number) {
-    this.#maxBytes = maxBytes;
+    this.#maxBytes = Math.min(maxBytes, POOL_BYTES_MAX);
   }
 
   admits(): boolean {

@@ -104,7 +104,8 @@ class BodyReader {
 
   listen(): void {
     this.#req.on('data', (chunk: Buffer) => this.#onChunk(chunk));
-    // A small body arrives before the stream starts to read. Node.js would then take it for unread, and discard it again.
+    // A small body arrives before the stream starts to read. Node.js would then take it for unread, and discard it
+    // after the response.
     this.#req.read(0);
     if (this.#declaredBytes === null) {
       this.#req.on('end', () => {
