@@ -150,7 +150,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/follower.ts',
     find: 'log.matches(snapshot.index, snapshot.term)',
     replace: 'snapshot.index <= log.last',
-    seed: 10,
+    seed: 27,
   },
   {
     name: 'snapshot-without-configuration',
@@ -178,7 +178,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'replica.conf.voters.length === 0 &&',
     replace: '',
     faults: ['splits'],
-    seed: 15,
+    seed: 55,
   },
   {
     name: 'child-founded-empty',
@@ -277,7 +277,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/data/routing/bundle.ts',
     find: 'replies === null ? result :',
     replace: "replies === null ? { kind: 'unsent' } :",
-    seed: 4,
+    seed: 7,
   },
   {
     name: 'batch-out-of-order',
@@ -491,7 +491,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/commands/write.ts',
     find: '!state.slots.control.serves(slot)',
     replace: 'false',
-    seed: 7,
+    seed: 9,
   },
   {
     name: 'dirty-keys-not-tracked',
@@ -768,7 +768,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: "if (outcome.kind === 'unknown') return outcome;",
     replace: "if (outcome.kind === 'unknown') return LEADERSHIP_LOST;",
     faults: ['txn_messages'],
-    seed: 6,
+    seed: 16,
   },
   {
     name: 'participant-presumes-abort',
@@ -824,7 +824,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace: 'latest([',
     caughtBy: 'a session read after',
     faults: ['txn_messages'],
-    seed: 6,
+    seed: 14,
   },
   {
     name: 'decision-forgotten-early',
