@@ -168,6 +168,7 @@ describe('expiry', () => {
     );
     expect(rows.flat().length).toBeLessThan(5);
     await shard.run({ kind: 'unfreeze', move: 1, slots });
+    shard.nowMs += SWEPT_MS;
     const left = (await due(10_000))!;
     expect([left.keys.length, left.idempotency.length]).toEqual([2_500, 2_500]);
   });

@@ -21,7 +21,7 @@ const KEYS = TAGS.flatMap((tag) => ENDINGS.map((ending) => bytes(tag + ending)))
 
 const TTLS_MS = [0, 0, 0, 30, 500, 900_000, 3_153_600_000_000];
 /** The longest wait expires idempotency records. */
-const WAITS_MS = [1, 20, 400, 100_000, 600_000];
+const WAITS_MS = [1, 20, 400, 100_000, 600_000, 900_000];
 /** Few values, so that records often differ only in revision. */
 const VALUES = ['', 'v', 'w'.repeat(40)];
 const CONTENT_TYPES = ['text/plain', 'x/y', ''];
