@@ -29,7 +29,7 @@ function spyOnForwards(): () => number[] {
 afterEach(() => vi.restoreAllMocks());
 
 describe('a batch', () => {
-  it('costs one forwarded message per shard and one append per follower', { tags: 'slow' }, async () => {
+  it('costs one forwarded message per shard and one entry per follower', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.join('n4', ['n1']);
     await cluster.untilHealthy();
@@ -46,8 +46,7 @@ describe('a batch', () => {
     expect(statuses(await batch(cluster, 'n4', keys(200).map(put)))).toEqual(Array(200).fill(201));
     expect(values(await batch(cluster, 'n4', keys(200).map(get)))).toEqual(keys(200));
     expect(forwards()).toEqual([Method.WriteBundle, Method.WriteBundle, Method.GetBundle, Method.GetBundle]);
-    expect(appends).toHaveLength(4);
-    expect(appends.reduce((sum, entries) => sum + entries)).toBe(400);
+    expect(appends).toEqual([1, 1, 1, 1]);
   });
 
   it.each(['linearizable', 'session', 'stale'])('runs operations on one key in order (%s)', async (consistency) => {
@@ -103,17 +102,18 @@ describe('a batch', () => {
 
   it('does not buffer all the large values that it touches at once', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, raft: { rowCacheBytes: 64 * MIB } });
-    for (const key of keys(20)) await cluster.put('n1', key, 'x'.repeat(MIB));
+    for (const key of keys(30)) await cluster.put('n1', key, 'x'.repeat(MIB));
     await cluster.scheduler.runFor(500);
     const before = cluster.replica('n1', 1).applied;
     const endRound = vi.spyOn(AppliedState.prototype, 'endRound');
     const results = await batch(
       cluster,
       'n1',
-      keys(20).map((key) => ({ op: 'touch', key, ttl: '1h' })),
+      keys(30).map((key) => ({ op: 'touch', key, ttl: '1h' })),
     );
-    expect(results.map(({ version }) => version)).toEqual(Array(20).fill(2));
-    expect(new Set(endRound.mock.calls.map(([{ index }]) => index - before))).toEqual(new Set([16, 20]));
+    expect(results.map(({ version }) => version)).toEqual(Array(30).fill(2));
+    // Seven touches share an entry, and the others have their own.
+    expect(new Set(endRound.mock.calls.map(([{ index }]) => index - before))).toEqual(new Set([16, 24]));
   });
 });
 
