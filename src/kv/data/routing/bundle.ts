@@ -6,6 +6,7 @@
  *   request, reply := (length:u32le part)+
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
+import { decodeParts, encodeParts } from '../../api/format/parts.js';
 import type { Span } from '../../api/tracing.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.js';
@@ -14,28 +15,6 @@ import { UNKNOWN_REPLY } from './forward-codec.js';
 
 /** A batch stops reading once its values reach this size. */
 export const BATCH_READ_BYTES = 4 * 1_048_576;
-
-function encodeParts(parts: readonly Uint8Array[]): Buffer {
-  const bytes = Buffer.allocUnsafe(parts.reduce((sum, part) => sum + 4 + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    bytes.set(part, bytes.writeUInt32LE(part.length, at));
-    at += 4 + part.length;
-  }
-  return bytes;
-}
-
-/** Returns views into `bytes`, or none if it is malformed. */
-function decodeParts(bytes: Buffer): Buffer[] {
-  const parts: Buffer[] = [];
-  let at = 0;
-  while (at + 4 <= bytes.length) {
-    const end = at + 4 + bytes.readUInt32LE(at);
-    parts.push(bytes.subarray(at + 4, end));
-    at = end;
-  }
-  return at === bytes.length ? parts : [];
-}
 
 /** Returns a handler that runs each part and replies once all have. `isFull` tells a read to skip its lookup. */
 export function bundleHandler(

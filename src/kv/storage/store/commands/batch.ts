@@ -5,6 +5,7 @@
  */
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import { decodeParts, encodeParts } from '../../../api/format/parts.js';
 import type { WriteCommand } from '../../../api/keys.js';
 import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.js';
 import { recordKey } from '../format/key-layout.js';
@@ -36,14 +37,9 @@ const WRITES_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definit
 
 /** Returns the batch of up to `BATCH_OPS_MAX` encoded writes, with the timestamp unset. */
 export function joinWrites(writes: readonly Buffer[]): Buffer {
-  const bytes = Buffer.allocUnsafe(writes.reduce((sum, { length }) => sum + 4 + length, COMMAND_HEAD_BYTES));
+  const bytes = encodeParts(writes, COMMAND_HEAD_BYTES);
   bytes[0] = COMMAND_VERSION;
   bytes[TAG_AT] = TAG;
-  let at = COMMAND_HEAD_BYTES;
-  for (const write of writes) {
-    bytes.set(write, bytes.writeUInt32LE(write.length, at));
-    at += 4 + write.length;
-  }
   return bytes;
 }
 
@@ -64,16 +60,14 @@ function encodePart(write: WriteCommand): Buffer {
 }
 
 function decode(bytes: Buffer): BatchCommand {
-  const writes: WriteCommand[] = [];
-  for (let at = COMMAND_HEAD_BYTES; at < bytes.length; ) {
-    const end = at + 4 > bytes.length ? Number.POSITIVE_INFINITY : at + 4 + bytes.readUInt32LE(at);
-    if (end > bytes.length) throw new DecodeError('is truncated in a write');
-    const part = bytes.subarray(at + 4, end);
+  const parts = decodeParts(bytes.subarray(COMMAND_HEAD_BYTES));
+  if (parts.length === 0 && bytes.length > COMMAND_HEAD_BYTES) throw new DecodeError('is truncated in a write');
+  if (parts.length > BATCH_OPS_MAX) throw new DecodeError('has too many writes');
+  const writes = parts.map((part) => {
     const definition = part[0] === COMMAND_VERSION ? WRITES_BY_TAG.get(part[TAG_AT]!) : undefined;
     if (definition === undefined) throw new DecodeError('has a part that is not a write');
-    if (writes.push(definition.decode(part)) > BATCH_OPS_MAX) throw new DecodeError('has too many writes');
-    at = end;
-  }
+    return definition.decode(part);
+  });
   return { kind: 'batch', writes };
 }
 
