@@ -8,6 +8,9 @@ export interface Row {
   readonly value: Buffer | null;
 }
 
+/** Returns a row's key as a string, for use in maps. Such strings compare in byte order. */
+export const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');
+
 /** True if `rows`, as read for `range`, are within its limits, so that the range has no further rows. */
 export const isLastPage = (
   rows: readonly EngineRow[],

@@ -3,8 +3,8 @@
 import { asBuffer } from '../byte-reader.js';
 import { type GroupId, type HardState, index, type SnapshotMeta, term } from '../core/index.js';
 import type { Clock, EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../ports.js';
+import { nameOf } from '../sorted-rows.js';
 import { AppliedState, encodeMeta, META_KEY } from './apply/applied-state.js';
-import { nameOf } from './apply/range-cache.js';
 
 /** Ends the name of an engine that began as a checkpoint. */
 export const FORK_SUFFIX = '-fork';

@@ -1,11 +1,10 @@
 /** Written and deleted rows in memory, which take precedence over the rows of a database. */
 import type { EngineOp } from '../../../raft/index.js';
-import type { Row } from '../../../raft/sorted-rows.js';
+import { nameOf, type Row } from '../../../raft/sorted-rows.js';
 
 /** The memory that a row takes besides its bytes. */
 const ROW_OVERHEAD_BYTES = 256;
 
-const nameOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1');
 const bytesOf = (row: Row | undefined): number =>
   row === undefined ? 0 : 2 * row.key.length + (row.value?.length ?? 0) + ROW_OVERHEAD_BYTES;
 

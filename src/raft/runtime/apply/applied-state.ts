@@ -9,9 +9,9 @@
 import { crc32c } from '@node-rs/crc32';
 import type { ConfState, Index, Term } from '../../core/index.js';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
-import { snapshotWith } from '../../sorted-rows.js';
+import { nameOf, snapshotWith } from '../../sorted-rows.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
-import { nameOf, RangeCache } from './range-cache.js';
+import { RangeCache } from './range-cache.js';
 import type { RowCache } from './row-cache.js';
 import { RowReader } from './row-reader.js';
 import type { TermHistory } from './term-history.js';

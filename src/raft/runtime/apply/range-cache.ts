@@ -7,9 +7,9 @@
  *
  *   row := key_length:u16 key value
  */
-import { asBuffer, compareBytes } from '../../byte-reader.js';
+import { compareBytes } from '../../byte-reader.js';
 import type { EngineRange, EngineRow } from '../../ports.js';
-import { isLastPage } from '../../sorted-rows.js';
+import { isLastPage, nameOf } from '../../sorted-rows.js';
 
 /** Bounds what a write copies. A range with a larger row is not cached. */
 const BLOCK_BYTES = 8 * 1024;
@@ -33,9 +33,6 @@ interface Block {
   writesSinceRead: number;
   wasRead: boolean;
 }
-
-/** Returns a row's key as a string, for use in maps. */
-export const nameOf = (key: Uint8Array): string => asBuffer(key).toString('latin1');
 
 const sizeOf = ({ from, to, data, offsets }: Block): number =>
   BLOCK_OVERHEAD_BYTES + from.length + to.length + data.length + 8 * offsets.length;

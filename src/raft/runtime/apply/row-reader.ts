@@ -7,9 +7,9 @@
  */
 import { asBuffer } from '../../byte-reader.js';
 import type { EngineOp, RowHold, RowLoader, StateEngine } from '../../ports.js';
+import { nameOf } from '../../sorted-rows.js';
 import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
 import { type LoadListener, LoadQueue } from './load-queue.js';
-import { nameOf } from './range-cache.js';
 import type { RowCache } from './row-cache.js';
 
 const PREFETCHED_ROWS_MAX = 8_192;

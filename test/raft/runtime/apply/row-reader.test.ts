@@ -2,9 +2,9 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, it, vi } from 'vitest';
 import { isUnreadable, type StateEngine } from '../../../../src/raft/index.js';
-import { nameOf } from '../../../../src/raft/runtime/apply/range-cache.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
 import { RowReader } from '../../../../src/raft/runtime/apply/row-reader.js';
+import { nameOf } from '../../../../src/raft/sorted-rows.js';
 
 const MIB = 1024 * 1024;
 const [A, B, OLD, NEW] = [Buffer.from('a'), Buffer.from('b'), Buffer.from('old'), Buffer.from('new')];
