@@ -139,6 +139,11 @@ export class Leadership {
     return quorumHolds(this.voters, this.outgoing, (voter) => voter.ackedRound === round || voter.id === this.#self);
   }
 
+  /** True if the leader and this replica are a quorum. */
+  isQuorumWith(id: ReplicaId): boolean {
+    return quorumHolds(this.voters, this.outgoing, (voter) => voter.id === id || voter.id === this.#self);
+  }
+
   /** True if the leader is the only voter. */
   get isOnlyVoter(): boolean {
     return (

@@ -5,7 +5,7 @@ import { message } from './messages.js';
 import type { MemberProgress } from './progress.js';
 import type { ReadBatch } from './read-rounds.js';
 import { sendHeartbeatsToVoters } from './replication.js';
-import { index, type Message, MessageType, NO_REPLICA } from './types.js';
+import { index, type Message, MessageType, NO_REPLICA, type ReplicaId } from './types.js';
 
 /** Queues a local read. Returns false if there is no leader or the queue is full. */
 export function requestRead(core: CoreState, context: number): boolean {
@@ -62,27 +62,25 @@ export function finishRound(core: CoreState, lead: Leadership): void {
 }
 
 function respond(core: CoreState, batch: ReadBatch, at: number): void {
-  const readIndex = index(at);
-  for (const context of batch.own) core.reads.push({ context, index: readIndex });
-  for (let i = 0; i < batch.followers.length; i++) {
-    core.outbox.send(
-      message(MessageType.ReadIndexResponse, core.id, batch.followers[i] as number, core.term, {
-        index: readIndex,
-        context: batch.requestIds[i] as number,
-      }),
-    );
-  }
+  for (const context of batch.own) core.reads.push({ context, index: index(at) });
+  for (let i = 0; i < batch.followers.length; i++) respondTo(core, batch.followers[i]!, batch.requestIds[i]!, at);
 }
 
-/** Queues a follower's request. Rejects it if we are not the leader or the queue is full. */
-export function handleReadIndex(core: CoreState, request: Message): void {
-  if (core.leading?.reads.addForwarded(request.from, request.context)) return;
-  core.outbox.send(
-    message(MessageType.ReadIndexResponse, core.id, request.from, core.term, {
-      reject: true,
-      context: request.context,
-    }),
-  );
+function respondTo(core: CoreState, follower: ReplicaId, requestId: number, at: number | null): void {
+  const fields = { index: index(at ?? 0), reject: at === null, context: requestId };
+  core.outbox.send(message(MessageType.ReadIndexResponse, core.id, follower, core.term, fields));
+}
+
+/**
+ * Responds to a follower's request, or queues it for a round. Rejects it if we are not the leader or the queue is full.
+ *
+ * The request has our term and was sent after its reads arrived, so it proves what a heartbeat response would: its
+ * sender had not voted in a later term by then. If the sender and the leader are a quorum, as among three voters, no
+ * round is needed. That halves the round trips of a read on a follower.
+ */
+export function handleReadIndex(core: CoreState, { from, context }: Message): void {
+  if (core.leading?.isQuorumWith(from) && core.committedInTerm) respondTo(core, from, context, core.log.commit);
+  else if (!core.leading?.reads.addForwarded(from, context)) respondTo(core, from, context, null);
 }
 
 export function handleReadIndexResponse(core: CoreState, response: Message): void {

@@ -299,7 +299,7 @@ describe('pending reads', () => {
     Array.from({ length: count }, (_, context) => core.readIndex(context));
 
   it('are bounded on the leader', () => {
-    const core = leader();
+    const core = leader({ conf: confOf([1, 2, 3, 4, 5]) });
     expect(requestReads(core, MAX_PENDING - 1)).not.toContain(false);
     core.step(message(MessageType.ReadIndex, 2, 1, { context: 7 }));
     core.step(message(MessageType.ReadIndex, 3, 1, { context: 8 }));

@@ -228,6 +228,14 @@ export const MUTANTS: readonly Mutant[] = [
     seed: 1,
   },
   {
+    name: 'follower-read-without-quorum',
+    property: 'a forwarded read needs a round unless its sender and the leader are a quorum',
+    file: 'src/raft/core/reads.ts',
+    find: 'core.leading?.isQuorumWith(from) &&',
+    replace: 'core.leading !== null &&',
+    seed: 1,
+  },
+  {
     name: 'read-before-apply',
     property: 'a read waits until its read index is applied',
     file: 'src/raft/runtime/read/pending-reads.ts',

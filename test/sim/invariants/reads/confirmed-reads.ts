@@ -1,7 +1,7 @@
 /**
  * Checks ReadIndex (Raft dissertation, section 6.4): a read is confirmed only by messages sent after it started, from a
- * quorum on a leader and from the leader on a follower. The history would show a violation only if leadership changed
- * at that very moment.
+ * quorum on a leader and from the leader on a follower. A follower's request counts as its own confirmation. The
+ * history would show a violation only if leadership changed at that very moment.
  */
 import {
   type ConfState,
@@ -67,13 +67,13 @@ export class ConfirmedReads implements CoreListener {
   #sends(core: Core, message: Message): void {
     if (isResponse(message)) this.#sent.set(keyOf(message), this.#logicalTime);
     if (message.type === MessageType.ReadIndexResponse && !message.reject)
-      this.#granted(core, `${message.to} ${message.context}`);
+      this.#granted(core, `${message.to} ${message.context}`, message.to);
   }
 
-  #granted(core: Core, read: number | string): void {
+  #granted(core: Core, read: number | string, requester = core.id): void {
     const { started, confirmed, answered, conf } = this.#of(core);
     const since = started.get(read) ?? Number.POSITIVE_INFINITY;
-    const confirms = (id: number): boolean => id === core.id || (confirmed.get(id) ?? 0) >= since;
+    const confirms = (id: number): boolean => id === core.id || id === requester || (confirmed.get(id) ?? 0) >= since;
     if (answered < since && !isQuorum(core.conf, confirms) && !isQuorum(conf, confirms))
       this.#failed(`confirmed reads: replica ${core.id} granted a read without a later confirmation`);
   }

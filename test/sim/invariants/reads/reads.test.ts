@@ -67,8 +67,8 @@ describe('ConfirmedReads', () => {
     expect(failed).toEqual(UNCONFIRMED);
   });
 
-  it('detects a follower read granted without a quorum', () => {
-    const { send, failed } = group();
+  it.each([[[1, 2, 3, 4, 5]], [[1, 2, 4]]])('detects a follower read granted without a quorum of %j', (voters) => {
+    const { send, failed } = group(voters);
     send(ReadIndex, 3, 1).arrive();
     send(ReadIndexResponse, 1, 3);
     expect(failed).toEqual(UNCONFIRMED);
