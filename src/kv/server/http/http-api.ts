@@ -25,7 +25,7 @@ import { CorsPolicy } from './server/cors.js';
 import { originForm } from './server/query.js';
 import { checkCluster, headerText, requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
-import { type Call, Responder } from './server/responder.js';
+import { type Call, INACTIVITY_MS, Responder } from './server/responder.js';
 import { problemResponse } from './server/response.js';
 
 export interface HttpApiOptions {
@@ -60,20 +60,17 @@ export interface HttpApi {
   close(graceMs?: number): Promise<void>;
 }
 
-/** Longer than the idle timeout of common load balancers and client pools (60 s), so that they close first. */
-const KEEP_ALIVE_MS = 75_000;
 /** Time allowed for the headers, and for the whole request, to arrive. Protects against slow senders. */
 const HEADERS_MS = 20_000;
 const REQUEST_MS = 120_000;
-/** Socket inactivity timeout, longer than any request timeout. Frees responses that are never read. */
-const SOCKET_TIMEOUT_MS = 120_000;
 /** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
 const HEADER_BYTES_MAX = 32_768;
 const GRACE_MS = 10_000;
 /** The memory of a parsed header's name or value, beyond its text. */
 const HEADER_PART_BYTES = 64;
 const SERVER_OPTIONS = {
-  keepAliveTimeout: KEEP_ALIVE_MS,
+  // `server.timeout` covers idle connections too. With two timeouts, Node.js creates two timers for each request.
+  keepAliveTimeout: 0,
   headersTimeout: HEADERS_MS,
   requestTimeout: REQUEST_MS,
   maxHeaderSize: HEADER_BYTES_MAX,
@@ -120,7 +117,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   gate.guard(server, { reject, isUnused }, () => rawProblem(TLS_REQUIRED));
   // Limit headers by size only. Node.js silently drops those beyond its default count.
   server.maxHeadersCount = 0;
-  server.timeout = SOCKET_TIMEOUT_MS;
+  server.timeout = INACTIVITY_MS;
   // A client may half-close after sending its requests (`nc -N`) and still expect the responses.
   const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
   Object.assign(server, halfOpen);

@@ -74,9 +74,13 @@ export class DataListener {
 
   #run(call: Call, request: Accepted, body: Buffer): void {
     let responded = false;
+    const { socket } = call.req;
+    const { timeout = 0 } = socket;
+    if (call.longPoll) socket.setTimeout(0);
     const respond = (response: HttpResponse): void => {
       if (responded) throw new Error('invariant: a request got two responses');
       responded = true;
+      if (call.longPoll) socket.setTimeout(timeout);
       try {
         this.#responder.send(call, response);
       } catch (error) {
@@ -88,8 +92,6 @@ export class DataListener {
       this.#responder.logFailure(call, error);
       respond(internalError(this.#kv.epoch()));
     };
-    // The server restores the socket's timeout after the response.
-    if (call.longPoll) call.req.socket.setTimeout(0);
     const isCancelled = (): boolean => isClientGone(call.res) || (call.longPoll === true && this.#responder.isClosing);
     try {
       dispatch(this.#kv, request, body, respond, isCancelled)?.catch(onError);

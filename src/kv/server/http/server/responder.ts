@@ -18,6 +18,12 @@ import { traceIdOf } from './request-span.js';
 import type { HttpResponse, ResponseStream } from './response.js';
 import { BodyWriter } from './response-stream.js';
 
+/**
+ * Closes a connection that is idle, or whose response is not read. Longer than any request timeout, and than the idle
+ * timeout of common load balancers and client pools (60 s), so that they close first.
+ */
+export const INACTIVITY_MS = 75_000;
+const KEEP_ALIVE = `timeout=${INACTIVITY_MS / 1_000}`;
 const SLOW_MS = 1_000;
 const SLOW_LOG_INTERVAL_MS = 60_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
@@ -40,6 +46,11 @@ export interface Call {
 export type RejectionListener = (call: Call, status: number, code: ErrorCode) => void;
 
 const loggedUrl = ({ req }: Call): string => withoutTokens(req.url ?? '');
+
+function addConnectionHeader(res: ServerResponse, headers: string[], close: boolean): void {
+  if (close) headers.push('Connection', 'close');
+  else if (res.shouldKeepAlive) headers.push('Keep-Alive', KEEP_ALIVE);
+}
 
 export class Responder {
   /** Called for every problem document that is sent. */
@@ -149,7 +160,7 @@ export class Responder {
     const headers: string[] = [];
     this.nameCluster(headers);
     this.#cors?.decorate(call.req, headers);
-    if (this.#closing) headers.push('Connection', 'close');
+    addConnectionHeader(call.res, headers, this.#closing);
     for (let i = 0; i < headers.length; i += 2) call.res.setHeader(headers[i]!, headers[i + 1]!);
     claimOf(call.req).release();
     call.res.once('close', () => this.#account(call, call.res.statusCode));
@@ -186,7 +197,7 @@ export class Responder {
     headers.push('Cache-Control', 'no-cache');
     // Stops foreign pages from embedding a value or probing for a key where the browser sends no `Sec-Fetch-Site`.
     headers.push('Cross-Origin-Resource-Policy', 'same-origin');
-    if (close) headers.push('Connection', 'close');
+    addConnectionHeader(call.res, headers, close);
     // Return the id if the client sent one, or may need it to report an error.
     if (response.status >= 400 || call.req.headers['x-request-id'] !== undefined)
       headers.push('X-Request-Id', call.requestId);
