@@ -112,8 +112,20 @@ describe('a batch', () => {
       keys(30).map((key) => ({ op: 'touch', key, ttl: '1h' })),
     );
     expect(results.map(({ version }) => version)).toEqual(Array(30).fill(2));
-    // Seven touches share an entry, and the others have their own.
-    expect(new Set(endRound.mock.calls.map(([{ index }]) => index - before))).toEqual(new Set([16, 24]));
+    // Seven touches share an entry, and each entry has a round of its own.
+    expect(new Set(endRound.mock.calls.map(([{ index }]) => index - before))).toEqual(new Set([1, 2, 3, 4, 5]));
+  });
+
+  it('lets other writes pass while it works through large values', { tags: 'slow' }, async () => {
+    const cluster = await SimCluster.healthy({ nodes: 2, shards: 1 });
+    for (const key of keys(30)) await cluster.put('n1', key, 'x'.repeat(MIB));
+    const leader = cluster.leaderOf(1)!;
+    const results = await batch(cluster, leader, [
+      ...keys(30).map((key): BatchOp => ({ op: 'touch', key, ttl: '1h' })),
+      // The second write on a key is sent when the first has been applied.
+      { op: 'put', key: keys(30)[0]!, value: 'small' },
+    ]);
+    expect(Number(results[30]!.revision)).toBeLessThan(Number(results[29]!.revision));
   });
 });
 

@@ -108,8 +108,8 @@ describe('a batch', () => {
   });
 
   it.each([
-    ['expects', 0, [7]],
-    ['does not expect', 100, [12]],
+    ['expects', 0, [7, 5]],
+    ['does not expect', 100, [12, 4]],
   ])('completes writes over large stored values that the leader %s', async (_, smallKeys, joined) => {
     const cluster = await quietCluster(1);
     const keys = numbered('{tag}', 12);

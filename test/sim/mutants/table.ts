@@ -478,8 +478,8 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'batch-results-swapped',
     property: 'each write of a batch gets its own result',
     file: 'src/kv/cluster/replica/joined-writes.ts',
-    find: 'result.results[i]',
-    replace: 'result.results.at(-1 - i)',
+    find: '? result.results :',
+    replace: '? result.results.toReversed() :',
     seed: 2,
   },
   {

@@ -1,44 +1,79 @@
-/** Proposes the writes of a batch to one shard as one log entry, and gives each write its own result. */
-import type { Clock, ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.js';
-import { joinWrites, type KvResult, setTimestamp } from '../../storage/store/index.js';
+/**
+ * Proposes the writes of a batch to one shard as one log entry, and gives each write its own result.
+ *
+ * A small request can name a thousand of the largest values, which take seconds to read and rewrite. Such a batch is
+ * proposed in steps, each after the last has been applied, so that other requests wait for one step at most.
+ */
+import type { Clock, ProposalWaiter, Replica } from '../../../raft/index.js';
+import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
+import { BATCH_STORED_BYTES_MAX, joinWrites, type KvResult } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import type { Rejection } from './local-executor.js';
 
 /** A write that has passed the leader's checks. */
 export interface AdmittedWrite {
   /** Never modified, because an earlier attempt may have put it in the log. */
   readonly command: Buffer;
-  readonly waiter: Omit<ProposalWaiter, 'rejected'> & { rejected(reason: ProposalRejection | 'clock_unsynced'): void };
+  /** An estimate of the record that it replaces. */
+  readonly storedBytes: number;
+  readonly waiter: Omit<ProposalWaiter, 'rejected'> & { rejected(reason: Rejection): void };
 }
 
-/**
- * Completes each waiter once.
- * @param proposeAlone takes the position of a write that the entry has left out, because its shard had read too much
- */
-export function proposeJoined(
-  clock: Pick<Clock, 'wallMs'>,
-  replica: Replica,
-  writes: readonly AdmittedWrite[],
-  timestampMs: number,
-  proposeAlone: (position: number) => void,
-): void {
-  const entry = joinWrites(writes.map(({ command }) => command));
-  setTimestamp(entry, timestampMs);
-  const sinceWallMs = clock.wallMs();
-  replica.propose(entry, {
-    applied(result: KvResult, index) {
-      for (const [i, { waiter }] of writes.entries()) {
-        // Anything else is the refusal of an entry that cannot be decoded.
-        const own = result.kind === 'batched' ? result.results[i] : result;
-        if (own !== undefined) waiter.applied(own, index);
-        else if (clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS) proposeAlone(i);
-        else waiter.rejected('not_leader');
-      }
-    },
-    rejected(reason) {
-      for (const { waiter } of writes) waiter.rejected(reason);
-    },
-    unknown() {
-      for (const { waiter } of writes) waiter.unknown();
-    },
+export interface StepProposer {
+  readonly clock: Pick<Clock, 'wallMs'>;
+  /** Repeats the checks of a write that has waited. Returns null if it may still be proposed. */
+  recheck(replica: Replica, command: Buffer): Rejection | null;
+  /** Timestamps and proposes an entry. */
+  append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void;
+}
+
+/** Returns how many of the writes, at least one, are expected to fit into an entry. */
+function countFitting(writes: readonly AdmittedWrite[], maxCount: number): number {
+  let bytes = 0;
+  const count = writes.findIndex(({ storedBytes }, i) => {
+    bytes += storedBytes;
+    return i === maxCount || (i > 0 && bytes > BATCH_STORED_BYTES_MAX);
   });
+  return count < 0 ? writes.length : count;
+}
+
+/** Completes each waiter once. */
+export function proposeJoined(proposer: StepProposer, replica: Replica, admitted: readonly AdmittedWrite[]): void {
+  const sinceWallMs = proposer.clock.wallMs();
+
+  function step(writes: readonly AdmittedWrite[], maxCount: number): void {
+    const count = countFitting(writes, maxCount);
+    const commands = writes.slice(0, count).map(({ command }) => command);
+    proposer.append(replica, count === 1 ? Buffer.from(commands[0]!) : joinWrites(commands), {
+      applied(result: KvResult, index) {
+        // Anything else is the result of a single write, or the refusal of an entry that cannot be decoded.
+        const results = result.kind === 'batched' ? result.results : commands.map(() => result);
+        for (const [i, own] of results.entries()) writes[i]!.waiter.applied(own, index);
+        // An entry that has ended early shows that the estimate is too low, and how many records do fit.
+        const nextMaxCount = results.length < count ? Math.max(1, results.length) : 2 * maxCount;
+        if (results.length < writes.length) proceed(writes.slice(results.length), nextMaxCount);
+      },
+      rejected(reason) {
+        for (const { waiter } of writes) waiter.rejected(reason);
+      },
+      unknown() {
+        for (const [i, { waiter }] of writes.entries()) {
+          if (i < count) waiter.unknown();
+          else waiter.rejected('not_leader');
+        }
+      },
+    });
+  }
+
+  function proceed(rest: readonly AdmittedWrite[], maxCount: number): void {
+    const isFresh = proposer.clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS;
+    const writes = rest.filter(({ command, waiter }) => {
+      const rejection = isFresh ? proposer.recheck(replica, command) : 'not_leader';
+      if (rejection !== null) waiter.rejected(rejection);
+      return rejection === null;
+    });
+    if (writes.length > 0) step(writes, Math.min(maxCount, BATCH_OPS_MAX));
+  }
+
+  step(admitted, BATCH_OPS_MAX);
 }

@@ -5,11 +5,9 @@
  */
 
 import type { Clock, GroupId, ProposalRejection, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
-import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
 import type { Span } from '../../api/tracing.js';
 import {
   addsData,
-  BATCH_STORED_BYTES_MAX,
   decodeCommand,
   hasExpiryTime,
   isKeyWrite,
@@ -28,7 +26,7 @@ import {
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
 import type { ProposalClock } from '../map/proposal-clock.js';
 import { withCommitSpan } from './commit-span.js';
-import { type AdmittedWrite, proposeJoined } from './joined-writes.js';
+import { type AdmittedWrite, proposeJoined, type StepProposer } from './joined-writes.js';
 import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
@@ -99,11 +97,15 @@ export class LocalExecutor {
   #loading = 0;
   /** The writes that `together` has collected so far. Null outside of it. */
   #collected: Map<Replica, AdmittedWrite[]> | null = null;
-  /** An estimate of the records that those writes will read. */
-  #collectedBytes = 0;
+  readonly #proposer: StepProposer;
 
   constructor(options: LocalExecutorOptions) {
     this.#options = options;
+    this.#proposer = {
+      clock: options.clock,
+      recheck: (replica, command) => this.#check(replica, command),
+      append: (replica, entry, waiter) => this.#append(replica, entry, waiter),
+    };
   }
 
   /**
@@ -129,7 +131,6 @@ export class LocalExecutor {
     }
     if (!this.#options.diskGuard.mayDelete()) return waiter.rejected('disk_full');
     if (isTxn(command)) return this.#transact(replica, command, waiter);
-    if (this.#collected !== null) this.#collectedBytes += machine.averageBytes(slot);
     const queue = this.#options.lockQueues.of(replica);
     const delayMs = queue.brake.delayOf(slot);
     if (delayMs > 0) {
@@ -141,7 +142,7 @@ export class LocalExecutor {
     }
     const target = queue.isIdle || !replica.isReadyLeader ? null : writeTarget(command);
     const key = target === null ? null : lockKey(target.key);
-    if (key === null || !queue.isLocked(key.name)) return this.propose(replica, command, buffer, waiter);
+    if (key === null || !queue.isLocked(key.name)) return this.propose(replica, command, buffer, waiter, slot);
     // A single write takes no lock and so delays nobody. It goes ahead of all transactions.
     const proceed = (): void => this.propose(replica, command, buffer, waiter);
     queue.enter({ keys: [key], startedMs: 0, takesLocks: false, proceed, giveUp: () => waiter.applied(LOCKED) }, true);
@@ -155,36 +156,40 @@ export class LocalExecutor {
     this.#options.coordinate(replica, decoded.command.part, waiter);
   }
 
-  /** Checks disk space and the clock, then timestamps and proposes a command. Parameters are as for `write`. */
-  propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
-    const { diskGuard, proposalClockOf } = this.#options;
-    if (!replica.isLeader) return waiter.rejected('not_leader');
-    const machine = kvMachineOf(replica);
-    // The router has checked the cluster's level, so this leader has yet to apply `set_level`.
-    if (levelOf(command) > machine.level) return waiter.rejected('not_leader');
-    if (addsData(command) && !diskGuard.mayAppend(replica.group)) return waiter.rejected('disk_full');
-    const clock = proposalClockOf(replica.group);
-    if (clock.mustDefer(command, machine.clockMs)) return waiter.rejected('clock_unsynced');
+  /**
+   * Checks disk space and the clock, then timestamps and proposes a command. Parameters are as for `write`.
+   * @param slot given for a write that may share its entry with others
+   */
+  propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter, slot?: number): void {
+    const rejection = this.#check(replica, command);
+    if (rejection !== null) return waiter.rejected(rejection);
     const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
-    let entry = command;
     // The leader converts, because it has just checked its clock. The node that received the request may have none yet.
-    if (hasExpiryTime(command)) entry = toClusterTime(command, clock.unixOffsetMs);
-    // The entry would end before further writes, after every replica had loaded their records in vain.
-    if (this.#collected !== null && this.#collectedBytes <= BATCH_STORED_BYTES_MAX && isKeyWrite(entry)) {
+    const entry = hasExpiryTime(command)
+      ? toClusterTime(command, this.#options.proposalClockOf(replica.group).unixOffsetMs)
+      : command;
+    if (this.#collected !== null && slot !== undefined && isKeyWrite(entry)) {
       const writes = this.#collected.get(replica) ?? [];
-      if (writes.push({ command: entry, waiter: traced }) === 1) this.#collected.set(replica, writes);
+      const storedBytes = kvMachineOf(replica).averageBytes(slot);
+      if (writes.push({ command: entry, storedBytes, waiter: traced }) === 1) this.#collected.set(replica, writes);
     } else {
       this.#append(replica, entry === command && buffer === 'shared' ? Buffer.from(entry) : entry, traced);
     }
   }
 
-  #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void {
-    setTimestamp(entry, this.#timestampOf(replica));
-    replica.propose(entry, waiter);
+  #check(replica: Replica, command: Buffer): Rejection | null {
+    const { diskGuard, proposalClockOf } = this.#options;
+    if (!replica.isLeader) return 'not_leader';
+    const machine = kvMachineOf(replica);
+    // The router has checked the cluster's level, so this leader has yet to apply `set_level`.
+    if (levelOf(command) > machine.level) return 'not_leader';
+    if (addsData(command) && !diskGuard.mayAppend(replica.group)) return 'disk_full';
+    return proposalClockOf(replica.group).mustDefer(command, machine.clockMs) ? 'clock_unsynced' : null;
   }
 
-  #timestampOf(replica: Replica): number {
-    return this.#options.proposalClockOf(replica.group).next(kvMachineOf(replica).clockMs);
+  #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void {
+    setTimestamp(entry, this.#options.proposalClockOf(replica.group).next(kvMachineOf(replica).clockMs));
+    replica.propose(entry, waiter);
   }
 
   /**
@@ -195,27 +200,12 @@ export class LocalExecutor {
     if (this.#collected !== null) return run();
     const collected = new Map<Replica, AdmittedWrite[]>();
     this.#collected = collected;
-    this.#collectedBytes = 0;
     try {
       run();
     } finally {
       this.#collected = null;
-      for (const [replica, writes] of collected) {
-        while (writes.length > 0) this.#appendAll(replica, writes.splice(0, BATCH_OPS_MAX));
-      }
+      for (const [replica, writes] of collected) proposeJoined(this.#proposer, replica, writes);
     }
-  }
-
-  #appendAll(replica: Replica, writes: readonly AdmittedWrite[]): void {
-    const appendAlone = (i: number): void => {
-      const { command, waiter } = writes[i]!;
-      const clock = this.#options.proposalClockOf(replica.group);
-      if (!replica.isLeader) waiter.rejected('not_leader');
-      else if (clock.mustDefer(command, kvMachineOf(replica).clockMs)) waiter.rejected('clock_unsynced');
-      else this.#append(replica, Buffer.from(command), waiter);
-    };
-    if (writes.length === 1) appendAlone(0);
-    else proposeJoined(this.#options.clock, replica, writes, this.#timestampOf(replica), appendAlone);
   }
 
   /** Counts a write as load. Call from `applied`, so that rejected attempts and their retries are not counted. */
