@@ -62,8 +62,8 @@ async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Prom
 
 beforeAll(async () => {
   for (const [name, text] of Object.entries(FILES)) writeFileSync(project.path(name), text);
-  const tarball = await project.run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/build/pack-client.ts'));
-  project.install('quorate-client', tarball);
+  await project.pack();
+  project.install('quorate-client');
 }, 60_000);
 
 afterAll(() => {

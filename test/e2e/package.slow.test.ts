@@ -16,9 +16,9 @@ const LIB = join(DIST, 'kv/lib');
 const quorate = (...args: string[]) => project.run(process.execPath, MAIN, ...args);
 
 beforeAll(async () => {
-  const output = await project.run('npm', 'pack', '--ignore-scripts', '--loglevel=error', ROOT);
-  project.install('quorate', output.split('\n').at(-1)!);
-});
+  await project.pack();
+  project.install('quorate');
+}, 60_000);
 afterAll(() => project.remove());
 
 test('runs nodes with their console and Lua engine, and the CLI', async () => {

@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import root from '../../../package.json' with { type: 'json' };
 
 export const ROOT = join(import.meta.dirname, '../../..');
 
@@ -22,11 +23,22 @@ export class Project {
     return stdout.trim();
   }
 
+  /** Writes the files of a release to the project's `release/`. Uses the current build, which other tests are running. */
+  async pack(): Promise<void> {
+    await this.run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/build/pack.ts'), 'release');
+  }
+
   /** Installs without a registry: unpacks the package and links only the dependencies that it declares. */
-  install(name: string, tarball: string): void {
+  install(name: string): void {
     const target = this.path('node_modules', name);
     mkdirSync(target, { recursive: true });
-    execFileSync('tar', ['-xzf', this.path(tarball), '-C', target, '--strip-components=1']);
+    execFileSync('tar', [
+      '-xzf',
+      this.path(`release/${name}-${root.version}.tgz`),
+      '-C',
+      target,
+      '--strip-components=1',
+    ]);
     for (const dependency of this.dependenciesOf(name)) this.link(dependency);
   }
 
