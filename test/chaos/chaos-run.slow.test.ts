@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { HistoryRecorder } from '../checker/history.js';
 import { parseArguments } from './arguments.js';
 import { runChaos } from './chaos-run.js';
+import type { RunRecord } from './report/run-record.js';
 import type { Workload, WorkloadRun } from './workloads/workload.js';
 
 const VIEW = {
@@ -46,11 +47,14 @@ const broken = async (): Promise<void> => {
   throw new Error('workload bug');
 };
 
+const resultsOf = ({ checks }: RunRecord) => checks.map(({ result }) => result);
+
 describe('a failing workload', () => {
   it.each(['prepare', 'run'] as const)('leaves no keys in an external cluster when %s throws', async (when) => {
     removed.length = 0;
     const { record } = await runWith([workload('broken', { [when]: broken })]);
     expect(record.journal.crashes.map(({ text }) => text)).toEqual([expect.stringContaining('workload bug')]);
+    expect(resultsOf(record)).toEqual(['not_run']);
     expect(removed).toEqual([expect.stringMatching(/^chaos\/[^/]+\/$/)]);
   });
 
@@ -64,11 +68,24 @@ describe('a failing workload', () => {
       workload('working', { check: () => [finding] }),
     ]);
     expect(record.findings).toEqual([finding]);
+    expect(resultsOf(record)).toEqual(['not_run', 'failed']);
     expect(record.journal.crashes.map(({ text }) => text)).toEqual([
       expect.stringContaining('workload bug'),
       expect.stringContaining('checker bug'),
     ]);
   });
+});
+
+it('reports which safety checks ran when the final steps fail', async () => {
+  const calls = [{ name: 'put', callMs: 1, returnMs: 2, outcome: 'committed' }] as const;
+  const { record } = await runWith([
+    workload('a', { calls }),
+    workload('b', { calls, finish: broken }),
+    workload('c', { calls, finish: broken, needsFinish: true }),
+    workload('d', { calls, finish: broken, check: () => [{ workload: 'd', message: 'a key is lost' }] }),
+    workload('e', { calls: [{ ...calls[0], outcome: 'unknown' }] }),
+  ]);
+  expect(resultsOf(record)).toEqual(['passed', 'incomplete', 'not_run', 'failed', 'not_run']);
 });
 
 function runWith(workloads: readonly Workload[]): ReturnType<typeof runChaos> {

@@ -15,7 +15,8 @@ import { ReshardDriver } from './drivers/reshard-driver.js';
 import { Journal } from './journal.js';
 import { AvailabilityProbe } from './monitor/availability-probe.js';
 import { ClusterMonitor } from './monitor/cluster-monitor.js';
-import { type RunRecord, timingOf } from './report/run-record.js';
+import { type RunRecord, type TimedOperation, timingOf } from './report/run-record.js';
+import type { SafetyCheck } from './report/safety-checks.js';
 import type { RunPlan } from './run-plan.js';
 import { sleep } from './sleep.js';
 import { LocalTestbed } from './testbed/local-testbed.js';
@@ -61,7 +62,7 @@ export async function runChaos(options: ChaosOptions, plan: RunPlan, ports: Chao
   try {
     await chaosRun.run();
   } catch (error) {
-    journal.crash(`the harness failed: ${(error as Error).stack ?? String(error)}`);
+    harnessFailed(journal, error);
   } finally {
     await chaosRun.close();
     if (testbed !== null) ports.beforeClose(testbed, chaosRun.failed);
@@ -70,6 +71,9 @@ export async function runChaos(options: ChaosOptions, plan: RunPlan, ports: Chao
   }
   return { record: chaosRun.record(), runs: chaosRun.runs };
 }
+
+const harnessFailed = (journal: Journal, error: unknown): void =>
+  journal.crash(`the harness failed: ${(error as Error).stack ?? String(error)}`);
 
 function openTestbed(options: ChaosOptions, plan: RunPlan, journal: Journal, random: SimRandom): Promise<LocalTestbed> {
   const { nodes, shards, replicas } = options;
@@ -85,6 +89,21 @@ interface RunContext {
   readonly interrupt: AbortSignal;
 }
 
+const PASSED = { result: 'passed', reason: '' } as const;
+const notRun = (reason: string) => ({ result: 'not_run', reason }) as const;
+
+const operationsOf = (run: WorkloadRun): readonly TimedOperation[] =>
+  run.calls?.map(timingOf) ?? run.history.operations();
+
+/** Returns the result of a workload's check, provided that it found no violation. */
+function coverageOf(run: WorkloadRun, hasFinished: boolean): Omit<SafetyCheck, 'name'> {
+  if (operationsOf(run).every(({ outcome }) => outcome.kind === 'failed' || outcome.kind === 'unknown'))
+    return notRun('no operation was answered');
+  if (hasFinished) return PASSED;
+  if (run.needsFinish) return notRun('it needs the final step, which failed');
+  return { result: 'incomplete', reason: 'the history passed, but the check of the final state was not run' };
+}
+
 class ChaosRun {
   readonly runs: readonly NamedRun[];
   readonly #options: ChaosOptions;
@@ -96,7 +115,9 @@ class ChaosRun {
   readonly #probe: AvailabilityProbe;
   readonly #clientsStop = new AbortController();
   #members: MembershipDriver | null = null;
-  #findings: Finding[] = [];
+  readonly #findings: Finding[] = [];
+  /** The checks that were reached, by name. Any finding turns one into `failed`. */
+  readonly #checks = new Map<string, Omit<SafetyCheck, 'name'>>();
   #endMs: number | null = null;
 
   constructor(options: ChaosOptions, plan: RunPlan, ports: RunContext) {
@@ -140,12 +161,16 @@ class ChaosRun {
       restore: this.#ports.testbed === null,
       nodeLost: () => (this.#ports.testbed?.lost.size ?? 0) > 0,
     });
-    await Promise.all([
+    const drivers = [
       this.#faults(stop),
       this.#options.reshard ? reshards.run() : sleep(this.#options.timeMs, stop),
       this.#options.members ? this.#changeMembers(stop) : null,
-    ]);
-    await this.#recover(reshards);
+    ];
+    // The same holds if a driver or the recovery throws.
+    const report = (error: unknown): void => harnessFailed(journal, error);
+    await Promise.all(drivers.map((driver) => driver?.catch(report)));
+    await this.#recover(reshards).catch(report);
+    this.#findings.push(...(this.#members?.findings ?? []));
     this.#clientsStop.abort();
     await withTimeout(WORKLOAD_LIMIT_MS, clients).catch((error: unknown) => journal.crash((error as Error).message));
     await this.#finish();
@@ -171,6 +196,7 @@ class ChaosRun {
     if (testbed === null) {
       const endpoints = (): readonly string[] => this.#endpoints;
       this.#findings.push(...(await changeLeaders({ endpoints, monitor, journal, random, signal })));
+      this.#checks.set('members', PASSED);
       return;
     }
     const { replicas } = this.#options;
@@ -183,23 +209,25 @@ class ChaosRun {
     const { journal, testbed } = this.#ports;
     for (const id of testbed?.ids ?? []) testbed?.start(id);
     const recoveryStartMs = journal.now();
-    const served = await this.#probe.whenServed(recoveryStartMs, this.#options.limitMs);
-    if (served === null) {
+    if (!(await this.#probe.whenServed(recoveryStartMs, this.#options.limitMs))) {
       const unserved = this.#probe.unservedSince(recoveryStartMs).join(', ');
       journal.stall(`${unserved} not served within ${this.#options.limitMs / 1000} s after faults stopped`);
     }
     await Promise.all([reshards.finish(END_LIMIT_MS), this.#members?.finish(END_LIMIT_MS)]);
     // After a crash this would only report the missing node again.
-    if (journal.crashes.length === 0) await this.#members?.check(END_LIMIT_MS);
-    this.#findings.push(...(this.#members?.findings ?? []));
+    if (this.#members === null || journal.crashes.length > 0) return;
+    const isComplete = await this.#members.check(END_LIMIT_MS);
+    this.#checks.set('members', isComplete ? PASSED : notRun('not every node reported its groups'));
   }
 
   async #finish(): Promise<void> {
     const { journal } = this.#ports;
+    const unfinished = new Set<string>();
     for (const { name, run } of this.runs) {
       try {
         await run.finish();
       } catch (error) {
+        unfinished.add(name);
         journal.stall(`${name}: ${(error as Error).message}`);
       }
     }
@@ -208,10 +236,21 @@ class ChaosRun {
     for (const { name, run } of this.runs) {
       try {
         this.#findings.push(...run.check());
+        this.#checks.set(name, coverageOf(run, !unfinished.has(name)));
       } catch (error) {
+        this.#checks.set(name, notRun('the checker failed'));
         journal.crash(`checking ${name} failed: ${(error as Error).stack}`);
       }
     }
+  }
+
+  #safetyChecks(): SafetyCheck[] {
+    const names = [...this.runs.map(({ name }) => name), ...(this.#options.members ? ['members'] : [])];
+    return names.map((name) =>
+      this.#findings.some(({ workload }) => workload === name)
+        ? { name, result: 'failed', reason: '' }
+        : { name, ...(this.#checks.get(name) ?? notRun('a node or the harness crashed')) },
+    );
   }
 
   async #stopMonitoring(): Promise<void> {
@@ -254,9 +293,10 @@ class ChaosRun {
       samples: this.#probe.samples,
       workloads: this.runs.map(({ name, run }) => ({
         name,
-        operations: run.calls?.map(timingOf) ?? run.history.operations(),
+        operations: operationsOf(run),
         extra: run.extraLines?.().length ?? 0,
       })),
+      checks: this.#safetyChecks(),
       findings: this.#findings.slice(0, MAX_SHOWN),
       planned: [
         ...this.#plan.nemeses.map(({ name }) => name),

@@ -11,8 +11,6 @@ export interface FaultSpan {
   readonly beganMs: number;
   /** When healing began; null while active. */
   healedMs: number | null;
-  /** Time from healing until every shard served. Null on timeout, and outside the `faults` lane. */
-  recoveredMs: number | null;
   /** Result of a reshard or membership operation. */
   ended: string;
 }
@@ -71,7 +69,6 @@ export class Journal {
       lane,
       beganMs,
       healedMs: null,
-      recoveredMs: null,
       ended: '',
     };
     this.faults.push(span);

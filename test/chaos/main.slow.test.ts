@@ -97,6 +97,7 @@ describe('npm run chaos', () => {
       stdout: true,
       stderr: '',
     });
+    expect(stdout).toContain('safety checks: all 10 passed');
     expect(stdout).toMatch(/kill:one: kill -9 n\d/);
     expect(stdout).toMatch(/reshard:(split|merge|copy): (grow|shrink|move)/);
     expect(stdout).toContain('members:join: n4 joins');

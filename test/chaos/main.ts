@@ -90,5 +90,6 @@ try {
   process.exit(await main(process.argv.slice(2)));
 } catch (error) {
   process.stderr.write(`chaos: the harness failed: ${(error as Error).stack ?? String(error)}\n`);
+  print('safety checks: no result');
   process.exit(EXIT.crash);
 }

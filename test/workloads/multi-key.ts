@@ -128,9 +128,9 @@ export function multiKey(env: Environment): ClientWorkload {
         const found = await client.snapshot(keys);
         return { reads: keys.map((key, i) => readOf(key, found[i]!)), writes: [] };
       });
-      if (error !== undefined) throw new Error(`the final read failed: ${error}`);
       const anomaly = checkSerializable(history);
       if (anomaly !== null) env.fail(`not strictly serializable: ${anomaly}`);
+      if (error !== undefined) throw new Error(`the final read failed: ${error}`);
     },
   };
 }

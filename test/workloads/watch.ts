@@ -67,6 +67,7 @@ export function watch(env: Environment): ClientWorkload {
   }
 
   return {
+    needsFinish: true,
     async prepare(clients) {
       for (const client of clients) {
         const stream = client.watch({ prefix: env.prefix });

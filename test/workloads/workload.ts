@@ -37,6 +37,8 @@ export interface ClientWorkload {
   step(client: QuorateClient, random: SimRandom): Promise<void>;
   /** Runs the final checks on a recovered cluster. Throws if it is unavailable. */
   finish(client: QuorateClient): Promise<void>;
+  /** True if the invariant has not been checked at all when `finish` throws. */
+  readonly needsFinish?: boolean;
 }
 
 /** Runs a request, and logs and returns its outcome. */

@@ -54,8 +54,7 @@ async function runFault(nemesis: Nemesis, random: SimRandom, options: FaultDrive
     span.healedMs = journal.now();
     await testbed.runExclusive(() => fault.heal());
   }
-  span.recoveredMs = await probe.whenServed(span.healedMs, limitMs);
-  if (span.recoveredMs !== null) return;
+  if (await probe.whenServed(span.healedMs, limitMs)) return;
   const unserved = probe.unservedSince(span.healedMs).join(', ');
   journal.stall(`${unserved} not served within ${limitMs / 1000} s after ${fault.what} was healed`);
 }

@@ -15,7 +15,7 @@ import { type AdminContext, callRandomNode, describeFailure } from './admin-cont
 import { transferLeader } from './leader-transfer.js';
 import { ManualChanges } from './manual-changes.js';
 import type { MembershipProblems } from './membership-check.js';
-import { pollMembership } from './membership-poll.js';
+import { NO_VIEW, pollMembership } from './membership-poll.js';
 import { isMember, nextStep, type ReplacementState, type Step } from './node-replacement.js';
 
 const POLL_MS = 250;
@@ -227,8 +227,11 @@ export class MembershipDriver {
     this.#nextManualMs = journal.now() + random.between(MANUAL_INTERVAL_MS.min, MANUAL_INTERVAL_MS.max);
   }
 
-  /** Waits for all healthy nodes to report the expected membership, then records remaining problems. */
-  async check(limitMs: number): Promise<void> {
+  /**
+   * Waits for all healthy nodes to report the expected membership, then records remaining problems. Returns false if a
+   * node did not respond.
+   */
+  async check(limitMs: number): Promise<boolean> {
     const { journal } = this.#options;
     const endMs = journal.now() + limitMs;
     let problems = await this.#problems();
@@ -239,6 +242,7 @@ export class MembershipDriver {
     for (const violation of problems.violations) this.#ports.reportViolation(violation);
     for (const problem of problems.unrepaired) journal.stall(`${problem} after waiting ${limitMs / 1000} s`);
     for (const note of problems.tolerated) journal.note(note);
+    return !problems.unrepaired.some((problem) => problem.startsWith(NO_VIEW));
   }
 
   #problems(): Promise<MembershipProblems> {

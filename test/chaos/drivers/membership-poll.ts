@@ -9,13 +9,15 @@ interface NodeEndpoint {
   readonly http: string;
 }
 
+export const NO_VIEW = 'cluster view unavailable';
+
 /** A node that does not respond counts as a problem. */
 export async function pollMembership(nodes: readonly NodeEndpoint[], expected: Expected): Promise<MembershipProblems> {
   const found = await Promise.all(
     nodes.map(async ({ id, http }) => {
       const seen = await callAdmin<ClusterView>(http, { method: 'GET', path: '/v1/cluster' });
       if (seen.kind !== 'ok')
-        return { by: id, violations: [], unrepaired: [`cluster view unavailable (${seen.reason})`], tolerated: [] };
+        return { by: id, violations: [], unrepaired: [`${NO_VIEW} (${seen.reason})`], tolerated: [] };
       return { by: id, ...checkMembership(seen.value, expected) };
     }),
   );

@@ -59,15 +59,13 @@ export class AvailabilityProbe {
     return this.#ports.monitor.shards.map(({ id }) => id).filter((id) => (this.#lastServed.get(id) ?? -1) < sinceMs);
   }
 
-  /** Returns the time from `sinceMs` until every shard served; null on timeout or abort. */
-  async whenServed(sinceMs: number, limitMs: number, signal?: AbortSignal): Promise<number | null> {
-    const { now } = this.#ports;
-    while (now() < sinceMs + limitMs) {
-      if (this.unservedSince(sinceMs).length === 0) return now() - sinceMs;
-      if (signal?.aborted === true) return null;
-      await sleep(50, signal);
+  /** Waits until every shard has served a probe sent at or after `sinceMs`. Returns false after `limitMs`. */
+  async whenServed(sinceMs: number, limitMs: number): Promise<boolean> {
+    while (this.#ports.now() < sinceMs + limitMs) {
+      if (this.unservedSince(sinceMs).length === 0) return true;
+      await sleep(50);
     }
-    return null;
+    return false;
   }
 
   async #loop(): Promise<void> {

@@ -7,6 +7,10 @@ export interface Gap {
   /** A gap runs from one successful probe to the next. */
   readonly fromMs: number;
   readonly toMs: number;
+  /** A probe that was sent during the gap failed. */
+  readonly hasFailure: boolean;
+  /** No probe succeeded afterwards, so `toMs` is the time of the last failure. */
+  readonly isOpen: boolean;
 }
 
 export interface ShardAvailability {
@@ -33,22 +37,44 @@ const byShard = (samples: readonly Sample[]): Map<string, Sample[]> => {
 };
 
 /** Returns the gaps between successful probes, plus any trailing outage. */
-export function gapsOf(samples: readonly Sample[]): Gap[] {
+function gapsOf(samples: readonly Sample[]): Gap[] {
   const gaps: Gap[] = [];
+  const timeOf = ({ ok, sentMs, doneMs }: Sample): number => (ok ? doneMs : sentMs);
   for (const [shard, all] of byShard(samples)) {
-    const served = all
-      .filter(({ ok }) => ok)
-      .map(({ doneMs }) => doneMs)
-      .sort((a, b) => a - b);
-    let before = all.reduce((first, { sentMs }) => Math.min(first, sentMs), Number.POSITIVE_INFINITY);
-    for (const at of served) {
-      gaps.push({ shard, fromMs: before, toMs: at });
-      before = at;
+    let fromMs = all.reduce((first, { sentMs }) => Math.min(first, sentMs), Number.POSITIVE_INFINITY);
+    let failedMs: number | null = null;
+    for (const { ok, doneMs } of all.sort((a, b) => timeOf(a) - timeOf(b))) {
+      if (ok) {
+        gaps.push({ shard, fromMs, toMs: doneMs, hasFailure: failedMs !== null, isOpen: false });
+        [fromMs, failedMs] = [doneMs, null];
+      } else failedMs = Math.max(failedMs ?? 0, doneMs);
     }
-    const failed = largest(all.map(({ ok, doneMs }) => (ok ? 0 : doneMs)));
-    if (failed > before) gaps.push({ shard, fromMs: before, toMs: failed });
+    if (failedMs !== null) gaps.push({ shard, fromMs, toMs: failedMs, hasFailure: true, isOpen: true });
   }
   return gaps;
+}
+
+/** Probes are 200 ms apart, so a healthy shard has gaps too. */
+const OUTAGE_MIN_MS = 500;
+
+export const outagesOf = (samples: readonly Sample[]): Gap[] =>
+  gapsOf(samples).filter((gap) => gap.hasFailure || lengthOf(gap) >= OUTAGE_MIN_MS);
+
+export interface Recovery {
+  /** From the heal until the last shard served again, or until the end of the run. 0 if all were serving at the heal. */
+  readonly durationMs: number;
+  /** False if a shard never served again. */
+  readonly isComplete: boolean;
+}
+
+/** Returns null for a reshard or membership operation, which is not healed. */
+export function recoveryOf({ lane, healedMs }: FaultSpan, outages: readonly Gap[]): Recovery | null {
+  if (lane !== 'faults' || healedMs === null) return null;
+  const ongoing = outages.filter(({ fromMs, toMs }) => fromMs <= healedMs && healedMs < toMs);
+  return {
+    durationMs: largest(ongoing.map(({ toMs }) => toMs - healedMs)),
+    isComplete: !ongoing.some(({ isOpen }) => isOpen),
+  };
 }
 
 export function availabilityOf(samples: readonly Sample[], runMs: number): ShardAvailability[] {
@@ -70,7 +96,7 @@ export function availabilityOf(samples: readonly Sample[], runMs: number): Shard
   });
 }
 
-/** A gap starts at the last successful probe, which precedes its cause. */
+/** A gap starts at the last successful probe, which precedes its cause. A heal can cause one too, shortly afterwards. */
 const ONSET_MS = 1_000;
 
 /**
@@ -78,8 +104,8 @@ const ONSET_MS = 1_000;
  * latest reshard or membership operation.
  */
 function causeOf(gap: Gap, spans: readonly FaultSpan[]): FaultSpan | undefined {
-  const active = spans.filter(({ beganMs, healedMs, recoveredMs }) => {
-    const hasEnded = healedMs !== null && healedMs + (recoveredMs ?? 0) < gap.fromMs;
+  const active = spans.filter(({ beganMs, healedMs }) => {
+    const hasEnded = healedMs !== null && healedMs + ONSET_MS < gap.fromMs;
     return !hasEnded && beganMs <= Math.min(gap.toMs, gap.fromMs + ONSET_MS);
   });
   return active.findLast(({ lane }) => lane === 'faults') ?? active.at(-1);

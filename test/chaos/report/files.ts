@@ -4,19 +4,41 @@ import { join } from 'node:path';
 import { writeHistory } from '../../checker/history-file.js';
 import type { LocalCluster } from '../../e2e/support/local-cluster.js';
 import type { NamedRun } from '../chaos-run.js';
+import { EXIT } from '../exit-codes.js';
+import { lengthOf } from '../monitor/availability.js';
 import { WORKLOADS } from '../workloads/registry.js';
 import { renderHtml } from './html.js';
 import type { RunRecord } from './run-record.js';
+import { type FaultStats, summarize } from './summary.js';
+import { verdictOf } from './verdict.js';
 
 const jsonLines = (rows: readonly object[]): string => rows.map((row) => `${JSON.stringify(row)}\n`).join('');
 
+/** Also rounds the times to whole milliseconds. */
 const snakeCaseKeys = (event: object): object =>
-  Object.fromEntries(Object.entries(event).map(([key, value]) => [key.replace(/Ms$/, '_ms'), value]));
+  Object.fromEntries(
+    Object.entries(event).map(([key, value]) =>
+      key.endsWith('Ms') ? [key.replace(/Ms$/, '_ms'), value === null ? null : Math.round(value)] : [key, value],
+    ),
+  );
+
+const faultFields = ({ fault, gap, recovery }: FaultStats): object => ({
+  ...fault,
+  outageMs: lengthOf(gap),
+  recovered: recovery?.isComplete ?? null,
+  recoveredMs: recovery?.isComplete ? recovery.durationMs : null,
+});
 
 /** Renders `events.json`, whose time fields end in `_ms`. */
-function renderEvents(journal: RunRecord['journal']): string {
-  const sections = ['faults', 'leaders', 'epochs', 'notes', 'crashes', 'stalls'] as const;
-  const events = Object.fromEntries(sections.map((name) => [name, journal[name].map(snakeCaseKeys)]));
+function renderEvents(record: RunRecord): string {
+  const sections = ['leaders', 'epochs', 'notes', 'crashes', 'stalls'] as const;
+  const events = {
+    exit_code: EXIT[verdictOf(record)],
+    safety_checks: record.checks,
+    violations: record.findings,
+    faults: summarize(record).faults.map(faultFields).map(snakeCaseKeys),
+    ...Object.fromEntries(sections.map((name) => [name, record.journal[name].map(snakeCaseKeys)])),
+  };
   return `${JSON.stringify(events, null, 1)}\n`;
 }
 
@@ -31,7 +53,7 @@ export function writeFiles(out: string, record: RunRecord, runs: readonly NamedR
     const extra = run.extraLines?.();
     if (extra !== undefined) writeFileSync(join(out, `history-${name}-scans.jsonl`), jsonLines(extra));
   }
-  writeFileSync(join(out, 'events.json'), renderEvents(record.journal));
+  writeFileSync(join(out, 'events.json'), renderEvents(record));
   return [`timeline: ${timeline}`, `histories: ${join(out, 'history-*.jsonl')}`];
 }
 

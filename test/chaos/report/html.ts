@@ -1,6 +1,8 @@
 /** Renders `timeline.html`. Its content security policy forbids scripts and external resources. */
 
+import { describeOutage, describeRecovery, seconds } from './durations.js';
 import type { RunRecord } from './run-record.js';
+import { checksHeadline, describeCheck } from './safety-checks.js';
 import type { FaultStats } from './summary.js';
 import { summarize } from './summary.js';
 import { escapeHtml } from './svg.js';
@@ -25,8 +27,6 @@ pre { white-space: pre-wrap; background: #f5f6f8; padding: 8px 10px; margin: 4px
   .ok { color: #5fc48a } .violation, .crash, .noProgress { color: #ff8a80 } .epoch { stroke: #aab2bd }
 }`;
 
-const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
-
 export function renderHtml(record: RunRecord): string {
   const summary = summarize(record);
   const verdict = verdictOf(record);
@@ -37,6 +37,7 @@ export function renderHtml(record: RunRecord): string {
 <title>Chaos: ${escapeHtml(verdict)}</title>
 <style>${STYLE}</style>
 <h1 class="${verdict}">${escapeHtml(VERDICT_TEXT[verdict])}</h1>
+<p><b>${checksHeadline(record.checks)}</b></p>
 <p>${escapeHtml(record.cluster)}; ${escapeHtml(record.machine)}; ${seconds(record.runMs)}<br>rerun: <code>${escapeHtml(record.command)}</code></p>
 ${renderTimeline(record, summary)}
 ${texts('Failures', [
@@ -44,9 +45,14 @@ ${texts('Failures', [
   ...record.journal.crashes.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
   ...record.journal.stalls.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
 ])}
+${table(
+  'Safety checks',
+  ['check', 'result'],
+  record.checks.map((check) => [check.name, describeCheck(check)]),
+)}
 ${texts('Skipped', record.skipped)}
 ${texts('Never ran', summary.neverRan)}
-${faultTable(summary.faults)}
+${faultTable(summary.faults, record.limitMs)}
 ${texts(
   'Notes',
   record.journal.notes.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
@@ -60,25 +66,24 @@ function texts(title: string, lines: readonly string[]): string {
   return `<h2>${escapeHtml(title)}</h2>\n${lines.map((text) => `<pre>${escapeHtml(text)}</pre>`).join('\n')}`;
 }
 
-function faultTable(faults: readonly FaultStats[]): string {
-  if (faults.length === 0) return '';
-  const rows = faults.map(({ fault, gap }) => {
-    const recovered =
-      fault.lane !== 'faults'
-        ? fault.ended || 'unfinished'
-        : fault.recoveredMs === null
-          ? 'timed out'
-          : seconds(fault.recoveredMs);
-    const cells = [
+function table(title: string, head: readonly string[], rows: readonly (readonly string[])[]): string {
+  if (rows.length === 0) return '';
+  const row = (tag: string, cells: readonly string[]): string =>
+    `<tr>${cells.map((cell) => `<${tag}>${escapeHtml(cell)}</${tag}>`).join('')}</tr>`;
+  return `<h2>${title}</h2><table>${[row('th', head), ...rows.map((cells) => row('td', cells))].join('\n')}</table>`;
+}
+
+const faultTable = (faults: readonly FaultStats[], limitMs: number): string =>
+  table(
+    'Faults',
+    ['began', 'ended', 'nemesis', 'what', 'longest outage', 'recovery time', 'result'],
+    faults.map(({ fault, gap, recovery }) => [
       seconds(fault.beganMs),
-      fault.healedMs === null ? '' : seconds(fault.healedMs),
+      fault.healedMs === null ? '-' : seconds(fault.healedMs),
       fault.nemesis,
       fault.what,
-      gap === null ? '' : `${seconds(gap.toMs - gap.fromMs)} (${gap.shard})`,
-      recovered,
-    ];
-    return `<tr>${cells.map((cell) => `<td>${escapeHtml(cell)}</td>`).join('')}</tr>`;
-  });
-  const head = ['began', 'healed', 'nemesis', 'what', 'longest outage', 'recovery time'];
-  return `<h2>Faults</h2><table><tr>${head.map((cell) => `<th>${cell}</th>`).join('')}</tr>${rows.join('\n')}</table>`;
-}
+      describeOutage(gap),
+      describeRecovery(recovery, limitMs),
+      fault.healedMs === null ? 'unfinished' : fault.ended,
+    ]),
+  );

@@ -4,6 +4,7 @@ import type { Call } from '../../workloads/workload.js';
 import type { Journal } from '../journal.js';
 import type { Sample } from '../monitor/availability-probe.js';
 import type { Finding } from '../workloads/workload.js';
+import type { SafetyCheck } from './safety-checks.js';
 
 /** What the reports need of an operation. */
 export interface TimedOperation extends Pick<Operation, 'call' | 'return'> {
@@ -35,6 +36,7 @@ export interface RunRecord {
   readonly journal: Pick<Journal, 'faults' | 'leaders' | 'epochs' | 'notes' | 'crashes' | 'stalls'>;
   readonly samples: readonly Sample[];
   readonly workloads: readonly WorkloadRecord[];
+  readonly checks: readonly SafetyCheck[];
   readonly findings: readonly Finding[];
   /** The nemeses that were to run. */
   readonly planned: readonly string[];

@@ -3,9 +3,11 @@ import type { FaultSpan } from '../journal.js';
 import {
   availabilityOf,
   type Gap,
-  gapsOf,
   lengthOf,
   longestGapsByCause,
+  outagesOf,
+  type Recovery,
+  recoveryOf,
   type ShardAvailability,
 } from '../monitor/availability.js';
 import type { RunRecord, TimedOperation } from './run-record.js';
@@ -21,16 +23,16 @@ export interface OperationCounts {
 
 export interface FaultStats {
   readonly fault: FaultSpan;
+  /** The longest outage that it caused. */
   readonly gap: Gap | null;
+  readonly recovery: Recovery | null;
 }
 
 export interface NemesisStats {
   readonly nemesis: string;
   readonly times: number;
-  readonly longestGapMs: number;
-  readonly longestGapShard: string;
-  /** Null if a recovery timed out; undefined for nemeses that need no healing. */
-  readonly slowestRecoveryMs: number | null | undefined;
+  readonly longestGap: Gap | null;
+  readonly slowestRecovery: Recovery | null;
 }
 
 export interface Summary {
@@ -43,8 +45,17 @@ export interface Summary {
 }
 
 export function summarize(record: RunRecord): Summary {
-  const gaps = longestGapsByCause(record.journal.faults, gapsOf(record.samples));
-  const faults = record.journal.faults.map((fault) => ({ fault, gap: gaps.get(fault) ?? null }));
+  const shards = record.journal.epochs.at(-1)?.shards;
+  // The probes of a shard that has been merged into another one simply end.
+  const outages = outagesOf(record.samples).map((gap) =>
+    shards?.includes(gap.shard) === false ? { ...gap, isOpen: false } : gap,
+  );
+  const gaps = longestGapsByCause(record.journal.faults, outages);
+  const faults = record.journal.faults.map((fault) => ({
+    fault,
+    gap: gaps.get(fault) ?? null,
+    recovery: recoveryOf(fault, outages),
+  }));
   return {
     operations: record.workloads.map(({ name, operations, extra }) => countsOf(name, operations, extra)),
     shards: availabilityOf(record.samples, record.runMs),
@@ -69,17 +80,10 @@ function nemesesOf(faults: readonly FaultStats[]): NemesisStats[] {
   const names = [...new Set(faults.map(({ fault }) => fault.nemesis))].sort();
   return names.map((nemesis) => {
     const own = faults.filter(({ fault }) => fault.nemesis === nemesis);
-    const worst = own.reduce<Gap | null>((max, { gap }) => (lengthOf(gap) > lengthOf(max) ? gap : max), null);
-    const healed = own.filter(({ fault }) => fault.lane === 'faults');
-    const recoveries = healed.map(({ fault }) => fault.recoveredMs);
-    const known = recoveries.filter((each) => each !== null);
-    const slowest = known.length < recoveries.length ? null : Math.max(0, ...known);
-    return {
-      nemesis,
-      times: own.length,
-      longestGapMs: lengthOf(worst),
-      longestGapShard: worst?.shard ?? '',
-      slowestRecoveryMs: healed.length === 0 ? undefined : slowest,
-    };
+    const longestGap = own.reduce<Gap | null>((max, { gap }) => (lengthOf(gap) > lengthOf(max) ? gap : max), null);
+    const recoveries = own
+      .flatMap(({ recovery }) => recovery ?? [])
+      .sort((a, b) => Number(a.isComplete) - Number(b.isComplete) || b.durationMs - a.durationMs);
+    return { nemesis, times: own.length, longestGap, slowestRecovery: recoveries[0] ?? null };
   });
 }

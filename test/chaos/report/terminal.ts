@@ -1,13 +1,14 @@
 /** Renders the final summary for a 100-column terminal. */
 import type { ShardAvailability } from '../monitor/availability.js';
+import { describeOutage, describeRecovery, seconds } from './durations.js';
 import type { RunRecord } from './run-record.js';
+import { checksHeadline, describeCheck } from './safety-checks.js';
 import { summarize } from './summary.js';
 import { VERDICT_TEXT, verdictOf } from './verdict.js';
 
 const STRIP = 60;
 const LINES_MAX = 8;
 
-const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 const percent = (share: number): string => `${(share * 100).toFixed(1)}%`;
 
 export function renderSummary(record: RunRecord, files: readonly string[]): string {
@@ -16,6 +17,7 @@ export function renderSummary(record: RunRecord, files: readonly string[]): stri
   return [
     '',
     VERDICT_TEXT[verdictOf(record)],
+    checksHeadline(record.checks),
     `${record.cluster}; ${record.machine}; ${seconds(record.runMs)}`,
     `rerun: ${record.command}`,
     ...section('failures', [
@@ -24,6 +26,11 @@ export function renderSummary(record: RunRecord, files: readonly string[]): stri
       ...record.journal.stalls.map(({ text }) => text),
     ]),
     ...section('skipped', record.skipped),
+    '',
+    ...table(
+      ['safety check', 'result'],
+      record.checks.map((check) => [check.name, describeCheck(check)]),
+    ),
     '',
     `operations: ${total}`,
     ...table(
@@ -50,20 +57,15 @@ export function renderSummary(record: RunRecord, files: readonly string[]): stri
         .map((each) => [
           each.nemesis,
           String(each.times),
-          each.longestGapShard === '' ? '-' : `${seconds(each.longestGapMs)} (${each.longestGapShard})`,
-          recovery(each.slowestRecoveryMs),
+          describeOutage(each.longestGap),
+          describeRecovery(each.slowestRecovery, record.limitMs),
         ])
-        .concat(neverRan.map((name) => [name, '0', '-', 'never ran'])),
+        .concat(neverRan.map((name) => [name, 'never ran', '-', '-'])),
     ),
     '',
     ...files,
     '',
   ].join('\n');
-}
-
-function recovery(slowestMs: number | null | undefined): string {
-  if (slowestMs === undefined) return 'not applicable';
-  return slowestMs === null ? 'TIMED OUT' : seconds(slowestMs);
 }
 
 function section(title: string, lines: readonly string[]): string[] {

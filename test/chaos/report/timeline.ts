@@ -1,6 +1,7 @@
 /** Draws faults, availability, leaders, epochs and operations on one time axis as an SVG with tooltips. */
-import type { FaultSpan } from '../journal.js';
+
 import { largest } from '../monitor/availability.js';
+import { describeOutage, describeRecovery, seconds } from './durations.js';
 import type { RunRecord, TimedOperation } from './run-record.js';
 import type { Summary } from './summary.js';
 import { label, line, rect } from './svg.js';
@@ -16,7 +17,6 @@ interface Band {
   readonly svg: readonly string[];
   readonly height: number;
 }
-const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 
 export function renderTimeline(record: RunRecord, summary: Summary): string {
   const x: X = (atMs) => LEFT + (Math.min(atMs, record.runMs) / record.runMs) * WIDTH;
@@ -46,32 +46,26 @@ function axis(runMs: number, x: X, bottom: number): string[] {
 }
 
 /** One row per nemesis, showing each fault and its recovery time. */
-function faultBand({ journal, runMs }: RunRecord, summary: Summary, x: X, top: number): Band {
+function faultBand({ journal, runMs, limitMs }: RunRecord, summary: Summary, x: X, top: number): Band {
   const rows = [...new Set(journal.faults.map(({ nemesis }) => nemesis))].sort();
-  const gaps = new Map(summary.faults.map(({ fault, gap }) => [fault, gap]));
   const svg = [label(0, top + 10, 'faults', 'head')];
   svg.push(...rows.map((row, i) => label(0, top + (i + 1) * ROW + 12, row)));
-  for (const fault of journal.faults) {
+  for (const { fault, gap, recovery } of summary.faults) {
     const y = top + (rows.indexOf(fault.nemesis) + 1) * ROW;
     const healedMs = fault.healedMs ?? runMs;
-    const gap = gaps.get(fault) ?? null;
-    const without = gap === null ? '' : `; longest outage ${seconds(gap.toMs - gap.fromMs)} (${gap.shard})`;
-    const title = `${fault.what}: ${seconds(fault.beganMs)} to ${seconds(healedMs)}${ending(fault)}${without}`;
+    const ending =
+      recovery === null ? fault.ended || 'unfinished' : `recovery time ${describeRecovery(recovery, limitMs)}`;
+    const title = `${fault.what}: ${seconds(fault.beganMs)} to ${seconds(healedMs)}; ${ending}; longest outage: ${describeOutage(gap)}`;
     svg.push(
       rect({ x: x(fault.beganMs), y, width: x(healedMs) - x(fault.beganMs), height: ROW - 4 }, fault.lane, title),
     );
-    const recoveredMs = healedMs + (fault.recoveredMs ?? 0);
+    const recoveredMs = healedMs + (recovery?.durationMs ?? 0);
     if (recoveredMs > healedMs)
       svg.push(
         rect({ x: x(healedMs), y: y + 4, width: x(recoveredMs) - x(healedMs), height: ROW - 12 }, 'recovery', title),
       );
   }
   return { svg, height: (rows.length + 1) * ROW };
-}
-
-function ending({ lane, ended, recoveredMs }: FaultSpan): string {
-  if (lane !== 'faults') return ended === '' ? '; unfinished' : `; ${ended}`;
-  return recoveredMs === null ? '; recovery timed out' : `; all served ${seconds(recoveredMs)} after the heal`;
 }
 
 function serviceBand(_record: RunRecord, { shards }: Summary, x: X, top: number): Band {

@@ -34,6 +34,7 @@ export const clientWorkload = (
       prepare: async () => workload.prepare?.(clients.unpinned),
       run: () => clients.loop((client, random) => workload.step(client.plain, random)),
       finish: () => workload.finish(clients.first.plain),
+      needsFinish: workload.needsFinish ?? false,
       check: () => findings,
       close: () => clients.close(),
     };

@@ -28,6 +28,8 @@ export interface WorkloadRun {
   run(): Promise<void>;
   /** Performs the final reads after recovery. */
   finish(): Promise<void>;
+  /** True if the invariant has not been checked at all when `finish` throws. */
+  readonly needsFinish?: boolean;
   check(): readonly Finding[];
   /** Single-key operations. */
   readonly history: HistoryRecorder;
