@@ -40,7 +40,7 @@ function fakeClocks(): FakeClocks {
 /** Writes a key, runs `meanwhile`, and checks how long the key lives. */
 async function expectTimelyExpiry(client: QuorateClient, meanwhile: () => unknown): Promise<void> {
   const sentMs = performance.now();
-  await client.put('short', 'v', { ttl: TTL_MS });
+  await client.put('short', 'v', { ttlMs: TTL_MS });
   const storedMs = performance.now();
   let seenMs = storedMs;
   const gone = until('the key to expire', 60_000, async () => {

@@ -175,7 +175,7 @@ export function leases(env: Environment): ClientWorkload {
   /** During faults, the grace period mostly postpones the end of a lease until after a late renewal. */
   async function raceWithEnd(client: QuorateClient, lateMs: number): Promise<void> {
     const sentMs = env.now();
-    const lease = new TrackedLease(env, client, await client.grantLease({ ttl: 1_000 }), sentMs);
+    const lease = new TrackedLease(env, client, await client.grantLease({ ttlMs: 1_000 }), sentMs);
     await sleepUntil(lease.deadlineMs + lateMs);
     await lease.renew();
     await sleepUntil(lease.deadlineMs - env.earlyMs() - CHECK_AHEAD_MS);
@@ -184,8 +184,8 @@ export function leases(env: Environment): ClientWorkload {
 
   return {
     async step(client, random) {
-      const ttl = random.pick([1_000, 2_000]);
-      const { result: grant, callMs } = await call(env, 'grant', () => client.grantLease({ ttl }));
+      const ttlMs = random.pick([1_000, 2_000]);
+      const { result: grant, callMs } = await call(env, 'grant', () => client.grantLease({ ttlMs }));
       if (grant === undefined) return;
       shortLeases.add(grant.id);
       const lease = new TrackedLease(env, client, grant, callMs);

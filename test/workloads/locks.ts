@@ -49,7 +49,7 @@ export function locks(env: Environment): ClientWorkload {
       places.set(lease, env.now());
       onQueued();
     };
-    const lock = await client.lock(name, { ttl: TTL_MS, waitMs, onQueued: recordPlace });
+    const lock = await client.lock(name, { ttlMs: TTL_MS, waitMs, onQueued: recordPlace });
     if (lock.token <= earlier) env.fail(`the fencing token of ${name} went from ${earlier} to ${lock.token}`);
     const { id: lease } = JSON.parse(lock.value) as { id: string };
     const grant = { lock, lease, calledMs, queuedMs: places.get(lease) ?? env.now(), isGivenUp: false };
@@ -72,7 +72,7 @@ export function locks(env: Environment): ClientWorkload {
 
   /** Takes the lock away without its holder noticing, as during a long pause. A delayed request spares a successor. */
   const breakers = ({ lock, lease }: Grant) => [
-    (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).touch(lock.key, 1).commit(),
+    (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).touch(lock.key, '1ms').commit(),
     (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).delete(lock.key).commit(),
     (client: QuorateClient) => client.revokeLease(lease),
   ];

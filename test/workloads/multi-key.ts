@@ -48,7 +48,7 @@ export function multiKey(env: Environment): ClientWorkload {
     const { result = [], ...finished } = await call(env, name, async () => {
       if (!lists) return Promise.all(some.map(async (key) => readOf(key, await client.get(key, { consistency }))));
       const found = new Map<string, ListedKey>();
-      const order = { limit: random.pick([3, 100]), reverse: random.chance(0.5) };
+      const order = { pageSize: random.pick([3, 100]), reverse: random.chance(0.5) };
       for await (const item of client.list({ prefix: env.prefix, ...order, atomic: false, consistency }))
         found.set(item.key.toString(), item);
       return keys.map((key) => readOf(key, found.get(key) ?? null));
@@ -65,7 +65,7 @@ export function multiKey(env: Environment): ClientWorkload {
     const options = {
       start: keys[first],
       end: keys[end],
-      limit: random.pick([2, 100, 100]),
+      pageSize: random.pick([2, 100, 100]),
       reverse: random.chance(0.5),
     };
     const range = options.reverse ? keys.slice(first, end).reverse() : keys.slice(first, end);

@@ -17,7 +17,7 @@ const numeric = (pattern: RegExp, integer: z.ZodInt, rule: string) =>
 function ttlOr(description: string, ...words: string[]) {
   const pattern = new RegExp([DURATION_PATTERN.source, ...words.map((word) => `^${word}$`)].join('|'));
   const rule = [DURATION_RULE, ...words].join(', or ');
-  return z.string().regex(pattern, rule).optional().describe(description);
+  return z.string(rule).regex(pattern, rule).optional().describe(description);
 }
 
 const EXPIRES_AT_RULE = 'must be a Unix time in milliseconds';

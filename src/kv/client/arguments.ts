@@ -10,8 +10,16 @@ import { clientError } from './errors.js';
 /** A string is encoded as UTF-8. */
 export type KeyInput = string | Uint8Array;
 export type ValueInput = string | Uint8Array;
-/** Milliseconds, or an integer with `ms`, `s`, `m`, `h` or `d`, such as `90s`. */
-export type Duration = number | string;
+/** An integer with `ms`, `s`, `m`, `h` or `d`, such as `90s`. */
+export type Duration = string;
+
+/** A time to live, in one of two forms. */
+export interface TtlOptions {
+  /** A duration with a unit, such as `'60s'`. For a number, use `ttlMs`. */
+  readonly ttl?: Duration | undefined;
+  /** Instead of `ttl`: milliseconds, which are rounded up. */
+  readonly ttlMs?: number | undefined;
+}
 
 /** A lease, or its id. */
 export type LeaseInput = string | { readonly id: string };
@@ -24,9 +32,9 @@ export const NUMBER = ['number'];
 export const BOOLEAN = ['boolean'];
 export const FUNCTION = ['function'];
 export const BYTES = ['string', 'Uint8Array'];
-export const DURATION = ['number', 'string'];
 export const LEASE = ['string', 'Object'];
 export const CALL_OPTIONS = { timeoutMs: NUMBER, signal: ['AbortSignal'] };
+export const TTL_OPTIONS: OptionTypes<TtlOptions> = { ttl: STRING, ttlMs: NUMBER };
 
 /** Names objects by their tag, which unlike `instanceof` works across realms, such as Jest's. */
 function typeOf(value: unknown): string {
@@ -48,8 +56,23 @@ export function checkOptions(options: object, types: Readonly<Record<string, rea
     if (!Object.hasOwn(types, name)) {
       throw new TypeError(`unknown option ${name}; expected one of ${Object.keys(types).join(', ')}`);
     }
-    if (value !== undefined) checkType(name, value, types[name]!);
+    if (value === undefined) continue;
+    checkType(name, value, types[name]!, name === 'ttl' || name === 'ttlMs' ? `; ${ttlForms(value)}` : '');
   }
+}
+
+/**
+ * Rejects options for a method that has none, such as a condition on a transaction's `delete`. Other surplus arguments
+ * are allowed, because `keys.map(tx.get)` passes an index.
+ */
+export function checkNoOptions(method: string, [surplus]: readonly unknown[], hint = ''): void {
+  if (typeOf(surplus) === 'Object') throw new TypeError(`${method}() takes no options${hint}`);
+}
+
+/** Shows both ways to write a TTL, with the caller's number if it gave one. */
+export function ttlForms(given: unknown): string {
+  const count = (typeof given === 'number' || typeof given === 'string') && /^[1-9]\d*$/.test(`${given}`) ? given : 60;
+  return `write { ttl: '${count}s' } for seconds, or { ttlMs: ${count} } for milliseconds`;
 }
 
 /** Does not copy bytes. */
@@ -78,13 +101,18 @@ export function valueBytes(value: ValueInput): Buffer {
   return toBuffer(value);
 }
 
-/** Converts a TTL to whole milliseconds, rounding up. */
-export function ttlMsOf(ttl: Duration): number {
-  checkType('ttl', ttl, DURATION);
-  const ttlMs = typeof ttl === 'number' ? Math.ceil(ttl) : (parseDuration(ttl) ?? 0);
-  if (ttlMs > 0 && ttlMs <= DURATION_MS_MAX) return ttlMs;
-  const given = typeof ttl === 'number' ? ttl : `"${ttl}"; give a number of milliseconds or a string with a unit`;
-  throw clientError('invalid_argument', `the ttl must be a duration from 1ms to 36500d, not ${given}`);
+/** Returns the TTL in whole milliseconds, or undefined if there is none. The options must have the right types. */
+export function ttlMsOf({ ttl, ttlMs }: TtlOptions): number | undefined {
+  if (ttl === undefined) {
+    if (ttlMs === undefined) return undefined;
+    if (ttlMs > 0 && ttlMs <= DURATION_MS_MAX) return Math.ceil(ttlMs);
+    throw clientError('invalid_argument', `ttlMs must be from 1 to ${DURATION_MS_MAX}, not ${ttlMs}`);
+  }
+  if (ttlMs !== undefined) throw clientError('invalid_argument', 'ttl and ttlMs are mutually exclusive');
+  const parsedMs = parseDuration(ttl);
+  if (parsedMs !== null && parsedMs <= DURATION_MS_MAX) return parsedMs;
+  const hint = parsedMs === null ? `; ${ttlForms(ttl)}` : '';
+  throw clientError('invalid_argument', `the ttl must be a duration from 1ms to 36500d, not "${ttl}"${hint}`);
 }
 
 export function checkedLeaseId(lease: LeaseInput): string {

@@ -46,7 +46,14 @@ export type { TokenOptions } from './admin/access-client.js';
 export type { PlanHistory } from './admin/admin-client.js';
 export type { AdminOperation, AdminRequest, AdminResponse } from './admin/admin-request.js';
 export type * from './admin/types.js';
-export { type Duration, type KeyInput, keyBytes, type LeaseInput, type ValueInput } from './arguments.js';
+export {
+  type Duration,
+  type KeyInput,
+  keyBytes,
+  type LeaseInput,
+  type TtlOptions,
+  type ValueInput,
+} from './arguments.js';
 export type { Election } from './coordination/election.js';
 export type { Lease, LeaseOptions } from './coordination/lease.js';
 export type { LeaseGrant, LeaseInfo, LockInfo } from './coordination/lease-calls.js';

@@ -27,7 +27,7 @@ export class KeyvQuorate {
 
   /** In Keyv, a TTL of 0 means no expiry and a negative one means already expired. */
   async set(key: string, value: string, ttlMs?: number): Promise<void> {
-    await this.#client.put(this.#prefix() + key, value, { ttl: ttlMs ? Math.max(1, ttlMs) : undefined });
+    await this.#client.put(this.#prefix() + key, value, { ttlMs: ttlMs ? Math.max(1, ttlMs) : undefined });
   }
 
   async delete(key: string): Promise<boolean> {

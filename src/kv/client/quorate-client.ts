@@ -3,12 +3,13 @@ import {
   CALL_OPTIONS,
   checkedKey,
   checkedLeaseId,
+  checkNoOptions,
   checkOptions,
   checkType,
-  DURATION,
   FUNCTION,
   type KeyInput,
   type LeaseInput,
+  TTL_OPTIONS,
   type ValueInput,
 } from './arguments.js';
 import { type ClientContext, createContext } from './context.js';
@@ -17,7 +18,7 @@ import { checkedTtlMs, keepLease, type Lease, type LeaseOptions } from './coordi
 import { LeaseCalls, type LeaseGrant, type LeaseInfo, type LockInfo } from './coordination/lease-calls.js';
 import type { Lock } from './coordination/lock.js';
 import { LockLeases } from './coordination/lock-leases.js';
-import { type LockOptions, LockRequest } from './coordination/lock-request.js';
+import { type LockOptions, LockRequest, TRY_LOCK_OPTIONS } from './coordination/lock-request.js';
 import { type TransactScope, transact } from './coordination/transact.js';
 import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
 import { Watch, type WatchOptions } from './coordination/watch.js';
@@ -156,7 +157,7 @@ export class QuorateClient extends KeyClient {
    * @example await using lease = await client.lease({ ttl: '10s' }); await client.put('up/api-1', address, { lease });
    */
   async lease(options: LeaseOptions = {}): Promise<Lease> {
-    checkOptions(options, { ttl: DURATION, ...CALL_OPTIONS });
+    checkOptions(options, { ...TTL_OPTIONS, ...CALL_OPTIONS });
     return keepLease(this.#context, () => this.grantLease(options), options);
   }
 
@@ -174,8 +175,8 @@ export class QuorateClient extends KeyClient {
    * @example const { id } = await client.grantLease({ ttl: '1h' });
    */
   async grantLease(options: LeaseOptions = {}): Promise<LeaseGrant> {
-    checkOptions(options, { ttl: DURATION, ...CALL_OPTIONS });
-    return this.#leases.grant(checkedTtlMs('lease', options.ttl), options);
+    checkOptions(options, { ...TTL_OPTIONS, ...CALL_OPTIONS });
+    return this.#leases.grant(checkedTtlMs('lease', options), options);
   }
 
   /**
@@ -223,6 +224,7 @@ export class QuorateClient extends KeyClient {
    * @example const lock = await client.tryLock('locks/report');
    */
   async tryLock(name: KeyInput, options: Omit<LockOptions, 'waitMs' | 'onQueued'> = {}): Promise<Lock | null> {
+    checkOptions(options, TRY_LOCK_OPTIONS);
     return new LockRequest(this.#context, this, this.#lockLeases, name, options).tryOnce();
   }
 
@@ -250,7 +252,8 @@ export class QuorateClient extends KeyClient {
    * Returns the leader election that is stored in the key `name`.
    * @example const leadership = await client.election('leaders/scheduler').campaign(hostname());
    */
-  election(name: KeyInput): Election {
+  election(name: KeyInput, ...none: []): Election {
+    checkNoOptions('election', none, '; pass them to campaign()');
     return new Election(this.#context, this, this.#lockLeases, name);
   }
 

@@ -1,6 +1,6 @@
 /** Options and results of `QuorateClient`. */
 import type { Consistency } from '../api/index.js';
-import type { Duration, KeyInput, LeaseInput } from './arguments.js';
+import type { Duration, KeyInput, LeaseInput, TtlOptions } from './arguments.js';
 import type { ClientClock, ClientRandom } from './system-ports.js';
 import type { HttpSend } from './transport/http-send.js';
 
@@ -60,12 +60,14 @@ export interface WriteOptions extends TouchOptions {
   readonly ifNoneMatch?: '*' | undefined;
 }
 
-export interface ExpiryOptions {
-  /** Milliseconds, or a duration such as `90s`. A put also takes `keep`, and `none`, which is its default. */
-  readonly ttl?: Duration | undefined;
-  /** Instead of `ttl`: when the key expires, as a date or in Unix milliseconds. */
+/** At most one of these may be given. In a put, `ttl` may also be `keep`, or `none`, which is its default. */
+export interface ExpiryOptions extends TtlOptions {
+  /** When the key expires, as a date or in Unix milliseconds. */
   readonly expiresAt?: Date | number | undefined;
 }
+
+/** What `touch` sets: a duration such as `90s`, `none`, a date, or an option such as `{ ttlMs: 1500 }`. */
+export type NewExpiry = Duration | Date | ExpiryOptions;
 
 /** The expiry applies only if the increment creates the key. */
 export interface IncrOptions extends ExpiryOptions, IdempotentOptions {}
@@ -147,8 +149,10 @@ export interface CountOptions extends ReadOptions {
 export interface ListOptions extends CountOptions {
   /** Descending order. */
   readonly reverse?: boolean | undefined;
-  /** Page size: 1 to 1,000, default 100. */
+  /** The most keys to return in total, at least 1. Default: all. */
   readonly limit?: number | undefined;
+  /** The most keys per request, from 1 to 1,000. Default: `limit` up to 1,000, or 100 without one. */
+  readonly pageSize?: number | undefined;
   readonly keysOnly?: boolean | undefined;
   /** Continue after the page that returned this cursor. */
   readonly cursor?: string | undefined;

@@ -60,7 +60,7 @@ class ListRun implements WorkloadRun {
     const items: { key: string; value: string }[] = [];
     let outcome: Scan['outcome'] = 'listed';
     try {
-      for await (const { key, value } of client.plain.list({ prefix: this.#prefix, limit })) {
+      for await (const { key, value } of client.plain.list({ prefix: this.#prefix, pageSize: limit })) {
         items.push({ key: String(key), value: String(value) });
       }
     } catch (error) {

@@ -46,7 +46,7 @@ async function readAll(
 
 export async function listedKeys(client: QuorateClient, prefix: string): Promise<string[]> {
   const keys: string[] = [];
-  for await (const { key } of client.list({ prefix, limit: 1_000, keysOnly: true })) keys.push(String(key));
+  for await (const { key } of client.list({ prefix, pageSize: 1_000, keysOnly: true })) keys.push(String(key));
   return keys;
 }
 
@@ -124,7 +124,7 @@ export async function checkByList(
   for (const { key } of history.operations()) finals.set(key, null);
   const keys: string[] = [];
   try {
-    for await (const { key, value, revision } of client.list({ prefix, limit: 1_000 })) {
+    for await (const { key, value, revision } of client.list({ prefix, pageSize: 1_000 })) {
       keys.push(String(key));
       finals.set(String(key), { revision: Number(revision), value: String(value) });
     }

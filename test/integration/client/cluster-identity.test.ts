@@ -191,7 +191,7 @@ describe('the cluster is replaced', () => {
     play(async () => {
       const client = await connected();
       await client.put('l', 'a');
-      const [first, second] = [client.list({ limit: 1 }), client.list({ limit: 1 })];
+      const [first, second] = [client.list({ pageSize: 1 }), client.list({ pageSize: 1 })];
       await Promise.all([first.next(), second.next()]);
       const { value } = await client.update('k', async (current) => {
         if (String(current) === 'a') {

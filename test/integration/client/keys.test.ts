@@ -21,7 +21,7 @@ test('lists in reverse and counts', () =>
   simulate(async ({ client }) => {
     for (const key of ['a', 'k/1', 'k/2', 'k/3', 'z']) await client.put(key, 'v');
     const keys: string[] = [];
-    for await (const { key } of client.list({ prefix: 'k/', reverse: true, limit: 2 })) keys.push(`${key}`);
+    for await (const { key } of client.list({ prefix: 'k/', reverse: true, pageSize: 2 })) keys.push(`${key}`);
     expect(keys).toEqual(['k/3', 'k/2', 'k/1']);
     expect([await client.count(), await client.count({ start: 'k/2', end: 'z', atomic: false })]).toEqual([5, 2]);
   }));

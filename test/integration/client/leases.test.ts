@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { LeaseLost, NotSent } from '../../../src/kv/client/index.js';
 import { loseResponse, simulate } from './tapped-client.js';
 
-const TTL = { ttl: 3_000 };
+const TTL = { ttlMs: 3_000 };
 
 test('keeps the keys of calls, batches and transactions alive unchanged, until it is revoked', () =>
   simulate(async ({ client, other, sleep }) => {

@@ -88,7 +88,7 @@ test('gets a free lock although its idle lease has been revoked', () =>
 
 test('lets an idle lease expire, and renews one that is used again', { tags: 'slow' }, () =>
   simulate(async ({ client, other, tap, sleep }) => {
-    const options = { ttl: 3_000 };
+    const options = { ttlMs: 3_000 };
     const idle = leaseOf(await warmUp(client, options));
     await sleep(1_500);
     const lock = await client.lock('l', options);

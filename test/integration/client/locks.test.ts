@@ -5,7 +5,7 @@ import { type Lock, LockLost, LockTimeout, NotSent, type QuorateClient } from '.
 import { unwrap } from '../scenarios/helpers.js';
 import { loseResponse, simulate } from './tapped-client.js';
 
-const TTL = { ttl: 3_000 };
+const TTL = { ttlMs: 3_000 };
 const guardedWrite = async (client: QuorateClient, lock: Lock) =>
   (await client.txn().ifHeld(lock).put('data', `${lock.token}`).commit()).succeeded;
 
@@ -36,7 +36,7 @@ test('does not trust an acquisition whose response arrives after it has expired'
       tap.clock.pause();
       return forward().finally(() => other.lock('l').then(() => tap.clock.resume()));
     };
-    expect(await client.tryLock('l', { ttl: 1_000 })).toBeNull();
+    expect(await client.tryLock('l', { ttlMs: 1_000 })).toBeNull();
     expect(await other.get('l')).not.toBeNull();
   }),
 );
@@ -44,7 +44,7 @@ test('does not trust an acquisition whose response arrives after it has expired'
 test('keeps a slow acquisition that is still valid', { tags: 'slow' }, () =>
   simulate(async ({ client, tap, sleep }) => {
     tap.interceptOnce((_, forward) => sleep(2_000).then(forward));
-    expect((await client.tryLock('l', { ttl: 1_000 }))?.held).toBe(true);
+    expect((await client.tryLock('l', { ttlMs: 1_000 }))?.held).toBe(true);
   }),
 );
 

@@ -10,7 +10,7 @@ const ALL = Buffer.alloc(0);
 
 async function contentsOf(client: QuorateClient): Promise<string[]> {
   const lines: string[] = [];
-  for await (const { key, value, contentType, expiresInMs } of client.list({ limit: 1_000 })) {
+  for await (const { key, value, contentType, expiresInMs } of client.list({ pageSize: 1_000 })) {
     if (!isCheckpointKey(key)) lines.push(`${key.toString('latin1')}=${value} ${contentType} ${expiresInMs !== null}`);
   }
   return lines;
@@ -76,7 +76,7 @@ slowScenario('does not extend a TTL while a change waits for the destination', a
   await source.put('first', 'v');
   await until(() => writer.intercept === null);
   await source.put('k', 'v', { ttl: '1m' });
-  await source.put('past', 'v', { expiresAt: 1 });
+  await source.put('past', 'v', { expiresAt: new Date(1) });
   await source.put('far', 'v', { expiresAt: new Date('9999-01-01') });
   await until(() => destination.get('far'));
   const [original, copy] = await Promise.all([source.get('k'), destination.get('k')]);

@@ -14,7 +14,10 @@ describe('usage errors exit with 2 and one line', () => {
     [['frobnicate'], `quorate: Unknown argument: frobnicate${HELP}`],
     [['put', 'k', 'v', '--colour', 'red'], `quorate: Unknown argument: colour${HELP}`],
     [['put'], `quorate: Not enough non-option arguments: got 0, need at least 1${HELP}`],
-    [['put', 'k', 'v', '--ttl', '5'], `quorate: --ttl: invalid duration "5" (examples: 50ms, 8s, 5m, 2h, 30d)${HELP}`],
+    [
+      ['put', 'k', 'v', '--ttl', '5'],
+      `quorate: --ttl: invalid duration "5"; add a unit: 5s for seconds, or 5ms for milliseconds${HELP}`,
+    ],
     [
       ['put', 'k', 'v', '--if-match', '1', '--if-none-match', '*'],
       `quorate: --if-match and --if-none-match are mutually exclusive${HELP}`,

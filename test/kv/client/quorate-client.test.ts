@@ -25,7 +25,7 @@ test('get throws on a 404 other than key_not_found', async () => {
 
 test('encodes conditions, TTL, content type and consistency', async () => {
   const { client, sent } = fixture((request) => (request.method === 'GET' ? raw('v') : stored()));
-  await client.put('k', 'v', { ttl: 1500, contentType: 'text/plain', ifMatch: '12' });
+  await client.put('k', 'v', { ttlMs: 1500, contentType: 'text/plain', ifMatch: '12' });
   await client.put('k', 'v', { ttl: '5m', ifNoneMatch: '*' });
   await client.put('k', 'v', { ifMatch: '*' });
   await client.get('k', { consistency: 'stale', maxStalenessMs: 500 });
@@ -73,6 +73,27 @@ test('sends valid header values unchanged', async () => {
   ]);
 });
 
+test.each([
+  [{ limit: 20 }, 20, [20]],
+  [{ limit: 20, pageSize: 8 }, 20, [8, 8, 4]],
+  [{ limit: 16, pageSize: 8 }, 16, [8, 8]],
+  [{ limit: 1_200 }, 1_200, [1_000, 200]],
+  [{ limit: 5_000 }, 1_500, [1_000, 1_000]],
+  [{ pageSize: 600 }, 1_500, [600, 600, 600]],
+])('list with %j yields %i of 1,500 keys, and requests no more', async (options, total, pageSizes) => {
+  const parameter = (url: string, name: string) => Number(new URL(url).searchParams.get(name));
+  const { client, sent } = fixture(({ url }) => {
+    const start = parameter(url, 'cursor');
+    const end = Math.min(1_500, start + parameter(url, 'limit'));
+    const items = Array(end - start).fill({ key: 'k', key_encoding: 'utf8', revision: '1', version: 1 });
+    return json(200, { items, cursor: end < 1_500 ? String(end) : undefined });
+  });
+  let listed = 0;
+  for await (const _ of client.list(options)) listed++;
+  expect([listed, sent.map(({ url }) => parameter(url, 'limit'))]).toEqual([total, pageSizes]);
+  expect((await client.listPage(options)).items).toHaveLength(pageSizes[0]!);
+});
+
 test('list follows cursors through empty pages and decodes both encodings', async () => {
   const item = (key: string, encoding: string, value: string) => ({
     key,
@@ -90,7 +111,7 @@ test('list follows cursors through empty pages and decodes both encodings', asyn
   ];
   const { client, sent } = fixture((_, index) => json(200, pages[index]));
   const keys = [];
-  for await (const key of client.list({ prefix: Buffer.from([0xff, 0x20]), limit: 1 })) keys.push(key);
+  for await (const key of client.list({ prefix: Buffer.from([0xff, 0x20]), pageSize: 1 })) keys.push(key);
   expect(keys).toEqual([
     {
       key: Buffer.from('a'),

@@ -61,13 +61,13 @@ export class FinalRequests {
   async #writeAndExpire(
     { id, members }: ShardMap['shards'][number],
     key: Buffer,
-    ttl: number,
+    ttlMs: number,
     entryNode: string,
   ): Promise<void> {
     const { http, nodes, random } = this.#options;
     const client = http.client({ endpoints: [`http://${entryNode}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
     try {
-      await client.put(key, 'last', { ttl }).catch((error: unknown) => {
+      await client.put(key, 'last', { ttlMs }).catch((error: unknown) => {
         throw new Error(`${entryNode} rejected a write to ${shardName(id)}: ${(error as Error).message}`);
       });
     } finally {

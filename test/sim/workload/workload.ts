@@ -433,8 +433,8 @@ export class Workload {
     const client = this.#targeted.pick(this.#targetedClients);
     for (const key of this.#someOf(slots))
       for (let n = 1; n <= SHORT_LIVED_KEYS; n++) {
-        const ttl = n * this.#targeted.int(10, 100);
-        void client.put(`${tagOf(key)}loan/${n}`, '', { ttl }).catch((error: unknown) => {
+        const ttlMs = n * this.#targeted.int(10, 100);
+        void client.put(`${tagOf(key)}loan/${n}`, '', { ttlMs }).catch((error: unknown) => {
           if (!(error instanceof QuorateError))
             this.#options.failed(`write of a short-lived key: ${(error as Error).stack}`);
         });
@@ -627,7 +627,7 @@ export class Workload {
     this.#open++;
     try {
       const found = new Map<string, number>();
-      for await (const item of client.list({ prefix: 'fixed/', limit: random.int(3, 100) })) {
+      for await (const item of client.list({ prefix: 'fixed/', pageSize: random.int(3, 100) })) {
         const key = item.key.toString();
         found.set(key, (found.get(key) ?? 0) + 1);
       }
@@ -707,7 +707,7 @@ export class Workload {
       this.#open++;
       try {
         const putMs = scheduler.nowMs;
-        const { revision } = await client.put(key, 'short-lived', { ttl: ttlMs });
+        const { revision } = await client.put(key, 'short-lived', { ttlMs });
         const storedMs = scheduler.nowMs;
         if (random.chance(0.4)) {
           await this.#rewriteAtExpiry(client, random, key, putMs + ttlMs);

@@ -13,12 +13,13 @@ export const EXPIRES_AT_OPTION = {
 const DATE = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
 
 function parseTime(text: string): number {
-  if (/^[1-9][0-9]{0,14}$/.test(text)) return Number(text);
+  // A shorter number lies in January 1970. It was meant as a duration, and the write would delete the key.
+  if (/^[1-9][0-9]{9,14}$/.test(text)) return Number(text);
   const day = DATE.exec(text)?.[1];
   // `Date` would turn 30 February into a day in March.
   if (day !== undefined && new Date(day).toJSON()?.startsWith(day) && Date.parse(text) > 0) return Date.parse(text);
   throw new UsageError(
-    `--expires-at: invalid time ${JSON.stringify(text)} (examples: 1896091200000, 2030-01-31T12:00:00Z)`,
+    `--expires-at: invalid time ${JSON.stringify(text)} (examples: 1896091200000, 2030-01-31T12:00:00Z); for a duration, use --ttl`,
   );
 }
 

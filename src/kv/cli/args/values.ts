@@ -11,7 +11,10 @@ export function parseDuration(flag: string, text: string): number {
   const match = DURATION.exec(text);
   const unitMs = UNIT_MS[match?.[2] ?? ''];
   if (match === null || unitMs === undefined) {
-    throw new UsageError(`${flag}: invalid duration ${JSON.stringify(text)} (examples: 50ms, 8s, 5m, 2h, 30d)`);
+    const hint = /^[1-9][0-9]*$/.test(text)
+      ? `; add a unit: ${text}s for seconds, or ${text}ms for milliseconds`
+      : ' (examples: 50ms, 8s, 5m, 2h, 30d)';
+    throw new UsageError(`${flag}: invalid duration ${JSON.stringify(text)}${hint}`);
   }
   return Number(match[1]) * unitMs;
 }

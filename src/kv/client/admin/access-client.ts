@@ -8,19 +8,18 @@ import type {
   RoleView,
   TokenView,
 } from '../../api/index.js';
-import { checkOptions, DURATION, type Duration, type OptionTypes, STRING, ttlMsOf } from '../arguments.js';
+import { checkOptions, type OptionTypes, STRING, TTL_OPTIONS, type TtlOptions, ttlMsOf } from '../arguments.js';
 import type { CallOptions } from '../types.js';
 import { AdminClient } from './admin-client.js';
 
-export interface TokenOptions {
+/** Without a TTL, the token does not expire. */
+export interface TokenOptions extends TtlOptions {
   /** Identifies the holder in the audit log. */
   readonly name: string;
   readonly roles: readonly string[];
-  /** Default: no expiry. */
-  readonly ttl?: Duration | undefined;
 }
 
-const TOKEN_OPTIONS: OptionTypes<TokenOptions> = { name: STRING, roles: ['Array'], ttl: DURATION };
+const TOKEN_OPTIONS: OptionTypes<TokenOptions> = { name: STRING, roles: ['Array'], ...TTL_OPTIONS };
 
 /** The access control methods of `QuorateClient`. */
 export class AccessClient extends AdminClient {
@@ -92,8 +91,9 @@ export class AccessClient extends AdminClient {
    */
   async createToken(spec: TokenOptions, options: CallOptions = {}): Promise<NewTokenView> {
     checkOptions(spec, TOKEN_OPTIONS);
-    const ttl = spec.ttl === undefined ? undefined : `${ttlMsOf(spec.ttl)}ms`;
-    return this.request('POST /v1/admin/tokens', { ...spec, ttl }, options);
+    const ttlMs = ttlMsOf(spec);
+    const ttl = ttlMs === undefined ? undefined : `${ttlMs}ms`;
+    return this.request('POST /v1/admin/tokens', { name: spec.name, roles: spec.roles, ttl }, options);
   }
 
   /**

@@ -23,7 +23,7 @@ import type {
   VerifyRunsView,
   VerifyView,
 } from '../../api/index.js';
-import { CALL_OPTIONS, checkOptions, type KeyInput, keyBytes } from '../arguments.js';
+import { CALL_OPTIONS, checkOptions, checkType, type KeyInput, keyBytes } from '../arguments.js';
 import type { Call } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { hasCode } from '../errors.js';
@@ -386,6 +386,7 @@ export class AdminClient {
     autoSplitBytes,
     ...options
   }: SettingsOptions): Promise<SettingsView> {
+    checkType('rebuildAfter', rebuildAfter ?? null, ['string', 'null'], "; write a duration such as '10m'");
     const body = { rebuild_after: rebuildAfter, auto_replace: autoReplace, auto_split_bytes: autoSplitBytes };
     return this.#admin('PUT /v1/admin/settings', body, options, 'rebuild_after');
   }

@@ -6,7 +6,7 @@ import type { KeyClient } from '../keys/key-client.js';
 import type { CallOptions } from '../types.js';
 import type { Lock, LockValue } from './lock.js';
 import type { LockLeases } from './lock-leases.js';
-import { LOCK_OPTIONS, type LockOptions, LockRequest } from './lock-request.js';
+import { CAMPAIGN_OPTIONS, type LockOptions, LockRequest } from './lock-request.js';
 import { Watch } from './watch.js';
 
 export class Election {
@@ -29,7 +29,7 @@ export class Election {
    */
   async campaign(candidate: string, options: Omit<LockOptions, 'holder'> = {}): Promise<Lock> {
     checkType('candidate', candidate, STRING);
-    checkOptions(options, LOCK_OPTIONS);
+    checkOptions(options, CAMPAIGN_OPTIONS);
     const asCandidate = { ...options, holder: candidate };
     return new LockRequest(this.#context, this.#client, this.#leases, this.#key, asCandidate).acquire();
   }

@@ -1,7 +1,7 @@
 /** Renews a lease in the background, and signals when it is lost or may be. */
 import { LEASE_TTL_MS_MIN } from '../../api/cluster-limits.js';
 import { ignore, onAbort, sleep } from '../abort.js';
-import { type Duration, ttlMsOf } from '../arguments.js';
+import { type TtlOptions, ttlMsOf } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import { TIMEOUT_MS_MAX } from '../calls/retrying-caller.js';
 import type { ClientContext } from '../context.js';
@@ -10,10 +10,8 @@ import type { ClientClock, ClientTimer } from '../system-ports.js';
 import type { CallOptions } from '../types.js';
 import { LeaseCalls, type LeaseGrant } from './lease-calls.js';
 
-export interface LeaseOptions extends CallOptions {
-  /** How long the lease outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
-  readonly ttl?: Duration | undefined;
-}
+/** The TTL is how long the lease outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
+export interface LeaseOptions extends TtlOptions, CallOptions {}
 
 /** A lease that renews itself, and keeps the process alive, until it is revoked or lost. */
 export interface Lease extends LeaseGrant, AsyncDisposable {
@@ -43,8 +41,8 @@ const REUSABLE_FOR = 2 / 3;
 const VALID_FOR = 0.9;
 const DISCARD_WAIT_MS = 1_000;
 
-export function checkedTtlMs(owner: 'lease' | 'lock', ttl: Duration = TTL_MS.default): number {
-  const ttlMs = ttlMsOf(ttl);
+export function checkedTtlMs(owner: 'lease' | 'lock', options: TtlOptions): number {
+  const ttlMs = ttlMsOf(options) ?? TTL_MS.default;
   if (ttlMs >= TTL_MS.min && ttlMs <= TIMER_MS_MAX) return ttlMs;
   throw clientError('invalid_argument', `the ttl of a ${owner} must be from 1s to 24d, not ${ttlMs}ms`);
 }

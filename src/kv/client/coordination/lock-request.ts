@@ -7,13 +7,13 @@ import {
   CALL_OPTIONS,
   checkedKey,
   checkOptions,
-  DURATION,
-  type Duration,
   FUNCTION,
   type KeyInput,
   NUMBER,
   type OptionTypes,
   STRING,
+  TTL_OPTIONS,
+  type TtlOptions,
 } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
@@ -24,9 +24,8 @@ import { LeaseCalls } from './lease-calls.js';
 import { HeldLock, lockLost } from './lock.js';
 import type { LockLeases } from './lock-leases.js';
 
-export interface LockOptions {
-  /** How long the lock outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
-  readonly ttl?: Duration | undefined;
+/** The TTL is how long the lock outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
+export interface LockOptions extends TtlOptions {
   /** Describes the holder to anyone who reads the key. */
   readonly holder?: string | undefined;
   /** How long to wait for a lock that is taken, up to 24 days. Default: without limit. */
@@ -37,13 +36,10 @@ export interface LockOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export const LOCK_OPTIONS: OptionTypes<LockOptions> = {
-  ttl: DURATION,
-  holder: STRING,
-  waitMs: NUMBER,
-  onQueued: FUNCTION,
-  signal: CALL_OPTIONS.signal,
-};
+const ACQUIRE_OPTIONS = { ...TTL_OPTIONS, signal: CALL_OPTIONS.signal };
+export const TRY_LOCK_OPTIONS = { ...ACQUIRE_OPTIONS, holder: STRING };
+export const CAMPAIGN_OPTIONS = { ...ACQUIRE_OPTIONS, waitMs: NUMBER, onQueued: FUNCTION };
+const LOCK_OPTIONS: OptionTypes<LockOptions> = { ...TRY_LOCK_OPTIONS, ...CAMPAIGN_OPTIONS };
 /**
  * How long a node holds one request of a waiter, and the timeout of that call. An attempt gets a third of the timeout
  * on top of the wait, so a silent node is noticed after 7.5 s.
@@ -65,14 +61,14 @@ export class LockRequest {
 
   constructor(context: ClientContext, client: KeyClient, leases: LockLeases, name: KeyInput, options: LockOptions) {
     checkOptions(options, LOCK_OPTIONS);
-    const { ttl, waitMs = 0 } = options;
+    const { waitMs = 0 } = options;
     this.#context = context;
     this.#client = client;
     this.#leases = leases;
     this.#calls = new LeaseCalls(context);
     this.#key = checkedKey(name, 'name');
     this.#options = options;
-    this.#ttlMs = checkedTtlMs('lock', ttl);
+    this.#ttlMs = checkedTtlMs('lock', options);
     if (!(waitMs >= 0 && waitMs <= TIMER_MS_MAX)) throw new RangeError(`waitMs: must be from 0 to ${TIMER_MS_MAX}`);
   }
 

@@ -10,16 +10,16 @@ import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { TXN_KEYS_MAX } from '../../api/cluster-limits.js';
 import { isInt64, parseInt64 } from '../../api/counter.js';
 import { abortable, childController, sleep } from '../abort.js';
-import { checkedKey, checkOptions, type Duration, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
+import { checkedKey, checkNoOptions, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import { checkTimeout } from '../calls/retrying-caller.js';
 import type { ClientContext } from '../context.js';
 import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
 import { asJson, decodeJson, encodeJson } from '../keys/json.js';
-import { EXPIRY_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
+import { VALUE_OPTIONS } from '../keys/key-calls.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
-import type { CallOptions, ExpiryOptions, GetResult, ParseOptions, ValueOptions } from '../types.js';
+import { EXPIRY_OPTIONS, keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
+import type { CallOptions, ExpiryOptions, GetResult, NewExpiry, ParseOptions, ValueOptions } from '../types.js';
 import { sendTxn } from './transaction.js';
 
 /** A key as the function sees it, including its own writes. */
@@ -40,7 +40,7 @@ export interface TransactScope {
   /** Adds to a counter. As the only use of its key, it reads nothing and so causes no conflict. */
   incr(key: KeyInput, by?: number | bigint, options?: ExpiryOptions): void;
   /** Sets or removes the expiry if the key exists. */
-  touch(key: KeyInput, ttl: Duration | Date): void;
+  touch(key: KeyInput, expiry: NewExpiry): void;
 }
 
 /**
@@ -92,7 +92,8 @@ class Attempt {
   #hasEnded = false;
 
   readonly #scope: TransactScope = {
-    get: async (key) => {
+    get: async (key, ...none) => {
+      checkNoOptions('tx.get', none);
       const state = await this.#stateOf(this.#use(checkedKey(key)));
       // A copy, because the function may change the buffer, and read the key again or have it committed.
       return state && { value: Buffer.from(state.value!), contentType: state.contentType! };
@@ -110,12 +111,18 @@ class Attempt {
       checkOptions(options, VALUE_OPTIONS);
       this.#scope.put(key, encodeJson(value), asJson(options));
     },
-    delete: (key) => this.#write(operations.delete(key)),
+    delete: (key, ...none) => {
+      checkNoOptions('tx.delete', none);
+      this.#write(operations.delete(key));
+    },
     incr: (key, by = 1, options = {}) => {
       checkOptions(options, EXPIRY_OPTIONS);
       this.#write(operations.incr(key, by, options));
     },
-    touch: (key, ttl) => this.#write(operations.touch(key, ttl)),
+    touch: (key, expiry, ...none) => {
+      checkNoOptions('tx.touch', none);
+      this.#write(operations.touch(key, expiry));
+    },
   };
 
   constructor(context: ClientContext, client: KeyClient, options: CallOptions) {

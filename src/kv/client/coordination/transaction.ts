@@ -3,10 +3,10 @@ import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import type { Op, OpResult } from '../../api/index.js';
 import {
   checkedKey,
+  checkNoOptions,
   checkOptions,
   checkText,
   checkType,
-  type Duration,
   type KeyInput,
   type ValueInput,
   valueBytes,
@@ -14,10 +14,17 @@ import {
 import { type Call, jsonBody } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { asJson, encodeJson } from '../keys/json.js';
-import { EXPIRY_OPTIONS, IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
-import { idempotencyKeyOf, keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
+import { IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
+import {
+  EXPIRY_OPTIONS,
+  idempotencyKeyOf,
+  keyJson,
+  type Operation,
+  operationJson,
+  operations,
+} from '../keys/operations.js';
 import { readResult, readView } from '../responses.js';
-import type { ExpiryOptions, IdempotentOptions, OperationResults, ValueOptions } from '../types.js';
+import type { ExpiryOptions, IdempotentOptions, NewExpiry, OperationResults, ValueOptions } from '../types.js';
 
 type Test = { revision: string } | { exists: boolean } | { value: string; encoding?: Op['key_encoding'] };
 
@@ -33,6 +40,8 @@ export interface TxnResultJson {
   readonly succeeded: boolean;
   readonly results: readonly OpResult[];
 }
+
+const CONDITION_HINT = ' in a transaction; for a condition, use ifRevision() or ifExists()';
 
 type Results = readonly unknown[];
 /** Operations added in a loop are not part of the builder's type, so more results may follow. */
@@ -115,7 +124,8 @@ export class Transaction<Then extends Results = [], Else extends Results = []> {
   }
 
   /** Reads a key as it was before the transaction. */
-  get(key: KeyInput): With<Then, Else, 'get'> {
+  get(key: KeyInput, ...none: []): With<Then, Else, 'get'> {
+    checkNoOptions('get', none);
     return this.#add(operations.get(key));
   }
 
@@ -132,7 +142,8 @@ export class Transaction<Then extends Results = [], Else extends Results = []> {
   }
 
   /** Deletes a key if it exists. */
-  delete(key: KeyInput): With<Then, Else, 'delete'> {
+  delete(key: KeyInput, ...none: []): With<Then, Else, 'delete'> {
+    checkNoOptions('delete', none, CONDITION_HINT);
     return this.#add(operations.delete(key));
   }
 
@@ -143,8 +154,9 @@ export class Transaction<Then extends Results = [], Else extends Results = []> {
   }
 
   /** Sets or removes the expiry if the key exists. */
-  touch(key: KeyInput, ttl: Duration | Date): With<Then, Else, 'touch'> {
-    return this.#add(operations.touch(key, ttl));
+  touch(key: KeyInput, expiry: NewExpiry, ...none: []): With<Then, Else, 'touch'> {
+    checkNoOptions('touch', none, CONDITION_HINT);
+    return this.#add(operations.touch(key, expiry));
   }
 
   /**

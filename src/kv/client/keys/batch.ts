@@ -10,6 +10,7 @@ import {
 } from '../arguments.js';
 import type {
   CallOptions,
+  ExpiryOptions,
   IncrOptions,
   OperationResults,
   PutOptions,
@@ -25,7 +26,7 @@ export type BatchOperation = { readonly key: KeyInput } & (
   | ({ readonly op: 'put'; readonly value: ValueInput } & PutOptions)
   | ({ readonly op: 'delete' } & WriteOptions)
   | ({ readonly op: 'incr'; readonly by?: number | bigint } & IncrOptions)
-  | ({ readonly op: 'touch'; readonly ttl: Duration | Date } & TouchOptions)
+  | ({ readonly op: 'touch'; readonly ttl?: Duration | Date | undefined } & Omit<ExpiryOptions, 'ttl'> & TouchOptions)
 );
 
 export type BatchResults<Ops extends readonly BatchOperation[]> = {
@@ -51,8 +52,9 @@ function prepare(calls: KeyCalls, operation: BatchOperation): () => Promise<unkn
       return calls[op](key, by, options);
     }
     case 'touch': {
-      const { op, key, ttl, ...options } = operation;
-      return calls[op](key, ttl, options);
+      const { op, key, ttl, ttlMs, expiresAt, ...options } = operation;
+      const isAlone = ttl !== undefined && (ttlMs ?? expiresAt) === undefined;
+      return calls[op](key, isAlone ? ttl : ({ ttl, ttlMs, expiresAt } as ExpiryOptions), options);
     }
     default:
       throw new TypeError('op: expected get, put, delete, incr or touch');

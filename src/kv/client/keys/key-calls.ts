@@ -2,8 +2,6 @@
 import {
   CALL_OPTIONS,
   checkOptions,
-  DURATION,
-  type Duration,
   type KeyInput,
   LEASE,
   NUMBER,
@@ -17,9 +15,9 @@ import { hasCode } from '../errors.js';
 import { readOperation } from '../responses.js';
 import type {
   CallOptions,
-  ExpiryOptions,
   IdempotentOptions,
   IncrOptions,
+  NewExpiry,
   OperationResults,
   PutOptions,
   ReadOptions,
@@ -28,10 +26,9 @@ import type {
   WriteOptions,
 } from '../types.js';
 import { LeasedPuts } from './leased-puts.js';
-import { operations, readCall, writeCall } from './operations.js';
+import { EXPIRY_OPTIONS, operations, readCall, writeCall } from './operations.js';
 
 export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
-export const EXPIRY_OPTIONS: OptionTypes<ExpiryOptions> = { ttl: DURATION, expiresAt: ['Date', 'number'] };
 export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ...EXPIRY_OPTIONS, lease: LEASE, contentType: STRING };
 export const IDEMPOTENT_OPTIONS: OptionTypes<IdempotentOptions> = {
   idempotencyKey: ['string', 'boolean'],
@@ -77,9 +74,9 @@ export class KeyCalls {
     return this.#sender('incr', writeCall(this.#context, operations.incr(key, by, options), options), options);
   }
 
-  touch(key: KeyInput, ttl: Duration | Date, options: TouchOptions) {
+  touch(key: KeyInput, expiry: NewExpiry, options: TouchOptions) {
     checkOptions(options, TOUCH_OPTIONS);
-    return this.#sender('touch', writeCall(this.#context, operations.touch(key, ttl), options), options);
+    return this.#sender('touch', writeCall(this.#context, operations.touch(key, expiry), options), options);
   }
 
   #sender<Op extends keyof OperationResults>(op: Op, call: Call, options: CallOptions) {

@@ -1,6 +1,6 @@
 /** The client's methods for reading, writing and listing keys. */
 import { AccessClient } from '../admin/access-client.js';
-import { checkOptions, type Duration, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
+import { checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import type {
   CallOptions,
@@ -12,6 +12,7 @@ import type {
   ListedKey,
   ListedPage,
   ListOptions,
+  NewExpiry,
   ParseOptions,
   PutOptions,
   PutResult,
@@ -23,7 +24,7 @@ import type {
 import { type BatchOperation, type BatchResults, runBatch } from './batch.js';
 import { asJson, decodeJson, encodeJson } from './json.js';
 import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
-import { count, deletePrefix, fetchPage, fetchPages, flatten, LIST_OPTIONS } from './ranges.js';
+import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
 export class KeyClient extends AccessClient {
@@ -106,12 +107,12 @@ export class KeyClient extends AccessClient {
 
   /**
    * Sets or removes the expiry, and keeps the value. Returns null if the key does not exist.
-   * @param ttl milliseconds, a duration such as `90s`, the date of expiry, or `none`
+   * @param expiry a duration such as `90s`, milliseconds as `{ ttlMs }`, the date of expiry, or `none`
    * @throws QuorateError `precondition_failed` if `ifMatch` does not hold
    * @example await client.touch(`logins/${id}`, '30m');
    */
-  async touch(key: KeyInput, ttl: Duration | Date, options: TouchOptions = {}): Promise<WriteResult | null> {
-    return this.#calls.touch(key, ttl, options)();
+  async touch(key: KeyInput, expiry: NewExpiry, options: TouchOptions = {}): Promise<WriteResult | null> {
+    return this.#calls.touch(key, expiry, options)();
   }
 
   /**
@@ -140,29 +141,29 @@ export class KeyClient extends AccessClient {
    * cursor marks the end.
    * @param options key range, page size and the cursor of the previous page
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { items, cursor } = await client.listPage({ prefix: 'users/', limit: 50 });
+   * @example const { items, cursor } = await client.listPage({ prefix: 'users/', pageSize: 50 });
    */
   async listPage(options: ListOptions = {}): Promise<ListedPage> {
-    checkOptions(options, LIST_OPTIONS);
+    checkListOptions(options);
     return fetchPage(this.#context, options);
   }
 
   /**
    * Like `list()`, but yields one page at a time.
-   * @param options key range, page size and consistency
+   * @param options key range, total limit, page size and consistency
    * @throws QuorateError if a page cannot be fetched
-   * @example for await (const items of client.listPages({ limit: 1000 })) console.log(items.length);
+   * @example for await (const items of client.listPages({ pageSize: 1000 })) console.log(items.length);
    */
   listPages(options: ListOptions = {}): AsyncGenerator<readonly ListedKey[], void, void> {
-    checkOptions(options, LIST_OPTIONS);
+    checkListOptions(options);
     return fetchPages(this.#context, options);
   }
 
   /**
    * Iterates over keys in byte order. Each page is a snapshot, and a key that exists throughout appears exactly once.
-   * @param options key range, page size and consistency; the timeout applies per page
+   * @param options key range, total limit, page size and consistency; the timeout applies per page
    * @throws QuorateError if a page cannot be fetched
-   * @example for await (const { key } of client.list({ prefix: 'users/' })) console.log(key.toString());
+   * @example for await (const { key } of client.list({ prefix: 'users/', limit: 20 })) console.log(key.toString());
    */
   list(options: ListOptions = {}): AsyncGenerator<ListedKey, void, void> {
     return flatten(this.listPages(options));

@@ -7,11 +7,13 @@ import type { Op } from '../../api/index.js';
 import {
   checkedKey,
   checkedLeaseId,
+  checkOptions,
   checkText,
   checkType,
-  DURATION,
-  type Duration,
   type KeyInput,
+  type OptionTypes,
+  TTL_OPTIONS,
+  ttlForms,
   ttlMsOf,
   type ValueInput,
   valueBytes,
@@ -20,7 +22,7 @@ import type { Call } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
 import { encodeKeyPath } from '../key-path.js';
-import type { ExpiryOptions, IdempotentOptions, ReadOptions, ValueOptions, WriteOptions } from '../types.js';
+import type { ExpiryOptions, IdempotentOptions, NewExpiry, ReadOptions, ValueOptions, WriteOptions } from '../types.js';
 
 export interface Operation {
   readonly op: 'get' | 'put' | 'delete' | 'incr' | 'touch';
@@ -37,27 +39,49 @@ const METHODS = { get: 'GET', put: 'PUT', delete: 'DELETE', incr: 'POST', touch:
 /** HTTP trims leading and trailing spaces. */
 const VISIBLE_AND_SPACE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
 
+export const EXPIRY_OPTIONS: OptionTypes<ExpiryOptions> = { ...TTL_OPTIONS, expiresAt: ['Date', 'number'] };
+/** A smaller `expiresAt` lies in January 1970. It was meant as a duration, and the write would delete the key. */
+const UNIX_MS_MIN = 1e9;
+
 /** @param words what `ttl` may be besides a duration */
-function expiryOf({ ttl, expiresAt }: ExpiryOptions, ...words: string[]): Pick<Operation, 'ttl' | 'expiresAtMs'> {
+function expiryOf(options: ExpiryOptions, ...words: string[]): Pick<Operation, 'ttl' | 'expiresAtMs'> {
+  const { ttl, ttlMs, expiresAt } = options;
   if (expiresAt === undefined) {
-    if (ttl === undefined) return {};
-    return { ttl: typeof ttl === 'string' && words.includes(ttl) ? ttl : formatDuration(ttlMsOf(ttl)) };
+    if (ttl !== undefined && ttlMs === undefined && words.includes(ttl)) return { ttl };
+    const durationMs = ttlMsOf(options);
+    return durationMs === undefined ? {} : { ttl: formatDuration(durationMs) };
   }
-  if (ttl !== undefined) throw clientError('invalid_argument', 'ttl and expiresAt are mutually exclusive');
+  if ((ttl ?? ttlMs) !== undefined) {
+    throw clientError(
+      'invalid_argument',
+      `${ttl === undefined ? 'ttlMs' : 'ttl'} and expiresAt are mutually exclusive`,
+    );
+  }
   const expiresAtMs = Math.ceil(Number(expiresAt));
   const fault = expiryTimeFault(expiresAtMs);
   if (fault !== null) throw clientError('invalid_argument', `expiresAt ${fault}: ${expiresAt}`);
+  if (typeof expiresAt === 'number' && expiresAtMs < UNIX_MS_MIN) {
+    const detail = `expiresAt must be a Unix time in milliseconds, but ${expiresAt} looks like a duration`;
+    throw clientError('invalid_argument', `${detail}; ${ttlForms(expiresAt)}`);
+  }
   return { expiresAtMs };
+}
+
+function expiryOptionsOf(expiry: NewExpiry): ExpiryOptions {
+  checkType('ttl', expiry, ['string', 'Date', 'Object'], `; ${ttlForms(expiry)}`);
+  if (typeof expiry === 'string') return { ttl: expiry };
+  if ('getTime' in expiry) return { expiresAt: expiry };
+  checkOptions(expiry, EXPIRY_OPTIONS);
+  if ((expiry.ttl ?? expiry.ttlMs ?? expiry.expiresAt) !== undefined) return expiry;
+  throw new TypeError('touch: expected ttl, ttlMs or expiresAt');
 }
 
 /** Each checks its arguments. */
 export const operations = {
   get: (key: KeyInput): Operation => ({ op: 'get', key: checkedKey(key) }),
   delete: (key: KeyInput): Operation => ({ op: 'delete', key: checkedKey(key) }),
-  touch(key: KeyInput, ttl: Duration | Date): Operation {
-    checkType('ttl', ttl, [...DURATION, 'Date']);
-    const expiry = expiryOf(typeof ttl === 'object' ? { expiresAt: ttl } : { ttl }, 'none');
-    return { op: 'touch', key: checkedKey(key), ...expiry };
+  touch(key: KeyInput, expiry: NewExpiry): Operation {
+    return { op: 'touch', key: checkedKey(key), ...expiryOf(expiryOptionsOf(expiry), 'none') };
   },
   put(key: KeyInput, value: ValueInput, options: ValueOptions): Operation {
     const contentType = options.contentType || 'application/octet-stream';

@@ -12,7 +12,7 @@ import {
   STRING,
 } from '../arguments.js';
 import type { ClientContext } from '../context.js';
-import { clusterReplaced } from '../errors.js';
+import { clientError, clusterReplaced } from '../errors.js';
 import { encodeBytes } from '../key-path.js';
 import { readPage, readView } from '../responses.js';
 import type { CallOptions, CountOptions, ListedKey, ListedPage, ListOptions } from '../types.js';
@@ -27,21 +27,37 @@ const COUNT_OPTIONS: OptionTypes<CountOptions> = {
   ...READ_OPTIONS,
 };
 
-export const LIST_OPTIONS: OptionTypes<ListOptions> = {
+const LIST_OPTIONS: OptionTypes<ListOptions> = {
   ...COUNT_OPTIONS,
   reverse: BOOLEAN,
   limit: NUMBER,
+  pageSize: NUMBER,
   keysOnly: BOOLEAN,
   cursor: STRING,
 };
 
+const PAGE_SIZE_MAX = 1_000;
+
+export function checkListOptions(options: ListOptions): void {
+  checkOptions(options, LIST_OPTIONS);
+  const { limit = 1, pageSize = 1 } = options;
+  if (!(Number.isSafeInteger(limit) && limit >= 1)) {
+    throw clientError('invalid_argument', `limit must be a positive integer, not ${limit}; omit it to list all keys`);
+  }
+  if (!(Number.isInteger(pageSize) && pageSize >= 1 && pageSize <= PAGE_SIZE_MAX)) {
+    throw clientError('invalid_argument', `pageSize must be an integer from 1 to ${PAGE_SIZE_MAX}, not ${pageSize}`);
+  }
+}
+
 function listCall(context: ClientContext, options: ListOptions, ...more: string[]) {
-  const { prefix, start, end, limit, keysOnly, reverse, atomic, cursor } = options;
+  const { prefix, start, end, limit, pageSize, keysOnly, reverse, atomic, cursor } = options;
   const { query, headers } = readMode(context, options);
   for (const [name, bound] of Object.entries({ prefix, start, end })) {
     if (bound !== undefined) query.push(`${name}=${encodeBytes(keyBytes(bound, name))}`);
   }
-  if (limit !== undefined) query.push(`limit=${limit}`);
+  // In the HTTP API, `limit` is the size of one page.
+  const pageLimit = limit === undefined ? pageSize : Math.min(limit, pageSize ?? PAGE_SIZE_MAX);
+  if (pageLimit !== undefined) query.push(`limit=${pageLimit}`);
   if (keysOnly === true) query.push('keys_only=true');
   if (reverse === true) query.push('reverse=true');
   if (atomic === false) query.push('atomic=false');
@@ -73,11 +89,14 @@ export async function* fetchPages(
   context: ClientContext,
   options: ListOptions,
 ): AsyncGenerator<readonly ListedKey[], void, void> {
-  let { cursor } = options;
+  let { cursor, limit } = options;
   do {
-    const page = await fetchPage(context, { ...options, cursor });
+    const page = await fetchPage(context, { ...options, cursor, limit });
     const { moved } = context.identity;
-    yield page.items;
+    const items = page.items.slice(0, limit);
+    if (limit !== undefined) limit -= items.length;
+    yield items;
+    if (limit === 0) return;
     cursor = page.cursor ?? undefined;
     // The rest of another cluster's keys would give a list that neither cluster ever had.
     if (cursor !== undefined && moved.aborted) throw clusterReplaced();

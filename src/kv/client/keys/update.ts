@@ -7,6 +7,7 @@ import { clusterReplaced, hasCode } from '../errors.js';
 import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.js';
 import { VALUE_OPTIONS } from './key-calls.js';
 import type { KeyClient } from './key-client.js';
+import { operations } from './operations.js';
 
 /** Computes a new value from the current one, which is undefined if the key does not exist. */
 export type Updater<From, To = From> = (current: From | undefined) => To | Promise<To>;
@@ -28,6 +29,8 @@ export async function update(
   updater: Updater<Buffer, ValueInput>,
   options: UpdateOptions,
 ): Promise<UpdateResult<Buffer>> {
+  // Rejects an invalid expiry before the key is read and the updater runs.
+  operations.put(key, '', options);
   const { clock, random, closed } = context;
   const { timeoutMs = context.timeoutMs, signal } = options;
   const deadlineMs = clock.monotonicMs() + timeoutMs;

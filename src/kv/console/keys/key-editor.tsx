@@ -30,12 +30,12 @@ function remainingTtl(stored: StoredKey | null): string {
   return formatDuration(Math.max(1, Math.ceil((stored.expiresAtMs - Date.now()) / 1_000)) * 1_000);
 }
 
-/** Returns milliseconds, or undefined for an empty field. */
-function parseTtl(text: string): number | undefined {
+/** Returns undefined for an empty field. */
+function parseTtl(text: string): string | undefined {
   if (text.trim() === '') return undefined;
   const ttlMs = parseDuration(text.trim());
   if (ttlMs === null) throw new Error('The TTL must be a whole number with a unit (ms, s, m, h or d), above zero.');
-  return ttlMs;
+  return text.trim();
 }
 
 const unchangedSince = (base: StoredKey | null): PutOptions =>

@@ -39,7 +39,7 @@ export async function listFolder(
     const { items, cursor } = await client.listPage({
       ...range,
       ...bound,
-      limit: ENTRIES_MAX + 1,
+      pageSize: ENTRIES_MAX + 1,
       keysOnly: true,
       atomic: false,
     });

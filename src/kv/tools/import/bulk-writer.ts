@@ -21,8 +21,8 @@ const WINDOW_BYTES = 2 * 1024 * 1024;
 export const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
   contentType: contentType ?? undefined,
   // A key that was given its time of expiry can have more than the longest TTL left.
-  ttl: expiresInMs === null ? undefined : Math.min(expiresInMs, DURATION_MS_MAX),
-  expiresAt: expiresAtMs,
+  ttlMs: expiresInMs === null ? undefined : Math.min(expiresInMs, DURATION_MS_MAX),
+  expiresAt: expiresAtMs === undefined ? undefined : new Date(Math.ceil(expiresAtMs)),
 });
 
 /** Writes of one key keep their order. After a failure, later items of the same window may have been stored. */

@@ -19,7 +19,7 @@ function isCopyOf(original: ListedKey, copy: ListedKey | undefined): boolean {
 
 /** Skips pages without items, which a range of expired keys can cause. */
 async function firstPage(client: QuorateClient, prefix: Buffer, start: Buffer): Promise<ListedPage> {
-  const range = { prefix, start, limit: PAGE_KEYS, atomic: false };
+  const range = { prefix, start, pageSize: PAGE_KEYS, atomic: false };
   let page = await client.listPage(range);
   while (page.items.length === 0 && page.cursor !== null)
     page = await client.listPage({ ...range, cursor: page.cursor });

@@ -61,6 +61,7 @@ describe('expiry', () => {
   test.each([
     'put k v --ttl 1s --expires-at 1896091200000',
     'put k v --expires-at 1896091200',
+    'put k v --expires-at 3600',
     'put k v --expires-at 2030-01-31T12:00:00',
     'put k v --expires-at 2030-02-30T12:00:00Z',
     'touch k --ttl keep',

@@ -248,7 +248,10 @@ plan p5  receipt  -      5      -    receipt 3 of m1: …
   test.each<[string[], string]>([
     [['verify', '--shard', 's1,s1'], '--shard: s1 is listed twice'],
     [['verify', '--mib-per-s', '0'], '--mib-per-s: must be an integer from 1 to 1024, not "0"'],
-    [['verify', '--give-up-after', '5'], '--give-up-after: invalid duration "5" (examples: 50ms, 8s, 5m, 2h, 30d)'],
+    [
+      ['verify', '--give-up-after', '5'],
+      '--give-up-after: invalid duration "5"; add a unit: 5s for seconds, or 5ms for milliseconds',
+    ],
     [['verify', 'cancel'], 'Not enough non-option arguments: got 0, need at least 1'],
   ])('rejects %j', async (args, line) => {
     const { exit, err } = await runAgainst(() => json(200, {}), args);

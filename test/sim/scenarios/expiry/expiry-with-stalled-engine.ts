@@ -31,14 +31,14 @@ export const expiryWithStalledEngine: Scenario = {
     const client = clientOf(context, map, random);
 
     // A deleted key with a TTL triggers a scan that finds nothing. That scan waits for the stalled engine.
-    const ttl = random.int(...TTL_MS);
-    const released = client.put(lock, 'held', { ttl }).then(() => {
+    const ttlMs = random.int(...TTL_MS);
+    const released = client.put(lock, 'held', { ttlMs }).then(() => {
       engine.stall();
       return client.delete(lock);
     });
     await complete(context, 'acquiring and releasing a lock', released);
-    await until(() => false, ttl + SCAN_MS);
-    await complete(context, `a write of ${key}`, client.put(key, 'brief', { ttl: random.int(...TTL_MS) }));
+    await until(() => false, ttlMs + SCAN_MS);
+    await complete(context, `a write of ${key}`, client.put(key, 'brief', { ttlMs: random.int(...TTL_MS) }));
     engine.resume();
     client.close();
 

@@ -37,12 +37,12 @@ const createCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 tokens create web --roles app --ttl 90d --file web.token', 'A token for one application'),
     async ({ name, file, ...args }) => {
       const { roles = [] } = parseNameLists({ roles: args.roles });
-      const ttl = args.ttl === undefined ? undefined : parseDuration('--ttl', args.ttl);
+      const ttlMs = args.ttl === undefined ? undefined : parseDuration('--ttl', args.ttl);
       if (file !== undefined && !args.overwrite && existsSync(file)) {
         throw new CliError(`${file} already exists; use --overwrite to replace it`);
       }
       const { token, ...view } = await withClient(args, async (client) => {
-        const created = await withHints(HINTS, () => client.createToken({ name, roles, ttl }));
+        const created = await withHints(HINTS, () => client.createToken({ name, roles, ttlMs }));
         if (file !== undefined) await saveOrRevoke(client, created, file);
         return created;
       });

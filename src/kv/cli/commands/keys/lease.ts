@@ -46,8 +46,8 @@ const subcommands = (yargs: Argv<GlobalOptions>) =>
           .option('ttl', { ...valueOption('How long the lease lasts without a renewal'), default: '15s' })
           .example('$0 put up/api-1 10.0.0.7 --lease "$($0 lease grant --ttl 1m)"', 'Write a key with a new lease'),
       async (args) => {
-        const ttl = parseDuration('--ttl', args.ttl);
-        const lease = await withClient(args, (client) => client.grantLease({ ttl }));
+        const ttlMs = parseDuration('--ttl', args.ttl);
+        const lease = await withClient(args, (client) => client.grantLease({ ttlMs }));
         await print(args.output, fieldsOf(lease), () => lease.id);
       },
     )

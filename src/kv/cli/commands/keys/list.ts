@@ -1,6 +1,6 @@
 /** `quorate list`: lists or counts keys by prefix or range. */
 import type { Argv } from 'yargs';
-import type { ListedKey, ListOptions, QuorateClient } from '../../../client/index.js';
+import type { ListedKey, ListOptions } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger, parseKey } from '../../args/values.js';
 import { colorsFor, print, write } from '../../common/output.js';
@@ -41,19 +41,6 @@ function row(item: ListedKey): string[] {
   ];
 }
 
-async function* pages(
-  client: QuorateClient,
-  options: ListOptions,
-  limit: number,
-): AsyncGenerator<readonly ListedKey[]> {
-  let remaining = limit;
-  for await (const items of client.listPages({ ...options, limit: Math.min(PAGE_SIZE, limit) })) {
-    yield items.slice(0, remaining);
-    remaining -= items.length;
-    if (remaining <= 0) return;
-  }
-}
-
 export const listCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list [prefix]',
@@ -71,7 +58,7 @@ export const listCommand = (yargs: Argv<GlobalOptions>) =>
         .option('count', booleanOption('Print only the number of keys'))
         .option('atomic', { type: 'boolean', default: true, describe: 'Read each page of 1,000 keys at one instant' }),
     async (args) => {
-      const limit = args.limit === undefined ? Number.POSITIVE_INFINITY : parseInteger('--limit', args.limit, 1, 1e9);
+      const limit = args.limit === undefined ? undefined : parseInteger('--limit', args.limit, 1, 1e9);
       const bound = (text: string | undefined) => (text === undefined ? undefined : parseKey(text, args.enc));
       const [prefix, start, end] = [bound(args.prefix), bound(args.start), bound(args.end)];
       const plain = args.output === 'table' && !args.long;
@@ -80,20 +67,22 @@ export const listCommand = (yargs: Argv<GlobalOptions>) =>
         ...range,
         keysOnly: plain || (args.keysOnly && !args.long),
         reverse: args.reverse,
+        limit,
+        pageSize: PAGE_SIZE,
       };
       await withClient(args, async (client) => {
         if (args.count) {
-          const count = Math.min(limit, await client.count(range));
+          const count = Math.min(limit ?? Number.POSITIVE_INFINITY, await client.count(range));
           return print(args.output, { count }, () => String(count));
         }
         if (plain) {
-          for await (const items of pages(client, options, limit)) {
+          for await (const items of client.listPages(options)) {
             await write(items.map((item) => `${printable(item.key)}\n`).join(''));
           }
           return;
         }
         const all: ListedKey[] = [];
-        for await (const items of pages(client, options, limit)) all.push(...items);
+        for await (const items of client.listPages(options)) all.push(...items);
         if (args.output === 'table') {
           return write(`${await renderTable(colorsFor(process.stdout), COLUMNS, all.map(row))}\n`);
         }

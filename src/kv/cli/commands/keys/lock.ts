@@ -104,7 +104,7 @@ export const lockCommand = (yargs: Argv<GlobalOptions>) =>
       if (!program) throw new UsageError('missing command: quorate lock NAME -- COMMAND');
       const maxWaitMs = args.maxWait === undefined ? undefined : parseDuration('--max-wait', args.maxWait);
       const options = {
-        ttl: parseDuration('--ttl', args.ttl),
+        ttlMs: parseDuration('--ttl', args.ttl),
         waitMs: args.wait ? maxWaitMs : 0,
         holder: `${hostname()}:${process.pid}`,
         onQueued: () => process.stderr.isTTY && info(`waiting for lock ${printable(name)}`),

@@ -37,7 +37,7 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
       let leased = 0;
       await withClient(args, async (client) => {
         const fieldsOf = args.absoluteExpiry ? await withExpiryTimes(client) : itemFields;
-        for await (const page of client.listPages({ prefix, limit: PAGE_SIZE, atomic: false })) {
+        for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
           const items = page.filter(({ key, lease }) => lease === undefined && !isCheckpointKey(key));
           leased += page.filter(({ lease }) => lease !== undefined).length;
           await write(items.map((item) => `${JSON.stringify(fieldsOf(item))}\n`).join(''));

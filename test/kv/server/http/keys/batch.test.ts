@@ -79,7 +79,7 @@ it.each([
   ['ops[1].value:', 400, { ...PUT, value: 'a!bc', encoding: 'base64' }],
   ['ops[1].value:', 413, { ...PUT, value: 'x'.repeat(1_048_577) }],
   ['ops[1].content_type:', 400, { ...PUT, content_type: 'a\r\nb: c' }],
-  ['ops[1].ttl:', 400, { ...PUT, ttl: 5 }],
+  ['ops[1].ttl: must be a positive integer with ms, s,', 400, { ...PUT, ttl: 5 }],
   ['ops[1].ttl:', 400, { ...PUT, ttl: '36501d' }],
   ['ops[1].ttl: is missing', 400, { op: 'touch', key: 'k' }],
   ['ops[1].by:', 400, { op: 'incr', key: 'k', by: 2 ** 53 }],
