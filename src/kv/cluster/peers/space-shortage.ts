@@ -55,8 +55,10 @@ export class SpaceShortage {
     if (isShort) this.#shortMs += periodMs;
     else if (this.#shortMs > 0 && !this.#isAnyBehind()) this.#shortMs = 0;
     this.#reportMs -= periodMs;
-    if (isShort && this.#shortMs >= SHORT_FOR_MS) {
-      this.unfit = this.#findUnfit();
+    const behind = isShort && this.#shortMs >= SHORT_FOR_MS ? this.#findUnfit() : [];
+    // Finding no replica that is behind must not withdraw the report of one that cannot be compacted.
+    if (behind.length > 0) {
+      this.unfit = behind;
       this.#reportMs = REPORT_MS;
     } else if (this.#reportMs <= 0) this.unfit = [];
     this.#nearlyFullMs = this.#options.nearlyFull() ? this.#nearlyFullMs + periodMs : 0;
@@ -73,7 +75,9 @@ export class SpaceShortage {
     const sizes = new Map<Replica, number>();
     for (const replica of this.#shardReplicas()) {
       const dataBytes = this.#options.dataBytesOf(replica);
-      const bytes = await replica.engine.sizeBytes().catch(() => 0);
+      // The log cannot be compacted either while the engine has no space to flush.
+      const logBytes = this.#options.outOfSpace() ? replica.logBytes : 0;
+      const bytes = logBytes + (await replica.engine.sizeBytes().catch(() => 0));
       if (bytes > 4 * dataBytes + GARBAGE_BYTES_MIN) sizes.set(replica, bytes);
     }
     this.#garbageSizes = sizes;

@@ -11,6 +11,7 @@ function newNode() {
         id: 3,
         failure: null,
         snapshotIncoming: false,
+        logBytes: 0,
         engine: { sizeBytes: async () => (group === 1 ? state.fileBytes : 0) },
       },
     ]),
@@ -80,4 +81,18 @@ it('reports a replica whose garbage keeps the disk nearly full, unless compactio
   expect(await after(50)).toEqual([]);
   expect(await after(50)).toEqual([1]);
   expect(await after(4)).toEqual([]);
+});
+
+it.each([
+  ['state', 50, 0],
+  ['log', 1, 50],
+])('keeps reporting a replica that keeps up while garbage in its %s fills the disk', async (_, fileMib, logMib) => {
+  const { run, replicas } = newNode();
+  replicas.get(1)!.logBytes = logMib * 2 ** 20;
+  for (let i = 0; i < 2; i++) {
+    run(10, { isShort: true, isLagging: false, isNearlyFull: true, fileBytes: fileMib * 2 ** 20 });
+    await new Promise(setImmediate);
+  }
+  // The report must last until a heartbeat has carried it and the controller has had its next round.
+  expect(run(2, {})).toEqual([1]);
 });
