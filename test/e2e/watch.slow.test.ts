@@ -15,7 +15,7 @@ const metrics = async () => (await call('/metrics')).text();
 
 async function watch(cursor = '') {
   const { body, headers } = await call('/v1/watch?prefix=a&initial=true', { headers: { 'Last-Event-ID': cursor } });
-  expect(headers.get('content-type')).toBe('text/event-stream');
+  expect(headers.get('content-type')).toBe('text/event-stream; charset=utf-8');
   const reader = body!.pipeThrough(new TextDecoderStream()).pipeThrough(new EventSourceParserStream()).getReader();
   const next = async (): Promise<{ id: string } | null> => {
     const { value } = await reader.read();

@@ -62,7 +62,7 @@ export function startTelemetry(node: string, log: Pick<NodeLogger, 'warn'>): Tel
   });
   return {
     prometheus(_, res) {
-      res.setHeader('Content-Type', 'text/plain');
+      res.setHeader('Content-Type', 'text/plain; charset=utf-8');
       void scrape().then((text) => res.end(text));
     },
     register: (metrics) => void registered.push(...metrics),

@@ -10,10 +10,13 @@ import { defineRoute } from '../data/route.js';
 import { enc, json } from '../server/openapi-parts.js';
 import { encodingParameter, flagParameter, type Parsed, type Query, textParameter } from '../server/query.js';
 import { headerText } from '../server/request-headers.js';
-import { epochText, problemJson, problemResponse } from '../server/response.js';
+import { epochText, escapeInJson, problemJson, problemResponse } from '../server/response.js';
 import { keyMembers, keyParameter, recordMembers } from './key-text.js';
 
-const EVENT_STREAM = 'text/event-stream';
+/** An event stream is always UTF-8, but without the charset, Python's `requests` decodes any text type as Latin-1. */
+const EVENT_STREAM = 'text/event-stream; charset=utf-8';
+/** JSON allows these in strings, but the line iterators of `requests` and `httpx` would split an event there. */
+const UNICODE_LINE_BREAKS = /[\u0085\u2028\u2029]/g;
 
 export const watchRoute = defineRoute<WatchRequest>({
   name: 'watch',
@@ -30,9 +33,9 @@ export const watchRoute = defineRoute<WatchRequest>({
   headers: { 'Last-Event-ID': z.string().optional().describe('Overrides cursor') },
   responses: () => ({
     200: json(
-      'An endless stream of put, delete, expire, synced, reset, progress and error events',
+      'An endless stream of put, delete, expire, synced, reset, progress and error events. Read it as it arrives',
       z.string(),
-      EVENT_STREAM,
+      'text/event-stream',
     ),
   }),
   errors: ['invalid_key', 'key_too_large', 'cursor_expired', 'upgrade_required'],
@@ -74,7 +77,7 @@ function parseFilter(query: Query): Parsed<WatchFilter> {
 
 function encode(event: WatchEvent): string {
   const id = event.kind === 'error' ? '' : `id: ${event.cursor}\n`;
-  return `event: ${event.kind}\n${id}data: ${dataOf(event)}\n\n`;
+  return `event: ${event.kind}\n${id}data: ${escapeInJson(dataOf(event), UNICODE_LINE_BREAKS)}\n\n`;
 }
 
 function dataOf(event: WatchEvent): string {

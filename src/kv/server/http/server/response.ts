@@ -72,10 +72,16 @@ export interface ProblemOptions {
   readonly extra?: Readonly<Record<string, unknown>>;
 }
 
-/** Serializes an RFC 9457 problem document. */
+/** Replaces the matches of `characters`, a global pattern for one UTF-16 code unit, with JSON escapes. */
+export const escapeInJson = (json: string, characters: RegExp): string =>
+  json.replace(characters, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+
+const NON_ASCII = /[\u0080-\uffff]/g;
+
+/** Serializes an RFC 9457 problem document. Its media type has no charset, so it is ASCII, which no client can misread. */
 export function problemJson(error: ApiError, options: ProblemOptions = {}): string {
   const definition = ERRORS[error.code];
-  return JSON.stringify({
+  const json = JSON.stringify({
     type: `urn:quorate:error:${error.code}`,
     title: options.title ?? definition.title,
     status: options.status ?? definition.status,
@@ -91,6 +97,7 @@ export function problemJson(error: ApiError, options: ProblemOptions = {}): stri
     reason: error.reason,
     ...options.extra,
   });
+  return escapeInJson(json, NON_ASCII);
 }
 
 /** `Retry-After` is 1 s, the shortest delay it can express. */
