@@ -1,6 +1,6 @@
 /** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
 import * as z from 'zod';
-import { component, components, type Infer, keyEncoding } from './admin/schemas.js';
+import { component, type Infer, keyEncoding, named } from './admin/schemas.js';
 import { CONTENT_TYPE, EXPIRES_AT_MAX, IDEMPOTENCY_KEY, KEY_CHARS_MAX } from './cluster-limits.js';
 import { INT64_PATTERN } from './counter.js';
 import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
@@ -51,17 +51,22 @@ export const revision = z
   .regex(/^[0-9]+$/)
   .describe('A string, because it may exceed 2^53');
 
-function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(read: Read, write: Write) {
+/** @param idPrefix precedes the names in the OpenAPI document, such as `PutOp` */
+function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(
+  idPrefix: string,
+  read: Read,
+  write: Write,
+) {
   const contentType = z.string().regex(CONTENT_TYPE, 'must be at most 256 visible ASCII characters').optional();
   const by = numeric(INT64_PATTERN, z.int(), 'must be a 64-bit integer').optional().describe('Default: 1');
-  const op = <Name extends string, Shape extends z.ZodRawShape>(name: Name, shape: Shape) =>
-    z.strictObject({ op: z.literal(name), ...keyFields, ...shape });
+  const op = <Name extends string, Shape extends z.ZodRawShape>(name: Name, id: string, shape: Shape) =>
+    named(idPrefix + id, z.strictObject({ op: z.literal(name), ...keyFields, ...shape }));
   return [
-    op('get', read),
-    op('put', { ...valueFields, content_type: contentType, ...expiryFields.put, ...write }),
-    op('delete', write),
-    op('incr', { by, ...expiryFields.incr, ...write }),
-    op('touch', { ...expiryFields.touch, ...write }),
+    op('get', 'GetOp', read),
+    op('put', 'PutOp', { ...valueFields, content_type: contentType, ...expiryFields.put, ...write }),
+    op('delete', 'DeleteOp', write),
+    op('incr', 'IncrOp', { by, ...expiryFields.incr, ...write }),
+    op('touch', 'TouchOp', { ...expiryFields.touch, ...write }),
   ] as const;
 }
 
@@ -69,9 +74,10 @@ const OP_RULE = 'must be a get, put, delete, incr or touch operation';
 const entityTag = numeric(/^(\*|[0-9]+|"[0-9]+")$/, z.int().min(0), 'must be "*" or a revision such as "42"');
 
 /** An operation of a transaction. */
-export const opSchema = z.discriminatedUnion('op', operations({}, {}), OP_RULE).register(components, { id: 'Op' });
+export const opSchema = named('Op', z.discriminatedUnion('op', operations('', {}, {}), OP_RULE));
 
 const batchOperations = operations(
+  'Batch',
   { if_none_match: entityTag.optional() },
   {
     if_match: entityTag.optional(),
@@ -81,16 +87,14 @@ const batchOperations = operations(
 );
 
 /** An operation of a batch. The additional fields stand for the headers of a single request. */
-export const batchOpSchema = z
-  .discriminatedUnion('op', batchOperations, OP_RULE)
-  .register(components, { id: 'BatchOp' });
+export const batchOpSchema = named('BatchOp', z.discriminatedUnion('op', batchOperations, OP_RULE));
 
 export const problemSchema = component('Problem', {
   type: z.string(),
   title: z.string(),
   status: z.int(),
   detail: z.string(),
-  code: z.enum(Object.keys(ERRORS)),
+  code: named('ErrorCode', z.enum(Object.keys(ERRORS))),
   retryable: z.boolean(),
   shard: z.string().optional(),
   slot: z.int().optional(),

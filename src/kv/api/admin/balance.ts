@@ -8,7 +8,7 @@ import { component, type Infer, integerIn, keyEncoding, strings } from './schema
 
 const auto = z.boolean().describe('Whether the controller rebalances automatically');
 
-export const balanceSummary = z.object({
+export const balanceSummary = component('BalanceSummary', {
   auto,
   state: z
     .enum(['balanced', 'watching', 'unbalanced', 'stuck', 'unknown'])

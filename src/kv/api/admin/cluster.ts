@@ -19,7 +19,7 @@ export const problemCause = z.enum([
   'lagging',
 ]);
 
-const problem = z.object({
+const problem = component('NodeProblem', {
   cause: problemCause,
   groups: strings.optional().describe('The affected shards or "controller"; absent if the whole node is affected'),
   detail: z.string(),
@@ -33,7 +33,7 @@ export const node = component('Node', {
   certificate_expires: timestamp.optional().describe("With TLS, when the first of the node's certificates expires"),
 });
 
-const member = z.object({
+const member = component('Member', {
   node: z.string(),
   role: z.string().describe('leader, follower, candidate, learner or unknown'),
   applied: z.int().nullable(),
@@ -43,7 +43,7 @@ const member = z.object({
     .describe("ok, down, damaged, unsupported (needs a newer build), snapshot, or the cause of its node's problem"),
 });
 
-const shard = z.object({
+const shard = component('Shard', {
   id: z.string(),
   state: z.string().describe('ok, degraded, no_leader, creating or retiring'),
   slots: slotRanges,
@@ -58,7 +58,7 @@ const shard = z.object({
   writes_per_s: z.number().nullable(),
 });
 
-const missingReplica = z.object({
+const missingReplica = component('MissingReplica', {
   group: z.string().describe('A shard id, or "controller"'),
   node: z.string(),
   since: timestamp,

@@ -8,7 +8,7 @@ const leaseId = z.string().regex(LEASE_ID, 'must be the id of a lease');
 
 const leaseList = component('LeaseList', {
   leases: z.array(
-    z.object({
+    component('ListedLease', {
       id: z.string(),
       ttl: z.string(),
       expires_in: z.int().describe('Milliseconds'),

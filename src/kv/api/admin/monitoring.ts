@@ -3,13 +3,13 @@
 import * as z from 'zod';
 import { EVENTS_KEPT, STATS_KEPT_S } from '../cluster-limits.js';
 import type { Routes } from './route.js';
-import { component, type Infer, integerIn, strings, timestamp } from './schemas.js';
+import { component, type Infer, integerIn, named, strings, timestamp } from './schemas.js';
 
 const latency = z.number().nullable().describe('Estimated from histogram buckets; null without requests');
-const requests = z.object({ per_s: z.number(), p50_ms: latency, p95_ms: latency, p99_ms: latency });
+const requests = component('RequestStats', { per_s: z.number(), p50_ms: latency, p95_ms: latency, p99_ms: latency });
 const missingNodes = strings.describe('Nodes that did not respond');
 
-const sample = z.object({
+const sample = component('StatsSample', {
   time: timestamp.describe('The end of the interval'),
   operations_per_s: z.number().describe('Key operations and transactions; each item of a batch counts'),
   errors_per_s: z.number().describe('Requests for keys that got status 429 or 5xx'),
@@ -36,9 +36,9 @@ const stats = component('Stats', {
   missing_nodes: missingNodes,
 });
 
-export const eventLevel = z.enum(['info', 'warn', 'error']);
+export const eventLevel = named('EventLevel', z.enum(['info', 'warn', 'error']));
 
-export const event = z.object({
+export const event = component('Event', {
   time: timestamp,
   level: eventLevel,
   message: z.string(),

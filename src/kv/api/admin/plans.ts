@@ -166,7 +166,7 @@ const clientLatency = component('ClientLatency', {
   missing_nodes: strings.describe('Nodes that did not respond, or that have started since the plan did'),
 });
 
-const history = z.array(z.object({ id: z.string(), state: z.string(), created: timestamp }));
+const history = z.array(component('PlanSummary', { id: z.string(), state: z.string(), created: timestamp }));
 
 export const plan = component('Plan', {
   id: z.string(),

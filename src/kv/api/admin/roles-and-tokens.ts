@@ -5,7 +5,7 @@ import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../cluster-limits.js';
 import { DURATION_PATTERN, parseDuration } from '../duration.js';
 import { idOfHash } from '../token.js';
 import type { Routes } from './route.js';
-import { boundedArray, component, type Infer, integerIn, keyEncoding, strings, timestamp } from './schemas.js';
+import { boundedArray, component, type Infer, integerIn, keyEncoding, named, strings, timestamp } from './schemas.js';
 
 const roleName = z
   .string()
@@ -13,20 +13,27 @@ const roleName = z
 const roleNames = boundedArray(roleName, 32);
 const tokenName = z.string().regex(/^[ -~]{1,128}$/, 'must be 1 to 128 printable ASCII characters');
 
-const grant = z
-  .strictObject({
-    prefix: z.string().describe('The empty prefix covers all keys'),
-    prefix_encoding: keyEncoding.exactOptional(),
-    access: z.enum(['read', 'readwrite']),
-  })
-  .refine(({ prefix, prefix_encoding }) => (decodeText(prefix, prefix_encoding)?.length ?? Infinity) <= KEY_BYTES_MAX, {
-    path: ['prefix'],
-    error: `must be valid in its encoding and at most ${KEY_BYTES_MAX} bytes`,
-  });
+const grant = named(
+  'Grant',
+  z
+    .strictObject({
+      prefix: z.string().describe('The empty prefix covers all keys'),
+      prefix_encoding: keyEncoding.exactOptional(),
+      access: z.enum(['read', 'readwrite']),
+    })
+    .refine(
+      ({ prefix, prefix_encoding }) => (decodeText(prefix, prefix_encoding)?.length ?? Infinity) <= KEY_BYTES_MAX,
+      {
+        path: ['prefix'],
+        error: `must be valid in its encoding and at most ${KEY_BYTES_MAX} bytes`,
+      },
+    ),
+);
 const grants = boundedArray(grant, 256);
 
-const limits = z
-  .strictObject({
+const limits = named(
+  'RoleLimits',
+  z.strictObject({
     requests_per_second: integerIn(1, 1e9)
       .exactOptional()
       .describe('Requests on keys; each operation of a batch counts'),
@@ -34,7 +41,8 @@ const limits = z
       .exactOptional()
       .describe('Memory for requests and unread responses'),
     watches: integerIn(0, 1e6).exactOptional().describe('Open watches'),
-  })
+  }),
+)
   .exactOptional()
   .describe("For each token on each node. The lowest value among a token's roles applies.");
 

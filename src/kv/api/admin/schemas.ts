@@ -10,11 +10,15 @@ type Immutable<T> = T extends Uint8Array ? T : { readonly [K in keyof T]: Immuta
 /** The named schemas of the OpenAPI document. */
 export const components = z.registry<{ id: string }>();
 
+/** Names a schema in the OpenAPI document. Generated clients use `id` as the name of its type. */
+export function named<Schema extends z.ZodType>(id: string, schema: Schema): Schema {
+  components.add(schema, { id });
+  return schema;
+}
+
 /** Declares an object schema that appears in the OpenAPI document under `id`. */
 export function component<Shape extends z.ZodRawShape>(id: string, shape: Shape): z.ZodObject<Shape> {
-  const schema = z.object(shape);
-  components.add(schema, { id });
-  return schema as z.ZodObject<Shape>;
+  return named(id, z.object(shape)) as z.ZodObject<Shape>;
 }
 
 /**
@@ -40,7 +44,7 @@ export const shardId = z
 export const strings = z.array(z.string());
 export const timestamp = z.string().meta({ format: 'date-time' });
 export const slotRanges = z.string().describe('Slot ranges, such as "0-99,200"');
-export const keyEncoding = z.enum(['utf8', 'base64']);
+export const keyEncoding = named('Encoding', z.enum(['utf8', 'base64']));
 
 /** A required key in a query: percent-encoded, or base64url if the request has `enc=b64url`. */
 export const keyBytes = z

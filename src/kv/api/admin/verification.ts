@@ -52,12 +52,12 @@ const replica = z.object({
 });
 
 const repair = z.discriminatedUnion('state', [
-  z.object({
+  component('StartedRepair', {
     state: z.literal('started'),
     node: z.string(),
     epoch: z.int().describe('Cluster status from this epoch on lists the rebuild until it ends'),
   }),
-  z.object({ state: z.literal('failed'), reason: z.string() }),
+  component('FailedRepair', { state: z.literal('failed'), reason: z.string() }),
 ]);
 
 const shard = component('VerifiedShard', {

@@ -2,21 +2,21 @@
 import * as z from 'zod';
 import type { Route } from '../../../api/admin/route.js';
 import { ADMIN_ROUTES } from '../../../api/admin/routes.js';
-import { binary, components } from '../../../api/admin/schemas.js';
+import { binary, component } from '../../../api/admin/schemas.js';
 import type { ErrorCode } from '../../../api/errors.js';
 import { dataOperations } from '../data/openapi.js';
 import {
-  componentUri,
-  embedded,
+  bytes,
   enc,
   json,
+  jsonBody,
   type Operation,
   parameters,
   problem,
   problems,
-  SCHEMA_OPTIONS,
   timeout,
 } from '../server/openapi-parts.js';
+import { componentSchemas } from '../server/openapi-schemas.js';
 import { hasKeyParameter } from './route-input.js';
 
 let document: object | undefined;
@@ -31,17 +31,17 @@ export function openApiDocument(): object {
       description:
         'Every response carries X-Quorate-Epoch and X-Quorate-Cluster; reads and writes also return X-Quorate-Session.',
     },
+    tags: [
+      { name: 'data', description: 'Keys, batches, transactions, watches, leases and locks' },
+      { name: 'admin', description: 'The state and the administration of the cluster' },
+      { name: 'node', description: 'Probes and metrics of the node that receives the request' },
+    ],
     paths: pathsOf([...dataOperations(), ...Object.entries(ADMIN_ROUTES).map(adminOperation), ...probeOperations()]),
     // The empty alternative stands for a node without authentication.
     security: [{ token: [] }, {}],
     components: { schemas: componentSchemas(), securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
   };
   return document;
-}
-
-function componentSchemas(): object {
-  const { schemas } = z.toJSONSchema(components, { ...SCHEMA_OPTIONS, uri: componentUri });
-  return Object.fromEntries(Object.entries(schemas).map(([id, schema]) => [id, embedded(schema)]));
 }
 
 const cluster = z.string().optional().describe('The id of the cluster that is meant. Another cluster responds 421');
@@ -70,8 +70,6 @@ function errorCodes(route: Route): ErrorCode[] {
   return ['invalid_body', 'not_found', 'conflict', 'upgrade_required', 'plan_impossible', 'outcome_unknown'];
 }
 
-const bytes = (description: string): object => json(description, binary, 'application/octet-stream');
-
 function adminOperation([operationId, route]: [string, Route]): Operation {
   const { method, path, summary, params, query, body, upload, response, status = 200, errors = {} } = route;
   const success = response === binary ? bytes('Success') : json(status === 202 ? 'Started' : 'Success', response);
@@ -90,11 +88,15 @@ function adminOperation([operationId, route]: [string, Route]): Operation {
       ...parameters('query', { ...query?.shape, ...(hasKeyParameter(route) ? { enc } : {}), timeout }),
     ],
     requestBody: upload
-      ? bytes(`At most ${upload.maxBytes} bytes`)
-      : body && { ...json('Unknown fields are rejected', body), required: !body.safeParse({}).success },
+      ? { ...bytes(`At most ${upload.maxBytes} bytes`), required: true }
+      : jsonBody('Unknown fields are rejected', body),
     responses: { ...problems(errorCodes(route)), ...responses },
   };
 }
+
+const liveness = component('Liveness', { status: z.string() });
+const check = component('ReadinessCheck', { name: z.string(), ok: z.boolean(), detail: z.string() });
+const readiness = component('Readiness', { ready: z.boolean(), checks: z.array(check).optional() });
 
 function probeOperations(): Operation[] {
   const probe = (operationId: string, path: string, summary: string, responses: object, query = {}): Operation => ({
@@ -112,12 +114,11 @@ function probeOperations(): Operation[] {
       421: problem('`wrong_cluster`'),
     },
   });
-  const live = { 200: json('The process is running', z.object({ status: z.string() })) };
-  const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })).optional();
-  const ready = { 200: json('Ready', z.object({ ready: z.boolean(), checks })), 503: problem('Not ready') };
+  const live = { 200: json('The process is running', liveness) };
+  const ready = { 200: json('Ready', readiness), 503: problem('Not ready') };
   const serving = z.boolean().optional().describe('Ignore the state of the replicas');
   const verbose = z.boolean().optional().describe('List the individual checks');
-  const metrics = { 200: { description: 'Text exposition format', content: { 'text/plain': {} } } };
+  const metrics = { 200: json('Text exposition format', z.string(), 'text/plain') };
   return [
     probe('livez', '/livez', 'Liveness probe', live),
     probe('readyz', '/readyz', 'Readiness probe', ready, { verbose, serving }),

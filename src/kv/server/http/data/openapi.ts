@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { KEY_CHARS_MAX } from '../../../api/cluster-limits.js';
 import { SESSION_TOKEN } from '../../../api/session-token.js';
 import { OMIT_PATTERN } from '../server/omitted-headers.js';
-import { json, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
+import { bytes, jsonBody, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
 import type { DataRoute } from './route.js';
 import { DATA_ROUTES } from './routes.js';
 
@@ -17,12 +17,8 @@ function pathParameters({ path }: DataRoute): Record<string, z.ZodType> {
 }
 
 function requestBody({ body }: DataRoute): object | undefined {
-  if (body !== 'value') return body && { ...json('At most 4 MiB', body), required: !body.safeParse({}).success };
-  const bytes = { schema: { type: 'string', format: 'binary' } };
-  return {
-    description: 'The value, at most limits.value_bytes (default 1 MiB). Its Content-Type is stored with it',
-    content: { 'application/octet-stream': bytes, '*/*': bytes },
-  };
+  if (body !== 'value') return jsonBody('At most 4 MiB', body);
+  return { ...bytes('The value, at most limits.value_bytes (default 1 MiB)'), required: true };
 }
 
 function errorResponses({ body, errors }: DataRoute): object {

@@ -1,7 +1,7 @@
 /** The route `/v1/batch`: independent operations, each with its own result. */
 import * as z from 'zod';
 import { toRun } from '../../../api/access.js';
-import { boundedArray, component, components } from '../../../api/admin/schemas.js';
+import { boundedArray, component, named } from '../../../api/admin/schemas.js';
 import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
 import type { KvOutcome } from '../../../api/index.js';
 import { batchOpSchema, opResultSchema } from '../../../api/ops.js';
@@ -12,7 +12,7 @@ import { json, READ_QUERY } from '../server/openapi-parts.js';
 import { jsonResponse } from '../server/response.js';
 import { parseReadMode } from './request.js';
 
-const batch = z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }).register(components, { id: 'Batch' });
+const batch = named('Batch', z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }));
 const batchResults = component('BatchResults', { results: z.array(opResultSchema) });
 
 /** Ignoring one of these would silently drop the protection that the client asked for. */

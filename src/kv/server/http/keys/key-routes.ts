@@ -1,13 +1,14 @@
 /** The routes of `/v1/kv/{key}`. */
 import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
-import { component } from '../../../api/admin/schemas.js';
+import { component, integerIn } from '../../../api/admin/schemas.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../../api/allowance.js';
+import { CONTENT_TYPE, EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
 import { INT64_PATTERN } from '../../../api/counter.js';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
 import { expiryFields, itemSchema, revision } from '../../../api/ops.js';
 import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.js';
-import { enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
+import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
 import { withIdempotency } from './fingerprint.js';
 import { renderKvOutcome } from './key-response.js';
 import { parseRead, parseUpdate, parseWrite } from './request.js';
@@ -15,13 +16,15 @@ import { parseRead, parseUpdate, parseWrite } from './request.js';
 const written = itemSchema.pick({ key: true, key_encoding: true, revision: true }).shape;
 const stored = component('Stored', { ...written, version: z.int(), shard: z.string() });
 const deleted = component('Deleted', { ...written, deleted: z.literal(true) });
-const int64 = z.string().regex(INT64_PATTERN).optional();
 const updated = component('Updated', {
-  value: int64.describe('The sum, for op=incr'),
+  value: z.string().regex(INT64_PATTERN).optional().describe('The sum, for op=incr'),
   revision,
   version: z.int(),
   expires_in: z.int().optional().describe('For op=incr on a key that expires: the remaining milliseconds'),
 });
+
+/** In JSON, this is a number or a string. A query has no such difference, and generators handle a single type better. */
+const expiresAt = integerIn(1, EXPIRES_AT_MAX).optional().describe(expiryFields.put.expires_at.description!);
 
 const ETAG = { ETag: z.string().describe('The revision, in quotes') };
 const RECORD_HEADERS = {
@@ -32,15 +35,19 @@ const RECORD_HEADERS = {
   'X-Quorate-Lease': z.string().optional(),
 };
 const NO_FORWARD = {
-  'X-Quorate-No-Forward': z.enum(['0', '1']).optional().describe('`1`: fail with wrong_shard instead of forwarding'),
+  'X-Quorate-No-Forward': z
+    .string()
+    .regex(/^[01]$/)
+    .optional()
+    .describe('`1`: fail with wrong_shard instead of forwarding'),
 };
 const WRITE_HEADERS = {
   'If-Match': z
     .string()
     .regex(/^(\*|"(0|[1-9][0-9]*)")$/)
     .optional()
-    .describe('The required revision; `*`: any'),
-  'If-None-Match': z.literal('*').optional().describe('The key must not exist'),
+    .describe('The required revision, in double quotes like an ETag; `*`: any'),
+  'If-None-Match': z.string().regex(/^\*$/).optional().describe('`*`: the key must not exist'),
   ...IDEMPOTENCY_HEADER,
   ...NO_FORWARD,
 };
@@ -61,12 +68,12 @@ function read(kv: KvService, request: KvRequest, { context, respond }: RouteCall
   const send = (outcome: KvOutcome): void => respond(renderKvOutcome(request.key, outcome, kv.epoch(), ifNoneMatch));
   const startMs = performance.now();
   kv.execute(request, context, (outcome) => {
-    const bytes = outcome.kind === 'found' ? outcome.value.length : 0;
-    if (bytes <= UNCOUNTED_BYTES) return send(outcome);
+    const size = outcome.kind === 'found' ? outcome.value.length : 0;
+    if (size <= UNCOUNTED_BYTES) return send(outcome);
     const hold = (context.allowance ?? UNLIMITED).hold('get');
-    if (hold.trySet(bytes)) return send(outcome);
+    if (hold.trySet(size)) return send(outcome);
     const leftMs = (): number => Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
-    void hold.reserve(bytes, leftMs() / 2).then((hasMemory) => {
+    void hold.reserve(size, leftMs() / 2).then((hasMemory) => {
       if (hasMemory) kv.execute(request, { ...context, timeoutMs: leftMs() }, send);
       else send({ kind: 'failed', error: OVER_BUDGET });
     });
@@ -83,7 +90,7 @@ const get = defineRoute({
   responses() {
     const headers = responseHeaders(RECORD_HEADERS);
     return {
-      200: { description: 'The value, with its stored Content-Type', headers, content: { '*/*': {} } },
+      200: { ...bytes('The value, with its stored Content-Type', '*/*'), headers },
       304: { description: 'If-None-Match matches', headers },
     };
   },
@@ -100,7 +107,12 @@ const put = defineRoute({
   method: 'PUT',
   path: KEY_PATH,
   summary: 'Store a value',
-  query: { enc, ...expiryFields.put },
+  query: {
+    enc,
+    ...expiryFields.put,
+    expires_at: expiresAt,
+    content_type: z.string().regex(CONTENT_TYPE).optional().describe('Stored with the value instead of Content-Type'),
+  },
   headers: WRITE_HEADERS,
   body: 'value',
   responses: () => ({ 200: tagged(json('Replaced', stored)), 201: tagged(json('Created', stored)) }),
@@ -131,9 +143,9 @@ const update = defineRoute({
   query: {
     enc,
     op: z.enum(['incr', 'touch']),
-    by: int64.describe('For incr: a 64-bit integer; default 1'),
+    by: z.int().optional().describe('For incr; default 1'),
     ttl: expiryFields.touch.ttl.describe('At most 36500d. For touch also `none`; incr applies it only to a new key'),
-    expires_at: expiryFields.touch.expires_at,
+    expires_at: expiresAt,
   },
   headers: WRITE_HEADERS,
   body: z.strictObject({}, 'the body must be empty; op, by and ttl are query parameters'),

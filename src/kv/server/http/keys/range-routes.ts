@@ -1,7 +1,7 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
-import { component, components, integerIn } from '../../../api/admin/schemas.js';
+import { component, integerIn, named } from '../../../api/admin/schemas.js';
 import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
 import type { ListOutcome } from '../../../api/index.js';
 import { itemSchema } from '../../../api/ops.js';
@@ -17,7 +17,7 @@ const text = (description: string) => z.string().optional().describe(description
 
 const page = component('Page', { items: z.array(itemSchema), cursor: text('Absent on the last page') });
 const count = component('Count', { count: z.int(), cursor: text('Present if more keys remain to be counted') });
-const pageOrCount = z.union([page, count]).register(components, { id: 'PageOrCount' });
+const pageOrCount = named('PageOrCount', z.union([page, count]));
 const deletedKeys = component('DeletedKeys', { deleted: z.int(), more: z.boolean().describe('Repeat the request') });
 
 const EMPTY_PAGE: ListOutcome = { kind: 'page', items: [], next: null };

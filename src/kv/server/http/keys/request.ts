@@ -84,7 +84,10 @@ export function parseWrite(head: RequestHead, kind: 'put' | 'incr' | 'touch' = '
   if (!condition.ok) return condition;
   const idempotencyKey = parseIdempotencyKey(head.headers, head.idempotencyScope);
   if (!idempotencyKey.ok) return idempotencyKey;
-  const contentType = parseContentType(head.headers);
+  // Generated clients always send the one Content-Type that the OpenAPI document names, so a parameter overrides it.
+  const override = textParameter(head.query, 'content_type');
+  if (!override.ok) return override;
+  const contentType = parseContentType(override.value ?? headerText(head.headers, 'content-type'));
   if (!contentType.ok) return contentType;
   return ok({
     key: decoded.key,

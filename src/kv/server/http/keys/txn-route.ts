@@ -1,10 +1,9 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
 import { type Requirement, toRead, toRun } from '../../../api/access.js';
-import { boundedArray, component, components } from '../../../api/admin/schemas.js';
+import { boundedArray, component, named } from '../../../api/admin/schemas.js';
 import { UNLIMITED } from '../../../api/allowance.js';
 import {
-  IDEMPOTENCY_KEY,
   TXN_JSON_VALUES_MAX,
   TXN_KEYS_MAX,
   TXN_LIST_MAX,
@@ -19,7 +18,7 @@ import { fail, ok, type Result } from '../../../api/result.js';
 import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';
 import { waitForRoom } from '../data/wait-for-room.js';
-import { json } from '../server/openapi-parts.js';
+import { IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.js';
 import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
 import { txnFingerprint } from './fingerprint.js';
@@ -29,18 +28,30 @@ const FEW_KEYS = 8;
 const BYTES_PER_KEY = 128 * 1024;
 const RECENT_FACTOR = 32;
 
-const compareSchema = z
-  .union(
+const compareSchema = named(
+  'Compare',
+  z.union(
     [
-      z.strictObject({ ...keyFields, revision: revisionInput.describe('A missing key has revision 0') }),
-      z.strictObject({ ...keyFields, exists: z.boolean() }),
-      z.strictObject({ ...keyFields, ...valueFields }),
+      named(
+        'CompareRevision',
+        z.strictObject({ ...keyFields, revision: revisionInput.describe('A missing key has revision 0') }),
+      ),
+      named('CompareExists', z.strictObject({ ...keyFields, exists: z.boolean() })),
+      named('CompareValue', z.strictObject({ ...keyFields, ...valueFields })),
     ],
     'must have a key and exactly one of revision, exists and value',
-  )
-  .register(components, { id: 'Compare' });
+  ),
+);
 
 const branchSchema = boundedArray(opSchema, TXN_LIST_MAX).optional();
+const txnSchema = named(
+  'Txn',
+  z.strictObject({
+    compare: boundedArray(compareSchema, TXN_LIST_MAX).optional(),
+    success: branchSchema,
+    failure: branchSchema,
+  }),
+);
 const txnResults = component('TxnResults', { succeeded: z.boolean(), results: z.array(opResultSchema) });
 
 type ParsedTxn = Pick<TxnRequest, 'compare' | 'idempotency' | 'limitsStoredBytes'> &
@@ -52,12 +63,8 @@ export const txnRoute = defineRoute({
   path: '/v1/txn',
   summary: `Compare, then run one of two branches atomically, on up to ${TXN_KEYS_MAX} keys of any shards`,
   query: {},
-  headers: { 'Idempotency-Key': z.string().regex(IDEMPOTENCY_KEY) },
-  body: z.strictObject({
-    compare: boundedArray(compareSchema, TXN_LIST_MAX).optional(),
-    success: branchSchema,
-    failure: branchSchema,
-  }),
+  headers: IDEMPOTENCY_HEADER,
+  body: txnSchema,
   jsonValuesMax: TXN_JSON_VALUES_MAX,
   responses: () => ({ 200: json('Whether all comparisons held, and the results of the branch taken', txnResults) }),
   errors: [

@@ -1,10 +1,11 @@
 /** Builders for the parameters and responses of the OpenAPI document. */
 import * as z from 'zod';
-import { components } from '../../../api/admin/schemas.js';
+import { binary, named } from '../../../api/admin/schemas.js';
 import { IDEMPOTENCY_KEY } from '../../../api/cluster-limits.js';
 import { DURATION_PATTERN } from '../../../api/duration.js';
 import { ERRORS, type ErrorCode } from '../../../api/errors.js';
 import { problemSchema } from '../../../api/ops.js';
+import { jsonSchema } from './openapi-schemas.js';
 
 /** An OpenAPI operation object, with its place in the document. */
 export interface Operation {
@@ -19,25 +20,10 @@ export interface Operation {
   readonly responses: Readonly<Record<number, object>>;
 }
 
-/** Input mode leaves response objects open, so that adding a field does not break generated clients. */
-export const SCHEMA_OPTIONS = { io: 'input', unrepresentable: 'any' } as const;
-
-export const componentUri = (id: string): string => `#/components/schemas/${id}`;
-
-/** Removes the keywords that belong only at the root of a standalone schema. */
-export const embedded = ({ $schema, $id, ...schema }: z.core.JSONSchema.BaseSchema): object => schema;
-
-/** Converts a schema to JSON Schema, or to a reference if it is a component. */
-function jsonSchema(schema: z.ZodType): object {
-  const id = components.get(schema)?.id;
-  return id === undefined ? embedded(z.toJSONSchema(schema, SCHEMA_OPTIONS)) : { $ref: componentUri(id) };
+function field(schema: z.ZodType): object {
+  const { description, ...rest } = jsonSchema(schema);
+  return { required: !schema.safeParse(undefined).success, description, schema: rest };
 }
-
-const field = (schema: z.ZodType): object => ({
-  required: !schema.safeParse(undefined).success,
-  description: schema.description,
-  schema: jsonSchema(schema),
-});
 
 export function parameters(location: 'path' | 'query' | 'header', shape: Record<string, z.ZodType> = {}): object[] {
   return Object.entries(shape).map(([name, schema]) => ({ name, in: location, ...field(schema) }));
@@ -51,16 +37,35 @@ export function json(description: string, schema: z.ZodType, mediaType = 'applic
   return { description, content: { [mediaType]: { schema: jsonSchema(schema) } } };
 }
 
+/**
+ * A body of raw bytes. Generated clients handle only `application/octet-stream` as bytes, so that comes first.
+ *
+ * @param otherTypes the media types that the body may have instead
+ */
+export function bytes(description: string, ...otherTypes: string[]): object {
+  const types = ['application/octet-stream', ...otherTypes];
+  return { description, content: Object.fromEntries(types.map((type) => [type, { schema: jsonSchema(binary) }])) };
+}
+
+/** Returns a JSON request body, or undefined if the schema has no fields. */
+export function jsonBody(description: string, schema: z.ZodType | undefined): object | undefined {
+  if (schema === undefined || (schema instanceof z.ZodObject && Object.keys(schema.shape).length === 0))
+    return undefined;
+  return { ...json(description, schema), required: !schema.safeParse({}).success };
+}
+
 export const duration = z.string().regex(DURATION_PATTERN).optional();
 export const timeout = z
   .string()
   .regex(/^(([1-9][0-9]{0,3}|[1-5][0-9]{4}|60000)ms|([1-9]|[1-5][0-9]|60)s|1m)$/)
   .optional()
   .describe('How long the request may wait; default 8s, at most 60s');
-export const enc = z.literal('b64url').optional().describe('Keys in the path and query are base64url');
+export const enc = named('UrlEncoding', z.enum(['b64url']))
+  .optional()
+  .describe('Keys in the path and query are base64url');
 
 export const READ_QUERY = {
-  consistency: z.enum(['linearizable', 'session', 'stale']).default('linearizable'),
+  consistency: named('Consistency', z.enum(['linearizable', 'session', 'stale'])).default('linearizable'),
   max_staleness: duration.describe('Maximum staleness, with consistency=stale'),
 };
 export const IDEMPOTENCY_HEADER = {

@@ -47,8 +47,7 @@ export function revisionCondition(revision: number): Condition {
   return { kind: 'revision', revision: Math.min(revision, Number.MAX_SAFE_INTEGER) };
 }
 
-/** The value is null if the header is absent. */
-/** Returns the key with `scope` before it. */
+/** Returns the key with `scope` before it. The value is null if the header is absent. */
 export function parseIdempotencyKey(headers: RequestHeaders, scope: string): Parsed<string | null> {
   const key = headerText(headers, 'idempotency-key');
   if (key === undefined) return { ok: true, value: null };
@@ -56,8 +55,7 @@ export function parseIdempotencyKey(headers: RequestHeaders, scope: string): Par
   return fail('invalid_argument', 'Idempotency-Key must be 1 to 128 visible ASCII characters');
 }
 
-export function parseContentType(headers: RequestHeaders): Parsed<string> {
-  const type = headerText(headers, 'content-type');
+export function parseContentType(type: string | undefined): Parsed<string> {
   if (type === undefined || type === '') return { ok: true, value: CONTENT_TYPE_DEFAULT };
   if (!CONTENT_TYPE.test(type)) {
     return fail('invalid_argument', 'Content-Type must be at most 256 visible ASCII characters');

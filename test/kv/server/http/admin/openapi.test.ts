@@ -65,6 +65,20 @@ it('lists the statuses of a write', () => {
   expect(statuses).toBe('200 201 400 401 403 404 409 412 413 414 415 421 429 500 503 504');
 });
 
+it('has no keyword that generators turn into wrong code', () => {
+  expect(text).not.toMatch(/"default":|"const":true|9007199254740991/);
+});
+
+it('refers to components from the schemas of an operation', () => {
+  const { grants } = paths['/v1/admin/roles/{name}'].put.requestBody.content['application/json'].schema.properties;
+  expect(grants.items).toEqual({ $ref: '#/components/schemas/Grant' });
+  expect(components.schemas.Encoding).toEqual({ type: 'string', enum: ['utf8', 'base64'] });
+});
+
+it('requires no header', () => {
+  expect(text).not.toContain('"in":"header","required":true');
+});
+
 it('has no error with status 501', () => {
   expect(Object.values(ERRORS).map(({ status }) => status)).not.toContain(501);
 });

@@ -46,6 +46,13 @@ describe('PUT', () => {
     expect(replaced.json()).toMatchObject({ revision: '2', version: 2 });
   });
 
+  it('prefers the parameter content_type to the header, and validates it', async () => {
+    const request = { body: 'v', headers: { 'Content-Type': 'application/octet-stream' } };
+    await api.call('PUT', '/v1/kv/a?content_type=image/svg%2Bxml', request);
+    expect(lastRequest()).toMatchObject({ contentType: 'image/svg+xml' });
+    expect((await api.call('PUT', '/v1/kv/a?content_type=a%0D%0Ab', request)).status).toBe(400);
+  });
+
   it('stores an empty value, with and without a Content-Length', async () => {
     expect((await api.call('PUT', '/v1/kv/a', { body: '' })).status).toBe(201);
     const reply = await api.call('GET', '/v1/kv/a');
