@@ -1,0 +1,75 @@
+"""Counts to 20 under a lock, while a watch keeps a copy of the keys. Stop a node meanwhile: no step is lost or repeated."""
+
+import os
+import threading
+import time
+import uuid
+
+from quorate import Client
+
+LOCK = "example/lock"
+PREFIX = f"example/{uuid.uuid4().hex}/"
+STEPS = 20
+
+client = Client(
+    os.environ.get("QUORATE_ENDPOINTS", "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003").split(","),
+    token=os.environ.get("QUORATE_TOKEN"),
+    ca_file=os.environ.get("QUORATE_CA"),
+)
+
+
+def say(line):
+    # A single write, so that the lines of two threads do not mix.
+    print(f"{line}\n", end="", flush=True)
+
+
+def follow():
+    copy = {}
+    for event, data in client.watch(PREFIX):
+        if event == "put":
+            # A binary value has `encoding: base64`, and a changed one above 4 KiB must be read with GET.
+            copy[data["key"].removeprefix(PREFIX)] = data.get("value")
+        elif event in ("delete", "expire"):
+            copy.pop(data["key"].removeprefix(PREFIX), None)
+        elif event == "reset":
+            copy.clear()
+        else:
+            continue
+        say("watch: " + " ".join(f"{key}={value}" for key, value in sorted(copy.items())))
+        if copy.get("count") == str(STEPS) and "name" in copy:
+            return
+
+
+def increment(token):
+    """Returns the new count, or None if the token is no longer that of the lock's holder."""
+    txn = {
+        "compare": [{"key": LOCK, "revision": token}],
+        "success": [{"op": "incr", "key": PREFIX + "count", "ttl": "10m"}],
+    }
+    result = client.request("POST", "/v1/txn", json=txn).json()
+    return result["results"][0]["value"] if result["succeeded"] else None
+
+
+def main():
+    headers = {"Content-Type": "text/plain; charset=utf-8"}
+    client.request("PUT", f"/v1/kv/{PREFIX}name", params={"ttl": "10m"}, headers=headers, data="Zoë".encode())
+    say("name: " + client.request("GET", f"/v1/kv/{PREFIX}name").text)
+
+    watcher = threading.Thread(target=follow, daemon=True)
+    watcher.start()
+
+    with client.lock(LOCK) as token:
+        say("holding the lock")
+        for _ in range(STEPS):
+            count = increment(token)
+            if count is None:
+                raise SystemExit("lost the lock")
+            time.sleep(0.2)
+        say(f"counted to {count}")
+
+    say("write by a former holder: " + ("accepted" if increment(token) else "rejected"))
+    watcher.join()
+
+
+if __name__ == "__main__":
+    main()

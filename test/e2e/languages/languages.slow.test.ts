@@ -1,0 +1,77 @@
+/** Uses a real cluster from Python and Go: through a client generated from `/openapi.json`, and with the examples. */
+import { execFile, spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { LocalCluster, until } from '../support/local-cluster.js';
+import { FaultyProxy } from './faulty-proxy.js';
+
+const PYTHON = process.env['E2E_PYTHON'] ?? 'python3';
+const EXAMPLES = join(import.meta.dirname, '../../../examples');
+const NEEDS_PYTHON = 'needs E2E_PYTHON with the packages of test/e2e/languages/requirements.txt';
+const ENVIRONMENT = { ...process.env, NO_PROXY: '127.0.0.1', PYTHONDONTWRITEBYTECODE: '1', PYTHONUTF8: '1' };
+const run = promisify(execFile);
+const lacks = (module: string): boolean => spawnSync(PYTHON, ['-c', `import ${module}`]).status !== 0;
+
+let cluster: LocalCluster;
+
+vi.setConfig({ testTimeout: 120_000 });
+beforeAll(async () => {
+  cluster = await LocalCluster.start();
+}, 60_000);
+afterAll(() => cluster.close());
+
+it('generates a Python client without warnings, which works with binary and text values', async ({ skip, signal }) => {
+  skip(lacks('openapi_python_client, requests'), NEEDS_PYTHON);
+  const url = cluster.endpoints[0]!;
+  // The generator formats its output with ruff, and warns if that is not on the PATH.
+  const scripts = await run(PYTHON, ['-c', 'import sysconfig; print(sysconfig.get_path("scripts"))']);
+  const env = { ...ENVIRONMENT, PATH: `${scripts.stdout.trim()}:${process.env['PATH']}`, PYTHONPATH: cluster.dir };
+  const options = { cwd: cluster.dir, env, signal };
+  const flags = [`--url=${url}/openapi.json`, '--meta=none', '--output-path=quorate_api', '--fail-on-warning'];
+  const { stdout, stderr } = await run(PYTHON, ['-m', 'openapi_python_client', 'generate', ...flags], options);
+  expect(stdout + stderr).not.toMatch(/warning/i);
+  expect((await run(PYTHON, [join(import.meta.dirname, 'generated-client.py'), url], options)).stdout).toBe('ok\n');
+});
+
+/** Runs an example behind a `FaultyProxy`, and kills the node that serves its watch while it counts. */
+async function expectExampleToSurvive(command: string, args: string[], signal: AbortSignal): Promise<void> {
+  for (const node of cluster.nodes) await cluster.whenReady(node);
+  const proxy = await FaultyProxy.start(cluster.nodes);
+  onTestFinished(() => proxy.close());
+  const env = { ...ENVIRONMENT, QUORATE_ENDPOINTS: proxy.endpoints.join(',') };
+  const running = run(command, args, { env, signal });
+  let output = '';
+  running.child.stdout!.on('data', (text) => (output += text));
+  await Promise.race([running, until('the count to reach 5', 60_000, async () => /count=([5-9]|\d\d)/.test(output))]);
+  await cluster.kill(proxy.watches.at(-1)!.node);
+
+  const lines = (await running).stdout.trimEnd().split('\n');
+  expect(lines.filter((line) => !line.startsWith('watch:'))).toEqual([
+    'name: Zoë',
+    'holding the lock',
+    'counted to 20',
+    'write by a former holder: rejected',
+  ]);
+  expect(proxy.renewals).toBeGreaterThan(0);
+
+  const copies = lines.filter((line) => line.startsWith('watch:')).map((line) => line.slice('watch:'.length).trim());
+  expect(copies.slice(0, 4)).toEqual(['expired=x', '', 'interrupted=x', '']);
+  expect(copies.slice(-15)).toEqual(Array.from({ length: 15 }, (_, i) => `count=${i + 6} name=Zoë`));
+  const cursors = proxy.watches.map(({ cursor }) => cursor);
+  expect(cursors.slice(0, 4)).toEqual(['', 'expired', '', expect.stringMatching(/\./)]);
+}
+
+it('runs the Python example through lost responses, resets and the death of a node', async ({ skip, signal }) => {
+  skip(lacks('requests'), NEEDS_PYTHON);
+  await expectExampleToSurvive(PYTHON, [join(EXAMPLES, 'python/main.py')], signal);
+});
+
+// The first run compiles the standard library.
+it('runs the Go example through the same failures', { timeout: 300_000 }, async ({ skip, signal }) => {
+  skip(spawnSync('go', ['version']).status !== 0, 'needs Go');
+  const program = join(cluster.dir, 'example');
+  const env = { ...process.env, CGO_ENABLED: '0' };
+  await run('go', ['build', '-buildvcs=false', '-o', program], { cwd: join(EXAMPLES, 'go'), env, signal });
+  await expectExampleToSurvive(program, [], signal);
+});
