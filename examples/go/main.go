@@ -121,15 +121,22 @@ func follow(ctx context.Context, client *Client) error {
 
 func clientFromEnvironment() *Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
+	scheme := "http://"
 	if file := os.Getenv("QUORATE_CA"); file != "" {
+		scheme = "https://"
 		pem, err := os.ReadFile(file)
 		check(err)
 		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
 		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem)
 	}
-	endpoints := cmp.Or(os.Getenv("QUORATE_ENDPOINTS"), "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003")
+	endpoints := strings.Split(cmp.Or(os.Getenv("QUORATE_ENDPOINTS"), "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"), ",")
+	for i, endpoint := range endpoints {
+		if !strings.Contains(endpoint, "://") {
+			endpoints[i] = scheme + endpoint
+		}
+	}
 	return &Client{
-		Endpoints: strings.Split(endpoints, ","),
+		Endpoints: endpoints,
 		Token:     os.Getenv("QUORATE_TOKEN"),
 		HTTP:      &http.Client{Transport: transport},
 	}

@@ -10,12 +10,9 @@ from quorate import Client
 LOCK = "example/lock"
 PREFIX = f"example/{uuid.uuid4().hex}/"
 STEPS = 20
+ENDPOINTS = os.environ.get("QUORATE_ENDPOINTS", "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003").split(",")
 
-client = Client(
-    os.environ.get("QUORATE_ENDPOINTS", "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003").split(","),
-    token=os.environ.get("QUORATE_TOKEN"),
-    ca_file=os.environ.get("QUORATE_CA"),
-)
+client = Client(ENDPOINTS, token=os.environ.get("QUORATE_TOKEN"), ca_file=os.environ.get("QUORATE_CA"))
 
 
 def say(line):

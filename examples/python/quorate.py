@@ -28,7 +28,8 @@ class QuorateError(Exception):
 
 class Client:
     def __init__(self, endpoints, token=None, ca_file=None):
-        self.endpoints = endpoints
+        scheme = "https://" if ca_file else "http://"
+        self.endpoints = [url if "://" in url else scheme + url for url in endpoints]
         self.current = 0
         self.verify = ca_file or True
         self.session = requests.Session()
