@@ -1,6 +1,7 @@
 /** Elects one of two workers. When the leader dies, the other takes over and the old leader's writes are rejected. */
-import { QuorateClient } from 'quorate';
+
 import { startCluster } from 'quorate/embedded';
+import { QuorateClient } from 'quorate-client';
 
 const cluster = await startCluster();
 

@@ -1,6 +1,7 @@
 /** Instances register under a lease, and a consumer follows the live ones. One shuts down, and one crashes. */
-import { QuorateClient } from 'quorate';
+
 import { startCluster } from 'quorate/embedded';
+import { QuorateClient } from 'quorate-client';
 
 const cluster = await startCluster();
 

@@ -12,12 +12,11 @@ const ROOT = join(import.meta.dirname, '../..');
 const OUT = join(ROOT, 'dist', 'kv', 'lib');
 const BIN = join(ROOT, 'dist', 'kv', 'cli');
 
-/** Gives `quorate/embedded` the client that applications import, so that `instanceof` works on its errors. */
 const sharedClient: Plugin = {
   name: 'shared-client',
   setup: ({ onResolve }) =>
     onResolve({ filter: /\/client\/index\.js$/ }, ({ resolveDir }) =>
-      resolveDir.endsWith('embedded') ? { path: 'quorate', external: true } : undefined,
+      resolveDir.endsWith('embedded') ? { path: join(import.meta.dirname, 'installed-client.ts') } : undefined,
     ),
 };
 

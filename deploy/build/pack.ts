@@ -35,27 +35,17 @@ const server = {
   ...published,
   // The lock file does not apply to an installed package, and every node should run the versions that were tested.
   dependencies: Object.fromEntries(Object.keys(root.dependencies).map((name) => [name, installedVersion(name)])),
+  // Lets `quorate/embedded` find the application's client under package managers that isolate packages.
+  peerDependencies: { 'quorate-client': '*' },
+  peerDependenciesMeta: { 'quorate-client': { optional: true } },
 };
 
-const { version, license, type, engines, main } = root;
-const client = {
-  name: 'quorate-client',
-  description: 'The client for Quorate, a sharded, strongly consistent key-value store',
-  version,
-  license,
-  type,
-  engines,
-  main,
-  sideEffects: false,
-  exports: { '.': root.exports['.'] },
-  // Only the declarations import these.
-  dependencies: { '@types/node': '>=20', zod: root.dependencies.zod },
-};
+const client = JSON.parse(readFileSync(join(ROOT, 'dist/kv/client/package.json'), 'utf8'));
 
 mkdirSync(OUT, { recursive: true });
 const packages = await Promise.all([
   pack(server, unmoved('dist', 'deploy', 'README.md', 'CHANGELOG.md', 'LICENSE')),
-  pack(client, { ...unmoved('dist/kv/client', 'dist/kv/api', 'dist/cjs', 'LICENSE'), 'README.md': 'docs/client.md' }),
+  pack(client, { '.': 'dist/kv/client', LICENSE: 'LICENSE', 'README.md': 'docs/client.md' }),
 ]);
 
 const sha256 = (name: string): string =>

@@ -1,5 +1,5 @@
 /** Packs the client, installs it in an empty project and uses it from Node.js, TypeScript, bundles and a browser. */
-import { readdirSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
@@ -39,13 +39,31 @@ const MISTYPED = `
   new QuorateClient({ endpoints: [] }).put('k', {});
   // @ts-expect-error
   new QuorateClient({ endpoints: [] }).cluster().then((view) => view.epoch.length);`;
+const BUFFER = `
+  const result = await new QuorateClient({ endpoints: [] }).get('k');
+  const value: Buffer = result!.value;
+  // @ts-expect-error
+  result!.value.missing;`;
+const SAME = `
+  import type * as Packed from 'quorate-client';
+  import type * as Source from '${ROOT}/src/kv/client/index.js';
+  type Packs = { [Op in Packed.AdminOperation]: [Packed.AdminRequest<Op>, Packed.AdminResponse<Op>] };
+  type Sources = { [Op in Source.AdminOperation]: [Source.AdminRequest<Op>, Source.AdminResponse<Op>] };
+  const toSource = (packed: [Packs, Packed.ErrorCode, Packed.TxnJson]): [Sources, Source.ErrorCode, Source.TxnJson] => packed;
+  const toPacked = (source: ReturnType<typeof toSource>): Parameters<typeof toSource>[0] => source;`;
+const NODE_TYPES = `--typeRoots ${ROOT}/node_modules/@types --types node`;
 const FILES = {
   'package.json': '{}',
   'app.mjs': IMPORT + APP,
   'app.cjs': `const { QuorateClient, QuorateError } = require('quorate-client');${APP}`,
   'typed.mts': IMPORT + APP + MISTYPED,
   'typed.cts': IMPORT + APP + MISTYPED,
+  'buffer.mts': IMPORT + BUFFER,
+  'same.mts': SAME,
 };
+
+const typeCheck = (flags: string): Promise<string> =>
+  project.run(join(ROOT, 'node_modules/.bin/tsc'), ...`--noEmit --strict --target es2022 ${flags}`.split(' '));
 
 async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Promise<string> {
   const outfile = project.path(`${platform}.${format === 'esm' ? 'mjs' : 'cjs'}`);
@@ -63,7 +81,8 @@ async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Prom
 beforeAll(async () => {
   for (const [name, text] of Object.entries(FILES)) writeFileSync(project.path(name), text);
   await project.pack();
-  project.install('quorate-client');
+  // Succeeds offline only as long as the package has no dependencies.
+  await project.run('npm', 'install', '--offline', '--cache=.cache', project.tarball('quorate-client'));
 }, 60_000);
 
 afterAll(() => {
@@ -72,18 +91,26 @@ afterAll(() => {
   return cluster.close();
 });
 
-test('installs nothing of the server', () => {
-  expect(project.dependenciesOf('quorate-client')).toEqual(['@types/node', 'zod']);
-  expect(readdirSync(project.path('node_modules/quorate-client/dist/kv'))).toEqual(['api', 'client']);
+test('takes less than 3 MB with its dependencies', async () => {
+  const kibibytes = Number.parseInt(await project.run('du', '-skL', 'node_modules'), 10);
+  expect(kibibytes * 1024).toBeLessThan(3_000_000);
 });
 
 test.each(['app.mjs', 'app.cjs', '--no-experimental-require-module app.cjs'])('runs with node %s', async (args) => {
   expect(await project.run(process.execPath, ...args.split(' '))).toBe(OUTPUT);
 });
 
-test('has types for ESM and CommonJS', async () => {
-  const flags = '--noEmit --strict --module node16 --target es2022 typed.mts typed.cts';
-  expect(await project.run(join(ROOT, 'node_modules/.bin/tsc'), ...flags.split(' '))).toBe('');
+test.each([
+  ['without @types/node', '--module node16 typed.mts typed.cts'],
+  ['with @types/node', `--module node16 --lib es2022 ${NODE_TYPES} typed.mts typed.cts buffer.mts`],
+  ['for a bundler', '--module preserve typed.mts'],
+])('has types %s', async (_, flags) => {
+  expect(await typeCheck(`--skipLibCheck false ${flags}`)).toBe('');
+});
+
+test('declares the same types of the API as the source', async () => {
+  const flags = `--module nodenext --lib es2023 --skipLibCheck --exactOptionalPropertyTypes ${NODE_TYPES} same.mts`;
+  expect(await typeCheck(flags)).toBe('');
 });
 
 test.each(['esm', 'cjs'] as const)('bundles for Node.js as %s', async (format) => {

@@ -15,7 +15,7 @@ async function run(body: string): Promise<void> {
   const script = `
     import assert from 'node:assert/strict';
     import { Redis } from 'ioredis';
-    import { QuorateClient, QuorateError } from 'quorate';
+    import { QuorateClient, QuorateError } from 'quorate-client';
     import { startCluster } from 'quorate/embedded';
     ${body}`;
   const options = { cwd: join(import.meta.dirname, '../..'), env: { ...process.env, TMPDIR }, timeout: 80_000 };

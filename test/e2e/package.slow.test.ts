@@ -3,6 +3,8 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { parse } from 'yaml';
+import root from '../../package.json' with { type: 'json' };
 import { RespClient } from '../support/resp-client.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { Project, ROOT } from './support/project.js';
@@ -21,6 +23,19 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(() => project.remove());
 
+test('has checksums, one version, and nothing to build', async () => {
+  const { version } = root;
+  expect(await project.run('sh', '-c', 'cd release && sha256sum -c SHA256SUMS')).toBe(
+    `quorate-${version}.tgz: OK\nquorate-client-${version}.tgz: OK`,
+  );
+  const read = (path: string): string => readFileSync(join(DIST, '..', path), 'utf8');
+  expect(await project.run(MAIN, '--version')).toBe(version);
+  expect(parse(read('deploy/helm/Chart.yaml'))).toMatchObject({ version, appVersion: version });
+  expect(read('CHANGELOG.md')).toContain(`\n## ${version} - `);
+  expect(JSON.parse(read('package.json'))).not.toHaveProperty('scripts');
+  expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate.service', 'monitoring']));
+});
+
 test('runs nodes with their console and Lua engine, and the CLI', async () => {
   const cluster = await LocalCluster.start({ nodes: 2, shards: 1, redis: true, launch: () => ({ main: MAIN }) });
   onTestFinished(() => cluster.close());
@@ -33,18 +48,19 @@ test('runs nodes with their console and Lua engine, and the CLI', async () => {
   expect(await redis.call('EVAL', 'return cjson.encode({1})', 0)).toBe('[1]');
 });
 
-test('runs a secure embedded cluster, and has types for it', async () => {
+test.each(['quorate', 'quorate-client'])('runs a secure embedded cluster with the client of %s', async (name) => {
+  if (name === 'quorate-client') project.install(name);
   const app = `
-    import { QuorateClient } from 'quorate';
+    import { QuorateClient } from '${name}';
     import { startCluster } from 'quorate/embedded';
     const { client, close } = await startCluster({ nodes: 2, secure: true });
+    [new QuorateClient({ endpoints: ['http://unused'] })].fill(client);
     await client.put('k', 'v');
     console.log(client instanceof QuorateClient, String((await client.get('k'))?.value));
     await close();`;
-  for (const name of ['app.mjs', 'app.mts']) writeFileSync(project.path(name), app);
+  for (const file of ['app.mjs', 'app.mts']) writeFileSync(project.path(file), app);
   expect(await project.run(process.execPath, 'app.mjs')).toBe('true v');
-  project.link('@types/node');
-  const flags = '--noEmit --strict --module node16 --target es2022 --types node app.mts';
+  const flags = '--noEmit --strict --module node16 --target es2022 app.mts';
   expect(await project.run(join(ROOT, 'node_modules/.bin/tsc'), ...flags.split(' '))).toBe('');
 });
 

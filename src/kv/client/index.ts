@@ -1,7 +1,7 @@
 /** Package entry point: the TypeScript client. See docs/client.md. */
-/// <reference types="node" preserve="true" />
+/// <reference lib="esnext.disposable" preserve="true" />
 
-export type { Grant, Limits } from '../api/access.js';
+export type { Access, Grant, Limits } from '../api/access.js';
 export type {
   AccessChanges,
   AccessSnapshot,

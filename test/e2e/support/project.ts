@@ -28,29 +28,29 @@ export class Project {
     await this.run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/build/pack.ts'), 'release');
   }
 
+  tarball(name: string): string {
+    return this.path(`release/${name}-${root.version}.tgz`);
+  }
+
   /** Installs without a registry: unpacks the package and links only the dependencies that it declares. */
   install(name: string): void {
     const target = this.path('node_modules', name);
     mkdirSync(target, { recursive: true });
-    execFileSync('tar', [
-      '-xzf',
-      this.path(`release/${name}-${root.version}.tgz`),
-      '-C',
-      target,
-      '--strip-components=1',
-    ]);
-    for (const dependency of this.dependenciesOf(name)) this.link(dependency);
+    execFileSync('tar', ['-xzf', this.tarball(name), '-C', target, '--strip-components=1']);
+    for (const dependency of this.#dependenciesOf(name)) this.#link(dependency);
   }
 
   /** Installs a package from the repository's `node_modules`. */
-  link(name: string): void {
+  #link(name: string): void {
     const target = this.path('node_modules', name);
     mkdirSync(dirname(target), { recursive: true });
     symlinkSync(join(ROOT, 'node_modules', name), target);
   }
 
-  dependenciesOf(name: string): string[] {
-    return Object.keys(JSON.parse(readFileSync(this.path('node_modules', name, 'package.json'), 'utf8')).dependencies);
+  #dependenciesOf(name: string): string[] {
+    return Object.keys(
+      JSON.parse(readFileSync(this.path('node_modules', name, 'package.json'), 'utf8')).dependencies ?? {},
+    );
   }
 
   remove(): void {

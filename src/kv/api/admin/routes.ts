@@ -14,7 +14,7 @@ import { planRoutes } from './plans.js';
 import { recoveryRoutes } from './recovery.js';
 import { restoreRoutes } from './restore.js';
 import { accessRoutes } from './roles-and-tokens.js';
-import type { Handlers } from './route.js';
+import type { Handlers, RequestOf, ResponseOf } from './route.js';
 import { settingsRoutes } from './settings.js';
 import { upgradeRoutes } from './upgrade.js';
 import { verificationRoutes } from './verification.js';
@@ -41,8 +41,13 @@ export type AdminRouteName = keyof AdminRoutes;
 
 export const ADMIN_ROUTE_NAMES = Object.keys(ADMIN_ROUTES) as readonly AdminRouteName[];
 
-/** The routes by method and path, such as `GET /v1/cluster`. */
-export type AdminOperations = { [R in AdminRoutes[AdminRouteName] as `${R['method']} ${R['path']}`]: R };
+/** The request and the response of each route, by method and path, such as `GET /v1/cluster`. */
+export type AdminOperations = {
+  [R in AdminRoutes[AdminRouteName] as `${R['method']} ${R['path']}`]: {
+    request: RequestOf<R>;
+    response: ResponseOf<R>;
+  };
+};
 
 /** A node's admin API, independent of HTTP. */
 export interface AdminService extends Handlers<AdminRoutes> {

@@ -2,15 +2,15 @@
  * Encodes calls of admin routes. A route is identified by its method and path, which the compiler checks against the
  * route table. Only the table's types are imported, so the client does not load the schemas.
  */
-import type { AdminOperations, RequestOf, ResponseOf } from '../../api/index.js';
+import type { AdminOperations } from '../../api/index.js';
 import { checkType } from '../arguments.js';
 import { type Call, jsonBody } from '../calls/call.js';
 import { encodeBytes } from '../key-path.js';
 
 /** The method and path of an admin route, such as `GET /v1/admin/reshard/{id}`. */
 export type AdminOperation = keyof AdminOperations;
-export type AdminRequest<Op extends AdminOperation> = RequestOf<AdminOperations[Op]>;
-export type AdminResponse<Op extends AdminOperation> = ResponseOf<AdminOperations[Op]>;
+export type AdminRequest<Op extends AdminOperation> = AdminOperations[Op]['request'];
+export type AdminResponse<Op extends AdminOperation> = AdminOperations[Op]['response'];
 
 export const BINARY_TYPE = 'application/octet-stream';
 
