@@ -1,0 +1,83 @@
+/** What the script that makes a data fixture and the test that reads it have in common. */
+import { join } from 'node:path';
+import { QuorateClient } from '../../../src/kv/client/index.js';
+import { RespClient } from '../../support/resp-client.js';
+import { LocalCluster, type LocalClusterOptions } from '../support/local-cluster.js';
+import { setAccess } from '../support/raw-http.js';
+
+export const FIXTURES = join(import.meta.dirname, '../../fixtures');
+/** The content of `root.token`. A node does not store it. */
+export const ROOT_TOKEN = 'root-token-of-the-data-fixtures';
+
+/** The same writes are made twice, under these names: before all nodes have saved their state, and afterwards. */
+export const PHASES = ['applied', 'logged'] as const;
+export type Phase = (typeof PHASES)[number];
+
+/** What the cluster chose during a phase. */
+export interface PhaseFacts {
+  /** A watch cursor from before the writes. */
+  readonly cursor: string;
+  readonly textRevision: string;
+  readonly lease: string;
+  readonly lockToken: string;
+  readonly token: string;
+  readonly revokedToken: string;
+}
+
+/** The content of `facts.json`. */
+export interface Facts extends Record<Phase, PhaseFacts> {
+  /** Unix time at which the cluster had stopped. */
+  readonly stoppedMs: number;
+  readonly clusterId: string;
+  readonly plan: string;
+}
+
+export interface FixtureCluster {
+  readonly cluster: LocalCluster;
+  readonly client: QuorateClient;
+  /** Sends commands of the Redis protocol on a new connection. */
+  redis(...commands: string[]): Promise<unknown[]>;
+  close(): Promise<void>;
+}
+
+/** Starts three nodes that require tokens. They have no TLS, because certificates depend on the date. */
+export async function startFixtureCluster(options: LocalClusterOptions = {}): Promise<FixtureCluster> {
+  const cluster = await LocalCluster.start({
+    ...options,
+    redis: true,
+    config: { auth: { root_token_file: join(import.meta.dirname, 'root.token') } },
+    prepare: (node) => {
+      setAccess(node.http, { token: ROOT_TOKEN });
+      options.prepare?.(node);
+    },
+  });
+  const client = new QuorateClient({ endpoints: cluster.endpoints, token: ROOT_TOKEN });
+  return {
+    cluster,
+    client,
+    async redis(...commands) {
+      const connection = await RespClient.connect(cluster.nodes[0]!.redis!, { token: ROOT_TOKEN });
+      return connection.pipeline(commands.map((line) => line.split(' '))).finally(() => connection.close());
+    },
+    close() {
+      client.close();
+      return cluster.close();
+    },
+  };
+}
+
+export const ALL_BYTES = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
+export const binaryKey = (phase: Phase): Buffer => Buffer.concat([Buffer.from(`${phase}/`), Buffer.of(0, 255)]);
+/** Enough keys to reach every shard. */
+export const spreadKeys = (phase: Phase): string[] => [...'abcdefghijkl'].map((name) => `${phase}/txn/${name}`);
+
+/** The writes that have idempotency keys. Repeating them must return the same results, and change nothing. */
+export async function writeOnce(client: QuorateClient, phase: Phase) {
+  const txn = client.txn();
+  for (const key of spreadKeys(phase)) txn.incr(key, 3);
+  await txn.commit({ idempotencyKey: `${phase}-txn` });
+  return {
+    counter: (await client.incr(`${phase}/counter`, 41, { idempotencyKey: `${phase}-incr` })).value,
+    deleted: (await client.delete(`${phase}/deleted`, { idempotencyKey: `${phase}-delete` })) !== null,
+  };
+}

@@ -1,0 +1,96 @@
+/** Makes `test/fixtures/data-VERSION` with the current build. See the README there, and docs/releasing.md. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import root from '../../../package.json' with { type: 'json' };
+import { runCli } from '../../kv/cli/run-cli.js';
+import { jsonOf, rawRequest } from '../support/raw-http.js';
+import { until } from '../support/until.js';
+import {
+  ALL_BYTES,
+  binaryKey,
+  type Facts,
+  FIXTURES,
+  type Phase,
+  type PhaseFacts,
+  ROOT_TOKEN,
+  startFixtureCluster,
+  writeOnce,
+} from './fixture.js';
+
+const OUT = join(FIXTURES, `data-${root.version}`);
+assert(!existsSync(OUT), `${OUT} exists, and the fixture of a release must never change`);
+
+const { cluster, client, redis, close } = await startFixtureCluster();
+
+async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
+  const watch = client.watch({ key: `${phase}/text` });
+  const { cursor } = (await watch.next()).value!;
+  await watch.return();
+  await client.put(`${phase}/text`, 'first');
+  const text = await client.put(`${phase}/text`, 'grüße', { contentType: 'text/plain; charset=utf-8' });
+  await client.put(binaryKey(phase), ALL_BYTES);
+  await client.batch([
+    { op: 'put', key: `${phase}/empty`, value: '' },
+    { op: 'put', key: `${phase}/large`, value: 'large'.repeat(20_000) },
+    { op: 'put', key: `${phase}/deleted`, value: 'deleted' },
+    { op: 'put', key: `${phase}/hour`, value: 'an hour', ttl: '1h' },
+    { op: 'put', key: `${phase}/century`, value: 'a century' },
+  ]);
+  await client.touch(`${phase}/century`, '36500d');
+  await writeOnce(client, phase);
+
+  const lease = (await client.grantLease({ ttl: '24d' })).id;
+  await client.put(`${phase}/leased`, 'leased', { lease });
+  const acquire = (id: string, query = '') =>
+    rawRequest(cluster.endpoints[0]!, `/v1/locks/${phase}-lock?lease=${id}${query}`, { method: 'POST' });
+  const lockToken = jsonOf<{ token: string }>(await acquire(lease)).token;
+  await acquire((await client.grantLease({ ttl: '24d' })).id, '&wait=100ms&keep_place=true');
+
+  await redis(`SET ${phase}:string text`, `HSET ${phase}:hash a 1 b 2`, `SADD ${phase}:set x y`);
+
+  await client.putRole(phase, [{ prefix: `${phase}/`, access: 'read' }], { limits: { watches: 7 } });
+  const { token } = await client.createToken({ name: phase, roles: [phase] });
+  const revoked = await client.createToken({ name: 'revoked', roles: [phase] });
+  await client.revokeToken(revoked.id);
+  return { cursor, textRevision: text.revision, lease, lockToken, token, revokedToken: revoked.token };
+}
+
+async function quorate(...args: string[]): Promise<void> {
+  const { exit, out, err } = await runCli(args, { env: { ...cluster.environment, QUORATE_TOKEN: ROOT_TOKEN } });
+  assert.equal(exit, 0, out + err);
+}
+
+try {
+  const applied = await writeEveryKind('applied');
+  const plan = (await client.reshard({ shards: 3 })).id!;
+  await until('the split', 60_000, async () => (await client.planStatus(plan))?.state === 'done');
+
+  for (const node of cluster.nodes) await cluster.kill(node, 'SIGTERM');
+  const state = join(cluster.node('n1').dataDir, 'state');
+  const earlierState = join(cluster.dir, 'earlier-state');
+  cpSync(state, earlierState, { recursive: true });
+  for (const node of cluster.nodes) cluster.startNode(node);
+  await cluster.whenHealthy();
+
+  const logged = await writeEveryKind('logged');
+  mkdirSync(OUT);
+  await quorate('backup', 'create', join(OUT, 'backup'));
+  // Also waits until every replica has every entry.
+  await quorate('verify');
+  const clusterId = (await client.map()).cluster_id;
+  await Promise.all(cluster.nodes.map((node) => cluster.kill(node, node.id === 'n3' ? 'SIGTERM' : 'SIGKILL')));
+  // As after a power cut, which loses the recent writes of LevelDB but not those of the log.
+  rmSync(state, { recursive: true });
+  renameSync(earlierState, state);
+
+  // A node creates its reserve again, which is megabytes of random bytes. LevelDB's text logs contain local paths.
+  const flags = '--exclude=reserve --exclude=LOG --exclude=LOG.old --owner=0 --group=0 --numeric-owner --sort=name';
+  for (const { id, dataDir } of cluster.nodes)
+    execFileSync('tar', [...flags.split(' '), '-czf', join(OUT, `${id}.tar.gz`), '-C', dataDir, '.']);
+  const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, applied, logged };
+  writeFileSync(join(OUT, 'facts.json'), `${JSON.stringify(facts, null, 2)}\n`);
+} finally {
+  await close();
+}

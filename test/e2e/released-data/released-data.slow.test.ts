@@ -1,0 +1,135 @@
+/** Runs this build on the data directories and the backup of every release since 0.3.0. */
+import { execFileSync } from 'node:child_process';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { runCli } from '../../kv/cli/run-cli.js';
+import type { LocalClusterOptions } from '../support/local-cluster.js';
+import { rawRequest } from '../support/raw-http.js';
+import {
+  ALL_BYTES,
+  binaryKey,
+  type Facts,
+  FIXTURES,
+  type FixtureCluster,
+  PHASES,
+  type Phase,
+  type PhaseFacts,
+  ROOT_TOKEN,
+  spreadKeys,
+  startFixtureCluster,
+  writeOnce,
+} from './fixture.js';
+
+vi.setConfig({ testTimeout: 120_000 });
+
+const HOUR_MS = 3_600_000;
+
+async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
+  expect(await writeOnce(client, phase)).toEqual({ counter: 41n, deleted: true });
+  const items = (await client.listPage({ prefix: `${phase}/` })).items;
+  expect(items.map(({ key, value }) => [key.toString('latin1'), value?.toString('latin1')])).toEqual([
+    [binaryKey(phase).toString('latin1'), ALL_BYTES.toString('latin1')],
+    [`${phase}/century`, 'a century'],
+    [`${phase}/counter`, '41'],
+    [`${phase}/empty`, ''],
+    [`${phase}/hour`, 'an hour'],
+    [`${phase}/large`, 'large'.repeat(20_000)],
+    [`${phase}/leased`, 'leased'],
+    [`${phase}/text`, Buffer.from('grüße').toString('latin1')],
+    ...spreadKeys(phase).map((key) => [key, '3']),
+  ]);
+  expect(await client.get(`${phase}/text`)).toMatchObject({
+    contentType: 'text/plain; charset=utf-8',
+    version: 2,
+    expiresInMs: null,
+  });
+  const hoursLeft = async (key: string) => Math.round((await client.get(key))!.expiresInMs! / HOUR_MS);
+  expect([await hoursLeft(`${phase}/hour`), await hoursLeft(`${phase}/century`)]).toEqual([1, 36_500 * 24]);
+
+  expect(await client.get(`${phase}/leased`)).toMatchObject({ lease: facts.lease });
+  expect(await client.renewLease(facts.lease)).toMatchObject({ ttlMs: 24 * 24 * HOUR_MS });
+  expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: expect.any(BigInt), waiters: 1 });
+
+  const replies = await redis(`GET ${phase}:string`, `HGETALL ${phase}:hash`, `SMISMEMBER ${phase}:set x y z`);
+  expect(replies).toEqual(['text', ['a', '1', 'b', '2'], [1, 1, 0]]);
+
+  expect(await client.role(phase)).toMatchObject({ limits: { watches: 7 } });
+  const status = async (token: string, key: string) =>
+    (await rawRequest(cluster.endpoints[0]!, `/v1/kv/${key}`, { headers: { Authorization: `Bearer ${token}` } }))
+      .status;
+  expect(await status(facts.token, `${phase}/text`)).toBe(200);
+  expect(await status(facts.token, 'other')).toBe(403);
+  expect(await status(facts.revokedToken, `${phase}/text`)).toBe(401);
+}
+
+async function expectWritable({ client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
+  const written = await client.put(`${phase}/text`, 'new');
+  expect(BigInt(written.revision)).toBeGreaterThan(BigInt(facts.textRevision));
+  expect(await redis(`HINCRBY ${phase}:hash b 1`, `SADD ${phase}:set y z`)).toEqual([3, 1]);
+  expect(await client.revokeLease(facts.lease)).toBe(true);
+  expect(await client.get(`${phase}/leased`)).toBeNull();
+}
+
+describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))('%s', (name) => {
+  const directory = join(FIXTURES, name);
+  const facts: Facts = JSON.parse(readFileSync(join(directory, 'facts.json'), 'utf8'));
+
+  /**
+   * Downtime counts towards TTLs, and idempotency records and history last only minutes. The wall clocks of the nodes and
+   * of the CLI are therefore set back to when the fixture was made.
+   */
+  async function start(options: LocalClusterOptions) {
+    const shift = `const{now}=Date;Date.now=()=>now()+(${facts.stoppedMs - Date.now()})`;
+    const clock = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(shift)}` };
+    const started = await startFixtureCluster({ ...options, launch: () => ({ environment: clock }) });
+    onTestFinished(started.close);
+    const env = { ...started.cluster.environment, ...clock, QUORATE_TOKEN: ROOT_TOKEN };
+    async function quorate(...args: string[]): Promise<void> {
+      const { exit, out, err } = await runCli(args, { env });
+      expect(exit, out + err).toBe(0);
+    }
+    return { ...started, quorate };
+  }
+
+  it('starts on the data directories, replays their logs and has everything', async () => {
+    // The nodes get new ports, and find each other through their configuration.
+    const started = await start({
+      prepare: ({ id, dataDir }) => execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]),
+    });
+    const { cluster, client, quorate } = started;
+    expect(await client.map()).toMatchObject({ cluster_id: facts.clusterId, shards: { length: 3 } });
+    expect(await client.planStatus(facts.plan)).toMatchObject({ state: 'done' });
+    expect(await client.planReceipts(facts.plan)).toContainEqual(expect.objectContaining({ method: 'split' }));
+    for (const phase of PHASES) {
+      const changes: string[] = [];
+      for await (const event of client.watch({ key: `${phase}/text`, cursor: facts[phase].cursor })) {
+        if (event.type === 'put' && changes.push(String(event.value)) === 2) break;
+      }
+      expect(changes).toEqual(['first', 'grüße']);
+      // Only a restore changes these.
+      expect(await client.get(`${phase}/text`)).toMatchObject({ revision: facts[phase].textRevision });
+      expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: BigInt(facts[phase].lockToken) });
+      await expectPhase(started, phase, facts[phase]);
+      await expectWritable(started, phase, facts[phase]);
+    }
+
+    // Compares the rows that this build derived from the log of n1 with those that the release wrote on the others.
+    await quorate('verify');
+    // A replica that cannot read its files is rebuilt from the others, which would hide the failure.
+    for (const node of cluster.nodes) {
+      const metrics = String((await rawRequest(node.http, '/metrics')).body);
+      expect(metrics).toMatch(/^quorate_raft_snapshots_total\{.*outcome="installed".*\} 0$/m);
+      expect(cluster.logOf(node)).not.toMatch(/"level":"(error|fatal)"/);
+    }
+  });
+
+  it('restores the backup', async () => {
+    const started = await start({ nodes: 2 });
+    await started.quorate('restore', join(directory, 'backup'));
+    for (const phase of PHASES) {
+      await expectPhase(started, phase, facts[phase]);
+      await expectWritable(started, phase, facts[phase]);
+    }
+  });
+});
