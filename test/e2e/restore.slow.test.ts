@@ -136,6 +136,9 @@ it('keeps a backup in S3-compatible storage', { timeout: 120_000 }, async ({ ski
   expect(await verify(url)).toMatchObject(failure('manifest.json is missing'));
   await succeed(source, ['backup', 'create', url], env);
   expect((await verify(`${url}/`)).out).toContain('intact: 501 keys');
+  const { backups } = JSON.parse(await succeed(source, ['backup', 'list', 's3://backups', '-o', 'json'], env));
+  expect(backups).toMatchObject([{ location: url, state: 'complete', keys: 501 }]);
+  expect(await verify('s3://backups/a b/')).toMatchObject(failure(`run: quorate backup verify '${url}'`));
   expect(await verify(url, { AWS_SECRET_ACCESS_KEY: 'wrong' })).toMatchObject(failure('signature'));
   expect(await verify('s3://elsewhere')).toMatchObject(failure('bucket does not exist'));
   expect(await succeed(source, ['restore', url, '--prefix', ''], env)).toContain('restored 501 keys');

@@ -4,16 +4,20 @@ import yargs, { type Argv } from 'yargs';
 import { flagName, SETTINGS } from '../config/config-settings.js';
 import { readVersion } from '../config/resources/version.js';
 import {
+  beforeSeparator,
   checkBooleanFlags,
   checkRepeatedFlags,
-  checkShortFlags,
+  hasHiddenHelpFlag,
+  isCompletion,
   joinRepeated,
   markLiterals,
   unmarkArguments,
   withFlagNames,
   withoutMarks,
 } from './args/argv.js';
+import { type Command, commandTree } from './args/command-tree.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import { correctedLine, unknownCommand, unknownFlag } from './args/suggestions.js';
 import { rolesCommand } from './commands/access/roles.js';
 import { tokensCommand } from './commands/access/tokens.js';
 import { backupCommand } from './commands/backup/backup.js';
@@ -48,7 +52,7 @@ import { reshardCommand } from './commands/reshard/reshard.js';
 import { exportCommand } from './commands/transfer/export.js';
 import { importCommand } from './commands/transfer/import.js';
 import { mirrorCommand } from './commands/transfer/mirror.js';
-import { describeError, ExitCode, UsageError } from './common/errors.js';
+import { describeError, ExitCode, UsageError, WrongOperand } from './common/errors.js';
 import { info } from './common/output.js';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
@@ -108,8 +112,30 @@ const REPEATED: readonly string[] = [
 /** For these the last value counts, so that a command line can override a shell alias. */
 const OVERRIDABLE: readonly string[] = ['endpoints', 'ca', 'token-file', 'output', 'timeout'];
 
+function withCommands(bare: Argv, env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
+  let all = withGlobalOptions(bare.version(readVersion()).help().alias('help', 'h'), env);
+  for (const command of COMMANDS) all = command(all);
+  return all.completion('completion', 'Print a shell completion script');
+}
+
+/** Runs the builder of every command, so it is called only to explain a mistake or with `--help`. */
+const programTree = (): Command => commandTree((bare) => withCommands(bare, {}));
+
+/** Prefers an unknown word to what yargs reports, which is often only its consequence, such as a missing argument. */
+function usageError(args: readonly string[], reported: string): UsageError {
+  const program = programTree();
+  // A stray argument is quoted, and may be a URL with a password.
+  const redacted = withoutMarks(reported).replace(/:\/\/\S*@/g, '://…@');
+  return new UsageError(unknownCommand(program, args) ?? unknownFlag(program, args) ?? redacted);
+}
+
 function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
-  checkShortFlags(args);
+  if (hasHiddenHelpFlag(args)) throw usageError(args, 'put keys and values that start with - after --');
+  if (!isCompletion(args) && beforeSeparator(args).some((arg) => arg === '--help' || arg === '-h')) {
+    // For an unknown command, yargs would print the general help and exit with 0.
+    const mistake = unknownCommand(programTree(), args);
+    if (mistake !== null) throw new UsageError(mistake);
+  }
   const joined = joinRepeated(args, REPEATED);
   const bare = yargs(markLiterals(joined))
     .scriptName('quorate')
@@ -126,21 +152,14 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
     .middleware((parsed) => checkRepeatedFlags(joined, parsed, OVERRIDABLE))
     .locale('en')
     .exitProcess(false)
-    .version(readVersion())
-    .help()
-    .alias('help', 'h')
     .wrap(process.stdout.isTTY === true ? Math.min(120, process.stdout.columns) : 100);
-  let all = withGlobalOptions(bare, env);
-  for (const command of COMMANDS) all = command(all);
-  return all
-    .completion('completion', 'Print a shell completion script')
+  return withCommands(bare, env)
     .demandCommand(1, 'missing command')
     .strict()
     .fail((message, error) => {
       // Handler errors arrive here too. Only errors from yargs itself are usage errors.
       if (error !== undefined && error.name !== 'YError') throw error;
-      // A stray argument is quoted, and may be a URL with a password.
-      throw new UsageError(withoutMarks(message ?? error?.message ?? 'invalid usage').replace(/:\/\/\S*@/g, '://…@'));
+      throw usageError(args, message ?? error?.message ?? 'invalid usage');
     });
 }
 
@@ -150,6 +169,8 @@ export async function run(args: readonly string[], env: NodeJS.ProcessEnv): Prom
     await parser(args, env).parseAsync();
     return ExitCode.Ok;
   } catch (error) {
+    if (error instanceof WrongOperand)
+      error.message += `; to use it, run: ${correctedLine(programTree(), args, error)}`;
     const { exitCode, line } = describeError(error);
     const help = exitCode === ExitCode.Usage && !line.includes('--help') ? " (see 'quorate --help')" : '';
     info(`quorate: ${exitCode === ExitCode.Usage ? withFlagNames(line, args) : line}${help}`);

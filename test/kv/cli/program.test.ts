@@ -11,8 +11,8 @@ const NOWHERE = ['--endpoints', 'http://127.0.0.1:1'];
 describe('usage errors exit with 2 and one line', () => {
   test.each<[string[], string]>([
     [[], `quorate: missing command${HELP}`],
-    [['frobnicate'], `quorate: Unknown argument: frobnicate${HELP}`],
-    [['put', 'k', 'v', '--colour', 'red'], `quorate: Unknown argument: colour${HELP}`],
+    [['frobnicate'], `quorate: unknown command "frobnicate"${HELP}`],
+    [['put', 'k', 'v', '--colour', 'red'], `quorate: unknown flag "--colour" of put${HELP}`],
     [['put'], `quorate: Not enough non-option arguments: got 0, need at least 1${HELP}`],
     [
       ['put', 'k', 'v', '--ttl', '5'],
@@ -44,9 +44,9 @@ describe('usage errors exit with 2 and one line', () => {
       const why = `${name}: must be true or false, not "${value}"`;
       return [['reshard', '--shards', '4', flag, ...NOWHERE], `quorate: ${why}${HELP}`];
     }),
-    [['reshard', 'cancel', '--dry-run', ...NOWHERE], `quorate: Unknown arguments: dry-run, dryRun${HELP}`],
-    [['reshard', 'pause', '--watch', ...NOWHERE], `quorate: Unknown argument: watch${HELP}`],
-    [['verify', 'status', '--watch', ...NOWHERE], `quorate: Unknown argument: watch${HELP}`],
+    [['reshard', 'cancel', '--dry-run', ...NOWHERE], `quorate: unknown flag "--dry-run" of reshard cancel${HELP}`],
+    [['reshard', 'pause', '--watch', ...NOWHERE], `quorate: unknown flag "--watch" of reshard pause${HELP}`],
+    [['verify', 'status', '--watch', ...NOWHERE], `quorate: unknown flag "--watch" of verify status${HELP}`],
     [['move', '--to', 's2'], `quorate: Missing required argument: slots${HELP}`],
     [['nodes'], `quorate: missing subcommand: list, add, drain or replace${HELP}`],
     [['nodes', 'add'], `quorate: Not enough non-option arguments: got 0, need at least 1${HELP}`],

@@ -5,11 +5,8 @@
  * literals are prefixed with NUL, which no real argument can contain, and a middleware removes the prefix.
  */
 import { UsageError } from '../common/errors.js';
-import { shorten } from '../render/format.js';
 
 const MARK = '\0';
-/** Passed by the shell completion script. */
-const COMPLETIONS = '--get-yargs-completions';
 /** Commands whose positionals are keys and values. */
 const KEY_COMMANDS: ReadonlySet<string> = new Set([
   'put',
@@ -23,12 +20,16 @@ const KEY_COMMANDS: ReadonlySet<string> = new Set([
   'lock',
 ]);
 
-const beforeSeparator = (args: readonly string[]) => (args.includes('--') ? args.slice(0, args.indexOf('--')) : args);
+export const beforeSeparator = (args: readonly string[]) =>
+  args.includes('--') ? args.slice(0, args.indexOf('--')) : args;
+
+/** Whether the shell completion script made this call. */
+export const isCompletion = (args: readonly string[]): boolean => args[0] === '--get-yargs-completions';
 
 /** Removes the first `--` and marks every literal argument. */
 export function markLiterals(args: readonly string[]): string[] {
   // During completion `--` is a partly typed flag, not a separator.
-  if (args[0] === COMPLETIONS) return [...args];
+  if (isCompletion(args)) return [...args];
   const flags = beforeSeparator(args);
   const literals = args.slice(flags.length + 1);
   const command = flags.findIndex((arg) => KEY_COMMANDS.has(arg));
@@ -48,8 +49,6 @@ const unmarked = (value: unknown): unknown => {
 export function unmarkArguments(args: Record<string, unknown>): void {
   for (const [name, value] of Object.entries(args)) args[name] = unmarked(value);
 }
-
-const QUOTED_ARGUMENT_WIDTH = 40;
 
 /** Joins the values of repeated `flags` with commas. As configured, yargs would keep only the last one. */
 export function joinRepeated(args: readonly string[], flags: readonly string[]): string[] {
@@ -112,11 +111,6 @@ export function checkBooleanFlags(args: readonly string[], parsed: Readonly<Reco
   }
 }
 
-/** Rejects values such as `-hello`. yargs would find `-h` in them, print help and exit with 0 without writing. */
-export function checkShortFlags(args: readonly string[]): void {
-  for (const arg of beforeSeparator(args)) {
-    if (!/^-(?!-).*h/s.test(arg) || /^-[hlo]+$/.test(arg)) continue;
-    const quoted = JSON.stringify(shorten(arg, QUOTED_ARGUMENT_WIDTH));
-    throw new UsageError(`unknown flag ${quoted}; put keys and values that start with - after --`);
-  }
-}
+/** Detects values such as `-hello`. yargs would find `-h` in them, print help and exit with 0 without writing. */
+export const hasHiddenHelpFlag = (args: readonly string[]): boolean =>
+  beforeSeparator(args).some((arg) => /^-(?!-).*h/s.test(arg) && !/^-[hlo]+$/.test(arg));

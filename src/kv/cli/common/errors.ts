@@ -22,6 +22,20 @@ export class UsageError extends CliError {
   }
 }
 
+/** The command would work with another first operand, and perhaps more flags. The program prints that command line. */
+export class WrongOperand extends CliError {
+  readonly given: string;
+  readonly replacement: string;
+  readonly moreFlags: readonly string[];
+
+  constructor(line: string, given: string, replacement: string, moreFlags: readonly string[]) {
+    super(line);
+    this.given = given;
+    this.replacement = replacement;
+    this.moreFlags = moreFlags;
+  }
+}
+
 function hintOf(error: QuorateError): string {
   switch (error.code) {
     case 'unavailable':

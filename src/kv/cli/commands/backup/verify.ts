@@ -3,7 +3,9 @@ import type { Argv } from 'yargs';
 import { tokenView } from '../../../api/token-view.js';
 import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
+import { BackupError, NoBackupError, type Storage } from '../../../tools/backup/archive/target.js';
 import type { GlobalOptions } from '../../args/options.js';
+import { WrongOperand } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { withAccess } from '../../render/access.js';
 import { byteText, percentText, plural } from '../../render/format.js';
@@ -20,9 +22,35 @@ export async function withProgress<T>(
   return work((share) => line.show(`${label}: ${percentText(share)}`, share)).finally(() => line.end());
 }
 
+/** Names the newest complete backup below a location that is none itself. Choosing it is left to the user. */
+async function explainMissing(error: NoBackupError, storage: Storage, secret: Buffer | null): Promise<Error> {
+  const { listBackups } = await import('../../../tools/backup/archive/list-backups.js');
+  const found = await listBackups(storage, secret).catch((failure: unknown) => {
+    if (failure instanceof BackupError) return [];
+    throw failure;
+  });
+  const { location } = storage;
+  const below = found.filter((backup) => backup.location !== location);
+  const newest = below.findLast(({ state }) => state === 'complete');
+  if (below.length === 0) return error;
+  if (newest === undefined) {
+    const unusable = plural(below.length, 'incomplete or unreadable one');
+    return new BackupError(`${location} holds no complete backup, only ${unusable}; see 'quorate backup list'`);
+  }
+  const holds = `${location} is not a backup, but holds ${plural(below.length, 'backup')} (see 'quorate backup list')`;
+  const newer = below.length - 1 - below.indexOf(newest);
+  const skipped = newer === 0 ? '' : `, before ${plural(newer, 'incomplete or unreadable one')}`;
+  const line = `${holds}; the newest complete one was taken ${newest.created}${skipped}`;
+  const keyFlags = newest.encrypted && secret === null ? ['--key-file', 'KEY_FILE'] : [];
+  return new WrongOperand(line, location, newest.location, keyFlags);
+}
+
 export async function openVerified(location: string, keyFile: string | undefined): Promise<BackupReader> {
   const { BackupReader } = await import('../../../tools/backup/archive/backup-reader.js');
-  const backup = await BackupReader.open(await openTarget(location), await secretOf({ keyFile }));
+  const [storage, secret] = [await openTarget(location), await secretOf({ keyFile })];
+  const backup = await BackupReader.open(storage, secret).catch(async (error: unknown) => {
+    throw error instanceof NoBackupError ? await explainMissing(error, storage, secret) : error;
+  });
   await withProgress('verifying the backup', (report) => backup.verify(report));
   return backup;
 }

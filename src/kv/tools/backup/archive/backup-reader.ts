@@ -7,7 +7,7 @@ import type { StoredItem } from '../../../api/format/restorable.js';
 import { Cipher, sha256 } from './cipher.js';
 import { DuplicateKeys } from './duplicate-keys.js';
 import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
-import { BackupError, FILE_BYTES_MAX, type Target } from './target.js';
+import { BackupError, FILE_BYTES_MAX, NoBackupError, type Target } from './target.js';
 
 const GUNZIP_OPTIONS = { maxOutputLength: FILE_BYTES_MAX, chunkSize: 1024 * 1024 };
 
@@ -29,7 +29,7 @@ export class BackupReader {
   static async open(target: Target, secret: Buffer | null): Promise<BackupReader> {
     const bytes = await target.get(MANIFEST_FILE);
     if (bytes === null)
-      throw new BackupError(`${target.location} holds no complete backup: ${MANIFEST_FILE} is missing`);
+      throw new NoBackupError(`${target.location} holds no complete backup: ${MANIFEST_FILE} is missing`);
     return new BackupReader(target, decodeManifest(bytes, secret), secret);
   }
 

@@ -1,10 +1,10 @@
 /** Stores a backup in a local directory, readable only by its owner. */
 import { constants, existsSync } from 'node:fs';
-import { mkdir, open, rename, rm, writeFile } from 'node:fs/promises';
+import { lstat, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { BackupError, FILE_BYTES_MAX, type Target } from './target.js';
+import { BackupError, FILE_BYTES_MAX, type Folder, type Storage } from './target.js';
 
-export class DirectoryTarget implements Target {
+export class DirectoryTarget implements Storage {
   readonly location: string;
 
   constructor(directory: string) {
@@ -34,9 +34,31 @@ export class DirectoryTarget implements Target {
     });
   }
 
+  async list(path: string): Promise<Folder> {
+    const directory = join(this.location, path);
+    try {
+      const entries = await readdir(directory, { withFileTypes: true });
+      const files: Folder['files'][number][] = [];
+      for (const { name } of entries.filter((entry) => entry.isFile())) {
+        // A backup in progress renames its temporary files.
+        const stats = await lstat(join(directory, name)).catch(nullIfMissing);
+        if (stats !== null) files.push({ name, bytes: stats.size, modifiedMs: stats.mtimeMs });
+      }
+      return { folders: entries.filter((entry) => entry.isDirectory()).map(({ name }) => name), files };
+    } catch (error) {
+      const { code, message } = error as NodeJS.ErrnoException;
+      throw new BackupError(`cannot list ${directory}: ${code === 'ENOENT' ? 'it does not exist' : message}`);
+    }
+  }
+
   remove(name: string): Promise<void> {
     return rm(join(this.location, name), { force: true });
   }
+}
+
+function nullIfMissing(error: NodeJS.ErrnoException): null {
+  if (error.code === 'ENOENT') return null;
+  throw error;
 }
 
 /** A forged backup may have a link to any file of this host, a device without an end, or a FIFO that blocks `open`. */

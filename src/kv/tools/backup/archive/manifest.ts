@@ -103,14 +103,22 @@ export function encodeManifest(manifest: Manifest, cipher: Cipher | null): Buffe
   return bytes;
 }
 
-/** Throws `BackupError`. */
-export function decodeManifest(bytes: Buffer, secret: Buffer | null): Manifest {
+/** The backup is encrypted, and its key was not given. */
+export class KeyError extends BackupError {}
+
+/** Checks and returns the part that needs no key. Throws `BackupError`. */
+export function decodeEnvelope(bytes: Buffer) {
   const { sha256: _, ...fields } = parseObject(bytes);
   if (!withChecksum(fields).equals(bytes)) throw new BackupError(`${MANIFEST_FILE} is corrupt: checksum mismatch`);
   const { format, version } = fields;
   if (format !== FORMAT || typeof version !== 'number') throw invalid('it does not describe a Quorate backup');
   if (version !== VERSION) throw tooNew(`format version ${version}`);
-  const { id, encryption, contents } = parse(envelopeSchema, fields);
+  return parse(envelopeSchema, fields);
+}
+
+/** Throws `BackupError`. */
+export function decodeManifest(bytes: Buffer, secret: Buffer | null): Manifest {
+  const { id, encryption, contents } = decodeEnvelope(bytes);
   // Otherwise, anyone who can write to the storage could replace an encrypted backup with a forged plain one.
   if (encryption === null && secret !== null) throw new BackupError('the backup is not encrypted, but a key was given');
   const plain = encryption === null ? objectOf(contents) : decrypt(contents, id, secret);
@@ -122,10 +130,10 @@ export function decodeManifest(bytes: Buffer, secret: Buffer | null): Manifest {
 const tooNew = (what: string) => new BackupError(`the backup has ${what}; use a newer version of quorate`);
 
 function decrypt(base64: unknown, id: string, secret: Buffer | null): Record<string, unknown> {
-  if (secret === null) throw new BackupError('the backup is encrypted; pass its key with --key-file');
+  if (secret === null) throw new KeyError('the backup is encrypted; pass its key with --key-file');
   if (typeof base64 !== 'string') throw invalid('contents: must be a string');
   const plain = new Cipher(secret, id).open(MANIFEST_FILE, Buffer.from(base64, 'base64'));
-  if (plain === null) throw new BackupError('cannot decrypt the backup: wrong key, or the manifest was tampered with');
+  if (plain === null) throw new KeyError('cannot decrypt the backup: wrong key, or the manifest was tampered with');
   return parseObject(plain);
 }
 

@@ -2,13 +2,13 @@
 import http from 'node:http';
 import https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client, type ClientOptions, S3Error } from 'minio';
-import { BackupError, FILE_BYTES_MAX, type Target } from './target.js';
+import { type BucketItem, Client, type ClientOptions, S3Error } from 'minio';
+import { BackupError, FILE_BYTES_MAX, type Folder, type Storage } from './target.js';
 
 const IDLE_TIMEOUT_MS = 30_000;
 const RETRY_DELAYS_MS = [100, 400, 1_600, 3_200];
 
-export class S3Target implements Target {
+export class S3Target implements Storage {
   readonly location: string;
   readonly #client: Client;
   readonly #bucket: string;
@@ -36,6 +36,21 @@ export class S3Target implements Target {
         if (error instanceof S3Error && error.code === 'NoSuchKey') return null;
         throw error;
       }
+    });
+  }
+
+  list(path: string): Promise<Folder> {
+    return this.#request('list', path, async (prefix) => {
+      const folders: string[] = [];
+      const files: Folder['files'][number][] = [];
+      for await (const item of this.#client.listObjectsV2(this.#bucket, prefix) as AsyncIterable<BucketItem>) {
+        const name = (item.name ?? item.prefix).slice(prefix.length).replace(/\/$/, '');
+        // Some tools store an empty object under the name of a folder.
+        if (name === '') continue;
+        if (item.name === undefined) folders.push(name);
+        else files.push({ name, bytes: item.size, modifiedMs: item.lastModified.getTime() });
+      }
+      return { folders, files };
     });
   }
 

@@ -14,7 +14,22 @@ export interface Target {
   remove(name: string): Promise<void>;
 }
 
+/** The direct contents of a folder. */
+export interface Folder {
+  readonly folders: readonly string[];
+  readonly files: readonly { readonly name: string; readonly bytes: number; readonly modifiedMs: number }[];
+}
+
+/** A target that may hold further backups in folders. The name in `get` may then be a relative path. */
+export interface Storage extends Target {
+  /** @param path empty for the location itself, or else a relative path that ends with a slash */
+  list(path: string): Promise<Folder>;
+}
+
 /** A backup cannot be written, read or restored. The message is meant for the operator. */
 export class BackupError extends Error {
   override readonly name = 'BackupError';
 }
+
+/** The location has no manifest. */
+export class NoBackupError extends BackupError {}

@@ -1,0 +1,128 @@
+/** Explains an unknown command or flag, and suggests the one that was probably meant. */
+import type { WrongOperand } from '../common/errors.js';
+import { shorten } from '../render/format.js';
+import { beforeSeparator } from './argv.js';
+import { type Command, definitionOf, readCommandLine } from './command-tree.js';
+import { COMMAND_SYNONYMS, FLAG_SYNONYMS, PHRASES } from './synonyms.js';
+
+const WORD_WIDTH = 40;
+const SUGGESTIONS_MAX = 3;
+
+const either = (items: readonly string[]): string =>
+  items.length > 1 ? `${items.slice(0, -1).join(', ')} or ${items.at(-1)}` : items.join('');
+const didYouMean = (items: readonly string[]): string => `; did you mean ${either(items.slice(0, SUGGESTIONS_MAX))}?`;
+const quoted = (path: string): string => `'${`quorate ${path}`.trim()}'`;
+const descendants = ({ subcommands }: Command): Command[] =>
+  [...subcommands.values()].flatMap((each) => [each, ...descendants(each)]);
+
+/** Counts the insertions, deletions, substitutions and swaps of neighbours that turn `a` into `b`. */
+function editDistance(a: string, b: string): number {
+  const rows = [Array.from({ length: b.length + 1 }, (_, j) => j)];
+  for (let i = 1; i <= a.length; i++) {
+    const [above, row] = [rows[i - 1]!, [i]];
+    for (let j = 1; j <= b.length; j++) {
+      const isSwap = i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1];
+      const replaced = isSwap ? rows[i - 2]![j - 2]! + 1 : above[j - 1]! + Number(a[i - 1] !== b[j - 1]);
+      row.push(Math.min(above[j]! + 1, row[j - 1]! + 1, replaced));
+    }
+    rows.push(row);
+  }
+  return rows[a.length]![b.length]!;
+}
+
+/** Returns the names of which `word` is most likely a misspelling, or else those that begin or end with it. */
+function similar(word: string, names: readonly string[]): string[] {
+  if (word.length < 2 || word.length > WORD_WIDTH) return [];
+  for (let edits = 0; edits <= (word.length < 6 ? 1 : 2); edits++) {
+    const found = names.filter((name) => editDistance(word, name) === edits);
+    if (found.length > 0) return found;
+  }
+  return names.filter((name) => name.startsWith(word) || name.endsWith(`-${word}`));
+}
+
+/** Returns the subcommands that `words` may mean, following as many of the words as fit. */
+function subcommandsLike({ subcommands }: Command, [word, ...rest]: readonly string[]): Command[] {
+  if (word === undefined) return [];
+  const known = [word, ...(COMMAND_SYNONYMS.get(word) ?? [])].find((name) => subcommands.has(name));
+  const names = known === undefined ? similar(word, [...subcommands.keys()]) : [known];
+  const found = names.map((name) => subcommands.get(name)!);
+  const deeper = found.flatMap((each) => subcommandsLike(each, rest));
+  return deeper.length > 0 ? deeper : found;
+}
+
+function commandsLike(program: Command, command: Command, words: readonly string[]): string[] {
+  const phrase = [2, 1]
+    .map((count) => PHRASES.get([command.path, ...words.slice(0, count)].join(' ').trim()))
+    .find(Boolean);
+  if (phrase !== undefined) return [phrase];
+  // `node list` names a command, but means the group `nodes`.
+  const isNode = command.path === 'node';
+  const found = subcommandsLike(isNode ? program.subcommands.get('nodes')! : command, words);
+  if (found.length > 0 || command !== program) return found.map(({ path }) => path);
+  return descendants(program).flatMap(({ path }) => (path.endsWith(` ${words[0]}`) ? [path] : []));
+}
+
+/** Returns null unless the line has a word where a command or subcommand belongs, and that word names none. */
+export function unknownCommand(program: Command, args: readonly string[]): string | null {
+  const { command, operands } = readCommandLine(program, args);
+  const words = operands.map((at) => args[at]!);
+  if (words[0] === undefined) return null;
+  const takesWords = command.subcommands.size === 0;
+  if (takesWords && command.path !== 'node') return null;
+  const lowerCase = words.map((word) => word.toLowerCase());
+  const suggestions = commandsLike(program, command, lowerCase);
+  // The word may be a URL with a password.
+  const shown = JSON.stringify(shorten(words[0].replace(/:\/\/.*@/s, '://…@'), WORD_WIDTH));
+  const problem = command === program ? `unknown command ${shown}` : `unknown subcommand ${shown} of ${command.path}`;
+  if (suggestions.length > 0) return problem + didYouMean(suggestions.map(quoted));
+  if (takesWords) return null;
+  // In redis-cli, -h names the host.
+  if (args[operands[0]! - 1] === '-h') return `${problem}; -h prints help, and --endpoints names the nodes`;
+  return command === program ? problem : `${problem}; expected ${either([...command.subcommands.keys()])}`;
+}
+
+function flagHint(program: Command, command: Command, flag: string): string {
+  const name = flag.replace(/^--?/, '').replace(/[_.]/g, '-').toLowerCase();
+  const synonym = FLAG_SYNONYMS.get(name)?.find((each) => command.flags.has(each.split(' ')[0]!));
+  if (synonym !== undefined) return didYouMean([`--${synonym}`]);
+  const names = [...command.flags].flatMap(([each, options]) => {
+    if (each.length === 1) return [];
+    return options.type === 'boolean' && name.startsWith('no') ? [each, `no-${each}`] : [each];
+  });
+  const found = similar(name, names);
+  if (found.length > 0) return didYouMean(found.map((each) => `--${each}`));
+  const prefix = `${command.path} --`;
+  const foreign = [...PHRASES.keys()].flatMap((phrase) =>
+    phrase.startsWith(prefix) ? phrase.slice(prefix.length) : [],
+  );
+  const [meant] = similar(name, foreign);
+  if (meant !== undefined) return didYouMean([quoted(PHRASES.get(prefix + meant)!)]);
+  if (!flag.startsWith('--')) return '; put keys and values that start with - after --';
+  const owners = descendants(program).filter(({ flags }) => flags.has(name));
+  const isRare = owners.length > 0 && owners.length <= SUGGESTIONS_MAX;
+  return isRare ? `; it belongs to ${either(owners.map(({ path }) => quoted(path)))}` : '';
+}
+
+/** Returns null unless the line has a flag that its command lacks, or has it too early. Never quotes the flag's value. */
+export function unknownFlag(program: Command, args: readonly string[]): string | null {
+  const { command, flags, misplaced } = readCommandLine(program, args);
+  const flag = flags.find((each) => definitionOf(command, each) === undefined);
+  if (flag === undefined) return misplaced === null ? null : `put ${misplaced} after the command`;
+  const owner = command === program || !flag.startsWith('--') ? '' : ` of ${command.path}`;
+  return `unknown flag ${JSON.stringify(shorten(flag, WORD_WIDTH))}${owner}${flagHint(program, command, flag)}`;
+}
+
+const shellWord = (arg: string): string => (/^[\w@%+=:,./-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`);
+
+/** Returns the line to run instead. It keeps every flag: without `--prefix` or `--endpoints`, it could do harm. */
+export function correctedLine(program: Command, args: readonly string[], error: WrongOperand): string {
+  const { given, replacement, moreFlags } = error;
+  // yargs also accepts an operand as a flag, such as `--target=DIR`.
+  const [at = args.findLastIndex((arg) => arg === given || arg.endsWith(`=${given}`))] = readCommandLine(
+    program,
+    args,
+  ).operands;
+  const corrected = args.map((arg, i) => (i === at ? arg.slice(0, -given.length) + replacement : arg));
+  corrected.splice(beforeSeparator(args).length, 0, ...moreFlags);
+  return ['quorate', ...corrected.map(shellWord)].join(' ');
+}

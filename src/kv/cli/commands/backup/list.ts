@@ -1,0 +1,55 @@
+/** `quorate backup list`: shows the backups at and below a location, without a cluster. */
+import type { Argv } from 'yargs';
+import type { FoundBackup } from '../../../tools/backup/archive/list-backups.js';
+import { openTarget } from '../../../tools/backup/archive/open-target.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { type Colors, print } from '../../common/output.js';
+import { byteText, countText, printable } from '../../render/format.js';
+import { type Column, renderTable } from '../../render/table.js';
+import { secretOf, withTarget } from './options.js';
+import { summaryOf } from './summary.js';
+
+const COLUMNS: readonly Column[] = [
+  { title: 'LOCATION' },
+  { title: 'CREATED' },
+  { title: 'KEYS', right: true },
+  { title: 'STORED', right: true },
+  { title: 'ENCRYPTED' },
+  { title: 'STATE' },
+];
+
+function fieldsOf({ location, state, problem, created, storedBytes, encrypted, manifest }: FoundBackup) {
+  const { id = null, cluster_id = null, keys = null, bytes = null } = manifest ? summaryOf(manifest, false) : {};
+  const contents = { id, cluster_id, keys, bytes, stored_bytes: storedBytes, encrypted };
+  return { location, complete: state === 'complete', state, problem, created, ...contents };
+}
+
+function row(colors: Colors, backup: ReturnType<typeof fieldsOf>): string[] {
+  const { location, created, keys, stored_bytes: storedBytes, encrypted, state, problem } = backup;
+  return [
+    printable(Buffer.from(location)),
+    created ?? '-',
+    countText(keys),
+    byteText(storedBytes),
+    encrypted === null ? '-' : encrypted ? 'yes' : 'no',
+    problem === null ? state : colors.yellow(`${state}: ${printable(Buffer.from(problem))}`),
+  ];
+}
+
+export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'list <target>',
+    'List the backups below a location, oldest first; needs no cluster',
+    (command) => withTarget(command).example('$0 backup list s3://backups/prod', 'List timestamped backups in S3'),
+    async (args) => {
+      const { listBackups } = await import('../../../tools/backup/archive/list-backups.js');
+      const found = await listBackups(await openTarget(args.target), await secretOf(args));
+      const backups = found.map(fieldsOf);
+      const newest = backups.findLast(({ complete }) => complete)?.location ?? null;
+      await print(args.output, { backups, newest }, (colors) => {
+        if (backups.length === 0) return `no backups in ${args.target}`;
+        const rows = backups.map((backup) => row(colors, backup));
+        return renderTable(colors, COLUMNS, rows);
+      });
+    },
+  );

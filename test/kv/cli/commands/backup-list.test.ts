@@ -1,0 +1,100 @@
+/** `backup list`, and what the commands that read a backup say about a folder of backups. */
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.js';
+import { keyRecords, writeBackup } from '../../tools/backup/sample-backup.js';
+import { runAgainst, runInProcess } from '../fake-node.js';
+
+const SECRET = 's'.repeat(32);
+let dir: string;
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), 'quorate-backups-'));
+});
+afterEach(() => rmSync(dir, { recursive: true }));
+
+/** Returns the path of its first data file. Its manifest is dated 2020-01-01. */
+async function backup(name: string, secret: string | null = null): Promise<string> {
+  const target = new DirectoryTarget(join(dir, name));
+  const { files } = await writeBackup(target, keyRecords(3), secret === null ? null : Buffer.from(secret));
+  return join(dir, name, files[0]!.name);
+}
+
+const list = async (...args: string[]) =>
+  JSON.parse((await runInProcess(['backup', 'list', ...args, '-o', 'json'])).out);
+
+test('lists backups by time, marks those that cannot be restored, and ignores other folders', async () => {
+  await backup('prod/20200101T000000Z');
+  truncateSync(await backup('cut'), 5);
+  rmSync(await backup('half-copied'));
+  await backup('20210101T000000Z');
+  rmSync(join(dir, '20210101T000000Z/manifest.json'));
+  await backup('20220101T000000Z');
+  truncateSync(join(dir, '20220101T000000Z/manifest.json'), 9);
+  mkdirSync(join(dir, '20230101T000000Z'));
+  mkdirSync(join(dir, 'website'));
+  writeFileSync(join(dir, 'website/manifest.json'), '{}');
+  symlinkSync(dir, join(dir, 'loop'));
+
+  const { backups, newest } = await list(`${dir}/`);
+  expect(backups).toMatchObject([
+    { location: `${dir}/cut`, state: 'incomplete', problem: expect.stringContaining('.gz is truncated') },
+    { location: `${dir}/half-copied`, complete: false, problem: expect.stringContaining('.gz is missing') },
+    { location: `${dir}/prod/20200101T000000Z`, complete: true, keys: 3, cluster_id: 'source-cluster' },
+    { created: '2021-01-01T00:00:00.000Z', state: 'incomplete', problem: 'manifest.json is missing', keys: null },
+    { state: 'unreadable', problem: expect.stringContaining('not valid JSON') },
+    { state: 'incomplete', stored_bytes: 0 },
+  ]);
+  expect(newest).toBe(`${dir}/prod/20200101T000000Z`);
+  expect((await list(newest)).backups).toMatchObject([{ location: newest }]);
+  const { exit, out } = await runInProcess(['backup', 'list', dir]);
+  expect(exit).toBe(0);
+  expect(out).toMatch(
+    /^LOCATION .* STATE\n.*cut .* incomplete: .*\n.*\n.*Z +2020-01-01T00:00:00Z +3 .* no +complete\n/,
+  );
+});
+
+test('lists encrypted backups without their key, and shows the contents of those that a key opens', async () => {
+  await backup('20240101T000000Z', SECRET);
+  await backup('other-key', 'o'.repeat(32));
+  utimesSync(join(dir, 'other-key/manifest.json'), 4e9, 4e9);
+  writeFileSync(join(dir, 'key'), SECRET);
+  const locked = { complete: true, encrypted: true, keys: null };
+  expect((await list(dir)).backups).toMatchObject([
+    { ...locked, created: '2024-01-01T00:00:00.000Z' },
+    { ...locked, created: new Date(4e12).toISOString() },
+  ]);
+  expect((await list(dir, '--key-file', join(dir, 'key'))).backups).toMatchObject([{ keys: 3 }, locked]);
+});
+
+test('tells an empty directory from a missing one', async () => {
+  expect(await list(dir)).toEqual({ backups: [], newest: null });
+  const missing = await runInProcess(['backup', 'list', join(dir, 'x')]);
+  expect(missing).toMatchObject({ exit: 1, err: expect.stringContaining('it does not exist') });
+});
+
+test('names the newest complete backup in a command with the same flags, and restores nothing', async () => {
+  await backup("ada's/20200101T000000Z");
+  await backup("ada's/20200102T000000Z");
+  mkdirSync(join(dir, "ada's/20200103T000000Z"));
+  const parent = `${dir}/ada's`;
+  const { exit, err, requests } = await runAgainst(() => null, ['restore', '--prefix', parent, parent]);
+  expect({ exit, requests }).toEqual({ exit: 1, requests: [] });
+  expect(err).toContain('holds 3 backups');
+  expect(err).toContain('before 1 incomplete or unreadable one');
+  const quoted = `'${dir}/ada'\\''s`;
+  expect(err).toContain(`run: quorate restore --prefix ${quoted}' ${quoted}/20200102T000000Z' --endpoints http://`);
+});
+
+test('adds the key to the command for an encrypted backup', async () => {
+  await backup('20240101T000000Z', SECRET);
+  const { err } = await runInProcess(['backup', 'verify', dir]);
+  expect(err).toContain(`run: quorate backup verify ${dir}/20240101T000000Z --key-file KEY_FILE\n`);
+});
+
+test('says so if no backup below a location is complete', async () => {
+  mkdirSync(join(dir, '20240101T000000Z'));
+  const { exit, err } = await runInProcess(['restore', dir]);
+  expect([exit, err]).toEqual([1, expect.stringContaining('holds no complete backup, only 1 incomplete')]);
+});
