@@ -110,7 +110,7 @@ const REPEATED: readonly string[] = [
   ...SETTINGS.filter(({ kind }) => kind === 'list' || kind === 'map').map(({ path }) => flagName(path)),
 ];
 /** For these the last value counts, so that a command line can override a shell alias. */
-const OVERRIDABLE: readonly string[] = ['endpoints', 'ca', 'token-file', 'output', 'timeout'];
+const OVERRIDABLE: readonly string[] = ['endpoints', 'ca', 'token-file', 'cluster-id', 'output', 'timeout', 'session'];
 
 function withCommands(bare: Argv, env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
   let all = withGlobalOptions(bare.version(readVersion()).help().alias('help', 'h'), env);

@@ -118,6 +118,12 @@ test('exits with 1 and a hint when no node is reachable', async () => {
   );
 });
 
+test('takes the last value of a repeated global option', async () => {
+  const args = ['locate', 'k', '--cluster-id', 'a', '--cluster-id', 'b'];
+  const { requests } = await runAgainst(() => problem(400, 'invalid_key', 'rejected'), args);
+  expect(requests.at(-1)?.headers['x-quorate-cluster']).toBe('b');
+});
+
 test('skips an unreachable endpoint', async () => {
   const gone = await fakeNode(() => json(200, {}));
   await gone.close();
